@@ -10,8 +10,43 @@ use object_store::{Certificate, ClientOptions, RetryConfig};
 /// How long one request may take. It allows a CAR file to pass a link of about 1 Mbit/s beside two others.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long a request is retried with exponential backoff, at most ten times.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(900);
+/// The variables that are passed on to the client, without their prefix `AWS_`. The others are read below.
+const PASSED_ON: [&str; 34] = [
+    "ALLOW_HTTP",
+    "ALLOW_INVALID_CERTIFICATES",
+    "CHECKSUM_ALGORITHM",
+    "CONNECT_TIMEOUT",
+    "DEFAULT_CONTENT_TYPE",
+    "DISABLE_SYSTEM_CERTIFICATES",
+    "ENDPOINT_URL_STS",
+    "HTTP1_ONLY",
+    "HTTP2_KEEP_ALIVE_INTERVAL",
+    "HTTP2_KEEP_ALIVE_TIMEOUT",
+    "HTTP2_KEEP_ALIVE_WHILE_IDLE",
+    "HTTP2_MAX_FRAME_SIZE",
+    "HTTP2_ONLY",
+    "IMDSV1_FALLBACK",
+    "METADATA_ENDPOINT",
+    "POOL_IDLE_TIMEOUT",
+    "POOL_MAX_IDLE_PER_HOST",
+    "PROXY_CA_CERTIFICATE",
+    "PROXY_EXCLUDES",
+    "PROXY_URL",
+    "RANDOMIZE_ADDRESSES",
+    "READ_TIMEOUT",
+    "REQUEST_PAYER",
+    "ROLE_SESSION_NAME",
+    "S3_EXPRESS",
+    "SERVER_SIDE_ENCRYPTION",
+    "SSE_BUCKET_KEY_ENABLED",
+    "SSE_CUSTOMER_KEY_BASE64",
+    "SSE_KMS_KEY_ID",
+    "TIMEOUT",
+    "UNSIGNED_PAYLOAD",
+    "USER_AGENT",
+    "USE_DUALSTACK_ENDPOINT",
+    "VIRTUAL_HOSTED_STYLE_REQUEST",
+];
 
 /// Sets of variables with which a platform hands out temporary credentials. All variables of a set are needed.
 const PLATFORM_VARIABLES: [&[(&str, Key)]; 3] = [
@@ -47,7 +82,8 @@ pub(crate) fn configure(bucket: &str, env: Env<'_>) -> Result<(AmazonS3Builder, 
         let certificates = Certificate::from_pem_bundle(&pem).map_err(|cause| unreadable(&cause))?;
         options = certificates.into_iter().fold(options, ClientOptions::with_root_certificate);
     }
-    let retry = RetryConfig { retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
+    // The client's own retries cannot tell a bad object from an outage, and ignore `Retry-After`.
+    let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
     let mut builder =
         AmazonS3Builder::new().with_bucket_name(bucket).with_retry(retry).with_disable_bulk_delete(true);
     if let Some(region) = setting(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region") {
@@ -66,9 +102,24 @@ pub(crate) fn configure(bucket: &str, env: Env<'_>) -> Result<(AmazonS3Builder, 
             );
         }
         options = options.with_allow_http(url.starts_with("http://"));
-        builder = builder.with_endpoint(url);
+        let is_on =
+            |value: String| ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str());
+        let is_virtual = env("AWS_VIRTUAL_HOSTED_STYLE_REQUEST").is_some_and(is_on);
+        builder = builder.with_endpoint(if is_virtual { with_bucket(&url, bucket) } else { url });
     }
     builder = builder.with_client_options(options);
+    let mut secrets: Vec<String> =
+        ["AWS_SSE_CUSTOMER_KEY_BASE64", "AWS_PROXY_URL"].into_iter().filter_map(env).collect();
+    for name in PASSED_ON.map(|name| format!("AWS_{name}")) {
+        let Some(value) = env(&name) else { continue };
+        if name.starts_with("AWS_SSE_") && env("AWS_SERVER_SIDE_ENCRYPTION").is_none() {
+            return Err(format!(
+                "{name} has no effect unless AWS_SERVER_SIDE_ENCRYPTION is set, for example to aws:kms"
+            ));
+        }
+        let key = name.to_ascii_lowercase().parse().map_err(|cause| format!("cannot use {name}: {cause}"))?;
+        builder = builder.with_config(key, value);
+    }
 
     let of_variables = STATIC_KEYS.map(|(name, _)| env(&name.to_ascii_uppercase()));
     let of_profile = STATIC_KEYS.map(|(name, _)| profile.get(name).cloned());
@@ -84,23 +135,38 @@ pub(crate) fn configure(bucket: &str, env: Env<'_>) -> Result<(AmazonS3Builder, 
         for ((_, key), value) in STATIC_KEYS.into_iter().zip(&values) {
             builder = value.iter().fold(builder, |builder, value| builder.with_config(key, value));
         }
-        return Ok((builder, values.into_iter().flatten().collect()));
+        secrets.extend(values.into_iter().flatten());
+        return Ok((builder, secrets));
     }
     for variables in PLATFORM_VARIABLES {
         let values: Option<Vec<_>> = variables.iter().map(|(name, key)| Some((*key, env(name)?))).collect();
         if let Some(values) = values {
             let builder =
                 values.into_iter().fold(builder, |builder, (key, value)| builder.with_config(key, value));
-            return Ok((builder, Vec::new()));
+            return Ok((builder, secrets));
         }
     }
     // Without credentials the client asks the instance metadata service, which hangs outside EC2.
     if env("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("false")) {
-        return Ok((builder, Vec::new()));
+        return Ok((builder, secrets));
     }
     Err("no AWS credentials were found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE to a profile \
          with keys, or AWS_EC2_METADATA_DISABLED=false for the role of an EC2 instance"
         .into())
+}
+
+/// Returns the URL of a bucket with virtual-hosted addressing. The client expects it in place of the server's.
+fn with_bucket(url: &str, bucket: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let host = rest.split([':', '/']).next().unwrap_or_default();
+    let is_domain = host.contains('.') && host.parse::<std::net::IpAddr>().is_err();
+    let has_bucket = format!("{host}.").starts_with(&format!("{bucket}."));
+    let rest = rest.trim_end_matches('/');
+    if is_domain && !has_bucket {
+        format!("{scheme}://{bucket}.{rest}")
+    } else {
+        format!("{scheme}://{rest}")
+    }
 }
 
 /// Returns whether a name has only ASCII letters, digits and the `allowed` characters.
@@ -197,9 +263,26 @@ mod tests {
     }
 
     #[test]
+    fn other_settings_reach_the_client() {
+        for name in PASSED_ON.map(|name| format!("AWS_{name}")) {
+            let given =
+                [&name[..], "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SERVER_SIDE_ENCRYPTION"];
+            let (builder, _) =
+                configure("bucket", &|name| given.contains(&name).then(|| "x".into())).unwrap();
+            let key = name.to_ascii_lowercase().parse().unwrap();
+            assert_eq!(builder.get_config_value(&key).as_deref(), Some("x"), "{name}");
+        }
+        for url in ["https://s3.example.org/", "https://bucket.s3.example.org"] {
+            let variables = [("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"), ("AWS_ENDPOINT_URL", url)];
+            assert_eq!(settings(&variables).unwrap()[2], "https://bucket.s3.example.org");
+        }
+    }
+
+    #[test]
     fn unusable_settings_are_refused_without_quoting_secrets() {
         for (variable, expected) in [
             (("AWS_PROFILE", "typo"), "\"typo\" is neither"),
+            (("AWS_SSE_CUSTOMER_KEY_BASE64", "hunter2"), "AWS_SERVER_SIDE_ENCRYPTION"),
             (("AWS_PROFILE", "sso"), "sso_session"),
             (("AWS_PROFILE", "empty"), "no AWS credentials"),
             (("AWS_SECRET_ACCESS_KEY", "hunter2"), "need both"),

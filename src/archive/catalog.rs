@@ -78,6 +78,8 @@ pub(crate) struct Pack {
     pub(crate) n_bytes: Option<u64>,
     /// What is wrong with the CAR file.
     pub(crate) damage: Option<String>,
+    /// Whether the storage has failed to read the CAR file. Its lost blocks may then come back.
+    pub(crate) is_unreadable: bool,
     pub(crate) has_index: bool,
     /// Whether a damage mark names the pack.
     pub(crate) is_marked: bool,
@@ -144,7 +146,8 @@ impl Catalog {
         let rank = |pack: usize, is_lost: bool| (is_lost, self.pack(pack).is_retiring());
         let Some(old) = self.get(&record.cid)? else { return self.replace(pack, record) };
         let is_better = rank(pack, record.is_lost) < rank(old.pack, old.has(LOST));
-        if !record.is_lost && !old.has(LOST) {
+        let may_exist = |pack: usize, is_lost: bool| !is_lost || self.pack(pack).is_unreadable;
+        if may_exist(pack, record.is_lost) && may_exist(old.pack, old.has(LOST)) {
             self.packs.borrow_mut()[if is_better { pack } else { old.pack }].has_duplicates = true;
         }
         if is_better { self.replace(pack, record) } else { Ok(()) }

@@ -1,22 +1,25 @@
 //! `archive create`: adds a run.
 
 use std::cell::RefCell;
+use std::collections::HashSet;
 
 use cluster_compat::client::RestClient;
 use cluster_compat::types::{Cid, Pin, PinType};
 use futures::{TryStreamExt as _, stream};
 use tokio::sync::Semaphore;
 
+use crate::catalog::{Catalog, LOST};
 use crate::fetch::Fetcher;
-use crate::load::{Purpose, load};
+use crate::lineage::{Lines, in_line};
+use crate::load::{Purpose, doomed_packs, load};
 use crate::lock::{Access, Context, Lock};
 use crate::manifest::{self, COPIES, MAX_MEMORY_BYTES, Manifest, Notes, Run};
 use crate::scratch::Scratch;
-use crate::source::Source;
-use crate::storage::Archive;
+use crate::source::{Source, record};
+use crate::storage::{Archive, CAR};
 use crate::table::Table;
-use crate::walk::find_gap;
-use crate::{Error, Result, heal, writer};
+use crate::walk::{Walk, find_gap, is_recursive};
+use crate::{Error, Result, heal, pack, writer};
 
 /// The options of [`create`].
 #[derive(Debug, Clone, Copy)]
@@ -25,6 +28,8 @@ pub struct CreateOptions {
     pub parallel: usize,
     /// Whether an empty pinset may follow a run with pins.
     pub allows_empty: bool,
+    /// Whether to fail instead of beginning a new archive.
+    pub requires_existing: bool,
 }
 
 /// Archives the pins of a cluster. A pin that cannot be read is reported, and counted in the result.
@@ -37,6 +42,15 @@ pub(crate) async fn create_from(
     source: &impl Source,
     options: CreateOptions,
 ) -> Result<Run> {
+    match manifest::ids(context.archive).await {
+        Err(Error::NoArchive(location)) if !options.requires_existing => {
+            context
+                .progress
+                .warn(&format!("beginning a new archive in {location}, because there is none yet"));
+        }
+        Ok(_) | Err(Error::Unfinished(_)) => {}
+        Err(error) => return Err(error),
+    }
     context.locked(Access::Add, async |lock| run(context, lock, source, options).await).await
 }
 
@@ -48,18 +62,31 @@ async fn run(
 ) -> Result<Run> {
     let Context { archive, progress, .. } = *context;
     let catalog = load(context, Purpose::Add).await?;
-    let newest = manifest::list(archive).await?.into_keys().next_back().unwrap_or_default();
+    let lines = Lines::list(archive).await?;
+    let newest = lines.runs.keys().next_back().cloned().unwrap_or_default();
     if manifest::time_of(&newest).is_some_and(|time| time > jiff::Timestamp::now()) {
         progress.warn(&format!("run {newest} is dated in the future, so this run is too; check the clock"));
     }
     let id = manifest::new_id(&newest);
-    let backup = read_pinset(source).await?;
+    let (mut backup, state) = (read_pinset(source).await?, source.state().await?);
+    if state.is_none() && backup.header.warning.is_empty() && !source.has_majority().await? {
+        backup.header.warning = "the peer reaches no majority of the members, so it may lack pins".into();
+    }
     if !backup.header.warning.is_empty() {
         progress.warn(&backup.header.warning);
     }
-    if backup.n_pins == 0 && !options.allows_empty {
-        refuse_after_pins(archive).await?;
+    let place = lines.place(context, source, state.as_ref(), &backup).await?;
+    if backup.n_pins == 0 && !options.allows_empty && !newest.is_empty() {
+        refuse_after_pins(archive, &lines, place.parent.as_ref().unwrap_or(&newest)).await?;
     }
+    if place.parent.is_none() && !newest.is_empty() {
+        progress.warn(&format!(
+            "this run begins the new line {}, because this cluster has neither made nor completely restored run {newest}; \
+             \"archive restore --run {newest}\" brings the rest",
+            place.line
+        ));
+    }
+    let never_stored: HashSet<Cid> = state.iter().flat_map(|state| &state.never_stored).copied().collect();
     let (mut file_names, mut files) = (Texts::new(), source.file_names());
     while let Some((cid, file)) = files.try_next().await? {
         let notes = Notes { file_name: file.name, other_file_names: file.other_names, ..Notes::default() };
@@ -75,7 +102,7 @@ async fn run(
         let fetcher = Fetcher { source, catalog: &catalog, writer, progress, requests };
         let fetch = async |pin: Pin| {
             if find_gap(&catalog, &pin).await?.is_some()
-                && let Err(cause) = fetcher.fetch(&pin).await?
+                && let Err(cause) = fetcher.fetch(&pin, !never_stored.contains(&pin.cid)).await?
             {
                 failures.borrow_mut().insert(&pin.cid, &cause)?;
             }
@@ -100,28 +127,50 @@ async fn run(
 
     // Only this check decides whether a pin is complete, whatever the transfers have reported.
     let (mut lines, failures) = (Scratch::new(MAX_MEMORY_BYTES), failures.into_inner());
-    let mut run = Run { id, pins: backup.n_pins, failed_pins: 0, added_bytes };
+    let (id, unconfirmed) = (in_line(&id, &place.line), !backup.header.warning.is_empty());
+    let mut run = Run { id, pins: backup.n_pins, added_bytes, unconfirmed, ..Run::default() };
     for line in backup.lines() {
         let mut line = line?;
         let pin: Pin = manifest::parse(&line)?;
         let named = file_names.get(&pin.cid)?.map(|text| manifest::parse(text.as_bytes()));
         let mut notes: Notes = named.transpose()?.unwrap_or_default();
         if let Some(gap) = find_gap(&catalog, &pin).await? {
-            notes.archive_error = failures.get(&pin.cid)?.unwrap_or(gap);
-            progress.on_failed_pin(&pin, notes.label(&pin), &notes.archive_error);
-            run.failed_pins += 1;
+            notes.never_stored = never_stored.contains(&pin.cid) && !has_lost_block(&catalog, &pin).await?;
+            if notes.never_stored {
+                notes.archive_error = "the cluster has never had its content".into();
+                run.never_stored_pins += 1;
+            } else {
+                notes.archive_error = failures.get(&pin.cid)?.unwrap_or(gap);
+                progress.on_failed_pin(&pin, notes.label(&pin), &notes.archive_error);
+                run.failed_pins += 1;
+            }
         }
         notes.add_to(&mut line);
         line.push(b'\n');
         lines.append(&line)?;
     }
-    match heal::heal(context, lock, &catalog).await {
-        // The credentials may not allow deleting, and the run does not depend on it.
-        Err(Error::Storage(cause)) => progress.warn(&format!("damaged files were not replaced: {cause}")),
-        healed => healed?,
+    heal::heal(context, lock, &catalog).await?;
+    // The record comes first, so that the cluster knows its run even if this process is killed after the commit.
+    let recorded = state.is_some() && record(source, progress, &run.id, false).await;
+    let mut header = backup.header;
+    (header.recorded, header.includes, header.settings) =
+        (recorded, place.includes, state.map(|state| state.settings));
+    commit(archive, lock, &catalog, &run.id, &Manifest::encode(header, run.clone(), &lines)?).await?;
+    if recorded && run.is_good() {
+        record(source, progress, &run.id, true).await;
     }
-    commit(archive, lock, &run.id, &Manifest::encode(backup.header, run.clone(), &lines)?).await?;
     Ok(run)
+}
+
+/// Returns whether the archive once had all blocks of a pin, and has lost some.
+async fn has_lost_block(catalog: &Catalog, pin: &Pin) -> Result<bool> {
+    let (mut walk, mut has_lost) = (Walk::new(catalog, pin.cid, is_recursive(pin), 0), false);
+    while let Some((_, entry)) = walk.next().await? {
+        // The archive never had all of a DAG with an unknown block.
+        let Some(entry) = entry else { return Ok(false) };
+        has_lost |= entry.has(LOST);
+    }
+    Ok(has_lost)
 }
 
 async fn read_pinset(source: &impl Source) -> Result<Manifest> {
@@ -132,10 +181,9 @@ async fn read_pinset(source: &impl Source) -> Result<Manifest> {
     Manifest::verify(text)?.map_err(Error::Cluster)
 }
 
-/// Keeps a cluster that has lost its pinset from hiding the last good run, which a prune would then remove.
-async fn refuse_after_pins(archive: &Archive) -> Result<()> {
-    let Some((id, sizes)) = manifest::list(archive).await?.pop_last() else { return Ok(()) };
-    if manifest::summary(archive, &id, sizes).await?.is_some_and(|run| run.pins == 0) {
+/// Keeps a cluster that has lost its pinset from adding a run that looks like the latest.
+async fn refuse_after_pins(archive: &Archive, lines: &Lines, id: &str) -> Result<()> {
+    if lines.header(archive, id).await?.is_some_and(|header| header.run.pins == 0) {
         return Ok(());
     }
     Err(Error::Invalid(format!(
@@ -144,18 +192,38 @@ async fn refuse_after_pins(archive: &Archive) -> Result<()> {
 }
 
 /// Writes the manifest, and takes it back if a prune may have run since the catalog was read.
-async fn commit(archive: &Archive, lock: &Lock<'_>, id: &str, text: &Scratch) -> Result<()> {
+async fn commit(
+    archive: &Archive,
+    lock: &Lock<'_>,
+    catalog: &Catalog,
+    id: &str,
+    text: &Scratch,
+) -> Result<()> {
     lock.check().await?;
     for kind in COPIES {
         archive.upload(kind, id, text).await?;
     }
-    let checked = lock.check().await;
-    if checked.is_err() {
+    let checked = lock.check().await.and(check_packs(archive, catalog).await);
+    if matches!(checked, Err(Error::LockLost | Error::Invalid(_))) {
         for kind in COPIES {
             archive.delete(kind, id).await?;
         }
     }
     checked
+}
+
+/// Fails if a pack that the run may rely on is gone or doomed. A prune on full storage has no lock, and a stalled one
+/// may have one that could not be deleted.
+async fn check_packs(archive: &Archive, catalog: &Catalog) -> Result<()> {
+    let (doomed, cars) = (doomed_packs(archive).await?, archive.list(CAR, pack::is_name).await?);
+    let is_gone = |name: &String| doomed.contains(name) || !cars.contains_key(name);
+    match catalog.packs().into_iter().find(|pack| !pack.is_retiring() && is_gone(&pack.name)) {
+        Some(pack) => Err(Error::Invalid(format!(
+            "{} was removed during this run; run the command again",
+            CAR.file(&pack.name)
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// A text for some pins.

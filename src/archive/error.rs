@@ -22,9 +22,12 @@ pub enum Error {
     /// The user has asked the command to stop.
     #[error("interrupted; run the command again to continue")]
     Interrupted,
-    /// A request to the directory or the bucket failed.
+    /// The directory or the bucket has refused a request, for example because it is full.
     #[error("{0}")]
     Storage(String),
+    /// The bucket has not served a request for as long as it was retried.
+    #[error("{0}")]
+    Outage(String),
     /// A request to the cluster failed.
     #[error("{0}")]
     Cluster(String),

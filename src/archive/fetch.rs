@@ -12,14 +12,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::block::{self, Block, Sections};
 use crate::catalog::{COMPLETE, Catalog};
-use crate::source::Source;
+use crate::source::{Source, no_pin};
 use crate::table::Table;
 use crate::walk::{MAX_SEEN_BYTES, is_recursive};
 use crate::writer::Writer;
 use crate::{Progress, Result};
 
 /// Number of blocks in one request. Even with the longest CIDs, its URL fits into the 8 KiB that nginx allows.
-const BATCH_BLOCKS: usize = 64;
+pub(crate) const BATCH_BLOCKS: usize = 64;
 
 /// Number of concurrent requests for one pin.
 const MAX_BATCHES: usize = 4;
@@ -61,9 +61,12 @@ pub(crate) async fn wait_for_peer(source: &impl Source) -> Result<bool> {
 }
 
 impl<S: Source> Fetcher<'_, S> {
-    /// Fetches what the archive lacks of a pin.
-    pub(crate) async fn fetch(&self, pin: &Pin) -> Fetched {
-        let Err(cause) = self.fetch_blocks(pin).await? else { return Ok(Ok(())) };
+    /// Fetches what the archive lacks of a pin. If no peer has confirmed it yet, it takes only what the daemons have.
+    pub(crate) async fn fetch(&self, pin: &Pin, has_arrived: bool) -> Fetched {
+        if !has_arrived {
+            return self.fetch_blocks(pin, no_pin()).await;
+        }
+        let Err(cause) = self.fetch_blocks(pin, pin.cid).await? else { return Ok(Ok(())) };
         // If only Go peers hold the pin, the peer's daemon must fetch it. It does so for the root and for a whole DAG.
         if self.catalog.readable(&pin.cid)?.is_some() && self.request(pin.cid, &[]).await?.is_ok() {
             return Ok(Ok(()));
@@ -71,14 +74,15 @@ impl<S: Source> Fetcher<'_, S> {
         Ok(Err(cause))
     }
 
-    /// Asks for the blocks that the archive lacks, and stops at the first that cannot be read.
-    async fn fetch_blocks(&self, pin: &Pin) -> Fetched {
+    /// Asks for the blocks that the archive lacks, and stops at the first that cannot be read. `via` is the root
+    /// that the requests name.
+    async fn fetch_blocks(&self, pin: &Pin, via: Cid) -> Fetched {
         let root = pin.cid;
         if self.catalog.readable(&root)?.is_none() {
             let fetched = match block::inlined(&root).map(|data| Block::new(&root, data)) {
                 Some(Ok(block)) => Ok(self.writer.add(block).await?),
                 Some(Err(cause)) => Err(cause),
-                None => self.fetch_batch(root, vec![root]).await?.map(drop),
+                None => self.fetch_batch(via, vec![root]).await?.map(drop),
             };
             if fetched.is_err() {
                 return Ok(fetched);
@@ -104,7 +108,7 @@ impl<S: Source> Fetcher<'_, S> {
                 }
             }
             if !batch.is_empty() {
-                batches.push(self.fetch_batch(root, batch));
+                batches.push(self.fetch_batch(via, batch));
                 continue;
             }
             match batches.next().await.transpose()? {
@@ -190,7 +194,7 @@ const fn failure(message: String) -> client::Error {
     client::Error { code: 0, message }
 }
 
-async fn in_time<T>(work: impl Future<Output = client::Result<T>>) -> client::Result<T> {
+pub(crate) async fn in_time<T>(work: impl Future<Output = client::Result<T>>) -> client::Result<T> {
     let late = |_| Err(failure(format!("the peer sent nothing for {} seconds", BLOCK_TIMEOUT.as_secs())));
     timeout(BLOCK_TIMEOUT, work).await.unwrap_or_else(late)
 }

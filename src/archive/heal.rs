@@ -2,65 +2,80 @@
 //!
 //! This needs only a shared lock, because every block stays in the archive, and manifests do not name packs.
 
-use crate::Result;
-use crate::catalog::Catalog;
-use crate::load::{read_car, read_index};
+use crate::catalog::{Catalog, Pack};
+use crate::load::{Car, read_car, read_index};
 use crate::lock::{Context, Lock};
 use crate::manifest::{self, COPIES, Manifest};
 use crate::storage::{Archive, CAR, DAMAGE_MARK, INDEX};
 use crate::writer::{self, delete_pack};
+use crate::{Error, Result};
 
+/// Replaces what it can. The run does not depend on it, and the credentials may not allow deleting.
 pub(crate) async fn heal(context: &Context<'_>, lock: &Lock<'_>, catalog: &Catalog) -> Result<()> {
     let Context { archive, progress, .. } = *context;
-    for (n, pack) in catalog.packs().iter().enumerate() {
-        if pack.n_bytes.is_none() {
-            if pack.is_marked && has_all_blocks_of(archive, catalog, &pack.name).await? {
-                archive.delete(DAMAGE_MARK, &pack.name).await?;
-            }
-            continue;
+    let tolerate = |healed: Result<()>| match healed {
+        Err(Error::Storage(cause)) => {
+            progress.warn(&format!("a damaged file stays in the archive: {cause}"));
+            Ok(())
         }
+        healed => healed,
+    };
+    for (n, pack) in catalog.packs().iter().enumerate() {
         if let Some(damage) = &pack.damage {
             let file = CAR.file(&pack.name);
-            // Without an index, nobody knows which blocks the file has lost.
+            // Without an index, nobody knows which blocks the file has lost. A failed copy ends the run, because the
+            // catalog already names the new pack.
             if pack.has_index
                 && writer::write(archive, catalog, async |writer| writer.copy_from(n, 0).await).await?.0
             {
                 lock.check().await?;
-                delete_pack(archive, pack).await?;
                 progress.warn(&format!("replaced {file}, which {damage}"));
+                tolerate(delete_pack(archive, pack).await)?;
             } else {
-                progress.warn(&format!("{file} {damage}; this run has not replaced all of them"));
+                progress.warn(&format!(
+                    "{file} {damage}; it stays, because this run has not replaced all of its blocks"
+                ));
             }
-            continue;
-        }
-        if !pack.has_index
-            && let (_, index, None) = read_car(archive, &pack.name, None).await?
-        {
-            archive.put(INDEX, &pack.name, index.encode(&pack.name)).await?;
-            progress.warn(&format!("rebuilt {}", INDEX.file(&pack.name)));
-        }
-        if pack.is_marked {
-            archive.delete(DAMAGE_MARK, &pack.name).await?;
+        } else {
+            tolerate(heal_index_and_mark(context, catalog, pack).await)?;
         }
     }
     let marks = archive.list(DAMAGE_MARK, manifest::is_id).await?;
     for (id, [size, size_of_copy]) in manifest::list(archive).await? {
-        if (size != size_of_copy || marks.contains_key(&id)) && heal_manifest(archive, &id).await? {
-            progress.warn(&format!("both copies of the manifest of run {id} are intact again"));
+        if size != size_of_copy || marks.contains_key(&id) {
+            tolerate(heal_manifest(context, &id).await)?;
         }
     }
     Ok(())
 }
 
-/// Copies an intact copy of a manifest over the other. Returns whether there is one.
-async fn heal_manifest(archive: &Archive, id: &str) -> Result<bool> {
+/// Completes a pack whose CAR file is intact or missing.
+async fn heal_index_and_mark(context: &Context<'_>, catalog: &Catalog, pack: &Pack) -> Result<()> {
+    let Context { archive, progress, .. } = *context;
+    if pack.n_bytes.is_some()
+        && !pack.has_index
+        && let Car { index, damage: None, .. } = read_car(archive, pack, None).await?
+    {
+        archive.put(INDEX, &pack.name, index.encode(&pack.name)).await?;
+        progress.warn(&format!("rebuilt {}", INDEX.file(&pack.name)));
+    }
+    if pack.is_marked && (pack.n_bytes.is_some() || has_all_blocks_of(archive, catalog, &pack.name).await?) {
+        archive.delete(DAMAGE_MARK, &pack.name).await?;
+    }
+    Ok(())
+}
+
+/// Copies an intact copy of a manifest over the other, if there is one.
+async fn heal_manifest(context: &Context<'_>, id: &str) -> Result<()> {
+    let archive = context.archive;
     for (from, to) in COPIES.into_iter().zip(COPIES.into_iter().rev()) {
         if let Ok(manifest) = Manifest::read_copy(archive, from, id).await? {
             archive.upload(to, id, &manifest.text).await?;
-            return archive.delete(DAMAGE_MARK, id).await.map(|()| true);
+            context.progress.warn(&format!("both copies of the manifest of run {id} are intact again"));
+            return archive.delete(DAMAGE_MARK, id).await;
         }
     }
-    Ok(false)
+    Ok(())
 }
 
 /// Returns whether other packs have all the blocks of one whose CAR file is missing.

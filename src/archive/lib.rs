@@ -10,7 +10,8 @@
 //! Invariants:
 //! - Every block is hashed before it is written, and again before it is restored.
 //! - A pin counts as archived only if a walk of its DAG finds every block, and a manifest is written after its blocks.
-//! - A block is deleted only under the exclusive lock, and only if no run that is kept needs it.
+//! - A block is deleted only if no run that is kept needs it, and the last run of every line is kept.
+//! - A file is present, missing or unreadable. An unreadable one is damage, and never a reason to delete anything.
 //! - Memory does not grow with the number of pins or blocks: those tables move to temporary files.
 //! - A command is one future, which runs on one thread. Only hashing and file I/O use others.
 
@@ -21,28 +22,36 @@ mod create;
 mod error;
 mod fetch;
 mod heal;
+mod lineage;
 mod load;
 mod lock;
 mod manifest;
 mod pack;
 mod progress;
 mod prune;
+mod requests;
 mod restore;
+mod retry;
 mod scratch;
 mod selection;
+mod settings;
 mod source;
 mod storage;
 mod table;
+mod target;
 #[cfg(test)]
 mod tests;
+mod transport;
 mod upload;
 mod verify;
+mod versions;
 mod walk;
 mod writer;
 
 pub use self::aws::Env;
 pub use self::create::{CreateOptions, create};
 pub use self::error::{Error, Result};
+pub use self::lineage::line_of;
 pub use self::lock::Context;
 pub use self::manifest::{Run, ls};
 pub use self::progress::Progress;

@@ -7,7 +7,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use crate::catalog::{Catalog, Pack};
 use crate::lock::Context;
 use crate::pack::{self, Index, MAX_FILE_BYTES};
-use crate::storage::{Archive, CAR, DAMAGE_MARK, DELETION_LIST, INDEX};
+use crate::storage::{Archive, CAR, DAMAGE_MARK, DELETION_LIST, Found, INDEX};
 use crate::{Error, Result};
 
 /// Number of indexes that are read concurrently.
@@ -34,7 +34,9 @@ pub(crate) async fn load(context: &Context<'_>, purpose: Purpose) -> Result<Cata
         let catalog = load_once(context, purpose, &suspects).await?;
         let n_before = suspects.len();
         suspects.extend(catalog.packs().into_iter().filter(|pack| pack.has_duplicates).map(|pack| pack.name));
-        if purpose != Purpose::Read || suspects.len() == n_before {
+        // A run deletes a damaged pack once other packs have its blocks, so it must be sure of those.
+        let heals = purpose == Purpose::Add && catalog.packs().iter().any(|pack| pack.damage.is_some());
+        if !(purpose == Purpose::Read || heals) || suspects.len() == n_before {
             return Ok(catalog);
         }
     }
@@ -69,7 +71,8 @@ async fn load_once(context: &Context<'_>, purpose: Purpose, suspects: &BTreeSet<
             && index.as_ref().map(|index| u64::from(index.n_bytes)) == pack.n_bytes;
         if !is_trusted && pack.n_bytes.is_some() {
             let _permit = hashing.acquire().await;
-            index = Some(scan(archive, &mut pack, index).await?);
+            let car = read_car(archive, &pack, index).await?;
+            (index, pack.damage, pack.is_unreadable) = (Some(car.index), car.damage, car.is_unreadable);
             progress.advance(0, pack.n_bytes.unwrap_or_default());
         }
         Ok::<_, Error>((pack, index))
@@ -89,42 +92,48 @@ async fn load_once(context: &Context<'_>, purpose: Purpose, suspects: &BTreeSet<
     Ok(catalog)
 }
 
+/// Returns `None` if the index is missing, unreadable or damaged.
 pub(crate) async fn read_index(archive: &Archive, name: &str) -> Result<Option<Index>> {
-    Ok(archive.get(INDEX, name, MAX_FILE_BYTES).await?.and_then(|file| Index::decode(name, &file)))
+    Ok(archive.get(INDEX, name, MAX_FILE_BYTES).await?.present().and_then(|file| Index::decode(name, &file)))
 }
 
-/// Hashes the blocks of a CAR file, and records in `pack` what is wrong with it.
-async fn scan(archive: &Archive, pack: &mut Pack, index: Option<Index>) -> Result<Index> {
-    let (_, index, damage) = read_car(archive, &pack.name, index).await?;
-    pack.damage = damage;
-    Ok(index)
+/// A CAR file whose blocks have been hashed.
+pub(crate) struct Car {
+    pub(crate) bytes: bytes::Bytes,
+    pub(crate) index: Index,
+    /// What is wrong with the file.
+    pub(crate) damage: Option<String>,
+    pub(crate) is_unreadable: bool,
 }
 
-/// Returns a CAR file, its blocks, and what is wrong with it.
-pub(crate) async fn read_car(
-    archive: &Archive,
-    name: &str,
-    index: Option<Index>,
-) -> Result<(bytes::Bytes, Index, Option<String>)> {
-    let car = archive.get(CAR, name, MAX_FILE_BYTES).await?.unwrap_or_default();
+/// Reads as much of a CAR file as the storage can, and hashes its blocks.
+pub(crate) async fn read_car(archive: &Archive, pack: &Pack, index: Option<Index>) -> Result<Car> {
+    let (bytes, fault) = match archive.get(CAR, &pack.name, MAX_FILE_BYTES).await? {
+        Found::Unreadable(fault) => {
+            let n_bytes = pack.n_bytes.unwrap_or_default().min(MAX_FILE_BYTES);
+            (archive.salvage(CAR, &pack.name, 0..n_bytes).await?, Some(fault))
+        }
+        found => (found.present().unwrap_or_default(), None),
+    };
     let hashed = tokio::task::spawn_blocking(move || {
         let (index, damage) = match index {
             Some(mut index) => {
-                let damage = index.compare(&car);
+                let damage = index.compare(&bytes);
                 (index, damage)
             }
-            None => Index::rebuild(&car),
+            None => Index::rebuild(&bytes),
         };
-        (car, index, damage)
+        let fault = fault.filter(|_| damage.is_some());
+        Car { bytes, index, is_unreadable: fault.is_some(), damage: fault.or(damage) }
     });
     hashed.await.map_err(|_| Error::Interrupted)
 }
 
 /// Returns the packs that a prune has announced to delete.
-async fn doomed_packs(archive: &Archive) -> Result<BTreeSet<String>> {
+pub(crate) async fn doomed_packs(archive: &Archive) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for list in archive.list(DELETION_LIST, pack::is_name).await?.keys() {
-        let text = archive.get(DELETION_LIST, list, MAX_FILE_BYTES).await?.unwrap_or_default();
+        let text = archive.get(DELETION_LIST, list, MAX_FILE_BYTES).await?.present().unwrap_or_default();
         names.extend(String::from_utf8_lossy(&text).lines().map(str::to_owned));
     }
     Ok(names)

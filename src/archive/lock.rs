@@ -1,16 +1,18 @@
 //! Locks on an archive, as in restic: `prune` needs an exclusive lock, and the other commands share one.
 //!
 //! A command writes its lock file and then looks for others, so of two that start together at least one sees the other.
-//! The lock file is never written again, and signs of life go to a second file. So if the lock file still exists, no
+//! The lock file is never written again, and signs of life go to a second file. A lock ends when its file is deleted,
+//! or else when a third file says so, because the credentials may not allow deleting. So if neither has happened, no
 //! command has taken its owner for dead.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::storage::{Archive, LOCK};
+use crate::storage::{Archive, Found, LOCK};
 use crate::{Error, Progress, Result};
 
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(60);
@@ -26,6 +28,7 @@ const MAX_LOCK_BYTES: u64 = 4096;
 const SHARED: &str = ".shared";
 const EXCLUSIVE: &str = ".exclusive";
 const HEARTBEAT: &str = ".alive";
+const ENDED: &str = ".ended";
 
 /// What every command needs.
 pub struct Context<'a> {
@@ -45,6 +48,7 @@ pub(crate) enum Access {
     /// It continues without a lock if the archive cannot be written.
     Read,
     Add,
+    /// If the archive is full, it starts without a lock, and takes one as soon as it has freed space.
     Delete,
 }
 
@@ -85,6 +89,8 @@ impl Owner {
 pub(crate) struct Lock<'a> {
     archive: &'a Archive,
     name: String,
+    /// Whether the lock file has been written.
+    is_held: Cell<bool>,
 }
 
 impl Context<'_> {
@@ -95,15 +101,16 @@ impl Context<'_> {
         work: impl AsyncFnOnce(&Lock<'_>) -> Result<T>,
     ) -> Result<T> {
         let kind = if access == Access::Delete { EXCLUSIVE } else { SHARED };
-        let lock = Lock { archive: self.archive, name: format!("{:016x}{kind}", rand::random::<u64>()) };
+        let name = format!("{:016x}{kind}", rand::random::<u64>());
+        let lock = Lock { archive: self.archive, name, is_held: Cell::new(false) };
         let run = async {
-            match lock.acquire(self.lock_timeout).await {
-                Err(Error::Storage(cause)) if access == Access::Read => {
+            match (lock.acquire(self.lock_timeout, access).await?, access) {
+                (Some(cause), Access::Read) => {
                     self.progress
                         .warn(&format!("continuing without a lock, so do not prune meanwhile: {cause}"));
-                    return work(&lock).await;
                 }
-                acquired => acquired?,
+                (Some(cause), Access::Add) => return Err(Error::Storage(cause)),
+                (None, _) | (_, Access::Delete) => {}
             }
             tokio::select! {
                 result = work(&lock) => result,
@@ -112,7 +119,7 @@ impl Context<'_> {
         };
         let result = self.stop.run_until_cancelled(Box::pin(run)).await.unwrap_or(Err(Error::Interrupted));
         // A lock that stays behind becomes stale.
-        let _ = tokio::time::timeout(RELEASE_TIMEOUT, lock.remove(&lock.name)).await;
+        let _ = tokio::time::timeout(RELEASE_TIMEOUT, lock.end(&lock.name)).await;
         result
     }
 }
@@ -121,15 +128,32 @@ impl Lock<'_> {
     /// Fails if another command may have taken over. Call it after each write that relies on the lock, because the
     /// process can stall between a check and the write.
     pub(crate) async fn check(&self) -> Result<()> {
-        if self.archive.exists(LOCK, &self.name).await? { Ok(()) } else { Err(Error::LockLost) }
+        if !self.is_held.get() {
+            return self.acquire(Duration::ZERO, Access::Delete).await.map(drop);
+        }
+        let files = self.archive.list(LOCK, |_| true).await?;
+        let is_valid =
+            files.contains_key(&self.name) && !files.contains_key(&format!("{}{ENDED}", self.name));
+        if is_valid { Ok(()) } else { Err(Error::LockLost) }
     }
 
-    async fn acquire(&self, timeout: Duration) -> Result<()> {
+    /// Waits until no live lock excludes this one. Returns the cause if the lock file cannot be written.
+    async fn acquire(&self, timeout: Duration, access: Access) -> Result<Option<String>> {
         let (began, owner) = (Instant::now(), serde_json::to_vec(&Owner::this_process()).unwrap_or_default());
         loop {
-            self.archive.put(LOCK, &self.name, owner.clone()).await?;
-            let Some(holder) = self.conflict().await? else { return Ok(()) };
-            self.archive.delete(LOCK, &self.name).await?;
+            let refusal = match self.archive.put(LOCK, &self.name, owner.clone()).await {
+                Err(Error::Storage(cause)) if !self.is_held.get() => Some(cause),
+                written => written.map(|()| None)?,
+            };
+            self.is_held.set(refusal.is_none());
+            let Some(holder) = self.conflict().await? else { return Ok(refusal) };
+            if self.is_held.get() {
+                match self.archive.delete(LOCK, &self.name).await {
+                    // A shared lock may stay while it waits, because it does not disturb a prune that is running.
+                    Err(Error::Storage(_)) if access != Access::Delete => {}
+                    deleted => deleted.map(|()| self.is_held.set(false))?,
+                }
+            }
             if began.elapsed() >= timeout {
                 return Err(Error::Locked(holder));
             }
@@ -138,28 +162,46 @@ impl Lock<'_> {
         }
     }
 
-    /// Deletes the stale locks that exclude this one, and describes a live one.
+    /// Ends the stale locks that exclude this one, and describes a live one.
     async fn conflict(&self) -> Result<Option<String>> {
         let files = self.archive.list(LOCK, |_| true).await?;
-        // Ages are measured by the storage's clock, so the clocks of the machines do not matter.
-        let now = files.get(&self.name).ok_or(Error::LockLost)?.modified_at;
+        // Ages are measured by the storage's clock if possible, so that the clocks of the machines do not matter.
+        let now = match files.get(&self.name) {
+            Some(own) => own.modified_at,
+            None if self.is_held.get() => return Err(Error::LockLost),
+            None => jiff::Timestamp::now().as_second(),
+        };
+        let is_exclusive = self.name.ends_with(EXCLUSIVE);
+        // Only a prune clears away the locks that have ended, and it stops trying at the first refusal.
+        let mut clears = is_exclusive;
         for (name, file) in files.iter().filter(|(name, _)| **name != self.name) {
-            if !(name.ends_with(EXCLUSIVE) || name.ends_with(SHARED) && self.name.ends_with(EXCLUSIVE)) {
+            if !(name.ends_with(EXCLUSIVE) || name.ends_with(SHARED) && is_exclusive) {
                 continue;
             }
-            let Some(owner) = self.archive.get(LOCK, name, MAX_LOCK_BYTES).await? else { continue };
-            let owner = serde_json::from_slice::<Owner>(&owner).ok();
-            let heartbeat = files.get(&format!("{name}{HEARTBEAT}")).unwrap_or(file);
-            let silence = now - heartbeat.modified_at.max(file.modified_at);
-            if silence < STALE_AFTER_SECONDS && !owner.as_ref().is_some_and(Owner::has_exited) {
-                let owner = owner.map(|owner| format!("process {} on {}", owner.pid, owner.host));
-                return Ok(Some(format!(
-                    "{}, whose lock ends {} minutes after it stops",
-                    owner.unwrap_or_else(|| LOCK.file(name)),
-                    STALE_AFTER_SECONDS / 60
-                )));
+            if files.contains_key(&format!("{name}{ENDED}")) {
+                clears = clears && self.delete(name, &["", HEARTBEAT, ENDED]).await.is_ok();
+                continue;
             }
-            self.remove(name).await?;
+            let heartbeat = files.get(&format!("{name}{HEARTBEAT}")).unwrap_or(file);
+            if now - heartbeat.modified_at.max(file.modified_at) < STALE_AFTER_SECONDS {
+                let owner = match self.archive.get(LOCK, name, MAX_LOCK_BYTES).await? {
+                    Found::Missing => continue,
+                    found => found.present().and_then(|json| serde_json::from_slice::<Owner>(&json).ok()),
+                };
+                if !owner.as_ref().is_some_and(Owner::has_exited) {
+                    let owner = owner.map(|owner| format!("process {} on {}", owner.pid, owner.host));
+                    return Ok(Some(format!(
+                        "{}, whose lock ends {} minutes after it stops",
+                        owner.unwrap_or_else(|| LOCK.file(name)),
+                        STALE_AFTER_SECONDS / 60
+                    )));
+                }
+            }
+            match self.end(name).await {
+                // If its owner has only stalled, the last checks of `create` and `prune` still keep them apart.
+                Err(Error::Storage(_)) => {}
+                ended => ended?,
+            }
         }
         Ok(None)
     }
@@ -168,6 +210,9 @@ impl Lock<'_> {
     async fn keep_alive(&self) -> Error {
         loop {
             sleep(HEARTBEAT_EVERY).await;
+            if !self.is_held.get() {
+                continue;
+            }
             if matches!(self.check().await, Err(Error::LockLost)) {
                 return Error::LockLost;
             }
@@ -175,8 +220,17 @@ impl Lock<'_> {
         }
     }
 
-    async fn remove(&self, name: &str) -> Result<()> {
-        self.archive.delete(LOCK, name).await?;
-        self.archive.delete(LOCK, &format!("{name}{HEARTBEAT}")).await
+    async fn end(&self, name: &str) -> Result<()> {
+        match self.delete(name, &["", HEARTBEAT]).await {
+            Err(Error::Storage(_)) => self.archive.put(LOCK, &format!("{name}{ENDED}"), Vec::new()).await,
+            deleted => deleted,
+        }
+    }
+
+    async fn delete(&self, name: &str, suffixes: &[&str]) -> Result<()> {
+        for suffix in suffixes {
+            self.archive.delete(LOCK, &format!("{name}{suffix}")).await?;
+        }
+        Ok(())
     }
 }

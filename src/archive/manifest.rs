@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 
 use cluster_compat::backup::{Encoder, Verifier};
-use cluster_compat::types::Pin;
+use cluster_compat::types::{ClusterSettings, Pin};
 use jiff::Timestamp;
 use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::scratch::Scratch;
-use crate::storage::{Archive, DAMAGE_MARK, INDEX, Kind, LOCK, MANIFEST, MANIFEST_COPY};
+use crate::storage::{Archive, DAMAGE_MARK, Found, INDEX, Kind, LOCK, MANIFEST, MANIFEST_COPY};
 use crate::{Error, Result};
 
 /// Version of the archive's format.
@@ -24,10 +24,13 @@ pub(crate) const MAX_LINE_BYTES: u64 = 32 << 20;
 /// Upper bound of the size of the first line.
 const MAX_HEADER_BYTES: u64 = 16 << 10;
 
+/// How much of the first line the names of the settings may take.
+const MAX_SETTINGS_BYTES: usize = 8 << 10;
+
 /// The two places of a manifest, in the order in which they are written.
 pub(crate) const COPIES: [Kind; 2] = [MANIFEST, MANIFEST_COPY];
 
-/// The start of a run's ID: its time in UTC. Milliseconds and a random number follow.
+/// The start of a run's ID: its time in UTC. Milliseconds, a random number and the run's line follow.
 const ID_TIME: &str = "%Y%m%d-%H%M%S";
 
 /// The summary of a run.
@@ -41,19 +44,49 @@ pub struct Run {
     pub failed_pins: u64,
     /// The size of the blocks that the run has added.
     pub added_bytes: u64,
+    /// The number of pins whose content the cluster has never had.
+    #[serde(default)]
+    pub never_stored_pins: u64,
+    /// Whether the run may lack pins, because no majority of the cluster has confirmed the pinset.
+    #[serde(default)]
+    pub unconfirmed: bool,
 }
 
-/// The first line: that of the backup, with two more keys.
+impl Run {
+    /// Returns whether the run has left out nothing that the cluster had.
+    pub const fn is_good(&self) -> bool {
+        self.failed_pins == 0 && !self.unconfirmed
+    }
+}
+
+/// The first line: that of the backup, with more keys.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Header {
     ipfs_cluster_backup: u64,
-    peer: String,
-    created_at: String,
+    pub(crate) peer: String,
+    pub(crate) created_at: String,
     pub(crate) warning: String,
     #[serde(default)]
     archive_format: u64,
     #[serde(default)]
     pub(crate) run: Run,
+    /// Whether the cluster has the run in its record.
+    #[serde(default)]
+    pub(crate) recorded: bool,
+    /// The last runs of other lines that the cluster had made or restored too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) includes: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) settings: Option<ClusterSettings>,
+}
+
+impl Header {
+    fn parse(line: &[u8]) -> serde_json::Result<Self> {
+        let mut header: Self = serde_json::from_slice(line)?;
+        // A backup, and a run of an earlier release, has only the warning.
+        header.run.unconfirmed |= !header.warning.is_empty();
+        Ok(header)
+    }
 }
 
 /// The keys that a manifest adds to the JSON of a pin.
@@ -66,6 +99,9 @@ pub(crate) struct Notes {
     /// Why the content is incomplete. Empty if it is complete.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) archive_error: String,
+    /// Whether that is because the cluster has never had the content.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) never_stored: bool,
 }
 
 impl Notes {
@@ -99,8 +135,8 @@ pub(crate) struct Manifest {
     pub(crate) text: Scratch,
 }
 
-/// Returns the ID of a run that begins now. It sorts after `newest` even if a clock is wrong, because `restore` and
-/// `prune` take the last ID for the latest run.
+/// Returns the ID of a run that begins now, without its line. It sorts after `newest` even if a clock is wrong, because
+/// `restore` and `prune` take the last ID for the latest run.
 pub(crate) fn new_id(newest: &str) -> String {
     let next = time_of(newest).and_then(|time| Timestamp::from_millisecond(time.as_millisecond() + 1).ok());
     let now = Timestamp::now().max(next.unwrap_or(Timestamp::MIN));
@@ -136,10 +172,12 @@ pub(crate) async fn ids(archive: &Archive) -> Result<Vec<String>> {
 }
 
 /// Returns the error for an archive without a manifest.
-async fn no_run(archive: &Archive) -> Error {
+pub(crate) async fn no_run(archive: &Archive) -> Error {
     for kind in [LOCK, INDEX] {
-        if archive.list(kind, |_| true).await.is_ok_and(|files| !files.is_empty()) {
-            return Error::Unfinished(archive.location().to_owned());
+        match archive.list(kind, |_| true).await {
+            Ok(files) if files.is_empty() => {}
+            Ok(_) => return Error::Unfinished(archive.location().to_owned()),
+            Err(error) => return error,
         }
     }
     Error::NoArchive(archive.location().to_owned())
@@ -154,22 +192,42 @@ pub async fn ls(archive: &Archive) -> Result<Vec<Result<Run, String>>> {
         for kind in COPIES {
             is_intact = is_intact || Manifest::read_copy(archive, kind, &id).await?.is_ok();
         }
-        runs.push(summary(archive, &id, sizes).await?.filter(|_| is_intact).ok_or(id));
+        runs.push(
+            read_header(archive, &id, sizes).await?.filter(|_| is_intact).map(|header| header.run).ok_or(id),
+        );
     }
     if runs.is_empty() { Err(no_run(archive).await) } else { Ok(runs) }
 }
 
-pub(crate) async fn summary(archive: &Archive, id: &str, sizes: [Option<u64>; 2]) -> Result<Option<Run>> {
+/// Reads the first line of a manifest, without checking the rest.
+pub(crate) async fn read_header(
+    archive: &Archive,
+    id: &str,
+    sizes: [Option<u64>; 2],
+) -> Result<Option<Header>> {
     for (kind, size) in COPIES.into_iter().zip(sizes) {
         let Some(size) = size.filter(|size| *size > 0) else { continue };
-        let start = archive.get_range(kind, id, 0..size.min(MAX_HEADER_BYTES)).await?.unwrap_or_default();
+        let start =
+            archive.get_range(kind, id, 0..size.min(MAX_HEADER_BYTES)).await?.present().unwrap_or_default();
         let line = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        if let Some(header) = serde_json::from_slice::<Header>(line).ok().filter(|header| header.run.id == id)
-        {
-            return Ok(Some(header.run));
+        if let Some(header) = Header::parse(line).ok().filter(|header| header.run.id == id) {
+            return Ok(Some(header));
         }
     }
     Ok(None)
+}
+
+/// Leaves out the names that do not fit into the first line.
+fn shortened(mut settings: ClusterSettings) -> ClusterSettings {
+    let mut n_bytes = 0;
+    for (_, names) in settings.lists() {
+        names.retain(|name| {
+            n_bytes += serde_json::to_string(name).map_or(0, |json| json.len() + 1);
+            n_bytes <= MAX_SETTINGS_BYTES
+        });
+    }
+    settings.partial |= n_bytes > MAX_SETTINGS_BYTES;
+    settings
 }
 
 impl Manifest {
@@ -186,7 +244,7 @@ impl Manifest {
             if let Err(cause) = verifier.check(&line) {
                 return Ok(Err(cause.to_string()));
             }
-            header.get_or_insert_with(|| serde_json::from_slice::<Header>(&line));
+            header.get_or_insert_with(|| Header::parse(&line));
         }
         Ok(match (verifier.finish(), header) {
             (Ok(summary), Some(Ok(header))) => Ok(Self { header, n_pins: summary.n_pins, text }),
@@ -197,10 +255,11 @@ impl Manifest {
 
     /// Reads one copy of a manifest. The inner error says what is wrong with the file.
     pub(crate) async fn read_copy(archive: &Archive, kind: Kind, id: &str) -> Result<Result<Self, String>> {
-        let mut text = Scratch::new(MAX_MEMORY_BYTES);
-        if !archive.download(kind, id, &mut text).await? {
-            return Ok(Err("is missing".into()));
-        }
+        let text = match archive.download(kind, id, MAX_MEMORY_BYTES).await? {
+            Found::Present(text) => text,
+            Found::Missing => return Ok(Err("is missing".into())),
+            Found::Unreadable(fault) => return Ok(Err(fault)),
+        };
         match Self::verify(text)? {
             Ok(Self { header: Header { archive_format, .. }, .. }) if archive_format != FORMAT => {
                 Err(Error::Invalid(format!(
@@ -238,7 +297,8 @@ impl Manifest {
     /// Returns the text of a manifest. `pins` has one line for each pin.
     pub(crate) fn encode(mut header: Header, run: Run, pins: &Scratch) -> Result<Scratch> {
         let warning = header.warning.chars().take(1000).collect();
-        header = Header { archive_format: FORMAT, run, warning, ..header };
+        let settings = header.settings.map(shortened);
+        header = Header { archive_format: FORMAT, run, warning, settings, ..header };
         let first = serde_json::to_vec(&header).map_err(io::Error::other)?;
         let (mut encoder, mut text) = (Encoder::after_header(&first), Scratch::new(MAX_MEMORY_BYTES));
         text.append(&[&first[..], b"\n"].concat())?;

@@ -35,7 +35,7 @@ pub(crate) struct Index {
 
 /// Returns the header of every CAR file. Its root is `bafkqaaa`, which the specification recommends for "no root".
 pub(crate) fn header() -> Bytes {
-    car_header(Cid::new_v1(ipld::RAW, cid::multihash::Multihash::default()))
+    car_header(crate::source::no_pin())
 }
 
 pub(crate) fn new_name() -> String {

@@ -1,4 +1,6 @@
 //! `archive prune`: removes old runs, and the blocks that only they need.
+//!
+//! It frees space before it writes anything, because it is needed most when the storage is full.
 
 use std::time::Duration;
 
@@ -6,12 +8,13 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
 use crate::catalog::{ALL_NEEDED, Catalog, LOST, NEEDED, Pack};
+use crate::lineage::Lines;
 use crate::load::{Purpose, load};
 use crate::lock::{Access, Context, Lock};
 use crate::manifest::{self, COPIES, Manifest};
 use crate::storage::{Archive, CAR, DAMAGE_MARK, DELETION_LIST};
 use crate::walk::{Walk, is_recursive};
-use crate::writer::{self, delete_pack};
+use crate::writer::{self, PACK_BYTES, delete_pack};
 use crate::{Error, Result, pack};
 
 /// A pack is rewritten if at least one in this many of its bytes is no longer needed.
@@ -20,13 +23,18 @@ const REWRITE_RATIO: u64 = 10;
 /// Number of packs that are deleted concurrently.
 const MAX_DELETING: usize = 8;
 
-/// The options of [`prune`]. A run is kept if either rule keeps it, and the newest always is.
-#[derive(Debug, Clone, Copy, Default)]
+/// Maximum size of the blocks that are copied before their old packs are deleted.
+const MAX_REWRITTEN_BYTES: u64 = 4 * PACK_BYTES as u64;
+
+/// The options of [`prune`]. They apply to each line. A run is kept if either rule keeps it, and the last always is.
+#[derive(Debug, Clone, Default)]
 pub struct PruneOptions {
     /// The number of newest runs to keep.
     pub keep_last: usize,
     /// Keeps the runs that are at most this much older than the newest, so that none ages while no new ones are made.
     pub keep_within: Option<Duration>,
+    /// The name of a line whose runs are all removed.
+    pub dropped_line: Option<String>,
     /// Whether to change nothing.
     pub is_dry_run: bool,
 }
@@ -47,43 +55,87 @@ pub struct Pruned {
 }
 
 /// Removes the runs that the options do not keep, and frees their space.
-pub async fn prune(context: &Context<'_>, options: PruneOptions) -> Result<Pruned> {
+pub async fn prune(context: &Context<'_>, options: &PruneOptions) -> Result<Pruned> {
     manifest::ids(context.archive).await?;
     let access = if options.is_dry_run { Access::Read } else { Access::Delete };
     context.locked(access, async |lock| run(context, lock, options).await).await
 }
 
-/// Splits IDs, oldest first, into those to keep and those to remove.
-fn choose(ids: Vec<String>, options: PruneOptions) -> (Vec<String>, Vec<String>) {
-    let millis = |id: &String| manifest::time_of(id).map_or(0, |time| time.as_millisecond());
+/// Returns how many runs of a line the options remove. The IDs are sorted, and the oldest are removed.
+fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
+    if options.keep_last == 0 && options.keep_within.is_none() && options.dropped_line.is_some() {
+        return 0;
+    }
+    let millis = |id: &&String| manifest::time_of(id).map_or(0, |time| time.as_millisecond());
     // A run that a wrong clock has dated in the future must not make all others old.
     let newest = ids.last().map_or(0, millis).min(jiff::Timestamp::now().as_millisecond());
-    let is_old = |id: &&String| {
+    let is_old = |id: &&&String| {
         let age = u128::try_from(newest - millis(id)).unwrap_or(0);
         options.keep_within.is_none_or(|span| age > span.as_millis())
     };
-    let n_removed =
-        ids.iter().take_while(is_old).count().min(ids.len().saturating_sub(options.keep_last.max(1)));
-    (ids[n_removed..].to_vec(), ids[..n_removed].to_vec())
+    ids.iter().take_while(is_old).count().min(ids.len().saturating_sub(options.keep_last.max(1)))
 }
 
-async fn run(context: &Context<'_>, lock: &Lock<'_>, options: PruneOptions) -> Result<Pruned> {
+/// Sorts the runs into those to keep and those to remove.
+async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) -> Result<Pruned> {
+    let (mut pruned, by_name) = (Pruned::default(), lines.by_name());
+    if let Some(name) =
+        options.dropped_line.as_deref().filter(|name| !by_name.contains_key(name) || by_name.len() == 1)
+    {
+        let names: Vec<&str> = by_name.into_keys().collect();
+        return Err(Error::Invalid(format!(
+            "the line {name:?} cannot be dropped: it must be one of several, and the archive has {}",
+            names.join(", ")
+        )));
+    }
+    for (name, ids) in &by_name {
+        if options.dropped_line.as_deref() == Some(*name) {
+            pruned.removed_runs.extend(ids.iter().copied().cloned());
+            continue;
+        }
+        // An unconfirmed run may lack pins, so it does not replace the last confirmed one.
+        let (n_removed, mut has_confirmed) = (n_removed(ids, options), false);
+        for (n, id) in ids.iter().copied().enumerate().rev() {
+            let mut is_kept = n >= n_removed;
+            if !has_confirmed && n_removed > 0 {
+                let is_confirmed =
+                    lines.header(context.archive, id).await?.map(|header| !header.run.unconfirmed);
+                (has_confirmed, is_kept) =
+                    (is_confirmed == Some(true), is_kept || is_confirmed != Some(false));
+            }
+            (if is_kept { &mut pruned.kept_runs } else { &mut pruned.removed_runs }).push(id.clone());
+        }
+    }
+    if by_name.len() > 1 && options.dropped_line.is_none() {
+        let names: Vec<&str> = by_name.into_keys().collect();
+        context.progress.warn(&format!(
+            "each of the lines {} keeps its own runs; --drop-line removes one that is no longer needed",
+            names.join(", ")
+        ));
+    }
+    pruned.kept_runs.sort();
+    pruned.removed_runs.sort();
+    Ok(pruned)
+}
+
+async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> Result<Pruned> {
     let Context { archive, progress, .. } = *context;
-    let (kept_runs, removed_runs) = choose(manifest::ids(archive).await?, options);
+    let lines = Lines::list(archive).await?;
+    let mut pruned = choose(context, &lines, options).await?;
     let earlier_lists = archive.list(DELETION_LIST, pack::is_name).await?;
     let catalog = load(context, Purpose::Read).await?;
-    let mut needed_bytes = vec![0; catalog.packs().len()];
-    progress.begin("Checking runs", kept_runs.len() as u64);
-    for id in &kept_runs {
-        mark(archive, &catalog, id, &mut needed_bytes).await?;
+    let (mut needed_bytes, mut lacks_blocks) = (vec![0; catalog.packs().len()], false);
+    progress.begin("Checking runs", pruned.kept_runs.len() as u64);
+    for id in &pruned.kept_runs {
+        lacks_blocks |= mark(archive, &catalog, id, &mut needed_bytes).await?;
         progress.advance(1, 0);
     }
 
-    let mut pruned = Pruned { kept_runs, removed_runs, ..Pruned::default() };
-    let (mut doomed, mut stays_doomed) = (Vec::new(), false);
-    for (n, (pack, needed)) in catalog.packs().into_iter().zip(needed_bytes).enumerate() {
+    let (mut doomed, mut stays_doomed, packs) = (Vec::new(), false, catalog.packs());
+    for (n, (pack, needed)) in packs.into_iter().zip(needed_bytes).enumerate() {
         let n_bytes = pack.n_bytes.unwrap_or_default();
-        if pack.is_missed {
+        // A file that cannot be read today may still have the last copy of a block.
+        if pack.is_missed || pack.is_unreadable && lacks_blocks {
             progress.warn(&format!(
                 "{} lacks blocks that a run needs; see \"archive verify\"",
                 CAR.file(&pack.name)
@@ -93,36 +145,34 @@ async fn run(context: &Context<'_>, lock: &Lock<'_>, options: PruneOptions) -> R
         }
         let unused = n_bytes.saturating_sub(needed + pack::header().len() as u64);
         if needed == 0 || pack.is_retiring() || unused * REWRITE_RATIO >= n_bytes {
-            doomed.push((n, pack, needed));
+            doomed.push(Doomed { n, pack, needed });
         }
     }
-    if !options.is_dry_run {
-        lock.check().await?;
-        for id in &pruned.removed_runs {
-            for kind in COPIES.into_iter().chain([DAMAGE_MARK]) {
-                archive.delete(kind, id).await?;
-            }
-        }
-        let n_packs = doomed.len();
-        doomed = copy_needed(context, &catalog, doomed).await?;
-        stays_doomed |= doomed.len() < n_packs;
-        delete(context, lock, &doomed).await?;
-        for list in earlier_lists.keys().filter(|_| !stays_doomed) {
-            archive.delete(DELETION_LIST, list).await?;
-        }
-        lock.check().await?;
-        archive.delete_unfinished()?;
+    doomed.sort_by_key(|doomed| doomed.needed);
+    if options.is_dry_run {
+        doomed.iter().for_each(|doomed| pruned.count(doomed));
+        return Ok(pruned);
     }
-    for (_, pack, needed) in &doomed {
-        let Some(n_bytes) = pack.n_bytes else { continue };
-        *(if *needed == 0 { &mut pruned.deleted_files } else { &mut pruned.rewritten_files }) += 1;
-        pruned.freed_bytes += n_bytes.saturating_sub(*needed);
+
+    let sweeper = Sweeper { context, lock, lines: &lines, catalog: &catalog };
+    sweeper.check().await?;
+    archive.delete_unfinished()?;
+    for id in &pruned.removed_runs {
+        for kind in COPIES.into_iter().chain([DAMAGE_MARK]) {
+            archive.delete(kind, id).await?;
+        }
+    }
+    stays_doomed |= !sweeper.sweep(&doomed, &mut pruned).await?;
+    for list in earlier_lists.keys().filter(|_| !stays_doomed) {
+        archive.delete(DELETION_LIST, list).await?;
     }
     Ok(pruned)
 }
 
-/// Flags the blocks that a run needs, and adds their sizes to those of their packs.
-async fn mark(archive: &Archive, catalog: &Catalog, id: &str, needed_bytes: &mut [u64]) -> Result<()> {
+/// Flags the blocks that a run needs, and adds their sizes to those of their packs. Returns whether the archive
+/// lacks one that the cluster once had.
+async fn mark(archive: &Archive, catalog: &Catalog, id: &str, needed_bytes: &mut [u64]) -> Result<bool> {
+    let mut lacks_blocks = false;
     for pin in Manifest::read(archive, id).await?.pins() {
         let (pin, notes) = pin?;
         let flags = if is_recursive(&pin) { NEEDED | ALL_NEEDED } else { NEEDED };
@@ -137,60 +187,132 @@ async fn mark(archive: &Archive, catalog: &Catalog, id: &str, needed_bytes: &mut
                         pin.cid
                     )));
                 }
-                has_gap = true;
+                (has_gap, lacks_blocks) = (true, lacks_blocks || !notes.never_stored);
                 continue;
             };
             if entry.has(LOST) {
                 catalog.on_missed(&entry);
+                lacks_blocks = true;
             } else if !entry.has(NEEDED) {
                 needed_bytes[entry.pack] += u64::from(entry.len);
             }
             catalog.set_flags(&cid, &entry, if has_gap { NEEDED } else { flags })?;
         }
     }
-    Ok(())
+    Ok(lacks_blocks)
 }
 
-/// A pack with its number and the size of its needed blocks.
-type Doomed = (usize, Pack, u64);
-
-/// Copies the needed blocks of packs to new ones, and returns the packs that can now be deleted.
-async fn copy_needed(context: &Context<'_>, catalog: &Catalog, packs: Vec<Doomed>) -> Result<Vec<Doomed>> {
-    context.progress.begin("Rewriting CAR files", packs.len() as u64);
-    let copied = writer::write(context.archive, catalog, async |writer| {
-        let mut copied = Vec::new();
-        for (n, pack, needed) in packs {
-            if needed == 0 || writer.copy_from(n, NEEDED).await? {
-                copied.push((n, pack, needed));
-            } else {
-                context
-                    .progress
-                    .warn(&format!("{} is damaged; see \"archive verify\"", CAR.file(&pack.name)));
-            }
-            context.progress.advance(1, needed);
-        }
-        Ok(copied)
-    });
-    Ok(copied.await?.0)
+/// A pack that is to be deleted.
+struct Doomed {
+    n: usize,
+    pack: Pack,
+    /// The size of its needed blocks.
+    needed: u64,
 }
 
-/// Announces the deletion of packs, and then deletes them. If this process stalls after the check of its lock, a run
-/// that takes over sees the announcement, and does not rely on them.
-async fn delete(context: &Context<'_>, lock: &Lock<'_>, packs: &[Doomed]) -> Result<()> {
-    if packs.is_empty() {
-        return Ok(());
+impl Pruned {
+    fn count(&mut self, Doomed { pack, needed, .. }: &Doomed) {
+        let Some(n_bytes) = pack.n_bytes else { return };
+        *(if *needed == 0 { &mut self.deleted_files } else { &mut self.rewritten_files }) += 1;
+        self.freed_bytes += n_bytes.saturating_sub(*needed);
     }
-    let (archive, list) = (context.archive, pack::new_name());
-    let names: Vec<&str> = packs.iter().map(|(_, pack, _)| pack.name.as_str()).collect();
-    archive.put(DELETION_LIST, &list, names.join("\n")).await?;
-    lock.check().await?;
-    context.progress.begin("Deleting CAR files", packs.len() as u64);
-    let deleting =
-        stream::iter(packs).map(Ok).try_for_each_concurrent(MAX_DELETING, |(_, pack, _)| async move {
-            delete_pack(archive, pack).await.map(|()| context.progress.advance(1, 0))
+}
+
+/// Deletes and rewrites packs.
+struct Sweeper<'a> {
+    context: &'a Context<'a>,
+    lock: &'a Lock<'a>,
+    /// The runs from which the needed blocks were computed.
+    lines: &'a Lines,
+    catalog: &'a Catalog,
+}
+
+impl Sweeper<'_> {
+    /// Fails if another command is running, or has added a run whose needs are unknown.
+    async fn check(&self) -> Result<()> {
+        self.lock.check().await?;
+        let runs = manifest::list(self.context.archive).await?;
+        if runs.keys().all(|id| self.lines.runs.contains_key(id)) { Ok(()) } else { Err(Error::LockLost) }
+    }
+
+    /// Deletes the unneeded packs, and then rewrites the others, a few at a time. `packs` are sorted by their needed
+    /// bytes. Returns whether all of them are gone.
+    async fn sweep(&self, packs: &[Doomed], pruned: &mut Pruned) -> Result<bool> {
+        let Context { archive, progress, .. } = *self.context;
+        if !packs.is_empty() {
+            // Credentials that cannot delete would leave a deletion list, and later runs would store its packs again.
+            archive.delete(CAR, &pack::new_name()).await?;
+        }
+        let (unneeded, mut rest) = packs.split_at(packs.partition_point(|pack| pack.needed == 0));
+        progress.begin("Deleting and rewriting CAR files", packs.len() as u64);
+        self.delete(&unneeded.iter().collect::<Vec<_>>(), pruned).await?;
+        let mut is_complete = true;
+        while !rest.is_empty() {
+            // What has been freed is the only space that is known to exist.
+            let (budget, mut n_bytes) = (pruned.freed_bytes.min(MAX_REWRITTEN_BYTES), 0);
+            let fits = |pack: &&Doomed| {
+                n_bytes += pack.needed;
+                n_bytes <= budget
+            };
+            let (batch, later) = rest.split_at(rest.iter().take_while(fits).count().max(1));
+            let copied = match self.copy_needed(batch).await {
+                Err(Error::Storage(cause)) => {
+                    progress.warn(&format!(
+                        "{} partly used CAR files stay until a later prune can rewrite them: {cause}",
+                        rest.len()
+                    ));
+                    return Ok(false);
+                }
+                copied => copied?,
+            };
+            self.delete(&copied, pruned).await?;
+            (is_complete, rest) = (is_complete && copied.len() == batch.len(), later);
+        }
+        Ok(is_complete)
+    }
+
+    /// Copies the needed blocks of packs to new ones, and returns the packs that can now be deleted.
+    async fn copy_needed<'p>(&self, packs: &'p [Doomed]) -> Result<Vec<&'p Doomed>> {
+        let copied = writer::write(self.context.archive, self.catalog, async |writer| {
+            let mut copied = Vec::new();
+            for doomed in packs {
+                if writer.copy_from(doomed.n, NEEDED).await? {
+                    copied.push(doomed);
+                } else {
+                    let file = CAR.file(&doomed.pack.name);
+                    self.context.progress.warn(&format!("{file} is damaged; see \"archive verify\""));
+                }
+            }
+            Ok(copied)
         });
-    deleting.await?;
-    archive.delete(DELETION_LIST, &list).await
+        Ok(copied.await?.0)
+    }
+
+    /// Announces the deletion of packs, and then deletes them. If this process stalls after its check, a run that takes
+    /// over sees the announcement, and does not rely on them. While there is no space for the announcement, the packs
+    /// are deleted one by one, each right after a check.
+    async fn delete(&self, mut packs: &[&Doomed], pruned: &mut Pruned) -> Result<()> {
+        let (Context { archive, progress, .. }, list) = (self.context, pack::new_name());
+        while !packs.is_empty() {
+            let names: Vec<&str> = packs.iter().map(|doomed| doomed.pack.name.as_str()).collect();
+            let is_announced = match archive.put(DELETION_LIST, &list, names.join("\n")).await {
+                Err(Error::Storage(_)) => false,
+                written => written.map(|()| true)?,
+            };
+            self.check().await?;
+            let (now, later) = packs.split_at(if is_announced { packs.len() } else { 1 });
+            let delete = async |doomed: &&Doomed| {
+                delete_pack(archive, &doomed.pack).await.map(|()| progress.advance(1, 0))
+            };
+            stream::iter(now).map(Ok).try_for_each_concurrent(MAX_DELETING, &delete).await?;
+            now.iter().for_each(|doomed| pruned.count(doomed));
+            if is_announced {
+                archive.delete(DELETION_LIST, &list).await?;
+            }
+            packs = later;
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -205,9 +327,12 @@ mod tests {
             [(0, None, 1), (2, None, 2), (9, None, 4), (0, Some(4), 3), (3, Some(1), 3)]
         {
             let keep_within = days.map(|days: u64| Duration::from_secs(days * 86400));
-            let (kept, removed) =
-                choose(ids.clone(), PruneOptions { keep_last, keep_within, is_dry_run: false });
-            assert_eq!((&removed[..], &kept[..]), ids.split_at(4 - n_kept), "{keep_last} {days:?}");
+            let options = PruneOptions { keep_last, keep_within, ..PruneOptions::default() };
+            assert_eq!(
+                n_removed(&ids.iter().collect::<Vec<_>>(), &options),
+                4 - n_kept,
+                "{keep_last} {days:?}"
+            );
         }
     }
 }

@@ -1,26 +1,29 @@
 //! `archive restore`: sends pins and their content to a running cluster.
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use cluster_compat::client::{self, RestClient};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Pin, PinType, TrackerStatus};
+use cluster_compat::types::{Cid, ContentFormat, Pin, PinType};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use crate::fetch::wait_for_peer;
+use crate::fetch::{BATCH_BLOCKS, in_time, wait_for_peer};
+use crate::lineage::Lines;
 use crate::load::{Purpose, load};
 use crate::lock::{Access, Context};
 use crate::manifest::{self, Manifest, Notes};
-use crate::selection::{Choice, Selection, existing_pin};
-use crate::source::{Source as _, cluster_error};
+use crate::selection::{Choice, Selection};
+use crate::source::{cluster_error, record};
 use crate::storage::Archive;
+use crate::target::Target;
 use crate::upload::Reader;
 use crate::verify::mark_as_damaged;
-use crate::walk::{Walk, find_gap};
-use crate::{Error, Result};
+use crate::walk::{Walk, find_gap, is_recursive};
+use crate::{Result, settings};
 
 /// The pauses before a pin that the peer has refused is sent again.
 const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
@@ -34,39 +37,51 @@ pub struct RestoreOptions {
     pub pins: Vec<String>,
     /// The number of pins that are sent concurrently.
     pub parallel: usize,
+    /// Whether the content of a private cluster may go to one that is not known to be private.
+    pub allows_public: bool,
 }
 
-/// The result of [`restore`]. Each pin is in one of the first four counts.
+/// The result of [`restore`]. Each pin is in one of the first five counts.
 #[derive(Debug, Default, Serialize)]
 pub struct Restored {
     /// Pins whose content was sent.
     pub restored_pins: u64,
-    /// Pins whose content the cluster had. They got the claims that they lacked.
+    /// Pins that the cluster had. They got the claims that they lacked, and corrupt blocks were replaced.
     pub present_pins: u64,
     /// Pins that were left out because they have expired.
     pub expired_pins: u64,
     /// Pins that the cluster refused, or whose content is incomplete.
     pub failed_pins: u64,
+    /// Pins that were restored without content, because the archived cluster never had it.
+    pub never_stored_pins: u64,
     /// Pins that are allocated to fewer peers than their minimum.
     pub under_replicated_pins: u64,
     /// The ID of the run.
     pub run: String,
+    /// See [`Run::unconfirmed`](crate::Run::unconfirmed).
+    pub unconfirmed: bool,
+    /// The names of what the archived cluster had and this one lacks, by their kind.
+    pub lacking: BTreeMap<&'static str, Vec<String>>,
 }
 
 /// The order of the pins.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Phase {
     Content,
-    /// Old versions of published names, and the roots of sharded pins, which need their parts.
-    Dependent,
+    /// The roots of sharded pins, which need their parts.
+    Sharded,
+    /// Older versions of published names, which must not overtake the current ones.
+    OldVersions,
     /// Pins that lack blocks. The daemons search for those for minutes, which would hold up other pins.
     Incomplete,
+    IncompleteSharded,
 }
 
 /// How one attempt for a pin has ended.
 enum Outcome {
     Restored,
     Present,
+    NeverStored,
     Failed(String),
 }
 
@@ -76,9 +91,17 @@ pub async fn restore(
     client: &RestClient,
     options: &RestoreOptions,
 ) -> Result<Restored> {
+    restore_to(context, client, options).await
+}
+
+pub(crate) async fn restore_to(
+    context: &Context<'_>,
+    target: &impl Target,
+    options: &RestoreOptions,
+) -> Result<Restored> {
     manifest::ids(context.archive).await?;
-    client.probe().await?;
-    context.locked(Access::Read, async |_| run(context, client, options).await).await
+    target.probe().await?;
+    context.locked(Access::Read, async |_| run(context, target, options).await).await
 }
 
 /// Calls `visit` with each pin of a run, its name, and the reason why its content was not archived, if there is one.
@@ -98,33 +121,34 @@ pub async fn each_pin(
 }
 
 async fn read_run(archive: &Archive, run: &str) -> Result<Manifest> {
-    let mut ids = manifest::ids(archive).await?;
-    if run == "latest" {
-        ids.drain(..ids.len() - 1);
-    } else {
-        ids.retain(|id| id.starts_with(run));
-    }
-    match &ids[..] {
-        [id] => Manifest::read(archive, id).await,
-        [] => Err(Error::Invalid(format!("the archive has no run {run:?}; see \"archive ls\""))),
-        _ => Err(Error::Invalid(format!("{} runs start with {run:?}; give more of the ID", ids.len()))),
-    }
+    Manifest::read(archive, &Lines::list(archive).await?.find(archive, run).await?).await
 }
 
-async fn run(context: &Context<'_>, client: &RestClient, options: &RestoreOptions) -> Result<Restored> {
-    let manifest = read_run(context.archive, &options.run).await?;
+async fn run(context: &Context<'_>, target: &impl Target, options: &RestoreOptions) -> Result<Restored> {
+    let Context { archive, progress, .. } = *context;
+    let manifest = read_run(archive, &options.run).await?;
+    let (header, own) = (&manifest.header, target.state().await?.map(|state| state.settings));
+    if !options.allows_public {
+        let [old, new] = [&header.settings, &own].map(|settings| settings.as_ref()?.private);
+        settings::check_privacy(old, new, progress)?;
+    }
     let catalog = load(context, Purpose::Read).await?;
-    let selection = Selection::new(client, &catalog, &manifest, &options.pins).await?;
+    let selection = Selection::new(target, &catalog, &manifest, &options.pins).await?;
     let restorer = Restorer {
-        client,
+        target,
         selection,
         reader: Reader { context, catalog: &catalog, damaged: RefCell::default() },
-        counts: RefCell::new(Restored { run: manifest.header.run.id.clone(), ..Restored::default() }),
+        parts: RefCell::default(),
+        awaited: RefCell::default(),
+        counts: RefCell::new(Restored { run: header.run.id.clone(), ..Restored::default() }),
     };
-    context.progress.begin("Restoring pins", restorer.selection.n_pins);
-    for phase in [Phase::Content, Phase::Dependent, Phase::Incomplete] {
-        if phase == Phase::Dependent {
-            restorer.selection.wait_for_current_versions(client).await;
+    progress.begin("Restoring pins", restorer.selection.n_pins);
+    for phase in
+        [Phase::Content, Phase::Sharded, Phase::OldVersions, Phase::Incomplete, Phase::IncompleteSharded]
+    {
+        // Each phase reads the whole manifest, and most runs need only the first.
+        if phase != Phase::Content && !restorer.awaited.borrow().contains(&phase) {
+            continue;
         }
         let visit = |(pin, notes)| restorer.visit(phase, pin, notes);
         stream::iter(manifest.pins()).try_for_each_concurrent(options.parallel, visit).await?;
@@ -132,20 +156,32 @@ async fn run(context: &Context<'_>, client: &RestClient, options: &RestoreOption
     for name in restorer.reader.damaged.take() {
         mark_as_damaged(context, &name).await;
     }
-    Ok(restorer.counts.take())
+    let mut restored = restorer.counts.take();
+    if options.pins.is_empty() {
+        restored.unconfirmed = header.run.unconfirmed;
+        if restored.failed_pins == 0 && !restored.unconfirmed && own.is_some() {
+            record(target, progress, &restored.run, false).await;
+        }
+    }
+    restored.lacking = settings::lacking(header.settings.clone(), own, progress);
+    Ok(restored)
 }
 
-struct Restorer<'a> {
-    client: &'a RestClient,
+struct Restorer<'a, T> {
+    target: &'a T,
     selection: Selection,
     reader: Reader<'a>,
+    /// Whether each shard and cluster DAG that was sent has succeeded.
+    parts: RefCell<HashMap<Cid, bool>>,
+    /// The phases that have pins.
+    awaited: RefCell<HashSet<Phase>>,
     counts: RefCell<Restored>,
 }
 
-impl Restorer<'_> {
+impl<T: Target> Restorer<'_, T> {
     /// Restores a pin if it is wanted and belongs to this phase.
     async fn visit(&self, phase: Phase, mut pin: Pin, notes: Notes) -> Result<()> {
-        let progress = self.reader.context.progress;
+        let (progress, versions) = (self.reader.context.progress, &self.selection.versions);
         tokio::task::coop::consume_budget().await;
         match self.selection.choice(&pin, &notes) {
             Choice::Restore => {}
@@ -157,17 +193,28 @@ impl Restorer<'_> {
             Choice::Expired | Choice::Skip => return Ok(()),
         }
         let gap = find_gap(self.reader.catalog, &pin).await?;
+        let is_current = versions.has_current(&pin);
+        let first_phase = if pin.pin_type == PinType::Meta { Phase::Sharded } else { Phase::Content };
         let own_phase = match gap {
-            Some(_) => Phase::Incomplete,
-            None if pin.pin_type == PinType::Meta || self.selection.is_old_version(&pin) => Phase::Dependent,
-            None => Phase::Content,
+            Some(_) if !is_current && pin.pin_type == PinType::Meta => Phase::IncompleteSharded,
+            Some(_) if !is_current => Phase::Incomplete,
+            _ if versions.has_old(&pin) => Phase::OldVersions,
+            _ => first_phase,
         };
-        if own_phase != phase {
+        self.awaited.borrow_mut().extend([first_phase, own_phase]);
+        // A pin that is current for one name and old for another is sent twice, and counted the second time.
+        if phase != own_phase && !(is_current && phase == first_phase) {
             return Ok(());
         }
-        // A version must have its replicas before it becomes current. An old one stays a target for rollbacks.
-        if phase != Phase::Dependent || !self.selection.is_old_version(&pin) {
-            pin.deactivate_versions();
+        for name in versions.hold_back(&mut pin).into_iter().filter(|_| phase == own_phase) {
+            progress.warn(&format!(
+                "{} is restored as a plain pin, because it is an old version of {name}, whose current one is not restored",
+                pin.cid
+            ));
+        }
+        if notes.never_stored && gap.is_some() {
+            // A cluster takes a pin that is older than itself for one that it may have lost.
+            pin.timestamp = Time::now();
         }
         let mut pauses = PAUSES.into_iter();
         let outcome = loop {
@@ -178,22 +225,48 @@ impl Restorer<'_> {
                 }
                 Err(error) => match pauses.next() {
                     Some(pause) if error.code != 400 => tokio::time::sleep(pause).await,
-                    _ if wait_for_peer(self.client).await? => {}
+                    _ if wait_for_peer(self.target).await? => {}
                     _ => break Outcome::Failed(format!("the peer has refused it: {}", error.message)),
                 },
             }
         };
-        let mut counts = self.counts.borrow_mut();
+        if phase == own_phase {
+            self.count(&pin, &notes, outcome);
+        }
+        Ok(())
+    }
+
+    fn count(&self, pin: &Pin, notes: &Notes, outcome: Outcome) {
+        let (progress, mut counts) = (self.reader.context.progress, self.counts.borrow_mut());
+        if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) {
+            self.parts.borrow_mut().insert(pin.cid, matches!(outcome, Outcome::Restored | Outcome::Present));
+        }
         match outcome {
             Outcome::Restored => counts.restored_pins += 1,
             Outcome::Present => counts.present_pins += 1,
+            Outcome::NeverStored => counts.never_stored_pins += 1,
             Outcome::Failed(cause) => {
-                progress.on_failed_pin(&pin, notes.label(&pin), &cause);
+                progress.on_failed_pin(pin, notes.label(pin), &cause);
                 counts.failed_pins += 1;
             }
         }
         progress.advance(1, 0);
-        Ok(())
+    }
+
+    /// Describes the first part of a sharded pin that has failed, or that the cluster has no pin for.
+    async fn find_missing_part(&self, meta: &Pin) -> Result<Option<String>> {
+        let Some(index) = meta.reference else { return Ok(None) };
+        for part in self.selection.parts_of(self.reader.catalog, index)? {
+            let has_succeeded = self.parts.borrow().get(&part).copied();
+            let is_stored = match has_succeeded {
+                Some(has_succeeded) => has_succeeded,
+                None => self.target.existing_pin(part).await.map_err(cluster_error)?.is_some(),
+            };
+            if !is_stored {
+                return Ok(Some(format!("its part {part} is not restored")));
+            }
+        }
+        Ok(None)
     }
 
     /// Sends a pin once. The inner error is that of a request to the peer.
@@ -207,25 +280,19 @@ impl Restorer<'_> {
             Ok(found) => found,
             Err(error) => return Ok(Err(error)),
         };
-        let is_reshaped =
-            |existing: &Pin| pin.pin_type == PinType::Meta && existing.reference != pin.reference;
-        if !is_present && existing.as_ref().is_some_and(is_reshaped) {
-            let cause = "it was sharded, but the cluster has another kind of pin for it, without all of the content; \
+        let is_sharded = |pin: &Pin| pin.pin_type == PinType::Meta;
+        let is_reshaped = existing
+            .as_ref()
+            .is_some_and(|own| (is_sharded(pin) || is_sharded(own)) && own.reference != pin.reference);
+        if is_reshaped && (!is_present || self.read_back(pin).await?.is_some()) {
+            let cause = "the cluster keeps it in other shards or as another kind of pin, without all of the content; \
                          remove that pin first";
             return Ok(Ok(Outcome::Failed(cause.into())));
         }
-        if existing
-            .as_ref()
-            .is_some_and(|own| own.pin_type == PinType::Meta && own.reference != pin.reference)
-        {
-            self.reader.context.progress.warn(&format!(
-                "the cluster keeps {} in shards that this run does not have; \"audit\" checks them",
-                pin.cid
-            ));
-        }
+        // The content goes even to peers that report it as pinned, because storing a block replaces a corrupt copy.
         let catalog = self.reader.catalog;
         let walks = match pin.pin_type {
-            _ if is_present => Vec::new(),
+            _ if is_reshaped => Vec::new(),
             PinType::Meta => Vec::new(),
             PinType::ClusterDag => {
                 let nodes = self.selection.index_nodes(catalog, pin.cid)?;
@@ -237,31 +304,89 @@ impl Restorer<'_> {
         let (chunks, mut queue) = mpsc::channel(1);
         let car = stream::poll_fn(move |cx| queue.poll_recv(cx)).map(Ok).boxed();
         let sending = async move { self.reader.send(pin.cid, walks, &chunks).await };
-        let request = async { Ok(self.client.restore_archived(pin, car).await) };
+        let request = async { Ok(self.target.write(pin, car).await) };
         let (left_out, written) = futures::try_join!(sending, request)?;
         let finished = async {
-            self.finish(pin, notes, &written?, existing.is_some(), is_present).await?;
-            Ok(match left_out.or(gap) {
-                _ if is_present => Outcome::Present,
-                None => Outcome::Restored,
-                Some(gap) => Outcome::Failed(format!("it is pinned, but its content is incomplete: {gap}")),
-            })
+            let written = written?;
+            self.selection.versions.on_written(&written);
+            self.finish(pin, notes, &written, existing.is_some(), is_present).await
         };
-        Ok(finished.await)
+        if let Err(error) = finished.await {
+            return Ok(Err(error));
+        }
+        if is_reshaped {
+            return Ok(Ok(Outcome::Present));
+        }
+        Ok(Ok(self.judge(pin, notes, left_out.or(gap), is_present).await?))
     }
 
-    /// Returns the cluster's pin, and whether a peer has all the content that the archived pin asks for.
+    /// Decides how a pin that the peer has accepted has fared. `gap` is what the archive could not supply.
+    async fn judge(
+        &self,
+        pin: &Pin,
+        notes: &Notes,
+        mut gap: Option<String>,
+        is_present: bool,
+    ) -> Result<Outcome> {
+        let is_sharded = pin.pin_type == PinType::Meta;
+        let missing_part = if is_sharded { self.find_missing_part(pin).await? } else { None };
+        // A daemon may keep the corrupt copy that it has. The content of a sharded pin is read with its shards.
+        let is_covered = gap.is_none() && matches!(pin.pin_type, PinType::Meta | PinType::ClusterDag);
+        if is_present && !is_covered {
+            match self.read_back(pin).await? {
+                None => gap = None,
+                Some(_) if gap.is_some() => {}
+                Some(fault) => {
+                    return Ok(Outcome::Failed(format!(
+                        "its daemons have kept a damaged block; with Kubo, run \"ipfs repo verify --drop\" and restore it \
+                         again: {fault}"
+                    )));
+                }
+            }
+        }
+        Ok(match gap.or(missing_part) {
+            Some(_) if notes.never_stored => Outcome::NeverStored,
+            Some(gap) => Outcome::Failed(format!("it is pinned, but its content is incomplete: {gap}")),
+            None if is_present => Outcome::Present,
+            None => Outcome::Restored,
+        })
+    }
+
+    /// Returns the cluster's pin, and whether it claims to have all the content that the archived pin asks for.
     async fn look_up(&self, pin: &Pin) -> client::Result<(Option<Pin>, bool)> {
-        let Some(existing) = existing_pin(self.client, pin.cid).await? else { return Ok((None, false)) };
+        let Some(existing) = self.target.existing_pin(pin.cid).await? else { return Ok((None, false)) };
         let is_present = if existing.pin_type == PinType::Meta {
             true
         } else if existing.max_depth == 0 && (pin.max_depth != 0 || pin.pin_type == PinType::Meta) {
             false
         } else {
-            let status = self.client.status(pin.cid, false).await?;
-            status.peer_map.values().any(|info| info.status == TrackerStatus::PINNED)
+            self.target.has_replica(pin.cid).await?
         };
         Ok((Some(existing), is_present))
+    }
+
+    /// Reads the known blocks of a pin through the peer, which hashes them. Describes the first failure.
+    async fn read_back(&self, pin: &Pin) -> Result<Option<String>> {
+        let mut walk = Walk::new(self.reader.catalog, pin.cid, is_recursive(pin), 0);
+        loop {
+            let mut cids = Vec::new();
+            while cids.len() < BATCH_BLOCKS
+                && let Some((cid, _)) = walk.next().await?
+            {
+                cids.push(cid);
+            }
+            if cids.is_empty() {
+                return Ok(None);
+            }
+            let read = async {
+                let mut body = in_time(self.target.read(pin.cid, ContentFormat::Blocks(cids))).await?;
+                while in_time(body.try_next()).await?.is_some() {}
+                client::Result::Ok(())
+            };
+            if let Err(error) = read.await {
+                return Ok(Some(error.message));
+            }
+        }
     }
 
     /// Does what is left after the peer has written a pin.
@@ -273,13 +398,12 @@ impl Restorer<'_> {
         existed: bool,
         is_present: bool,
     ) -> client::Result<()> {
-        if !notes.file_name.is_empty() && (!existed || self.client.file(pin.cid).await?.file.name.is_empty())
-        {
-            self.client.set_file_names(pin.cid, &notes.file_names()).await?;
+        if !notes.file_name.is_empty() {
+            self.target.name_file(pin.cid, &notes.file_names(), !existed).await?;
         }
         if existed && !is_present {
             // Peers that have failed to find the content would wait before they try again.
-            self.client.recover(pin.cid, false).await?;
+            self.target.retry(pin.cid).await?;
         }
         if written.options.expire_at.is_zero() && pin.is_expired_at(Time::now()) && !pin.is_internal() {
             self.reader

@@ -1,21 +1,16 @@
-//! Decides which pins of a run a restore needs, and in which order.
+//! Decides which pins of a run a restore needs.
 
 use std::collections::{HashMap, HashSet};
-use std::time::Duration;
 
-use cluster_compat::api::ClusterApi;
-use cluster_compat::client::RestClient;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PartyKind, Pin, PinType, PublishedName, VersionState, parse_cid};
+use cluster_compat::types::{Cid, PartyKind, Pin, PinType, PublishedName, parse_cid};
 
 use crate::catalog::Catalog;
 use crate::manifest::{Manifest, Notes};
 use crate::source::cluster_error;
+use crate::target::Target;
+use crate::versions::Versions;
 use crate::{Error, Result};
-
-/// How long old versions of published names wait for the current ones.
-const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// What happens to a pin of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,21 +30,9 @@ pub(crate) struct Selection {
     shards: HashSet<Cid>,
     /// For the parts whose sharded pin is known, whether they are needed.
     parts: HashMap<Cid, bool>,
-    /// The current versions of published names.
-    current: HashSet<Cid>,
+    pub(crate) versions: Versions,
     /// The number of pins that are not skipped.
     pub(crate) n_pins: u64,
-}
-
-/// Returns the cluster's pin of a CID.
-pub(crate) async fn existing_pin(
-    client: &RestClient,
-    cid: Cid,
-) -> cluster_compat::client::Result<Option<Pin>> {
-    match client.allocation(cid).await {
-        Err(error) if error.code == 404 => Ok(None),
-        pin => pin.map(Some),
-    }
 }
 
 const fn is_part(pin: &Pin) -> bool {
@@ -59,7 +42,7 @@ const fn is_part(pin: &Pin) -> bool {
 impl Selection {
     /// Fails if one of the `terms` matches no pin.
     pub(crate) async fn new(
-        client: &RestClient,
+        target: &impl Target,
         catalog: &Catalog,
         manifest: &Manifest,
         terms: &[String],
@@ -70,7 +53,7 @@ impl Selection {
             now: Time::now(),
             shards: HashSet::new(),
             parts: HashMap::new(),
-            current: HashSet::new(),
+            versions: Versions::new(&[], &[]),
             n_pins: 0,
         };
         let (mut unmatched, mut sharded, mut published) = (this.terms.clone(), Vec::new(), Vec::new());
@@ -95,23 +78,19 @@ impl Selection {
                 "run {id} has no pin with the CID or name {term:?}; see \"archive ls --run\", or choose another run"
             )));
         }
-        this.current = PublishedName::from_pins(&published)
-            .iter()
-            .filter_map(|name| Some(name.current.as_ref()?.cid))
-            .collect();
+        if !published.is_empty() {
+            this.versions = Versions::new(&published, &target.names().await.map_err(cluster_error)?);
+        }
         for (root, index, choice) in sharded {
             let Some(index) = index else { continue };
             // If the cluster stores the content in another way, nothing would refer to the parts.
             let is_needed = choice == Choice::Restore
-                && existing_pin(client, root)
+                && target
+                    .existing_pin(root)
                     .await
                     .map_err(cluster_error)?
                     .is_none_or(|pin| pin.reference == Some(index));
-            let mut parts = vec![index];
-            for node in this.index_nodes(catalog, index)? {
-                parts.extend(links(catalog, &node)?);
-            }
-            for part in parts {
+            for part in this.parts_of(catalog, index)? {
                 *this.parts.entry(part).or_default() |= is_needed;
             }
         }
@@ -152,26 +131,13 @@ impl Selection {
         if is_wanted { Choice::Restore } else { Choice::Skip }
     }
 
-    /// Returns whether a pin is only an earlier version of a published name, which must not overtake the current one.
-    pub(crate) fn is_old_version(&self, pin: &Pin) -> bool {
-        pin.has_versions() && !self.current.contains(&pin.cid)
-    }
-
-    /// Gives the restored versions of published names time to become current, so that an old one does not meanwhile.
-    pub(crate) async fn wait_for_current_versions(&self, client: &RestClient) {
-        let Some(names) = ClusterApi::names(client).ok().filter(|_| !self.current.is_empty()) else { return };
-        let is_pending = |name: &PublishedName| {
-            name.versions
-                .iter()
-                .any(|one| one.state == VersionState::Pending && self.current.contains(&one.cid))
-        };
-        let wait = async {
-            while names.list().await.is_ok_and(|names| names.iter().any(is_pending)) {
-                tokio::time::sleep(POLL_EVERY).await;
-            }
-        };
-        // If replicas take longer, an old version is better than none.
-        let _ = tokio::time::timeout(ACTIVATION_TIMEOUT, wait).await;
+    /// Returns the CIDs of the pins that a sharded pin needs: its cluster DAG and its shards.
+    pub(crate) fn parts_of(&self, catalog: &Catalog, index: Cid) -> Result<Vec<Cid>> {
+        let (mut parts, nodes) = (vec![index], self.index_nodes(catalog, index)?);
+        for node in &nodes {
+            parts.extend(links(catalog, node)?.into_iter().filter(|link| !nodes.contains(link)));
+        }
+        Ok(parts)
     }
 
     /// Returns the blocks of a cluster DAG, its root last. It has a second level if there are thousands of shards.

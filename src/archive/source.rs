@@ -1,13 +1,13 @@
-//! What `create` needs from a cluster.
+//! What `create` needs from a cluster. A restore needs some of it too.
 
 use bytes::Bytes;
 use cluster_compat::backup::Line;
 use cluster_compat::client::{self, Items, RestClient};
-use cluster_compat::types::{Cid, ContentFormat, ContentPath, FileInfo, FileQuery};
+use cluster_compat::types::{ArchiveState, Cid, ContentFormat, ContentPath, FileInfo, FileQuery};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use crate::{Error, Result};
+use crate::{Error, Progress, Result};
 
 pub(crate) const UNSUPPORTED: &str = "this peer runs the Go implementation or an older release; contact a peer with this release of ipfs-cluster-rs";
 
@@ -21,6 +21,14 @@ pub(crate) trait Source {
     async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>>;
     /// Fails if the peer serves no request at all.
     async fn probe(&self) -> Result<()>;
+    /// Returns what the cluster knows about its archives, or `None` if the peer is too old to keep a record.
+    async fn state(&self) -> Result<Option<ArchiveState>>;
+    /// Adds a run to that record.
+    async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()>;
+    /// Returns whether a peer ID is that of a member, even an offline one.
+    async fn is_member(&self, peer: &str) -> Result<bool>;
+    /// Returns whether a majority of the members is online, which an older CRDT peer does not check for its backups.
+    async fn has_majority(&self) -> Result<bool>;
 }
 
 pub(crate) fn cluster_error(error: client::Error) -> Error {
@@ -47,4 +55,38 @@ impl Source for RestClient {
     async fn probe(&self) -> Result<()> {
         Self::version(self).await.map(drop).map_err(cluster_error)
     }
+
+    async fn state(&self) -> Result<Option<ArchiveState>> {
+        self.archive_state().await.map_err(cluster_error)
+    }
+
+    async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()> {
+        self.record_archive_run(id, is_good).await
+    }
+
+    async fn is_member(&self, peer: &str) -> Result<bool> {
+        let health = self.health_summary().await.map_err(cluster_error)?;
+        Ok(health.peers.iter().any(|member| member.id.to_string() == peer))
+    }
+
+    async fn has_majority(&self) -> Result<bool> {
+        let (summary, offline) =
+            futures::try_join!(self.summary(), self.missing_peers()).map_err(cluster_error)?;
+        Ok(summary.consensus != "crdt" || summary.members > offline.len() as u64)
+    }
+}
+
+/// Returns a root for [`Source::read`] with which the peer searches only its cluster's daemons, and waits for nothing.
+pub(crate) fn no_pin() -> Cid {
+    Cid::new_v1(ipld::RAW, cid::multihash::Multihash::default())
+}
+
+/// Adds a run to the cluster's record, and returns whether that has worked.
+pub(crate) async fn record(source: &impl Source, progress: &dyn Progress, id: &str, is_good: bool) -> bool {
+    let Err(error) = source.record_run(id, is_good).await else { return true };
+    progress.warn(&format!(
+        "the cluster has not recorded this run, which needs the scope write, so it cannot report the archive's age: {}",
+        error.message
+    ));
+    false
 }

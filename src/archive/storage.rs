@@ -9,15 +9,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use object_store::buffered::BufWriter;
+use object_store::client::{HttpConnector, ReqwestConnector};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload};
+use object_store::{GetOptions, ObjectStoreExt as _, PutPayload};
 use tokio::io::AsyncWriteExt as _;
 
 use crate::aws::{self, Env};
+use crate::requests::{self, Failed, Requests};
 use crate::scratch::Scratch;
+use crate::transport::Transport;
 use crate::{Error, Result};
+
+/// Number of pieces in which the rest of an unreadable file is read.
+const SALVAGED_PIECES: u64 = 32;
 
 /// A kind of file: its directory and the end of its name.
 #[derive(Debug, Clone, Copy)]
@@ -51,9 +57,27 @@ pub(crate) struct Listed {
     pub(crate) modified_at: i64,
 }
 
+/// The result of reading a file.
+pub(crate) enum Found<T> {
+    Present(T),
+    Missing,
+    /// The storage works, but cannot read this file. The text says so with the cause, and follows the file's name.
+    Unreadable(String),
+}
+
+impl<T> Found<T> {
+    /// Returns the content, for a caller that has another source for a file that is missing or unreadable.
+    pub(crate) fn present(self) -> Option<T> {
+        match self {
+            Self::Present(content) => Some(content),
+            Self::Missing | Self::Unreadable(_) => None,
+        }
+    }
+}
+
 /// The location of an archive.
 pub struct Archive {
-    store: Arc<dyn ObjectStore>,
+    requests: Requests,
     location: String,
     dir: Option<PathBuf>,
     secrets: Vec<String>,
@@ -63,6 +87,15 @@ impl Archive {
     /// Opens a directory or `s3://BUCKET/PREFIX`. A missing directory is created if `creates` is set. Performs blocking
     /// I/O.
     pub fn open(location: &str, creates: bool, env: Env<'_>) -> Result<Self> {
+        Self::open_with(location, creates, env, ReqwestConnector::default())
+    }
+
+    pub(crate) fn open_with(
+        location: &str,
+        creates: bool,
+        env: Env<'_>,
+        http: impl HttpConnector,
+    ) -> Result<Self> {
         // A remote location of another tool, such as `sftp:host:/path`, must not become a local directory.
         let scheme =
             location.split_once(':').filter(|(scheme, rest)| !scheme.contains('/') || rest.starts_with("//"));
@@ -79,9 +112,12 @@ impl Archive {
             ));
         };
         let (builder, secrets) = aws::configure(bucket, env).map_err(Error::Invalid)?;
-        let bucket = builder.build().map_err(|cause| Error::Storage(redact(&cause.to_string(), &secrets)))?;
+        let bucket = builder
+            .with_http_connector(Transport(http))
+            .build()
+            .map_err(|cause| Error::Storage(redact(&cause.to_string(), &secrets)))?;
         Ok(Self {
-            store: Arc::new(PrefixStore::new(bucket, prefix)),
+            requests: Requests::new(Arc::new(PrefixStore::new(bucket, prefix))),
             location: location.to_owned(),
             dir: None,
             secrets,
@@ -103,28 +139,36 @@ impl Archive {
         }
         let store = LocalFileSystem::new_with_prefix(&dir).map_err(|cause| failed(&cause))?.with_fsync(true);
         Ok(Self {
-            store: Arc::new(store),
+            requests: Requests::new(Arc::new(store)),
             location: location.to_owned(),
             dir: Some(dir),
             secrets: Vec::new(),
         })
     }
 
+    /// Sets the function that tells the user why a command waits for the storage.
+    #[must_use]
+    pub fn warn_with(mut self, warn: impl Fn(&str) + 'static) -> Self {
+        let secrets = self.secrets.clone();
+        self.requests.warn =
+            Box::new(move |cause| warn(&requests::waiting(&redact(&cause.to_string(), &secrets))));
+        self
+    }
+
     pub(crate) fn location(&self) -> &str {
         &self.location
     }
 
-    fn failed(&self, doing: &str, file: &str, cause: &dyn std::fmt::Display) -> Error {
-        let cause = redact(&cause.to_string(), &self.secrets);
-        Error::Storage(format!("cannot {doing} {file} in {}: {cause}", self.location))
+    fn describe(&self, doing: &str, file: &str, cause: &dyn std::fmt::Display) -> String {
+        format!("cannot {doing} {file} in {}: {}", self.location, redact(&cause.to_string(), &self.secrets))
     }
 
-    /// Turns a missing file into `None`.
-    fn found<T>(&self, kind: Kind, name: &str, result: object_store::Result<T>) -> Result<Option<T>> {
-        match result {
-            Ok(value) => Ok(Some(value)),
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
-            Err(cause) => Err(self.failed("read", &kind.file(name), &cause)),
+    fn failed(&self, doing: &str, file: &str, failure: Failed) -> Error {
+        match failure {
+            Failed::Outage(cause) => Error::Outage(self.describe(doing, file, &cause)),
+            Failed::Missing(cause) | Failed::Unreadable(cause) | Failed::Refused(cause) => {
+                Error::Storage(self.describe(doing, file, &cause))
+            }
         }
     }
 
@@ -134,67 +178,134 @@ impl Archive {
         kind: Kind,
         is_valid: fn(&str) -> bool,
     ) -> Result<BTreeMap<String, Listed>> {
-        let (mut files, mut found) = (self.store.list(Some(&Path::from(kind.0))), BTreeMap::new());
-        while let Some(file) = files.try_next().await.map_err(|cause| self.failed("list", kind.0, &cause))? {
-            let name = file.location.filename().and_then(|name| name.strip_suffix(kind.1));
-            if let Some(name) = name.filter(|name| is_valid(name) && kind.path(name) == file.location) {
-                let listed = Listed { n_bytes: file.size, modified_at: file.last_modified.timestamp() };
-                found.insert(name.to_owned(), listed);
+        let listing = self.requests.run(None, async |_| {
+            let (mut files, mut found) =
+                (self.requests.store.list(Some(&Path::from(kind.0))), BTreeMap::new());
+            while let Some(file) = files.try_next().await? {
+                let name = file.location.filename().and_then(|name| name.strip_suffix(kind.1));
+                if let Some(name) = name.filter(|name| is_valid(name) && kind.path(name) == file.location) {
+                    let listed = Listed { n_bytes: file.size, modified_at: file.last_modified.timestamp() };
+                    found.insert(name.to_owned(), listed);
+                }
             }
+            Ok(found)
+        });
+        let found = listing.await.map_err(|failure| self.failed("list", kind.0, failure))?;
+        if let Some((name, _)) = found.iter().rfind(|(_, file)| file.n_bytes > 0) {
+            self.requests.add_probe(kind.path(name));
         }
         Ok(found)
     }
 
-    pub(crate) async fn exists(&self, kind: Kind, name: &str) -> Result<bool> {
-        Ok(self.found(kind, name, self.store.head(&kind.path(name)).await)?.is_some())
+    /// Starts to read a file or a part of it, and lets `receive` take the content.
+    async fn read<T>(
+        &self,
+        (kind, name): (Kind, &str),
+        range: Option<Range<u64>>,
+        receive: impl AsyncFn(object_store::GetResult) -> object_store::Result<T>,
+    ) -> Result<Found<T>> {
+        let path = kind.path(name);
+        let read = self.requests.run(Some(&path), async |has_begun| {
+            let options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
+            let file = self.requests.store.get_opts(&path, options).await?;
+            has_begun.set(true);
+            receive(file).await
+        });
+        match read.await {
+            Ok(content) => Ok(Found::Present(content)),
+            Err(Failed::Missing(_)) => Ok(Found::Missing),
+            Err(Failed::Unreadable(cause)) => Ok(Found::Unreadable(format!(
+                "cannot be read ({})",
+                redact(&cause.to_string(), &self.secrets)
+            ))),
+            Err(failure) => Err(self.failed("read", &kind.file(name), failure)),
+        }
     }
 
     /// Reads a file. One with more than `max_bytes` counts as empty.
-    pub(crate) async fn get(&self, kind: Kind, name: &str, max_bytes: u64) -> Result<Option<Bytes>> {
-        let read = async {
-            let file = self.store.get(&kind.path(name)).await?;
+    pub(crate) async fn get(&self, kind: Kind, name: &str, max_bytes: u64) -> Result<Found<Bytes>> {
+        self.read((kind, name), None, async |file| {
             if file.meta.size > max_bytes { Ok(Bytes::new()) } else { file.bytes().await }
-        };
-        self.found(kind, name, read.await)
+        })
+        .await
     }
 
     /// Reads a part of a file. The range must start within the file.
-    pub(crate) async fn get_range(&self, kind: Kind, name: &str, range: Range<u64>) -> Result<Option<Bytes>> {
-        self.found(kind, name, self.store.get_range(&kind.path(name), range).await)
+    pub(crate) async fn get_range(&self, kind: Kind, name: &str, range: Range<u64>) -> Result<Found<Bytes>> {
+        self.read((kind, name), Some(range), async |file| file.bytes().await).await
     }
 
-    /// Appends a file of any size to `out`. Returns whether the file exists.
-    pub(crate) async fn download(&self, kind: Kind, name: &str, out: &mut Scratch) -> Result<bool> {
-        let Some(file) = self.found(kind, name, self.store.get(&kind.path(name)).await)? else {
-            return Ok(false);
-        };
-        let mut chunks = file.into_stream();
-        while let Some(chunk) = self.found(kind, name, chunks.try_next().await)?.flatten() {
-            out.append(&chunk)?;
-        }
-        Ok(true)
+    /// Reads a part of an unreadable file in pieces, because a bad sector spares the rest. A piece that fails is zeros.
+    pub(crate) async fn salvage(&self, kind: Kind, name: &str, range: Range<u64>) -> Result<Bytes> {
+        let step = (range.end - range.start).div_ceil(SALVAGED_PIECES).max(1);
+        let pieces = range.clone().step_by(step as usize).map(|start| async move {
+            let end = range.end.min(start + step);
+            let mut piece =
+                self.get_range(kind, name, start..end).await?.present().unwrap_or_default().to_vec();
+            piece.resize((end - start) as usize, 0);
+            Ok::<_, Error>(piece)
+        });
+        Ok(futures::StreamExt::buffered(futures::stream::iter(pieces), 8).try_concat().await?.into())
+    }
+
+    /// Reads a file of any size, of which at most `max_memory_bytes` stay in memory.
+    pub(crate) async fn download(
+        &self,
+        kind: Kind,
+        name: &str,
+        max_memory_bytes: u64,
+    ) -> Result<Found<Scratch>> {
+        let read = self.read((kind, name), None, async |file| {
+            let (mut chunks, mut out) = (file.into_stream(), Scratch::new(max_memory_bytes));
+            while let Some(chunk) = chunks.try_next().await? {
+                if let Err(cause) = out.append(&chunk) {
+                    return Ok(Err(cause));
+                }
+            }
+            Ok(Ok(out))
+        });
+        Ok(match read.await? {
+            Found::Present(content) => Found::Present(content?),
+            Found::Missing => Found::Missing,
+            Found::Unreadable(fault) => Found::Unreadable(fault),
+        })
     }
 
     pub(crate) async fn put(&self, kind: Kind, name: &str, content: impl Into<PutPayload>) -> Result<()> {
-        let written = self.store.put(&kind.path(name), content.into()).await;
-        written.map(drop).map_err(|cause| self.failed("write", &kind.file(name), &cause))
+        let (path, content) = (kind.path(name), content.into());
+        let written =
+            self.requests.run(None, async |_| self.requests.store.put(&path, content.clone()).await);
+        written.await.map(drop).map_err(|failure| self.failed("write", &kind.file(name), failure))
     }
 
     /// Writes a file of any size.
     pub(crate) async fn upload(&self, kind: Kind, name: &str, content: &Scratch) -> Result<()> {
-        let failed = |cause: &dyn std::fmt::Display| self.failed("write", &kind.file(name), cause);
-        let mut writer = BufWriter::new(Arc::clone(&self.store), kind.path(name)).with_max_concurrency(2);
-        for chunk in content.chunks() {
-            writer.put(chunk?.into()).await.map_err(|cause| failed(&cause))?;
-        }
-        writer.shutdown().await.map_err(|cause| failed(&cause))
+        let written = self.requests.run(None, async |_| {
+            let store = Arc::clone(&self.requests.store);
+            let mut writer = BufWriter::new(store, kind.path(name)).with_max_concurrency(2);
+            for chunk in content.chunks() {
+                match chunk {
+                    Ok(chunk) => writer.put(chunk.into()).await?,
+                    Err(cause) => return Ok(Err(cause)),
+                }
+            }
+            // The writer wraps the error of the storage.
+            let unwrap = |cause: std::io::Error| {
+                cause.downcast().unwrap_or_else(|cause| object_store::Error::Generic {
+                    store: "upload",
+                    source: cause.into(),
+                })
+            };
+            writer.shutdown().await.map(Ok).map_err(unwrap)
+        });
+        Ok(written.await.map_err(|failure| self.failed("write", &kind.file(name), failure))??)
     }
 
     /// Deletes a file if it exists.
     pub(crate) async fn delete(&self, kind: Kind, name: &str) -> Result<()> {
-        match self.store.delete(&kind.path(name)).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(cause) => Err(self.failed("delete", &kind.file(name), &cause)),
+        match self.requests.run(None, async |_| self.requests.store.delete(&kind.path(name)).await).await {
+            Ok(()) | Err(Failed::Missing(_)) => Ok(()),
+            Err(failure) => Err(self.failed("delete", &kind.file(name), failure)),
         }
     }
 
@@ -210,7 +321,7 @@ impl Archive {
                     .is_some_and(|(name, n)| name.ends_with(suffix) && n.parse::<u64>().is_ok())
                 {
                     std::fs::remove_file(file.path())
-                        .map_err(|cause| self.failed("delete", &name, &cause))?;
+                        .map_err(|cause| Error::Storage(self.describe("delete", &name, &cause)))?;
                 }
             }
         }

@@ -1,4 +1,10 @@
-//! Tests `create`, `verify` and `prune` against a fake cluster, with packs of 4 KiB. `tests/it/archive.rs` restores.
+//! Tests the commands against a fake cluster, with packs of 4 KiB. The tests in this file use a directory.
+
+mod bucket;
+mod cluster;
+mod faults;
+mod histories;
+mod lines;
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -7,19 +13,20 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use cluster_compat::backup::{Encoder, Line};
-use cluster_compat::client::{self, Items};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, ContentFormat, FileInfo, PeerId, Pin};
-use futures::stream::BoxStream;
-use futures::{StreamExt as _, stream};
+use cluster_compat::types::{ArchiveState, Cid, Pin};
 use ipld::Value;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::block::{Block, car_header};
+use self::bucket::Bucket;
+use crate::block::Block;
 use crate::create::create_from;
-use crate::source::Source;
-use crate::{Archive, Context, CreateOptions, Error, Progress, PruneOptions, Pruned, Result, Run};
+use crate::restore::restore_to;
+use crate::{
+    Archive, Context, CreateOptions, Error, Progress, PruneOptions, Pruned, RestoreOptions, Restored, Result,
+    Run,
+};
+
+const OPTIONS: CreateOptions = CreateOptions { parallel: 4, allows_empty: false, requires_existing: false };
 
 fn block(codec: u64, data: &[u8]) -> Block {
     Block::new(&Cid::new_v1(codec, ipld::hash::digest(0x12, 32, data).unwrap()), data).unwrap()
@@ -39,8 +46,13 @@ pub(crate) fn node(links: &[Cid]) -> Block {
 
 /// A cluster and an archive.
 struct World {
-    dir: tempfile::TempDir,
-    archive: Archive,
+    dir: std::rc::Rc<tempfile::TempDir>,
+    /// The storage, unless it is the directory.
+    bucket: Option<Bucket>,
+    /// `None` for a peer of an earlier release.
+    state: RefCell<Option<ArchiveState>>,
+    /// The warning in its backups.
+    warning: RefCell<String>,
     blocks: RefCell<HashMap<Cid, Bytes>>,
     pins: RefCell<Vec<Pin>>,
     n_sent: Cell<usize>,
@@ -49,45 +61,6 @@ struct World {
     permits: Semaphore,
     stalled: Notify,
     reports: RefCell<String>,
-}
-
-impl Source for World {
-    fn pinset(&self) -> BoxStream<'_, Result<Line>> {
-        let (mut encoder, header) = Encoder::begin(PeerId::random(), Time::now(), String::new()).unwrap();
-        let mut lines = vec![header];
-        lines.extend(self.pins.borrow().iter().map(|pin| encoder.pin(pin).unwrap()));
-        lines.push(encoder.finish().unwrap());
-        stream::iter(lines).map(Ok).boxed()
-    }
-
-    fn file_names(&self) -> BoxStream<'_, Result<(Cid, FileInfo)>> {
-        let file = FileInfo { name: "a \"file\"".to_owned(), ..FileInfo::default() };
-        let names: Vec<_> = self.pins.borrow().iter().map(|pin| Ok((pin.cid, file.clone()))).collect();
-        stream::iter(names).boxed()
-    }
-
-    async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>> {
-        let absent = || client::Error { code: 404, message: "no daemon has it".into() };
-        let cids = match format {
-            ContentFormat::Blocks(cids) if cids == [root] || !self.has_only_go_holders.get() => cids,
-            ContentFormat::Car if self.has_only_go_holders.get() => {
-                self.blocks.borrow().keys().copied().collect()
-            }
-            _ => return Err(absent()),
-        };
-        if self.permits.available_permits() == 0 {
-            self.stalled.notify_one();
-        }
-        self.permits.acquire().await.unwrap().forget();
-        self.n_sent.set(self.n_sent.get() + cids.len());
-        let section = |cid| self.blocks.borrow().get(cid).cloned().ok_or_else(absent);
-        let chunks: Vec<_> = [Ok(car_header(root))].into_iter().chain(cids.iter().map(section)).collect();
-        Ok(stream::iter(chunks).boxed())
-    }
-
-    async fn probe(&self) -> Result<()> {
-        Ok(())
-    }
 }
 
 impl Progress for World {
@@ -110,10 +83,24 @@ impl Progress for World {
 
 impl World {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        Self::with(tempfile::tempdir().unwrap().into(), None)
+    }
+
+    fn on(bucket: &Bucket) -> Self {
+        Self { bucket: Some(bucket.clone()), ..Self::new() }
+    }
+
+    /// Returns an empty cluster with the same peer ID and the same archive.
+    fn successor(&self) -> Self {
+        Self::with(self.dir.clone(), self.bucket.clone())
+    }
+
+    fn with(dir: std::rc::Rc<tempfile::TempDir>, bucket: Option<Bucket>) -> Self {
         Self {
-            archive: Archive::open(dir.path().to_str().unwrap(), true, &|_| None).unwrap(),
             dir,
+            bucket,
+            state: RefCell::new(Some(ArchiveState::default())),
+            warning: RefCell::default(),
             blocks: RefCell::default(),
             pins: RefCell::default(),
             n_sent: Cell::default(),
@@ -143,17 +130,32 @@ impl World {
         self.pins.replace(cids.iter().map(|cid| Pin::new(*cid)).collect());
     }
 
-    fn context(&self) -> Context<'_> {
-        Context {
-            archive: &self.archive,
-            progress: self,
-            lock_timeout: Duration::ZERO,
-            stop: Default::default(),
-        }
+    fn cids(&self) -> Vec<Cid> {
+        self.pins.borrow().iter().map(|pin| pin.cid).collect()
+    }
+
+    /// Opens the archive, as each command does.
+    fn archive(&self) -> Archive {
+        let in_dir = || Archive::open(self.dir.path().to_str().unwrap(), true, &|_| None).unwrap();
+        self.bucket.as_ref().map_or_else(in_dir, Bucket::open)
+    }
+
+    fn context<'a>(&'a self, archive: &'a Archive) -> Context<'a> {
+        Context { archive, progress: self, lock_timeout: Duration::ZERO, stop: Default::default() }
     }
 
     async fn create(&self) -> Result<Run> {
-        create_from(&self.context(), self, CreateOptions { parallel: 4, allows_empty: false }).await
+        create_from(&self.context(&self.archive()), self, OPTIONS).await
+    }
+
+    async fn restore(&self, run: &str, pins: &[Cid]) -> Result<Restored> {
+        let pins = pins.iter().map(Cid::to_string).collect();
+        let options = RestoreOptions { run: run.into(), pins, parallel: 4, allows_public: false };
+        restore_to(&self.context(&self.archive()), self, &options).await
+    }
+
+    async fn prune_with(&self, options: PruneOptions) -> Result<Pruned> {
+        crate::prune(&self.context(&self.archive()), &options).await
     }
 
     /// Makes a complete run, and returns the number of blocks that it has transferred.
@@ -166,12 +168,12 @@ impl World {
     /// Returns the numbers of damaged files and pins.
     async fn verify(&self) -> (u64, u64) {
         self.reports.take();
-        let verified = crate::verify(&self.context()).await.unwrap();
+        let verified = crate::verify(&self.context(&self.archive())).await.unwrap();
         (verified.damaged_files, verified.damaged_pins)
     }
 
     async fn prune(&self, is_dry_run: bool) -> Result<Pruned> {
-        crate::prune(&self.context(), PruneOptions { keep_last: 1, keep_within: None, is_dry_run }).await
+        self.prune_with(PruneOptions { keep_last: 1, is_dry_run, ..PruneOptions::default() }).await
     }
 
     fn files(&self, dir: &str) -> Vec<PathBuf> {
@@ -212,7 +214,7 @@ async fn run_transfers_only_the_blocks_that_the_archive_lacks() {
     world.set_pins(&[world.directory(0..101), direct]);
     assert_eq!(world.n_transferred().await, 1 + 4 + 3);
     assert_eq!(world.verify().await, (0, 0));
-    assert_eq!(crate::ls(&world.archive).await.unwrap().len(), 3);
+    assert_eq!(crate::ls(&world.archive()).await.unwrap().len(), 3);
 
     world.set_pins(&[]);
     assert!(matches!(world.create().await, Err(Error::Invalid(text)) if text.contains("--allow-empty")));
@@ -254,7 +256,7 @@ async fn pin_that_only_go_peers_hold_is_read_as_a_whole() {
 async fn interrupted_run_is_not_listed_and_resumes() {
     let world = World::new();
     world.set_pins(&[world.directory(0..100)]);
-    assert!(matches!(crate::ls(&world.archive).await, Err(Error::NoArchive(_))));
+    assert!(matches!(crate::ls(&world.archive()).await, Err(Error::NoArchive(_))));
     world.stall_after(5);
     let is_stuck = async {
         while world.files("cars").len() < 20 {
@@ -265,7 +267,7 @@ async fn interrupted_run_is_not_listed_and_resumes() {
         run = world.create() => panic!("{run:?}"),
         () = is_stuck => {}
     }
-    assert!(matches!(crate::ls(&world.archive).await, Err(Error::Unfinished(_))));
+    assert!(matches!(crate::ls(&world.archive()).await, Err(Error::Unfinished(_))));
     assert!(matches!(world.prune(false).await, Err(Error::Unfinished(_))));
     world.stall_after(1 << 20);
     assert!((1..401 - 40).contains(&world.n_transferred().await));
@@ -293,7 +295,7 @@ async fn damage_to_any_file_is_found_and_healed_by_the_next_run() {
                 assert_eq!((n_files, n_pins > 0), (1, dir == "cars"), "{dir} {damage}");
             }
             assert!(
-                dir == "index" || crate::has_known_damage(&world.archive).await.unwrap(),
+                dir == "index" || crate::has_known_damage(&world.archive()).await.unwrap(),
                 "{dir} {damage}"
             );
             assert!(world.reports.take().contains(file.file_name().unwrap().to_str().unwrap()));
@@ -309,14 +311,14 @@ async fn run_that_verify_has_found_unreadable_is_not_listed_as_intact() {
     let world = World::new();
     world.set_pins(&[world.file(1)]);
     world.create().await.unwrap();
-    assert!(!crate::has_known_damage(&world.archive).await.unwrap());
+    assert!(!crate::has_known_damage(&world.archive()).await.unwrap());
     for (dir, is_readable) in [("runs", true), ("copies", false)] {
         let file = world.files(dir).remove(0);
         let bytes = fs::read(&file).unwrap();
         fs::write(&file, &bytes[..bytes.len() - 20]).unwrap();
         world.verify().await;
-        assert_eq!(crate::ls(&world.archive).await.unwrap()[0].is_ok(), is_readable);
-        assert!(crate::has_known_damage(&world.archive).await.unwrap());
+        assert_eq!(crate::ls(&world.archive()).await.unwrap()[0].is_ok(), is_readable);
+        assert!(crate::has_known_damage(&world.archive()).await.unwrap());
     }
 }
 
@@ -344,13 +346,14 @@ async fn prune_frees_what_only_removed_runs_need() {
 async fn run_with_a_date_in_the_future_displaces_no_other_run() {
     let world = World::new();
     world.set_pins(&[world.file(0)]);
-    let (first, future) = (world.create().await.unwrap().id, "29990101-000000.000-0000");
+    let first = world.create().await.unwrap().id;
+    let future = format!("29990101-000000.000-0000-{}", crate::line_of(&first));
     fs::copy(&world.files("runs")[0], world.dir.path().join(format!("runs/{future}.jsonl"))).unwrap();
     let latest = world.create().await.unwrap().id;
     assert!(world.reports.take().contains("check the clock"));
     let options = PruneOptions { keep_within: Some(Duration::from_secs(3600)), ..PruneOptions::default() };
-    let pruned = crate::prune(&world.context(), options).await.unwrap();
-    assert_eq!(pruned.kept_runs, [first, future.to_owned(), latest]);
+    let pruned = world.prune_with(options).await.unwrap();
+    assert_eq!(pruned.kept_runs, [first, future, latest]);
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use crate::block::{self, Block, car_header};
 use crate::catalog::{Catalog, Entry, LOST};
 use crate::lock::Context;
-use crate::storage::CAR;
+use crate::storage::{CAR, Found};
 use crate::walk::{Walk, describe_lost};
 use crate::{Error, Result};
 
@@ -24,6 +24,9 @@ const MAX_GAP_BYTES: u32 = 16 << 10;
 
 /// Number of concurrent requests for one batch.
 const MAX_READING: usize = 8;
+
+/// Number of blocks that are read one by one if the storage cannot read them together.
+const MAX_SINGLE_READS: usize = 32;
 
 /// Reads content for a restore.
 pub(crate) struct Reader<'a> {
@@ -94,16 +97,33 @@ impl Reader<'_> {
             let start = entries().map(|entry| entry.offset).min().unwrap_or_default();
             let end = entries().map(|entry| entry.offset + entry.len).max().unwrap_or_default();
             let name = self.catalog.pack(batch[group[0]].1.pack).name.clone();
-            let bytes = self.context.archive.get_range(CAR, &name, start.into()..end.into()).await?;
-            let (bytes, mut sections) = (bytes.unwrap_or_default(), Vec::new());
+            let (archive, range, mut sections) =
+                (self.context.archive, u64::from(start)..end.into(), Vec::new());
+            let (bytes, mut n_single_reads) = match archive.get_range(CAR, &name, range.clone()).await? {
+                Found::Unreadable(_) if group.len() > MAX_SINGLE_READS => {
+                    (archive.salvage(CAR, &name, range).await?, MAX_SINGLE_READS)
+                }
+                Found::Unreadable(_) if group.len() > 1 => (Bytes::new(), MAX_SINGLE_READS),
+                found => (found.present().unwrap_or_default(), 0),
+            };
             for &n in group {
                 let (cid, entry) = &batch[n];
+                let verify = async |section: Bytes| {
+                    Block::verify_in_background(section).await.ok().filter(|block| block.is(cid))
+                };
                 let section =
                     bytes.get((entry.offset - start) as usize..(entry.offset - start + entry.len) as usize);
-                match Block::verify_in_background(Bytes::copy_from_slice(section.unwrap_or_default())).await {
-                    Ok(block) if block.is(cid) => sections.push((n, block.section)),
-                    _ => drop(self.damaged.borrow_mut().insert(name.clone())),
+                let mut block = verify(Bytes::copy_from_slice(section.unwrap_or_default())).await;
+                if block.is_none() {
+                    self.damaged.borrow_mut().insert(name.clone());
                 }
+                if block.is_none() && n_single_reads > 0 {
+                    n_single_reads -= 1;
+                    let own = u64::from(entry.offset)..u64::from(entry.offset + entry.len);
+                    block =
+                        verify(archive.get_range(CAR, &name, own).await?.present().unwrap_or_default()).await;
+                }
+                sections.extend(block.map(|block| (n, block.section)));
             }
             Ok::<_, Error>(sections)
         };

@@ -54,7 +54,7 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
         for pin in intact.iter().flat_map(Manifest::pins) {
             let (pin, notes) = pin?;
             if !notes.archive_error.is_empty() {
-                n_never_archived += 1;
+                n_never_archived += u64::from(!notes.never_stored);
             } else if let Some(gap) = find_gap(&catalog, &pin).await? {
                 progress.on_failed_pin(&pin, notes.label(&pin), &format!("in run {id}, {gap}"));
                 verified.damaged_pins += 1;
@@ -78,7 +78,7 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
             marks.push(pack.name.clone());
         }
         if pack.n_bytes.is_some() && !pack.has_index {
-            report(INDEX.file(&pack.name), "is missing or has changed");
+            report(INDEX.file(&pack.name), "is missing, cannot be read or has changed");
         }
         if let Some(damage) = &pack.damage {
             report(CAR.file(&pack.name), damage);

@@ -8,14 +8,14 @@ use object_store::PutPayload;
 use tokio::sync::mpsc;
 
 use crate::block::Block;
-use crate::catalog::{Catalog, Pack};
-use crate::load::{read_car, read_index};
+use crate::catalog::{Catalog, LOST, Pack};
+use crate::load::{Car, read_car, read_index};
 use crate::pack::{self, Index};
 use crate::storage::{Archive, CAR, DAMAGE_MARK, INDEX};
 use crate::{Error, Result};
 
 /// Size at which a pack is full. It is the unit of retries and of rewriting.
-const PACK_BYTES: u32 = if cfg!(test) { 4 << 10 } else { 16 << 20 };
+pub(crate) const PACK_BYTES: u32 = if cfg!(test) { 4 << 10 } else { 16 << 20 };
 
 /// Number of blocks at which a pack is full, because each takes about 250 bytes of memory beside its data.
 const PACK_BLOCKS: usize = 32 << 10;
@@ -97,19 +97,24 @@ impl Writer<'_> {
     }
 
     /// Copies blocks of pack `n` to new packs: those whose chosen copy it has, and that have all of the `flags`. Returns
-    /// `false` and copies nothing if one of them cannot be read.
+    /// `false` and copies nothing if one of them has no readable copy.
     pub(crate) async fn copy_from(&self, n: usize, flags: u8) -> Result<bool> {
-        let name = self.catalog.pack(n).name.clone();
-        let (car, index, _) = read_car(self.archive, &name, read_index(self.archive, &name).await?).await?;
-        let mut wanted = Vec::new();
+        let pack = self.catalog.pack(n).clone();
+        let index = read_index(self.archive, &pack.name).await?;
+        let has_index = index.is_some();
+        let Car { bytes: car, index, damage, .. } = read_car(self.archive, &pack, index).await?;
+        // Without an index, nobody knows which blocks a damaged file has lost.
+        let (mut wanted, mut has_loss) =
+            (Vec::new(), !has_index && damage.is_some() && damage != pack.damage);
         for record in index.records {
-            let entry = self.catalog.get(&record.cid)?;
-            if entry.is_some_and(|entry| entry.pack == n && entry.flags & flags == flags) {
-                wanted.push(record);
+            match self.catalog.get(&record.cid)?.filter(|entry| entry.flags & flags == flags) {
+                Some(entry) if entry.pack == n && !record.is_lost => wanted.push(record),
+                Some(entry) => has_loss |= entry.pack == n || entry.has(LOST),
+                None => {}
             }
         }
-        if wanted.iter().any(|record| record.is_lost) {
-            return self.archive.put(DAMAGE_MARK, &name, Vec::new()).await.map(|()| false);
+        if has_loss {
+            return self.archive.put(DAMAGE_MARK, &pack.name, Vec::new()).await.map(|()| false);
         }
         for record in wanted {
             // A slice would keep the whole file in memory.

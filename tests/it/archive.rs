@@ -16,7 +16,7 @@ use crate::node_cluster::{add, call_node, content, start_with, statuses};
 const SECRET_KEY: &str = "secret-key-of-the-test";
 
 /// An archive, and the variables that lead to it.
-struct Target {
+pub(crate) struct Target {
     dir: tempfile::TempDir,
     location: String,
     variables: Vec<(&'static str, String)>,
@@ -33,7 +33,13 @@ impl Drop for Target {
 }
 
 impl Target {
-    fn directory() -> Self {
+    pub(crate) fn at(dir: &Path) -> Self {
+        let mut this = Self::directory();
+        this.location = dir.display().to_string();
+        this
+    }
+
+    pub(crate) fn directory() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let location = dir.path().join("archive").display().to_string();
         Self { dir, location, variables: Vec::new(), server: None }
@@ -82,7 +88,7 @@ impl Target {
     }
 
     /// Returns an `archive` command. `words` are its name and its arguments.
-    fn command(&self, socket: &Path, words: &str) -> Command {
+    pub(crate) fn command(&self, socket: &Path, words: &str) -> Command {
         let (name, args) = words.split_once(' ').unwrap_or((words, ""));
         let mut ctl = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
         ctl.env_clear().envs(self.variables.clone()).stdin(Stdio::null());
@@ -98,13 +104,13 @@ impl Target {
         ctl
     }
 
-    fn run(&self, peer: &Peer, words: &str) -> Output {
+    pub(crate) fn run(&self, peer: &Peer, words: &str) -> Output {
         self.command(&peer.path("rest"), words).output().unwrap()
     }
 
     /// Runs a command that must succeed, and returns its summary.
     #[track_caller]
-    fn summary(&self, peer: &Peer, words: &str) -> Value {
+    pub(crate) fn summary(&self, peer: &Peer, words: &str) -> Value {
         serde_json::from_str(&succeeded(self.run(peer, words))).unwrap()
     }
 
@@ -161,7 +167,7 @@ impl Target {
     }
 }
 
-async fn start_cluster() -> Members {
+pub(crate) async fn start_cluster() -> Members {
     let members = start_with(|at, config| {
         config["cluster"]["peername"] = format!("peer{at}").into();
         config["api"]["ipfsproxy"]["mode"] = "kubo".into();
@@ -183,7 +189,7 @@ async fn pinset(peer: &Peer) -> BTreeMap<String, Value> {
     peer.rest("GET", "/files?filter=all").await.documents().into_iter().map(describe).collect()
 }
 
-async fn wait_until_pinned(members: &Members) {
+pub(crate) async fn wait_until_pinned(members: &Members) {
     let is_done = async || {
         members.peers[0].rest("GET", "/pins?filter=queued,pinning,error").await.documents().is_empty()
     };

@@ -7,6 +7,7 @@ mod add_faults;
 mod add_pins;
 mod api_transports;
 mod archive;
+mod archive_faults;
 mod backup;
 mod bitswap;
 mod browser;

@@ -223,3 +223,24 @@ async fn backup_file_is_imported() {
     open(&mut peer).await;
     write_and_stop(peer).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn archive_is_restored_continued_and_pruned() {
+    for is_lost in [false, true] {
+        let mut peer = unpack("f7b2827a-archive").await;
+        let target = crate::archive::Target::at(&peer.path("offsite"));
+        if is_lost {
+            ["lmdb", "ipfs"].iter().for_each(|dir| std::fs::remove_dir_all(peer.path(dir)).unwrap());
+        }
+        peer.start().await;
+        if is_lost {
+            assert_eq!(target.summary(&peer, "restore")["restored_pins"], 3);
+        }
+        assert_eq!(get(&peer, &format!("/content/{GREETING}")).await, "hello\n");
+        assert_eq!(peer.rest("DELETE", &format!("/pins/{GREETING}")).await.status, 200);
+        let run = target.summary(&peer, "create");
+        let pruned = target.summary(&peer, "prune --keep-last 1");
+        assert_eq!((&run["line"], &pruned["kept_runs"]), (&json!("original"), &json!([run["id"]])));
+        assert_eq!(target.summary(&peer, "verify")["damaged_files"], 0);
+    }
+}

@@ -1,5 +1,6 @@
 //! Runs the `archive` commands of ctl: their arguments, output and exit codes. The crate `archive` does the work.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use archive::{Archive, Context, CreateOptions, Env, Error, Progress as _, PruneOptions, RestoreOptions};
@@ -85,7 +86,12 @@ fn failure(error: Error) -> Failure {
         Error::NoArchive(_) | Error::Unfinished(_) => NO_ARCHIVE,
         Error::Locked(_) => LOCKED,
         Error::Interrupted => INTERRUPTED,
-        Error::LockLost | Error::Storage(_) | Error::Cluster(_) | Error::Invalid(_) | Error::Scratch(_) => 1,
+        Error::LockLost
+        | Error::Storage(_)
+        | Error::Outage(_)
+        | Error::Cluster(_)
+        | Error::Invalid(_)
+        | Error::Scratch(_) => 1,
     };
     Failure::Line(exit::Failure::new(USING_ARCHIVE, error).with_code(code))
 }
@@ -126,7 +132,9 @@ struct Command<'a, 'b> {
 
 impl<'a> Command<'a, '_> {
     fn open(&self, creates: bool) -> Result<Archive, Failure> {
-        Archive::open(self.location, creates, self.env).map_err(failure)
+        Ok(Archive::open(self.location, creates, self.env)
+            .map_err(failure)?
+            .warn_with(self.reporter.warner()))
     }
 
     fn context<'c>(&self, archive: &'c Archive) -> Result<Context<'c>, Failure>
@@ -149,10 +157,19 @@ impl<'a> Command<'a, '_> {
 
     async fn create(&mut self) -> Result<(), Failure> {
         let flags = &self.run.flags;
-        let options = CreateOptions { parallel: parallel(flags)?, allows_empty: flags.bool("allow-empty") };
-        let (client, archive) = (connect(&self.run.globals, &dialer).await?, self.open(true)?);
+        let requires_existing = flags.bool("require-existing");
+        let options = CreateOptions {
+            parallel: parallel(flags)?,
+            allows_empty: flags.bool("allow-empty"),
+            requires_existing,
+        };
+        let (client, archive) = (connect(&self.run.globals, &dialer).await?, self.open(!requires_existing)?);
         let run = archive::create(&self.context(&archive)?, &client, options).await.map_err(failure)?;
-        self.print(&run, &format!("Saved run {}", describe(&run)))?;
+        self.print(&RunRow::of(&run), &format!("Saved run {}", describe(&run)))?;
+        finish(
+            !run.unconfirmed,
+            "the run is unconfirmed and may lack pins; repeat it when most peers are online",
+        )?;
         finish(run.failed_pins == 0, "the run lacks the content of some pins; \"why CID\" shows their state")
     }
 
@@ -174,9 +191,17 @@ impl<'a> Command<'a, '_> {
             return printed;
         }
         let runs = archive::ls(&archive).await.map_err(failure)?;
+        let lines: HashSet<&str> = runs
+            .iter()
+            .map(|run| archive::line_of(run.as_ref().map_or_else(|id| id, |run| &run.id)))
+            .collect();
         for run in &runs {
             match run {
-                Ok(run) => self.print(run, &describe(run))?,
+                Ok(run) => {
+                    let row = RunRow::of(run);
+                    let line = if lines.len() > 1 { format!(" | line {}", row.line) } else { String::new() };
+                    self.print(&row, &format!("{}{line}", describe(run)))?;
+                }
                 Err(id) => {
                     self.reporter.on_damaged_file(&format!("the manifest of run {id}"), "cannot be read")
                 }
@@ -207,6 +232,7 @@ impl<'a> Command<'a, '_> {
             run: self.run.flags.string("run").to_owned(),
             pins: pins.iter().map(|pin| (*pin).to_owned()).collect(),
             parallel: parallel(&self.run.flags)?,
+            allows_public: self.run.flags.bool("allow-public"),
         };
         let (client, archive) = (connect(&self.run.globals, &dialer).await?, self.open(false)?);
         let done = archive::restore(&self.context(&archive)?, &client, &options).await.map_err(failure)?;
@@ -220,12 +246,23 @@ impl<'a> Command<'a, '_> {
         for (n, state) in [
             (done.present_pins, "already present"),
             (done.expired_pins, "expired"),
+            (done.never_stored_pins, "never stored"),
             (done.failed_pins, "failed"),
         ] {
             text.extend((n > 0).then(|| format!(", {n} {state}")));
         }
         self.print(&done, &text)?;
-        finish(done.failed_pins == 0, "some pins were not restored completely")
+        for (kind, names) in done.lacking.iter().filter(|_| !self.reporter.is_json) {
+            self.print(
+                &(),
+                &format!("This cluster lacks {kind} that the archived one had: {}", names.join(", ")),
+            )?;
+        }
+        finish(done.failed_pins == 0, "some pins were not restored completely")?;
+        finish(
+            !done.unconfirmed,
+            "the run is unconfirmed and may lack pins; also restore an earlier one from \"archive ls\"",
+        )
     }
 
     async fn prune(&mut self) -> Result<(), Failure> {
@@ -237,15 +274,17 @@ impl<'a> Command<'a, '_> {
             )
         })?;
         let keep_within = Some(duration(flags, "keep-within")?).filter(|span| !span.is_zero());
-        if keep_last == 0 && keep_within.is_none() {
+        let dropped_line = Some(flags.string("drop-line").to_owned()).filter(|line| !line.is_empty());
+        if keep_last == 0 && keep_within.is_none() && dropped_line.is_none() {
             return Err(Failure::new(
                 READING_ARGUMENTS,
                 "say which runs to keep, for example --keep-last 7 or --keep-within 30d",
             ));
         }
-        let options = PruneOptions { keep_last, keep_within, is_dry_run: flags.bool("dry-run") };
+        let options =
+            PruneOptions { keep_last, keep_within, dropped_line, is_dry_run: flags.bool("dry-run") };
         let archive = self.open(false)?;
-        let pruned = archive::prune(&self.context(&archive)?, options).await.map_err(failure)?;
+        let pruned = archive::prune(&self.context(&archive)?, &options).await.map_err(failure)?;
         let (remove, free, keep) =
             if options.is_dry_run { ("Would remove", "free", "keep") } else { ("Removed", "freed", "kept") };
         for id in pruned.removed_runs.iter().filter(|_| !self.reporter.is_json) {
@@ -263,7 +302,30 @@ impl<'a> Command<'a, '_> {
     }
 }
 
+/// The JSON of a run.
+#[derive(Serialize)]
+struct RunRow<'a> {
+    #[serde(flatten)]
+    run: &'a archive::Run,
+    line: &'a str,
+}
+
+impl<'a> RunRow<'a> {
+    fn of(run: &'a archive::Run) -> Self {
+        Self { run, line: archive::line_of(&run.id) }
+    }
+}
+
 fn describe(run: &archive::Run) -> String {
-    let failed = if run.failed_pins == 0 { String::new() } else { format!(" ({} failed)", run.failed_pins) };
-    format!("{} | {}{failed} | {} added", run.id, count(run.pins, "pin"), format_size(run.added_bytes))
+    let counts = [(run.failed_pins, "failed"), (run.never_stored_pins, "never stored")];
+    let notes: Vec<String> =
+        counts.iter().filter(|(n, _)| *n > 0).map(|(n, state)| format!("{n} {state}")).collect();
+    let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
+    let unconfirmed = if run.unconfirmed { " | unconfirmed" } else { "" };
+    format!(
+        "{} | {}{notes} | {} added{unconfirmed}",
+        run.id,
+        count(run.pins, "pin"),
+        format_size(run.added_bytes)
+    )
 }

@@ -35,6 +35,12 @@ impl Reporter {
         }
     }
 
+    /// Returns a function that prints a warning.
+    pub(super) fn warner(&self) -> impl Fn(&str) + use<> {
+        let bar = self.bar.clone();
+        move |message| bar.suspend(|| exit::print_error(&format!("Warning: {}\n", one_line(message))))
+    }
+
     fn report(&self, json: &Value, text: &str) {
         self.bar.suspend(|| match self.is_json {
             true => exit::print(&format!("{json}\n")),
@@ -70,7 +76,7 @@ impl archive::Progress for Reporter {
     }
 
     fn warn(&self, message: &str) {
-        self.bar.suspend(|| exit::print_error(&format!("Warning: {}\n", one_line(message))));
+        self.warner()(message);
     }
 
     fn on_damaged_file(&self, file: &str, message: &str) {

@@ -24,11 +24,16 @@ An interrupted run continues when you repeat the command.
 The archive is not encrypted. It lacks the peers' identities and configuration,
 the cluster secret, IPNS keys and API tokens.
 
-Exit codes: 0 (success), 1 (failure), 3 (the run lacks pins that could not be read),
-11 (the archive is locked), 130 (interrupted).
+A cluster continues a line of runs if it made the last run or has restored all of it,
+and otherwise begins a new line. Pins whose content has never arrived are only counted.
+
+Exit codes: 0 (success), 1 (failure), 3 (the run lacks pins that could not be read, or
+no majority of the peers has confirmed the pinset), 10 (there is no archive, with
+--require-existing), 11 (the archive is locked), 130 (interrupted).
 ",
             vec![
                 Flag::bool("allow-empty", "add a run even if the pinset has become empty"),
+                Flag::bool("require-existing", "fail instead of beginning a new archive"),
                 parallel(),
                 retry_lock(),
             ],
@@ -68,11 +73,17 @@ It never removes or shortens a pin, and can be repeated. A name is that of a pin
 of a file, or a published name. Expired pins are restored only if you name them,
 and then have no expiry time.
 
-Exit codes: 0 (success), 1 (failure), 3 (some pins are incomplete or were refused),
-10 (there is no archive), 11 (the archive is locked), 130 (interrupted).
+If the archive has several lines of runs, it lists them, and you choose with --run.
+At the end it lists the tokens, host names, access rules and IPNS keys that this
+cluster lacks.
+
+Exit codes: 0 (success), 1 (failure), 3 (some pins are incomplete or were refused, or
+the run is unconfirmed), 10 (there is no archive), 11 (the archive is locked),
+130 (interrupted).
 ",
             vec![
                 Flag::string("run", "restore from this `RUN`: an ID, its start, or latest", "latest"),
+                Flag::bool("allow-public", "restore private content even if this cluster may be public"),
                 parallel(),
                 retry_lock(),
             ],
@@ -82,8 +93,9 @@ Exit codes: 0 (success), 1 (failure), 3 (some pins are incomplete or were refuse
             "<archive>",
             "Remove old runs and the blocks that only they need",
             "
-Keeps each run that one of the --keep flags keeps, and always the newest. It needs
-no cluster, and does not start while another command uses the archive.
+In each line of runs, keeps those that one of the --keep flags keeps, and always the
+last run and the last confirmed one. It needs no cluster and no free space, and does
+not start while another command uses the archive.
 
 Exit codes: 0 (success), 1 (failure), 10 (there is no archive), 11 (the archive is
 locked), 130 (interrupted).
@@ -95,6 +107,7 @@ locked), 130 (interrupted).
                     "keep runs at most this much older than the newest",
                     Duration::ZERO,
                 ),
+                Flag::string("drop-line", "remove all runs of this `LINE`, as \"archive ls\" names it", ""),
                 Flag::bool("dry-run", "only show what would be removed"),
                 retry_lock(),
             ],

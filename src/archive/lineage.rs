@@ -1,0 +1,197 @@
+//! Lines of runs. A run replaces the earlier runs of its line, and no others.
+//!
+//! A cluster that has restored only a part of an archive must not make the rest look obsolete. It therefore continues a
+//! line only if it made the last run or has restored all of it, and otherwise begins a new one. The line is a part of
+//! the run's ID, so it is known even if the manifest cannot be read.
+
+use std::collections::BTreeMap;
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{ArchiveState, PartyKind, Pin};
+
+use crate::lock::Context;
+use crate::manifest::{self, Header, MAX_MEMORY_BYTES, Manifest};
+use crate::source::Source;
+use crate::storage::Archive;
+use crate::table::Table;
+use crate::walk::is_recursive;
+use crate::{Error, Result};
+
+/// Maximum number of other lines that one run includes.
+const MAX_INCLUDED: usize = 32;
+
+/// The name of the line whose IDs name none, because an earlier release began it.
+const UNNAMED: &str = "original";
+
+/// Returns the line of a run.
+pub fn line_of(id: &str) -> &str {
+    id.splitn(4, '-').nth(3).unwrap_or(UNNAMED)
+}
+
+/// Returns the ID of a run in a line.
+pub(crate) fn in_line(id: &str, line: &str) -> String {
+    if line == UNNAMED { id.to_owned() } else { format!("{id}-{line}") }
+}
+
+/// The runs of an archive.
+pub(crate) struct Lines {
+    /// The sizes of each run's manifests, by ID.
+    pub(crate) runs: BTreeMap<String, [Option<u64>; 2]>,
+}
+
+/// The place of a new run.
+pub(crate) struct Place {
+    pub(crate) line: String,
+    /// The last run of the line, unless the line is new.
+    pub(crate) parent: Option<String>,
+    /// See [`Header::includes`].
+    pub(crate) includes: Vec<String>,
+}
+
+impl Lines {
+    pub(crate) async fn list(archive: &Archive) -> Result<Self> {
+        Ok(Self { runs: manifest::list(archive).await? })
+    }
+
+    /// Returns the IDs of each line, oldest first.
+    pub(crate) fn by_name(&self) -> BTreeMap<&str, Vec<&String>> {
+        let mut lines = BTreeMap::<_, Vec<_>>::new();
+        for id in self.runs.keys() {
+            lines.entry(line_of(id)).or_default().push(id);
+        }
+        lines
+    }
+
+    /// Returns the last run of each line, oldest first.
+    fn last_runs(&self) -> Vec<&String> {
+        let mut ids: Vec<&String> = self.by_name().into_values().filter_map(|mut ids| ids.pop()).collect();
+        ids.sort();
+        ids
+    }
+
+    pub(crate) async fn header(&self, archive: &Archive, id: &str) -> Result<Option<Header>> {
+        manifest::read_header(archive, id, self.runs.get(id).copied().unwrap_or_default()).await
+    }
+
+    /// Returns the ID of the run that the user means: an ID, its start, or `latest`.
+    pub(crate) async fn find(&self, archive: &Archive, run: &str) -> Result<String> {
+        if self.runs.is_empty() {
+            return Err(manifest::no_run(archive).await);
+        }
+        if run == "latest" {
+            return self.latest(archive).await;
+        }
+        match self.runs.keys().filter(|id| id.starts_with(run)).collect::<Vec<_>>()[..] {
+            [id] => Ok(id.clone()),
+            [] => Err(Error::Invalid(format!("the archive has no run {run:?}; see \"archive ls\""))),
+            ref ids => {
+                Err(Error::Invalid(format!("{} runs start with {run:?}; give more of the ID", ids.len())))
+            }
+        }
+    }
+
+    /// Returns the last run of the only line, or the one that includes the last runs of all others.
+    async fn latest(&self, archive: &Archive) -> Result<String> {
+        let (mut candidates, mut included) = (Vec::new(), Vec::new());
+        for id in self.last_runs() {
+            let header = self.header(archive, id).await?;
+            let pins =
+                header.as_ref().map_or("unreadable".into(), |header| format!("pins: {}", header.run.pins));
+            candidates.push((id, format!("{id} ({pins})")));
+            included.extend(header.into_iter().flat_map(|header| header.includes));
+        }
+        candidates.retain(|(id, _)| !included.contains(*id));
+        if let [(id, _)] = candidates[..] {
+            return Ok(id.clone());
+        }
+        let listed: Vec<String> = candidates.into_iter().map(|(_, text)| text).collect();
+        Err(Error::Invalid(format!(
+            "\"latest\" is ambiguous, because different clusters have made the lines that end with these runs: {}; \
+             choose one with --run",
+            listed.join(", ")
+        )))
+    }
+
+    /// Chooses the line for a run with the pins of `backup`. `state` is `None` if the peer keeps no record of runs.
+    pub(crate) async fn place(
+        &self,
+        context: &Context<'_>,
+        source: &impl Source,
+        state: Option<&ArchiveState>,
+        backup: &Manifest,
+    ) -> Result<Place> {
+        let (mut made, mut restored, mut pinset) = (Vec::new(), Vec::new(), None);
+        for id in self.last_runs().into_iter().rev() {
+            if state.is_some_and(|state| state.runs.contains(id)) {
+                made.push(id.clone());
+                continue;
+            }
+            let last = match Manifest::read(context.archive, id).await {
+                Err(Error::Invalid(_)) => continue,
+                last => last?,
+            };
+            if has_made_unrecorded(source, state, &last.header, &backup.header).await? {
+                made.push(id.clone());
+            } else if has_all_pins(backup, &mut pinset, &last).await? {
+                restored.push(id.clone());
+            }
+        }
+        let mut includes = [made, restored].concat();
+        if includes.is_empty() {
+            return Ok(Place { line: format!("{:08x}", rand::random::<u32>()), parent: None, includes });
+        }
+        let parent = includes.remove(0);
+        // What the last run includes stays included, although its pins may have been removed since.
+        let inherited =
+            self.header(context.archive, &parent).await?.into_iter().flat_map(|header| header.includes);
+        let inherited: Vec<String> =
+            inherited.filter(|id| self.last_runs().contains(&id) && !includes.contains(id)).collect();
+        includes.extend(inherited);
+        includes.truncate(MAX_INCLUDED);
+        Ok(Place { line: line_of(&parent).to_owned(), parent: Some(parent), includes })
+    }
+}
+
+/// Returns whether the cluster has made a run that it could not record, as with an older peer or a read-only token. A
+/// peer that has lost its state may still have the same identity, so its state must also be older than the run.
+async fn has_made_unrecorded(
+    source: &impl Source,
+    state: Option<&ArchiveState>,
+    run: &Header,
+    now: &Header,
+) -> Result<bool> {
+    let made_at = Time::parse_rfc3339(&run.created_at).ok();
+    let is_older = |state: &ArchiveState| state.state_created_at.is_some_and(|at| Some(at) <= made_at);
+    Ok(!run.recorded
+        && state.is_none_or(is_older)
+        && (run.peer == now.peer || source.is_member(&run.peer).await?))
+}
+
+/// Returns whether the cluster has every pin that a restore of a run would bring, however it has got them. `pinset`
+/// caches whether each of the cluster's pins is recursive.
+async fn has_all_pins(backup: &Manifest, pinset: &mut Option<Table<1>>, run: &Manifest) -> Result<bool> {
+    let pinset = match pinset {
+        Some(pinset) => pinset,
+        None => {
+            let mut table = Table::new(MAX_MEMORY_BYTES);
+            for pin in backup.pins() {
+                let (pin, _) = pin?;
+                table.insert(&pin.cid, [u8::from(is_recursive(&pin))])?;
+                tokio::task::coop::consume_budget().await;
+            }
+            pinset.insert(table)
+        }
+    };
+    let is_upload = |pin: &Pin| pin.claims().iter().all(|claim| claim.party.kind() == PartyKind::Upload);
+    let (now, mut has_any) = (Time::now(), false);
+    for pin in run.pins() {
+        let (pin, _) = pin?;
+        if pinset.get(&pin.cid)? >= Some([u8::from(is_recursive(&pin))]) {
+            has_any = true;
+        } else if !pin.is_expired_at(now) && !is_upload(&pin) {
+            return Ok(false);
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(has_any && !run.header.run.unconfirmed)
+}

@@ -1,0 +1,56 @@
+//! What `restore` needs from a cluster.
+
+use bytes::Bytes;
+use cluster_compat::api::Items;
+use cluster_compat::client::{RestClient, Result};
+use cluster_compat::types::{Cid, Pin, PublishedName, TrackerStatus};
+
+use crate::source::Source;
+
+/// The cluster that pins are restored to.
+pub(crate) trait Target: Source {
+    /// Returns the cluster's pin of a CID.
+    async fn existing_pin(&self, cid: Cid) -> Result<Option<Pin>>;
+    /// Returns whether some peer reports a replica of a pin. Its blocks may still be corrupt.
+    async fn has_replica(&self, cid: Cid) -> Result<bool>;
+    /// Stores a CAR file, which may be empty, and adds the claims that the pinset lacks. Returns the pin of the pinset.
+    async fn write(&self, pin: &Pin, car: Items<Bytes>) -> Result<Pin>;
+    /// Gives a pin its file names, unless it has one.
+    async fn name_file(&self, cid: Cid, names: &[&str], is_new: bool) -> Result<()>;
+    /// Makes the peers that have failed to fetch a pin try again now.
+    async fn retry(&self, cid: Cid) -> Result<()>;
+    async fn names(&self) -> Result<Vec<PublishedName>>;
+}
+
+impl Target for RestClient {
+    async fn existing_pin(&self, cid: Cid) -> Result<Option<Pin>> {
+        match self.allocation(cid).await {
+            Err(error) if error.code == 404 => Ok(None),
+            pin => pin.map(Some),
+        }
+    }
+
+    async fn has_replica(&self, cid: Cid) -> Result<bool> {
+        let status = self.status(cid, false).await?;
+        Ok(status.peer_map.values().any(|info| info.status == TrackerStatus::PINNED))
+    }
+
+    async fn write(&self, pin: &Pin, car: Items<Bytes>) -> Result<Pin> {
+        self.restore_archived(pin, car).await
+    }
+
+    async fn name_file(&self, cid: Cid, names: &[&str], is_new: bool) -> Result<()> {
+        if is_new || self.file(cid).await?.file.name.is_empty() {
+            self.set_file_names(cid, names).await?;
+        }
+        Ok(())
+    }
+
+    async fn retry(&self, cid: Cid) -> Result<()> {
+        self.recover(cid, false).await.map(drop)
+    }
+
+    async fn names(&self) -> Result<Vec<PublishedName>> {
+        self.published_names().await
+    }
+}

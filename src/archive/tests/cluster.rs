@@ -1,0 +1,116 @@
+//! The fake cluster's side of the commands.
+
+use bytes::Bytes;
+use cluster_compat::backup::{Encoder, Line};
+use cluster_compat::client::{self, Items};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{ArchiveState, Cid, ContentFormat, FileInfo, Pin, PublishedName, parse_peer_id};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::World;
+use crate::Result;
+use crate::block::{Block, Sections, car_header};
+use crate::source::Source;
+use crate::target::Target;
+
+/// Every cluster has this peer, as after a disaster in which the identities were kept.
+const PEER: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
+
+impl Source for World {
+    fn pinset(&self) -> BoxStream<'_, Result<Line>> {
+        let (mut encoder, header) =
+            Encoder::begin(parse_peer_id(PEER).unwrap(), Time::now(), self.warning.borrow().clone()).unwrap();
+        let mut lines = vec![header];
+        lines.extend(self.pins.borrow().iter().map(|pin| encoder.pin(pin).unwrap()));
+        lines.push(encoder.finish().unwrap());
+        stream::iter(lines).map(Ok).boxed()
+    }
+
+    fn file_names(&self) -> BoxStream<'_, Result<(Cid, FileInfo)>> {
+        let file = FileInfo { name: "a \"file\"".to_owned(), ..FileInfo::default() };
+        let names: Vec<_> = self.pins.borrow().iter().map(|pin| Ok((pin.cid, file.clone()))).collect();
+        stream::iter(names).boxed()
+    }
+
+    async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>> {
+        let absent = || client::Error { code: 404, message: "no daemon has it".into() };
+        let cids = match format {
+            ContentFormat::Blocks(cids) if cids == [root] || !self.has_only_go_holders.get() => cids,
+            ContentFormat::Car if self.has_only_go_holders.get() => {
+                self.blocks.borrow().keys().copied().collect()
+            }
+            _ => return Err(absent()),
+        };
+        if self.permits.available_permits() == 0 {
+            self.stalled.notify_one();
+        }
+        self.permits.acquire().await.unwrap().forget();
+        self.n_sent.set(self.n_sent.get() + cids.len());
+        let section = |cid| self.blocks.borrow().get(cid).cloned().ok_or_else(absent);
+        let chunks: Vec<_> = [Ok(car_header(root))].into_iter().chain(cids.iter().map(section)).collect();
+        Ok(stream::iter(chunks).boxed())
+    }
+
+    async fn probe(&self) -> Result<()> {
+        Ok(())
+    }
+
+    async fn state(&self) -> Result<Option<ArchiveState>> {
+        Ok(self.state.borrow().clone())
+    }
+
+    async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()> {
+        let mut state = self.state.borrow_mut();
+        let state = state.as_mut().unwrap();
+        state.runs.insert(id.into());
+        state.archived_at = state.archived_at.max(is_good.then(Time::now));
+        Ok(())
+    }
+
+    async fn is_member(&self, peer: &str) -> Result<bool> {
+        Ok(peer == PEER)
+    }
+
+    async fn has_majority(&self) -> Result<bool> {
+        Ok(true)
+    }
+}
+
+impl Target for World {
+    async fn existing_pin(&self, cid: Cid) -> client::Result<Option<Pin>> {
+        Ok(self.pins.borrow().iter().find(|pin| pin.cid == cid).cloned())
+    }
+
+    async fn has_replica(&self, cid: Cid) -> client::Result<bool> {
+        Ok(self.blocks.borrow().contains_key(&cid))
+    }
+
+    async fn write(&self, pin: &Pin, car: cluster_compat::api::Items<Bytes>) -> client::Result<Pin> {
+        let mut sections =
+            Sections::new(car.map_err(|cause| client::Error { code: 0, message: cause.message }).boxed());
+        let mut is_header = true;
+        while !sections.is_at_end().await.unwrap() {
+            let section = sections.next().await.unwrap();
+            if !std::mem::take(&mut is_header) {
+                self.store(Block::verify(section).unwrap());
+            }
+        }
+        self.pins.borrow_mut().retain(|other| other.cid != pin.cid);
+        self.pins.borrow_mut().push(pin.clone());
+        Ok(pin.clone())
+    }
+
+    async fn name_file(&self, _cid: Cid, names: &[&str], _is_new: bool) -> client::Result<()> {
+        assert_eq!(names, ["a \"file\""]);
+        Ok(())
+    }
+
+    async fn retry(&self, _cid: Cid) -> client::Result<()> {
+        Ok(())
+    }
+
+    async fn names(&self) -> client::Result<Vec<PublishedName>> {
+        Ok(PublishedName::from_pins(&self.pins.borrow()))
+    }
+}

@@ -1,0 +1,161 @@
+//! Tests lines of runs, what a run says about itself, and what a restore reproduces.
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Claim, PinOptions, PinType, PublishedName, VersionClaim};
+
+use super::*;
+use crate::line_of;
+
+/// Returns a cluster with three pins, and its only run.
+async fn archived() -> (World, String) {
+    let world = World::new();
+    world.set_pins(&[0, 1, 2].map(|n| world.file(n)));
+    let id = world.create().await.unwrap().id;
+    (world, id)
+}
+
+#[tokio::test]
+async fn run_after_a_partial_restore_begins_a_new_line() {
+    let (old, first) = archived().await;
+    let new = old.successor();
+    new.restore("latest", &old.cids()[..1]).await.unwrap();
+    let (second, third) = (new.create().await.unwrap().id, new.create().await.unwrap().id);
+    assert!(line_of(&first) != line_of(&second) && line_of(&second) == line_of(&third));
+    let refusal = new.restore("latest", &[]).await.unwrap_err().to_string();
+    assert!(refusal.contains(&first) && refusal.contains(&third), "{refusal}");
+    assert_eq!(new.prune(false).await.unwrap().kept_runs, [first.clone(), third]);
+
+    // Once the cluster has restored the rest, its runs are the latest, and stay so for the next cluster.
+    assert_eq!(new.restore(&first, &[]).await.unwrap().restored_pins, 2);
+    new.create().await.unwrap();
+    let next = new.successor();
+    next.restore("latest", &[]).await.unwrap();
+    next.set_pins(&[next.file(3)]);
+    let last = next.create().await.unwrap().id;
+    assert_eq!(next.successor().restore("latest", &[]).await.unwrap().run, last);
+
+    let drop = |line: &str| PruneOptions { dropped_line: Some(line.into()), ..PruneOptions::default() };
+    assert_eq!(next.prune_with(drop(line_of(&first))).await.unwrap().removed_runs, [first]);
+    assert!(matches!(next.prune_with(drop(line_of(&last))).await, Err(Error::Invalid(_))));
+}
+
+#[tokio::test]
+async fn cluster_that_has_restored_every_pin_by_name_continues_the_line() {
+    let (old, first) = archived().await;
+    let new = old.successor();
+    new.restore("latest", &old.cids()).await.unwrap();
+    assert_eq!(line_of(&new.create().await.unwrap().id), line_of(&first));
+}
+
+#[tokio::test]
+async fn unrecorded_run_is_continued_only_by_a_peer_whose_state_is_older() {
+    for (age, continues) in [(3600, true), (-5, false)] {
+        let world = World::new();
+        let mut state = world.state.take().unwrap();
+        world.set_pins(&[world.file(0)]);
+        let first = world.create().await.unwrap().id;
+        state.state_created_at = Some(Time::from_unix(Time::now().unix() - age, 0));
+        world.state.replace(Some(state));
+        world.set_pins(&[world.file(1)]);
+        assert_eq!(line_of(&world.create().await.unwrap().id) == line_of(&first), continues);
+    }
+}
+
+#[tokio::test]
+async fn unconfirmed_run_says_so_and_replaces_no_confirmed_one() {
+    let (world, first) = archived().await;
+    let archived_at = world.state.borrow_mut().as_mut().unwrap().archived_at.take();
+    world.warning.replace("no majority".into());
+    world.set_pins(&world.cids()[..1]);
+    let (second, third) = (world.create().await.unwrap(), world.create().await.unwrap());
+    assert!(second.unconfirmed && archived_at > world.state.borrow().as_ref().unwrap().archived_at);
+    assert_eq!(world.prune(false).await.unwrap().kept_runs, [first, third.id]);
+    assert!(world.successor().restore("latest", &[]).await.unwrap().unconfirmed);
+}
+
+#[tokio::test]
+async fn new_archive_is_announced_or_refused() {
+    let world = World::new();
+    let (archive, options) = (world.archive(), CreateOptions { requires_existing: true, ..OPTIONS });
+    assert!(matches!(create_from(&world.context(&archive), &world, options).await, Err(Error::NoArchive(_))));
+    assert!(world.files("").is_empty());
+    world.create().await.unwrap();
+    assert!(world.reports.take().contains("beginning a new archive"));
+    create_from(&world.context(&archive), &world, options).await.unwrap();
+    assert!(!world.reports.take().contains("new archive"));
+}
+
+#[tokio::test]
+async fn pin_that_never_arrived_is_counted_and_fails_neither_run_nor_restore() {
+    let world = World::new();
+    world.set_pins(&[raw(b"nowhere").cid, world.file(0)]);
+    // No peer has confirmed the second pin yet, but a daemon has its content.
+    world.state.borrow_mut().as_mut().unwrap().never_stored = world.cids();
+    let run = world.create().await.unwrap();
+    assert_eq!((run.never_stored_pins, run.is_good()), (1, true));
+    let restored = world.successor().restore("latest", &[]).await.unwrap();
+    assert_eq!((restored.restored_pins, restored.never_stored_pins, restored.failed_pins), (1, 1, 0));
+}
+
+#[tokio::test]
+async fn withdrawn_version_never_goes_live() {
+    let world = World::new();
+    let version = |number: u64, stamp| {
+        let mut pin = Pin::new(world.file(number as u32));
+        let mut claim = VersionClaim::default();
+        (claim.name, claim.number, claim.keep, claim.stamp, claim.is_active) =
+            ("site".into(), number, 5, stamp, true);
+        pin.set_claims(vec![Claim::new(claim.party(&pin.cid), PinOptions::default())]);
+        pin
+    };
+    world.pins.replace(vec![version(2, 20), version(1, 30)]);
+    world.create().await.unwrap();
+    for (wanted, expected) in [(&[][..], vec![(Some(1), 2)]), (&world.cids()[..1], vec![])] {
+        let new = world.successor();
+        assert_eq!(new.restore("latest", wanted).await.unwrap().failed_pins, 0);
+        let names = PublishedName::from_pins(&new.pins.borrow());
+        let found: Vec<_> = names
+            .into_iter()
+            .map(|name| (name.current.map(|one| one.version), name.versions.len()))
+            .collect();
+        assert_eq!(found, expected);
+    }
+}
+
+#[tokio::test]
+async fn private_content_needs_a_private_cluster_and_what_is_lacking_is_listed() {
+    let set = |world: &World, private, tokens: &[&str]| {
+        let mut state = world.state.borrow_mut();
+        let settings = &mut state.as_mut().unwrap().settings;
+        (settings.private, settings.tokens) =
+            (private, tokens.iter().map(|name| (*name).to_owned()).collect());
+    };
+    let (world, _) = archived().await;
+    set(&world, Some(true), &["ci", "web"]);
+    world.create().await.unwrap();
+    let new = world.successor();
+    for private in [Some(false), None] {
+        set(&new, private, &[]);
+        let refusal = new.restore("latest", &[]).await.unwrap_err().to_string();
+        assert!(refusal.contains("--allow-public") && new.cids().is_empty(), "{refusal}");
+    }
+    set(&new, Some(true), &["web"]);
+    assert_eq!(new.restore("latest", &[]).await.unwrap().lacking, [("tokens", vec!["ci".to_owned()])].into());
+}
+
+#[tokio::test]
+async fn sharded_pin_fails_if_one_of_its_shards_has_no_pin() {
+    let world = World::new();
+    let files = [world.file(0), world.file(1)];
+    let shards = files.map(|file| world.store(node(&[file])));
+    let (root, index) = (world.store(node(&files)), world.store(node(&shards)));
+    let pin = |cid, pin_type, reference| Pin { pin_type, reference, ..Pin::new(cid) };
+    world
+        .pins
+        .replace(vec![pin(root, PinType::Meta, Some(index)), pin(index, PinType::ClusterDag, Some(root))]);
+    for (shard, n_failed) in shards.into_iter().zip([1, 0]) {
+        world.pins.borrow_mut().push(pin(shard, PinType::Shard, None));
+        world.create().await.unwrap();
+        assert_eq!(world.successor().restore("latest", &[]).await.unwrap().failed_pins, n_failed);
+    }
+}

@@ -1,0 +1,105 @@
+//! The HTTP layer below the S3 client. It adds a checksum to uploads, and keeps what [`crate::retry`] needs to know
+//! about a response and what the client would drop.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base64::Engine as _;
+use futures::StreamExt as _;
+use http::header::RETRY_AFTER;
+use http::{HeaderValue, Method, StatusCode};
+use http_body_util::BodyExt as _;
+use md5::{Digest as _, Md5};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
+    HttpService,
+};
+
+/// How much of an error document is read.
+const MAX_ERROR_BYTES: usize = 4096;
+
+/// A response that asks the client to try again.
+#[derive(Debug, thiserror::Error)]
+#[error("{status}: {body}")]
+pub(crate) struct Unavailable {
+    pub(crate) status: StatusCode,
+    pub(crate) retry_after: Option<Duration>,
+    body: String,
+}
+
+impl Unavailable {
+    /// Returns whether the server blames the object. MinIO does so if too few of its disks have intact parts of it.
+    pub(crate) fn blames_object(&self) -> bool {
+        self.body.contains("SlowDownRead") || self.body.contains("is unreadable")
+    }
+}
+
+/// Wraps an HTTP client, or the connector that makes one.
+#[derive(Debug)]
+pub(crate) struct Transport<T>(pub(crate) T);
+
+impl<T: HttpConnector> HttpConnector for Transport<T> {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(Transport(self.0.connect(options)?)))
+    }
+}
+
+#[async_trait]
+impl HttpService for Transport<HttpClient> {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        // Object Lock requires a checksum. Not every provider knows `x-amz-checksum-*`, but `Content-MD5` is as old as S3.
+        let has_checksum = request.headers().keys().any(|name| name.as_str().starts_with("x-amz-checksum-"));
+        if request.method() == Method::PUT && !has_checksum {
+            let checksum = md5_of(request.body().clone()).await?;
+            request.headers_mut().insert("content-md5", checksum);
+        }
+        let response = self.0.execute(request).await?;
+        let status = response.status();
+        // 501 and 507 say that a feature or free space is lacking, which no retry changes.
+        if !matches!(status.as_u16(), 408 | 429 | 500 | 502..=506 | 508..) {
+            return Ok(response);
+        }
+        let retry_after = response.headers().get(RETRY_AFTER).and_then(parse_retry_after);
+        let (mut chunks, mut body) = (response.into_body().bytes_stream(), Vec::new());
+        while body.len() < MAX_ERROR_BYTES
+            && let Some(Ok(chunk)) = chunks.next().await
+        {
+            body.extend(chunk.iter().take(MAX_ERROR_BYTES));
+        }
+        let body = String::from_utf8_lossy(&body).into_owned();
+        Err(HttpError::new(HttpErrorKind::Unknown, Unavailable { status, retry_after, body }))
+    }
+}
+
+async fn md5_of(body: HttpRequestBody) -> Result<HeaderValue, HttpError> {
+    let chunks = futures::TryStreamExt::try_collect::<Vec<_>>(body.into_data_stream()).await?;
+    let hash = move || chunks.iter().fold(Md5::new(), Md5::chain_update).finalize();
+    let digest = tokio::task::spawn_blocking(hash).await;
+    let digest = digest.map_err(|cause| HttpError::new(HttpErrorKind::Interrupted, cause))?;
+    HeaderValue::try_from(base64::engine::general_purpose::STANDARD.encode(digest))
+        .map_err(|cause| HttpError::new(HttpErrorKind::InvalidRequest, cause))
+}
+
+/// Parses a number of seconds or a date.
+fn parse_retry_after(value: &HeaderValue) -> Option<Duration> {
+    let text = value.to_str().ok()?.trim();
+    let until_date = || {
+        let date = jiff::fmt::rfc2822::parse(text).ok()?.timestamp();
+        Duration::try_from(date.duration_since(jiff::Timestamp::now())).ok()
+    };
+    text.parse().map(Duration::from_secs).ok().or_else(until_date)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_a_number_of_seconds_or_a_date() {
+        let parse = |text| parse_retry_after(&HeaderValue::from_static(text));
+        assert_eq!(parse("120"), Some(Duration::from_secs(120)));
+        assert!(parse("Fri, 31 Dec 2999 23:59:59 GMT") > Some(Duration::from_secs(86400)));
+        assert_eq!([parse("Fri, 31 Dec 1999 23:59:59 GMT"), parse("-1"), parse("soon")], [None; 3]);
+    }
+}

@@ -1,0 +1,74 @@
+//! Makes each published name point to the version that was current in the archive.
+//!
+//! The active claim with the highest stamp wins. So the claims are restored as they are, and those of older versions
+//! are sent only once the cluster has one that outranks them. Otherwise a withdrawn version would go live.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+
+use cluster_compat::types::{Cid, Claim, Party, Pin, PublishedName, VersionClaim};
+
+/// The published names of a run.
+pub(crate) struct Versions {
+    /// The CID and the stamp of each name's current version in the archive.
+    archived: HashMap<String, (Cid, u64)>,
+    /// The highest stamp of an active claim that the cluster is known to have, by name.
+    live: RefCell<HashMap<String, u64>>,
+}
+
+impl Versions {
+    /// Takes the pins of the run that are versions, and the names of the cluster.
+    pub(crate) fn new(pins: &[Pin], live: &[PublishedName]) -> Self {
+        let current =
+            |name: &PublishedName| name.current.as_ref().map(|one| (name.name.clone(), (one.cid, one.stamp)));
+        let live = live.iter().filter_map(current).map(|(name, (_, stamp))| (name, stamp)).collect();
+        Self {
+            archived: PublishedName::from_pins(pins).iter().filter_map(current).collect(),
+            live: RefCell::new(live),
+        }
+    }
+
+    fn is_old(&self, pin: &Pin, claim: &VersionClaim) -> bool {
+        self.archived.get(&claim.name).is_some_and(|(cid, stamp)| *cid != pin.cid && claim.stamp <= *stamp)
+    }
+
+    /// Returns whether a pin is an older version of some name.
+    pub(crate) fn has_old(&self, pin: &Pin) -> bool {
+        pin.version_claims().any(|claim| self.is_old(pin, &claim))
+    }
+
+    /// Returns whether a pin is the current version of some name.
+    pub(crate) fn has_current(&self, pin: &Pin) -> bool {
+        pin.version_claims()
+            .any(|claim| self.archived.get(&claim.name).is_some_and(|(cid, _)| *cid == pin.cid))
+    }
+
+    /// Records a pin that the cluster has accepted.
+    pub(crate) fn on_written(&self, pin: &Pin) {
+        let mut live = self.live.borrow_mut();
+        for claim in pin.version_claims().filter(|claim| claim.is_active) {
+            let stamp = live.entry(claim.name).or_default();
+            *stamp = claim.stamp.max(*stamp);
+        }
+    }
+
+    /// Removes the claims with which an older version would become current, and returns their names. If no claim is
+    /// left, the pin is kept for the users.
+    pub(crate) fn hold_back(&self, pin: &mut Pin) -> Vec<String> {
+        if !self.has_old(pin) {
+            return Vec::new();
+        }
+        let live = self.live.borrow();
+        let would_win =
+            |claim: &VersionClaim| self.is_old(pin, claim) && live.get(&claim.name) < Some(&claim.stamp);
+        let version = |claim: &Claim| VersionClaim::of(&claim.party, &pin.cid).filter(would_win);
+        let (mut held, mut claims): (Vec<Claim>, Vec<Claim>) =
+            pin.claims().into_iter().partition(|claim| version(claim).is_some());
+        let names = held.iter().filter_map(version).map(|claim| claim.name).collect();
+        if let Some(claim) = held.pop() {
+            claims.extend(claims.is_empty().then(|| Claim::new(Party::users(), claim.options)));
+            pin.set_claims(claims);
+        }
+        names
+    }
+}
