@@ -51,6 +51,13 @@ groups:
         annotations:
           summary: "Pins wait on {{ $labels.instance }} and none is begun"
           description: The IPFS daemon beside the peer may hang.
+      - alert: IPFSClusterArchiveStale
+        expr: min by (job) (ipfscluster_archive_age_seconds) > 2 * 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last good run of the archive was {{ $value | humanizeDuration }} ago"
+          description: The job that runs ipfs-cluster-ctl archive create has stopped, fails, or leaves pins out. Read its log.
       - alert: IPFSClusterDiskNearlyFull
         expr: ipfscluster_repo_used_bytes / ipfscluster_repo_total_bytes >= 0.9
         for: 15m

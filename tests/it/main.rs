@@ -8,6 +8,7 @@ mod add_pins;
 mod api_transports;
 mod archive;
 mod archive_faults;
+mod archive_job;
 mod backup;
 mod bitswap;
 mod browser;

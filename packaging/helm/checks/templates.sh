@@ -161,9 +161,14 @@ archive_is_off_until_it_has_one_location() {
     refused archive.location render archive.enabled=true,archive.location=s3://b,archive.existingClaim=c
     refused location render archive.enabled=true,archive.location=/lost/with/the/pod
     render archive.enabled=true,archive.existingClaim=cold,archive.schedule=null
-    for text in 'claimName: "cold"' 'ARCHIVE, value: "/archive/cluster"' '17 3 * * *'; do
+    for text in 'claimName: "cold"' 'ARCHIVE, value: "/archive/cluster"' '17 3 * * *' 'create --require-existing' \
+        'activeDeadlineSeconds: 82800' 'serviceAccountName: "ipfs-cluster-archive"'; do
         has CronJob-ipfs-cluster-archive "$text"
     done
+    has ServiceAccount-ipfs-cluster-archive 'annotations: {}'
+    render archive.enabled=true,archive.existingClaim=cold,archive.begin=true,archive.existingServiceAccount=own
+    has CronJob-ipfs-cluster-archive 'create --retry-lock'
+    has CronJob-ipfs-cluster-archive 'serviceAccountName: "own"'
 }
 
 # `helm upgrade --reuse-values` renders the templates with the values of the old chart.

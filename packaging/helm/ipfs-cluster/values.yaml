@@ -86,6 +86,14 @@ archive:
   envSecret: ""
   # Runs that are this much older than the newest are removed, such as 30d. If empty, all are kept.
   keepWithin: ""
+  # Set this for the first run only. Otherwise a missing archive, as after a change of the location, fails the Job.
+  begin: false
+  # A Job is stopped after this time, and the next one continues its run.
+  deadlineSeconds: 82800
+  # The Job's own ServiceAccount gets these annotations, such as the cloud role that may use the bucket.
+  serviceAccountAnnotations: {}
+  # The name of a ServiceAccount to use instead.
+  existingServiceAccount: ""
   resources: {}
 
 podDisruptionBudget:

@@ -4,10 +4,21 @@
 {{- fail "Set either archive.location or archive.existingClaim." }}
 {{- end }}
 {{- $name := include "cluster.name" . }}
+{{- $job := printf "%s-archive" ($name | trunc 44 | trimSuffix "-") }}
+{{- if not $archive.existingServiceAccount }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $job }}
+  labels: {{- include "cluster.selector" . | nindent 4 }}
+  annotations: {{ $archive.serviceAccountAnnotations | default dict | toJson }}
+automountServiceAccountToken: false
+---
+{{- end }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name | trunc 44 | trimSuffix "-" }}-archive
+  name: {{ $job }}
   labels: {{- include "cluster.selector" . | nindent 4 }}
 spec:
   schedule: {{ $archive.schedule | default "17 3 * * *" | quote }}
@@ -15,15 +26,19 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 1
+      # A Job that hangs would keep all later ones from starting.
+      activeDeadlineSeconds: {{ $archive.deadlineSeconds | default 82800 | int }}
       # The pod has no labels, so that the Services do not lead to it.
       template:
         spec:
           {{- include "cluster.podSettings" . | nindent 10 }}
+          serviceAccountName: {{ $archive.existingServiceAccount | default $job | quote }}
           restartPolicy: Never
           containers:
             - name: archive
               image: {{ include "cluster.image" . | quote }}
-              # A run that lacks some pins fails the Job, and removes no older run. With -g, tini passes a signal on to ctl.
+              # A run that lacks some pins fails the Job, and removes no older run. After exit code 1 the storage may be
+              # full, so the prune still runs. With -g, tini passes a signal on to ctl.
               command:
                 - tini
                 - -g
@@ -32,8 +47,10 @@ spec:
                 - -ec
                 - |
                   trap 'exit 130' TERM
-                  ipfs-cluster-ctl --host "$API" --force-http archive create --retry-lock 1h "$ARCHIVE"
-                  [ -z "$KEEP_WITHIN" ] || ipfs-cluster-ctl archive prune --retry-lock 1h --keep-within "$KEEP_WITHIN" "$ARCHIVE"
+                  code=0
+                  ipfs-cluster-ctl --host "$API" --force-http archive create {{ if not $archive.begin }}--require-existing {{ end }}--retry-lock 1h "$ARCHIVE" || code=$?
+                  [ -z "$KEEP_WITHIN" ] || [ $code -gt 1 ] || ipfs-cluster-ctl archive prune --retry-lock 1h --keep-within "$KEEP_WITHIN" "$ARCHIVE"
+                  exit $code
               env:
                 - {name: API, value: /dns4/{{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}/tcp/9094}
                 - {name: ARCHIVE, value: {{ $archive.location | default "/archive/cluster" | quote }}}
