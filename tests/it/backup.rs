@@ -75,11 +75,12 @@ async fn ctl_backup(host: &str, file: &str) -> Output {
     ctl.args(["--host", host, "backup", file]).output().await.unwrap()
 }
 
-/// Takes a backup with ctl. Returns the file's path, its content and ctl's standard error.
+/// Takes a backup with ctl. Returns the file's path, its content and ctl's warnings.
 async fn backup(peer: &Peer) -> (String, String, String) {
     let file = peer.path("pins.backup").display().to_string();
     let output = ctl_backup(&format!("/unix{}", peer.path("rest").display()), &file).await;
-    let warnings = String::from_utf8_lossy(&output.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    let warnings = stderr.split_once("Note: a backup saves no content").unwrap().0.to_owned();
     assert!(succeeded(output).starts_with("Saved "));
     let text = fs::read_to_string(&file).unwrap();
     (file, text, warnings)

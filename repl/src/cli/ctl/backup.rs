@@ -18,19 +18,25 @@ const ERROR_CONTEXT: &str = "making the backup";
 const UNSUPPORTED: &str = "this peer does not offer backups: it runs the Go implementation or an older release. \
                            Contact another peer, or stop this one and run `ipfs-cluster-service state export -f FILE`";
 
+const NO_CONTENT: &str =
+    "Note: a backup saves no content, only the list of pins. \"archive create\" saves both.";
+
 /// Declares the `backup` command.
 pub(super) fn backup_command() -> Command {
     command(
         "backup",
         "<file>",
-        "Save the pinset to a file",
+        "Save the pinset, without content, to a file",
         "
 Saves the pinset of the contacted peer, as it was at one point in time, while the peer
 keeps running. An existing file is replaced only by a complete backup. If the pinset is
 empty, a file that may hold pins is replaced only with --allow-empty.
 
+A backup has no content: it lists the pins, but cannot bring back their files. To save
+both, use \"archive create\".
+
 If the peer cannot confirm that it has every acknowledged change, for example without
-a Raft quorum, the backup is saved with a warning on standard error.
+a majority of the peers, the backup is saved with a warning on standard error.
 
 Restore it with \"ipfs-cluster-service state import <file>\".
 ",
@@ -68,6 +74,7 @@ pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
     if !summary.warning.is_empty() {
         output.note(&format!("Warning: {}", cluster_compat::text::one_line(&summary.warning)));
     }
+    output.note(NO_CONTENT);
     let pins = if summary.n_pins == 1 { "pin" } else { "pins" };
     output.print_summary(&format!("Saved {} {pins} to {}", summary.n_pins, path.display()))
 }
