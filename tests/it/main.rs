@@ -7,6 +7,8 @@ mod add_faults;
 mod add_pins;
 mod api_transports;
 mod archive;
+mod archive_faults;
+mod archive_job;
 mod backup;
 mod bitswap;
 mod browser;

@@ -229,8 +229,10 @@ async fn leader_with_a_full_disk_is_replaced_and_rejoins_when_space_is_freed() {
     let log = || three.peers[full].log();
     assert!(acknowledged.len() > 150, "{} are acknowledged\n{}", acknowledged.len(), log());
     let error_lines = errors(&three.peers[full]);
-    let is_explained = error_lines.iter().all(|line| line.contains("takes no part"));
-    assert!(is_explained && (1..4).contains(&error_lines.len()), "{error_lines:?}");
+    // Other parts of the peer log an error too if they happen to write while the disk is full.
+    assert!(error_lines.iter().all(|line| line.contains("the disk may be full")), "{error_lines:?}");
+    let n_from_raft = error_lines.iter().filter(|line| line.contains("takes no part")).count();
+    assert!((1..4).contains(&n_from_raft), "{error_lines:?}");
 
     limit_files(&three.peers[full], None);
     let has_all = async || acknowledged.is_subset(&pinned_cids(&three.peers[full]).await);

@@ -220,7 +220,7 @@ impl Session {
     }
 
     /// Lets a new session return blocks that the node cannot store, so that a file may be larger than the node.
-    pub(super) fn for_reading(self) -> Self {
+    pub(crate) fn for_reading(self) -> Self {
         Self { is_for_reading: true, ..self }
     }
 

@@ -310,3 +310,17 @@ fn marks_that_are_posted_back_are_ignored_and_similar_keys_are_kept() {
     let metadata = shown.claims().remove(0).options.metadata.unwrap();
     assert_eq!(metadata.into_values().collect::<Vec<_>>(), ["1", "soon"]);
 }
+
+#[test]
+fn restore_activates_a_pending_version_that_the_archive_has_as_active() {
+    let party = |is_active| {
+        let mut version = VersionClaim::default();
+        (version.name, version.is_active) = ("site".into(), is_active);
+        version.party(&Cid::default())
+    };
+    let (mut record, mut archived) = (Record::default(), pin(""));
+    record.claim(party(false), "", Options::Replace);
+    archived.set_claims(vec![Claim::new(party(true), PinOptions::default())]);
+    record.apply(Party::users(), Change::Restore(Box::new(archived))).unwrap();
+    assert_eq!(record.parties(), [party(true)]);
+}
