@@ -1,17 +1,18 @@
 //! Verified blocks, in the form of CAR sections.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use cid::CidGeneric;
+use cluster_compat::api;
 use cluster_compat::client::Items;
 use cluster_compat::types::Cid;
-use futures::TryStreamExt as _;
-use ipld::car;
+use futures::{StreamExt as _, TryStreamExt as _};
+use ipld::car::{self, Sections};
 
 /// Multihash code of CIDs that contain their block.
 const IDENTITY: u64 = 0;
 
-/// Maximum size of a section, as in go-car.
-pub(crate) const MAX_SECTION_BYTES: usize = 32 << 20;
+/// Maximum size of a section, without its length.
+pub(crate) const MAX_SECTION_BYTES: usize = car::MAX_SECTION_BYTES as usize;
 
 /// Size from which a section is hashed on another thread.
 const OFFLOADED_BYTES: usize = 64 << 10;
@@ -99,49 +100,20 @@ pub(crate) fn section_len(bytes: &[u8]) -> Result<Option<usize>, String> {
     }
 }
 
-/// Splits a CAR stream into sections. The first is the header.
-pub(crate) struct Sections {
-    body: Items<Bytes>,
-    chunk: Bytes,
+/// Reads the header of a CAR stream.
+pub(crate) async fn open_car(body: Items<Bytes>) -> Result<Sections<'static>, String> {
+    let body = body.map_err(|cause| api::Error::internal(cause.message)).boxed();
+    let mut sections = Sections::new(body, car::MAX_SECTION_BYTES);
+    sections.roots().await.map_err(|cause| cause.to_string())?;
+    Ok(sections)
 }
 
-impl Sections {
-    pub(crate) const fn new(body: Items<Bytes>) -> Self {
-        Self { body, chunk: Bytes::new() }
-    }
-
-    /// Returns the next section in a buffer of its own, so that it keeps no larger network buffer alive.
-    pub(crate) async fn next(&mut self) -> Result<Bytes, String> {
-        let mut section = BytesMut::new();
-        let len = loop {
-            match section_len(&section)? {
-                Some(len) => break len,
-                None => self.read(&mut section, 1).await?,
-            }
-        };
-        section.reserve(len - section.len());
-        while section.len() < len {
-            let n_bytes = len - section.len();
-            self.read(&mut section, n_bytes).await?;
-        }
-        Ok(section.freeze())
-    }
-
-    pub(crate) async fn is_at_end(&mut self) -> Result<bool, String> {
-        while self.chunk.is_empty() {
-            let Some(chunk) = self.body.try_next().await.map_err(|cause| cause.message)? else {
-                return Ok(true);
-            };
-            self.chunk = chunk;
-        }
-        Ok(false)
-    }
-
-    async fn read(&mut self, out: &mut BytesMut, max_bytes: usize) -> Result<(), String> {
-        if self.is_at_end().await? {
-            return Err("the response has ended early".into());
-        }
-        out.extend_from_slice(&self.chunk.split_to(max_bytes.min(self.chunk.len())));
-        Ok(())
-    }
+/// Returns the next section with its length, in a buffer of its own, so that it keeps no larger network buffer alive.
+pub(crate) async fn next_section(sections: &mut Sections<'_>) -> Result<Option<Bytes>, String> {
+    let section = sections.next().await.map_err(|cause| cause.to_string())?;
+    Ok(section.map(|section| {
+        let mut own = Vec::with_capacity(car::MAX_LENGTH_BYTES + section.len());
+        car::put_section(&mut own, &section, &[]);
+        own.into()
+    }))
 }

@@ -10,7 +10,7 @@ use futures::{StreamExt as _, TryFutureExt as _};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::block::{self, Block, Sections};
+use crate::block::{self, Block};
 use crate::catalog::{COMPLETE, Catalog};
 use crate::source::{Source, no_pin};
 use crate::table::Table;
@@ -159,21 +159,19 @@ impl<S: Source> Fetcher<'_, S> {
     async fn request(&self, root: Cid, cids: &[Cid]) -> Result<client::Result<()>> {
         let _permit = self.requests.acquire().await;
         let format = if cids.is_empty() { ContentFormat::Car } else { ContentFormat::Blocks(cids.to_vec()) };
-        let mut sections = match in_time(self.source.read(root, format)).await {
-            Ok(body) => Sections::new(body),
+        let opened = async { block::open_car(self.source.read(root, format).await?).await.map_err(failure) };
+        let mut sections = match in_time(opened).await {
+            Ok(sections) => sections,
             Err(cause) => return Ok(Err(cause)),
         };
-        if let Err(cause) = in_time(sections.next().map_err(failure)).await {
-            return Ok(Err(cause));
-        }
         let mut wanted = cids.iter();
         loop {
             let next = async {
                 let wanted = wanted.next();
-                if wanted.is_none() && sections.is_at_end().await? {
-                    return Ok(None);
-                }
-                let block = Block::verify_in_background(sections.next().await?).await?;
+                let Some(section) = block::next_section(&mut sections).await? else {
+                    return wanted.map_or(Ok(None), |_| Err("the response has ended early".to_owned()));
+                };
+                let block = Block::verify_in_background(section).await?;
                 match wanted.is_none_or(|cid| block.is(cid)) {
                     true => Ok(Some(block)),
                     false => Err(format!("the peer sent block {} instead", block.cid)),

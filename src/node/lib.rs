@@ -166,7 +166,7 @@ impl Core {
         self.source_with(session, is_offline || self.swarm.connections().is_empty())
     }
 
-    fn source_with(&self, session: Option<fetch::Session>, has_offline_names: bool) -> Source {
+    fn source_with(&self, session: Option<network::fetch::Session>, has_offline_names: bool) -> Source {
         Source::new(self.repo.clone(), session, Some((self.names.clone(), has_offline_names)))
     }
 

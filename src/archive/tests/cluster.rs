@@ -10,7 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::World;
 use crate::Result;
-use crate::block::{Block, Sections, car_header};
+use crate::block::{Block, car_header, next_section, open_car};
 use crate::source::Source;
 use crate::target::Target;
 
@@ -87,12 +87,10 @@ impl Target for World {
     }
 
     async fn write(&self, pin: &Pin, car: cluster_compat::api::Items<Bytes>) -> client::Result<Pin> {
-        let mut sections =
-            Sections::new(car.map_err(|cause| client::Error { code: 0, message: cause.message }).boxed());
-        let mut is_header = true;
-        while !sections.is_at_end().await.unwrap() {
-            let section = sections.next().await.unwrap();
-            if !std::mem::take(&mut is_header) {
+        let car: Vec<Bytes> = car.try_collect().await.unwrap();
+        if !car.is_empty() {
+            let mut sections = open_car(stream::iter(car).map(Ok).boxed()).await.unwrap();
+            while let Some(section) = next_section(&mut sections).await.unwrap() {
                 self.store(Block::verify(section).unwrap());
             }
         }
