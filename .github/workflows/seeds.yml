@@ -39,6 +39,14 @@ jobs:
             command: STORE_FROM=$SEED STORE_HISTORIES=200 cargo test --release -p cluster_store --lib bursts
           - name: index
             command: INDEX_FROM=$SEED INDEX_HISTORIES=100 cargo test --release -p cluster_state --lib index
+          - name: archive
+            command: ARCHIVE_FROM=$SEED ARCHIVE_HISTORIES=500 cargo test --release -p cluster_archive histories
+          - name: block store
+            command: >-
+              STORE_DAMAGE_FROM=$SEED STORE_DAMAGE_HISTORIES=1000 POWER_CUT_FROM=$SEED POWER_CUT_HISTORIES=200
+              cargo test --release -p cluster_blockstore
+          - name: traversals
+            command: WALK_FROM=$SEED WALK_HISTORIES=200 cargo test --release -p cluster_ipld --lib read
           - name: decoders
             command: FUZZ_SEED=$SEED FUZZ_SECONDS=20 cargo test --release --test hostile
           - name: chaos
