@@ -99,7 +99,7 @@ mod tests {
     fn retry_after_is_a_number_of_seconds_or_a_date() {
         let parse = |text| parse_retry_after(&HeaderValue::from_static(text));
         assert_eq!(parse("120"), Some(Duration::from_secs(120)));
-        assert!(parse("Fri, 31 Dec 2999 23:59:59 GMT") > Some(Duration::from_secs(86400)));
+        assert!(parse("Tue, 31 Dec 2999 23:59:59 GMT") > Some(Duration::from_secs(86400)));
         assert_eq!([parse("Fri, 31 Dec 1999 23:59:59 GMT"), parse("-1"), parse("soon")], [None; 3]);
     }
 }

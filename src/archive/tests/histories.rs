@@ -148,8 +148,14 @@ impl History {
         let (kill_point, keep_last) = (self.kill_point(), self.rng.random_range(1..3));
         let is_append_only = self.bucket.state().is_append_only;
         let is_intact = self.excused().is_empty();
+        let quota = self.bucket.state().quota;
+        // Other users of the storage may take every byte that the prune frees.
+        if !is_append_only && self.rng.random_bool(0.3) {
+            self.bucket.state().quota = Some(0);
+        }
         let pruning = self.world.prune_with(PruneOptions { keep_last, ..PruneOptions::default() });
         let (pruned, kept) = (self.bucket.kill_after(kill_point, pruning).await, self.kept_runs());
+        self.bucket.state().quota = quota;
         self.saved.retain(|id, _| kept.contains(id));
         match pruned {
             None | Some(Err(Error::NoArchive(_) | Error::Unfinished(_))) => {}
