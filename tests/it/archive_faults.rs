@@ -133,7 +133,9 @@ fn corrupt(dir: &Path, block: &[u8]) -> usize {
 async fn restore_replaces_a_corrupt_block_of_a_pinned_shard() {
     let (mut peer, target, bytes) = (alone(|_| ()).await, Target::directory(), content(1 << 20));
     peer.start().await;
-    let root = add(&peer, "shard=true&shard-size=600000&replication-min=1&replication-max=1", &bytes).await;
+    add(&peer, "shard=true&shard-size=600000&replication-min=1&replication-max=1", &bytes).await;
+    let meta = peer.rest("GET", "/allocations?filter=meta-pin").await.documents().remove(0);
+    let root = meta["cid"].as_str().unwrap();
     let is_pinned =
         async || peer.rest("GET", "/pins?filter=queued,pinning,error").await.documents().is_empty();
     eventually("the shards are pinned", is_pinned).await.unwrap();
