@@ -66,6 +66,7 @@ use std::time::{Duration, Instant};
 use base::task::Tasks;
 use cluster_compat::config;
 use cluster_compat::types::{Bandwidths, Multiaddr, PeerId};
+use futures::future::BoxFuture;
 use libp2p::gossipsub::IdentTopic;
 use libp2p::identity::Keypair;
 use libp2p::kad::RecordKey as Key;
@@ -275,7 +276,11 @@ impl Network {
         Self::run(plan).await
     }
 
-    async fn run(mut plan: Plan) -> Result<Self, Error> {
+    fn run(plan: Plan) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::assemble(plan))
+    }
+
+    async fn assemble(mut plan: Plan) -> Result<Self, Error> {
         let local_peer = plan.keypair.public().to_peer_id();
         let (commands, inbox) = mpsc::channel(MAX_COMMANDS);
         let streams = Streams::new(local_peer, plan.dial_timeout);

@@ -50,6 +50,7 @@ use cluster_compat::config::{Blockstore, Config, Embedded, Env, Identity, NodeNe
 use cluster_compat::http::conn::{self, ConnOptions};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::types::{Block, Cid, Multiaddr};
+use futures::future::BoxFuture;
 use ipld::read::{BlockSource, NewFilter};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
@@ -217,7 +218,11 @@ impl Node {
     }
 
     /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
-    pub async fn start_with(args: NodeArgs, options: NodeOptions) -> Result<Self, Error> {
+    pub fn start_with(args: NodeArgs, options: NodeOptions) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::assemble(args, options))
+    }
+
+    async fn assemble(args: NodeArgs, options: NodeOptions) -> Result<Self, Error> {
         let NodeOptions { blockstore, network, published_hosts } = options;
         let NodeArgs { mut config, folder: dir, keypair, is_alone } = args;
         let node_dir = config.path(&dir);

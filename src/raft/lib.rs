@@ -62,6 +62,7 @@ use async_trait::async_trait;
 use base::task::Tasks;
 use cluster_compat::config;
 use cluster_compat::types::{Multiaddr, PeerId, Pin, RaftHealth};
+use futures::future::BoxFuture;
 use net::Network;
 use openraft::{Config, SnapshotPolicy};
 use state::Pinset;
@@ -145,7 +146,11 @@ impl Raft {
     }
 
     /// Starts a member according to the start-up decision. The caller must run [`Raft::supervise`].
-    pub async fn launch(args: RaftArgs, startup: Startup) -> Result<Arc<Self>, Error> {
+    pub fn launch(args: RaftArgs, startup: Startup) -> BoxFuture<'static, Result<Arc<Self>, Error>> {
+        Box::pin(Self::assemble(args, startup))
+    }
+
+    async fn assemble(args: RaftArgs, startup: Startup) -> Result<Arc<Self>, Error> {
         let RaftArgs { config, peer, db, network, is_staging, events, tasks } = args;
         let pinset = Pinset::new(Arc::new(db.clone()));
         let indexer = Indexer::start(&tasks, &db, |row| Ok(row));
