@@ -1987,6 +1987,9 @@ components:
         peername: { type: string }
         build: { type: string, description: The version and commit of ipfs-cluster-rs; absent in older releases }
         own: { type: boolean, description: "Present if the token of the request has the scope `own`" }
+        scope: { type: string, enum: [read, add, write, admin], description: The scope of the request's token if it has one }
+        public_gateways: { type: array, items: { type: string }, description: The public host names of the gateway }
+        sites: { type: object, additionalProperties: { type: string }, description: The published name of each host name }
         read_only: { type: boolean }
         gateways: { type: array, items: { $ref: "#/components/schemas/Multiaddr" } }
     Summary:

@@ -10,6 +10,7 @@ mod file_info;
 mod names;
 mod proxied;
 mod session;
+pub(crate) mod space;
 mod upload;
 
 use std::sync::Arc;
@@ -24,12 +25,13 @@ pub use self::error::{
     CONTENT_DENIED, Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND,
     PREFERS_REASONS, split_reason, with_reason,
 };
-pub use self::file_info::FileInfoApi;
+pub use self::file_info::{FileInfoApi, PublicHosts};
 pub use self::names::{NameApi, Publication};
 pub use self::proxied::{
     DaemonResponse, FetchLimits, FetchProgress, LocalBlocks, MfsWrite, PinRequest, Requester,
 };
 pub use self::session::Session;
+pub use self::space::{NO_SPACE, SpaceRemedy, is_no_space, no_space_message};
 pub use self::upload::{Entry, EntryKind, Upload};
 use crate::go::time::Duration;
 use crate::types::{

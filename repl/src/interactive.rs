@@ -43,6 +43,7 @@ pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBu
         let completion_state = CompletionState {
             cache: Some(session.host().cache.clone()),
             hosts: session.hosts.iter().map(|host| host.name.clone()).collect(),
+            peer: Some((session.host().client.clone(), runtime.clone())),
         };
         let text = match line.read(&session.prompt(), completion_state) {
             Input::Line(text) => text,

@@ -42,8 +42,7 @@ pub enum Way {
 
 /// Runs `ipfs-cluster-repl` with the given arguments and returns its exit code.
 pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
-    let mut app = catalog::app();
-    app.commands.extend(complete::commands());
+    let app = catalog::app();
     let (values, rest) = match app.globals(args, env) {
         Ok(read) => read,
         Err(Done { stdout, stderr, code }) => {

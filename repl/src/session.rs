@@ -15,6 +15,7 @@ use cluster_compat::client::RestClient;
 use cluster_compat::go::time::Time;
 use tokio::task::JoinSet;
 
+use crate::cli::complete;
 use crate::cli::table::{App, Run};
 use crate::render::view::{View, excerpt};
 use crate::shell::catalog::{self, Action};
@@ -28,7 +29,7 @@ use crate::shell::host::{Connector, Host};
 use crate::shell::parse::{self, Statement, Word};
 use crate::shell::pipe::{Format, Pipe, PipeArgs};
 use crate::shell::screen::{Screen, contents};
-use crate::shell::{help, resolve};
+use crate::shell::{help, local_paths, resolve};
 
 /// Maximum nesting depth of the `source` command.
 const MAX_SCRIPT_DEPTH: usize = 16;
@@ -349,7 +350,7 @@ impl Session {
     async fn dispatch(&mut self, run: &Run, words: &[Word], pipe: &mut Pipe) -> CommandResult {
         let host = &mut self.hosts[self.current];
         let confirmer = Confirmer { policy: self.confirm_policy, screen: &self.screen };
-        let run = &resolve::resolve_arguments(host, run).await?;
+        let run = &resolve::resolve_arguments(host, &local_paths::expand(run, words)?, pipe).await?;
         let args: Vec<_> = run.args.iter().map(|arg| arg.to_string_lossy()).collect();
         let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
         match run.path[..] {
@@ -362,11 +363,18 @@ impl Session {
             ["peers", "ls"] if matches!(pipe.format(), Format::Table | Format::Csv) => {
                 peers::run(host, pipe).await
             }
+            ["completion" | "man"] => {
+                let text = complete::answer(&self.app, run, true).transpose();
+                pipe.print_line(
+                    &text.map_err(|failure| CommandError::Usage(failure.line))?.unwrap_or_default(),
+                );
+                Ok(())
+            }
             ["top"] => top::run(host.client.clone(), &self.screen).await,
             [name] if catalog::is_session_command(run) => self.session_command(name, &args, pipe).await,
             _ => {
                 guard::check_arguments(run)?;
-                confirmer.confirm_command(run, &host.cache.snapshot().names)?;
+                confirmer.confirm_command(&host.client, run, &host.cache.snapshot().names).await?;
                 ctl::run(host, &self.screen, run, pipe).await
             }
         }
@@ -439,7 +447,7 @@ impl Session {
             Action::Run(run) if catalog::is_session_command(&run) => {
                 return Err(CommandError::Usage(format!("each: {first} does not accept a CID")));
             }
-            Action::Run(run) => self.confirmer().confirm_each(&run, cids.len())?,
+            Action::Run(run) => self.confirmer().confirm_each(&self.host().client, &run, &cids).await?,
             Action::Help(_) => return Err(CommandError::Usage(format!("each: {first} needs a subcommand"))),
         }
         if cids.is_empty() {

@@ -5,17 +5,16 @@
 //! ```
 //!
 //! The command table, the commands and their output are in `cluster_repl::cli::ctl`, because the shell runs them too.
-//! Only `archive` is run here. This module sets up the process: arguments, logging, runtime and exit code.
+//! This module sets up the process: arguments, logging, runtime and exit code.
 
-mod archive;
 mod libp2p;
-mod reporter;
 
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use base::observe::log;
 use cluster_repl::cli::ctl::output::{Failure, Output};
-use cluster_repl::cli::ctl::{app, connect, run_command};
+use cluster_repl::cli::ctl::{app, connect, run_archive, run_command};
 
 pub(in crate::cli) use self::libp2p::dialer;
 use crate::cli::table::Parsed;
@@ -25,7 +24,14 @@ use crate::cli::{complete, exit, offers};
 pub fn main() -> ExitCode {
     super::set_build_commit();
     let env = |name: &str| std::env::var(name).ok();
-    let run = match app().parse(std::env::args_os().skip(1).collect(), &env) {
+    let mut args: Vec<_> = std::env::args_os().skip(1).collect();
+    // Scripts get the help page for a bare `health`, as from the Go implementation.
+    if std::io::stdout().is_terminal()
+        && app().globals(args.clone(), &env).is_ok_and(|(_, rest)| rest == ["health"])
+    {
+        args.push("summary".into());
+    }
+    let run = match app().parse(args, &env) {
         Parsed::Done(done) => return exit::done(&done),
         Parsed::Run(run) => run,
     };
@@ -48,7 +54,7 @@ pub fn main() -> ExitCode {
     };
     let result = runtime.block_on(async {
         if run.path.first() == Some(&"archive") {
-            return archive::run(&run, &env, &mut output).await;
+            return run_archive(&run, &dialer, &mut output).await;
         }
         let client = connect(&run.globals, &dialer).await?;
         run_command(client, &run, &mut output).await

@@ -223,6 +223,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     cluster.set_settings(super::settings::of(config, node.is_some()));
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
+        cluster.set_public_hosts(super::settings::public_hosts(config, !node.gateways().is_empty()));
         cluster.set_embedded_content(node.stored_blocks(), node.denylist());
         node.set_holders(Box::new(cluster.holders()));
         node.set_cluster(super::embedded::cluster_view(&cluster));

@@ -1,5 +1,7 @@
-//! Names the parts of the configuration that a restore from an archive does not bring back.
+//! Names the parts of the configuration that a restore from an archive does not bring back, and the hosts that
+//! the web UI links to.
 
+use cluster_compat::api::PublicHosts;
 use cluster_compat::config::Config;
 use cluster_compat::types::ClusterSettings;
 
@@ -44,4 +46,19 @@ pub(super) fn of(config: &Config, is_embedded: bool) -> ClusterSettings {
         .access_rules
         .extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(key, _)| key.to_owned()));
     settings
+}
+
+/// Returns the host names under which the embedded node serves files and sites.
+pub(super) fn public_hosts(config: &Config, has_gateway: bool) -> PublicHosts {
+    let serving = config.embedded.public_gateways.iter().filter(|(host, gateway)| {
+        let serves_files = gateway.as_ref().is_some_and(|gateway| {
+            gateway.deserialized_responses
+                && gateway.paths.iter().any(|path| path.trim_end_matches('/') == "/ipfs")
+        });
+        has_gateway && serves_files && !host.contains('*') && host.contains('.')
+    });
+    PublicHosts {
+        public_gateways: serving.map(|(host, _)| host.clone()).collect(),
+        sites: config.names.hosts.clone(),
+    }
 }

@@ -1,9 +1,23 @@
 //! The operations on the sizes, kinds and file names of pins.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
+use serde::Serialize;
 
 use super::Result;
 use crate::types::{Capacity, Cid, FetchPercentage, FilePin, FileQuery, Page};
+
+/// The host names under which a peer's gateway serves content to the public.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct PublicHosts {
+    /// The hosts that serve any file under `/ipfs/`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub public_gateways: Vec<String>,
+    /// The published name of each host that serves a site.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub sites: BTreeMap<String, String>,
+}
 
 /// What a peer knows about the content of its pins, and about the space for them.
 #[async_trait]
@@ -20,4 +34,8 @@ pub trait FileInfoApi: Send + Sync {
     async fn fetch_percentages(&self, cid: Cid) -> Result<Vec<FetchPercentage>>;
     /// Returns the capacity for content with the given number of replicas, or with the configured number.
     async fn capacity(&self, replicas: Option<u64>) -> Result<Capacity>;
+    /// Returns the host names under which this peer serves content.
+    fn public_hosts(&self) -> PublicHosts {
+        PublicHosts::default()
+    }
 }

@@ -25,6 +25,14 @@ impl RestClient {
             .boxed()
     }
 
+    /// Streams those of a few CIDs that are pinned, with their sizes, kinds and file names (`GET /files?cids=`).
+    pub fn files_of(&self, cids: &[Cid]) -> Items<FilePin> {
+        let cids: Vec<String> = cids.iter().map(Cid::to_string).collect();
+        self.stream::<FilePin>(Method::GET, format!("/files?cids={}", cids.join(",")), Payload::None)
+            .map_err(explain_unknown_route)
+            .boxed()
+    }
+
     /// Returns a pin with its size, kind and file name (`GET /files/{cid}`).
     pub async fn file(&self, cid: Cid) -> Result<FilePin> {
         self.document(Method::GET, &format!("/files/{cid}")).await.map_err(explain_unknown_route)

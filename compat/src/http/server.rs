@@ -293,7 +293,13 @@ fn handler<E: Copy + Send + Sync>(
     let routes = site.routes.iter().map(|&(method, pattern, target)| Route { method, pattern, target });
     let first_added = site.routes.iter().position(|(_, pattern, _)| *pattern == FIRST_ADDED);
     let custom: Arc<[_]> = custom_headers(config).into();
-    let reject = auth::reject(Arc::clone(&custom), site.document);
+    // The web UI asks for a token instead of a password if it sees this header.
+    let has_only_tokens = config.require_token && config.basic_auth_credentials.is_none();
+    let sign_in = (HeaderName::from_static("x-cluster-sign-in"), HeaderValue::from_static("token"));
+    let reject = auth::reject(
+        custom.iter().cloned().chain(has_only_tokens.then_some(sign_in)).collect(),
+        site.document,
+    );
     let cors = Arc::new(Cors::new(&CorsOptions {
         allowed_origins: config.cors_allowed_origins.clone(),
         allowed_methods: config.cors_allowed_methods.clone(),

@@ -87,6 +87,7 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         true => context.api.merge_import(params, import, local, Box::new(upload)),
         false => api::import_unpinnable(&*context.api, params, import, Box::new(upload)),
     };
+    let events = api::space::explained_items(std::sync::Arc::clone(&context.api), events);
     let errors = output.clone();
     let lines = Upload {
         context,

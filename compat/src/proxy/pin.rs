@@ -63,7 +63,7 @@ pub(super) async fn add(context: &Context, query: &Query, request: Request) -> R
             let pin = Pin::with_options(resolve(api, path).await?, options);
             api.merge_pin(PinRequest::new(pin, context.requester)).await
         };
-        match pinned.await {
+        match crate::api::space::explained(&*context.api, pinned.await).await {
             Ok(pin) => cids.push(pin.cid),
             Err(e) => return failure(e, &cids),
         }

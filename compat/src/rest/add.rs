@@ -30,6 +30,7 @@ const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output")
 
 /// Handles `POST /add`: imports the uploaded files into the cluster.
 pub(super) async fn add(call: Call) -> Answer {
+    let cluster = call.cluster();
     let (head, body) = call.request.into_parts();
     let (upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
     let mut params = AddParams::from_query(&call.query).map_err(Failure::bad_request)?;
@@ -49,6 +50,7 @@ pub(super) async fn add(call: Call) -> Answer {
             return Err(Failure::bad_request(message));
         }
     };
+    let events = api::space::explained_items(cluster, events);
     let mut outputs: Items<AddedOutput> = events.map(|event| Ok(event?.output)).boxed();
     if !prefers(&head.headers, PREFERS_REASONS) {
         outputs = api::without_reasons(outputs);

@@ -32,6 +32,14 @@ impl Failure {
         Self { status: StatusCode::UNAUTHORIZED, message: "unauthorized".into() }
     }
 
+    /// Replaces the message if a lack of space is the reason.
+    pub(super) async fn explained(mut self, cluster: &dyn api::ClusterApi) -> Self {
+        if self.status.is_server_error() {
+            api::space::explain(cluster, &mut self.message).await;
+        }
+        self
+    }
+
     /// Logs the error and converts it to a response.
     pub(super) fn into_response(self) -> Response {
         respond::document(self.status, document(self.status, &self.message))

@@ -17,6 +17,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::error::Failure;
 use super::{Answer, Call};
+use crate::access::Caller;
+use crate::api::PublicHosts;
 use crate::go::quote::quote;
 use crate::http::respond::{self, Body, Subscription};
 use crate::types::{About, Event, EventBatch, EventFilter, EventForm, EventKind};
@@ -43,11 +45,23 @@ struct AboutResponse {
     /// Whether the caller's token has the scope `own`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     own: bool,
+    /// The scope of the caller's token, if the request has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scope: Option<&'static str>,
+    #[serde(flatten)]
+    hosts: PublicHosts,
 }
 
 /// Handles `GET /about`: returns facts about this peer from which a user interface decides which actions to offer.
 pub(super) async fn about(call: Call) -> Answer {
+    let scope = match Caller::of(&call.request) {
+        Some(Caller::Token(session)) => Some(session.token.scope.as_str()),
+        _ => None,
+    };
+    let hosts = call.cluster().file_info().map(|files| files.public_hosts()).unwrap_or_default();
     let about = AboutResponse {
+        scope,
+        hosts,
         peer: call.api.about().await?,
         build: crate::build(),
         own: call.api.is_limited_to_own_pins(),

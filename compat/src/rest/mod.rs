@@ -60,7 +60,16 @@ struct Call {
     request: Request,
 }
 
+/// The API of the cluster itself, which the session of a token may hide. It is an extension of every request.
+#[derive(Clone)]
+struct WholeCluster(Arc<dyn ClusterApi>);
+
 impl Call {
+    /// Returns the API from which to read facts that every caller may know.
+    fn cluster(&self) -> Arc<dyn ClusterApi> {
+        Arc::clone(self.request.extensions().get::<WholeCluster>().map_or(&self.api, |whole| &whole.0))
+    }
+
     /// Returns whether only this peer is queried. As in Go, this requires exactly `local=true`.
     fn is_local(&self) -> bool {
         self.query.get("local") == "true"
@@ -356,10 +365,19 @@ impl Rest {
     pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
-            let server::Call { params, query, request } = call;
+            let server::Call { params, query, mut request } = call;
+            request.extensions_mut().insert(WholeCluster(Arc::clone(&api)));
+            let (cluster, is_write) = (Arc::clone(&api), request.method() == http::Method::POST);
             let answer =
                 endpoint.answer(Call { api: Caller::api_for(&request, &api), params, query, request });
-            async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()
+            async move {
+                match answer.await {
+                    Ok(response) => response,
+                    Err(failure) if is_write => failure.explained(&*cluster).await.into_response(),
+                    Err(failure) => failure.into_response(),
+                }
+            }
+            .boxed()
         });
         let front: Option<Layer> = config.ui.then_some(ui::layer);
         let document = error::document;

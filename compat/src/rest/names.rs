@@ -22,7 +22,14 @@ pub(super) async fn list(call: Call) -> Answer {
 
 /// Handles `GET /names/{name}`: returns one name with its versions.
 pub(super) async fn get(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.names()?.get(call.params.get("name")).await?))
+    match call.api.names()?.get(call.params.get("name")).await {
+        // Clients ask this about every name of a pin, so the answer is not logged as an error.
+        Err(error) if error.status() == StatusCode::NOT_FOUND => Ok(respond::document(
+            error.status(),
+            super::error::unlogged_document(error.status(), &error.message),
+        )),
+        found => Ok(respond::json(StatusCode::OK, &found?)),
+    }
 }
 
 /// Handles `POST /names/{name}`: adds a version, which is either the uploaded files or the parameter `cid`.

@@ -14,8 +14,9 @@ use crate::http::respond::{self, Body, Response};
 const UI_PREFIX: &str = "/ui/";
 
 /// Content Security Policy: only same-origin scripts, styles and requests, and no conversion of strings to markup.
-/// Previews of images are `data:` URLs.
+/// Previews of images are `data:` URLs, and those of audio, video and PDF files are blobs with a fixed media type.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
+                      media-src blob:; frame-src blob:; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 

@@ -3,7 +3,19 @@
 use super::declare::{App, Command, Flag, Kind};
 
 /// Placeholder for the program name in descriptions of commands that several programs share.
-pub(super) const PROGRAM: &str = "PROGRAM";
+pub(crate) const PROGRAM: &str = "PROGRAM";
+
+/// Maximum length of a line, which the Go implementation's tests check. Go: `sharness/t0010`.
+const MAX_COLUMNS: usize = 120;
+
+/// The commands of ctl by task, with daily work first.
+const TASKS: [(&str, &[&str]); 5] = [
+    ("Store and get back", &["add", "ls", "get", "cat", "pin", "publish", "names"]),
+    ("Check and repair", &["health", "status", "why", "audit", "recover", "activity", "events"]),
+    ("Back up", &["archive", "backup"]),
+    ("Manage the cluster", &["peers", "rebalance", "moves", "ipfs", "orphans", "token", "id", "version"]),
+    ("Other", &[]),
+];
 
 /// Renders the help page of a program.
 pub fn app(app: &App) -> String {
@@ -13,9 +25,50 @@ pub fn app(app: &App) -> String {
     page += &described(app.description);
     page += "COMMANDS:\n";
     let has_own_help = app.commands.iter().any(|command| command.name == "help");
-    page += &aligned(&commands(&app.commands, !has_own_help));
+    page += &by_task(commands(&app.commands, !has_own_help));
     page += "\nGLOBAL OPTIONS:\n";
-    page + &aligned(&options(global_flags(app).iter()))
+    wrapped(&(page + &aligned(&options(global_flags(app).iter()))))
+}
+
+/// Lists the commands of a program. Those of ctl and the shell are grouped by task.
+fn by_task(mut rows: Vec<(String, String)>) -> String {
+    let place = |name: &str| {
+        let mut tasks = TASKS.iter().enumerate();
+        let found =
+            tasks.find_map(|(task, (_, names))| Some((task, names.iter().position(|known| *known == name)?)));
+        found.unwrap_or((TASKS.len() - 1, 0))
+    };
+    if !rows.iter().any(|(name, _)| name == "pin") {
+        return aligned(&rows);
+    }
+    rows.sort_by_key(|(name, _)| place(name));
+    let (mut text, mut last) = (String::new(), None);
+    for ((name, _), line) in rows.iter().zip(aligned(&rows).lines()) {
+        let (task, _) = place(name);
+        if last.replace(task) != Some(task) {
+            text += &format!("\n {}:\n", TASKS[task].0);
+        }
+        text += &format!("{line}\n");
+    }
+    text
+}
+
+/// Breaks the lines that are too long. The rest of a row continues in its second column.
+fn wrapped(page: &str) -> String {
+    let mut out = String::new();
+    for line in page.lines() {
+        let second = line.trim_start().split_once("  ").map_or(line, |(_, right)| right).trim_start();
+        let indent = " ".repeat((line.len() - second.len()).min(MAX_COLUMNS / 2));
+        let mut rest = line.to_owned();
+        while rest.len() > MAX_COLUMNS {
+            let space = rest.as_bytes()[..=MAX_COLUMNS].iter().rposition(|byte| *byte == b' ');
+            let Some(at) = space.filter(|at| *at > indent.len()) else { break };
+            out += &format!("{}\n", rest[..at].trim_end());
+            rest = format!("{indent}{}", &rest[at + 1..]);
+        }
+        out += &format!("{rest}\n");
+    }
+    out
 }
 
 /// Returns the global flags of a program, followed by the two that the parser handles itself.
@@ -33,7 +86,7 @@ pub fn group(program: &str, path: &[&Command]) -> String {
     page += &aligned(&commands(&group.commands, false));
     page += "\nOPTIONS:\n";
     page += &aligned(&options([Flag::bool("help, h", "show help")].iter()));
-    page + "   \n"
+    wrapped(&(page + "   \n"))
 }
 
 /// Renders the help page of a command.
@@ -55,7 +108,7 @@ pub fn leaf(program: &str, path: &[&Command]) -> String {
     if !flags.is_empty() {
         page += &format!("\nOPTIONS:\n{flags}   \n");
     }
-    page
+    wrapped(&page)
 }
 
 fn full_name(program: &str, path: &[&Command]) -> String {

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_compat::client::RestClient;
+use cluster_compat::types::PinQuery;
 use futures::{Stream, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::cli::ctl::labels;
 use crate::cli::ctl::peer_names::{expired_names, member_names, ping_names};
 use crate::escape::clean;
 use crate::render::view::Names;
@@ -151,8 +153,8 @@ async fn fetch_names(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapsh
 
 /// Streams the CID and escaped name of up to [`MAX_PINS`] pins.
 fn pins(client: &RestClient) -> impl Stream<Item = (String, String)> + use<> {
-    let pins = client.allocations("all").take(MAX_PINS).filter_map(|pin| async { pin.ok() });
-    pins.map(|pin| (pin.cid.to_string(), clean(&pin.options.name).into_owned()))
+    let pins = labels::pins(client, &PinQuery::default()).take(MAX_PINS).filter_map(|pin| async { pin.ok() });
+    pins.map(|found| (found.pin.cid.to_string(), clean(found.label()).into_owned()))
 }
 
 async fn fetch_pins(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapshot>>) {

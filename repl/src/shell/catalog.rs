@@ -22,8 +22,8 @@ the program, as in ipfs-cluster-repl --yes -c 'ipfs gc'.
 Exit codes: 0 (success), 1 (a command failed), 2 (invalid syntax or flag).
 ";
 
-/// Commands of ctl that the shell omits because they are useless there or have replacements.
-const EXCLUDED: [&str; 7] = ["archive", "commands", "sync", "member", "completion", "man", "shell"];
+/// The only command of ctl that the shell omits, because it starts the shell.
+const EXCLUDED: [&str; 1] = ["shell"];
 
 const FORMATS: &str = "
 table  a table that fits the terminal, with peer names and relative times
@@ -45,7 +45,9 @@ not and parentheses.
   pins where name~^tmp- | each pin rm
 
 Fields:
-  name, cid, type, mode, min, max, meta.KEY
+  name              any name of the pin, or of the file or directory that was added
+  size              10MB, 1.5GiB; a pin of unknown size matches no comparison
+  cid, type, mode, min, max, meta.KEY
   peer              a peer that the pin is allocated to, by name or ID
   copies            the number of peers that have pinned it now
   status            the status on any peer: pinned, pinning, queued, error, …
@@ -214,7 +216,8 @@ pub(crate) fn is_session_command(run: &Run) -> bool {
 pub(crate) fn writes(path: &[&str]) -> bool {
     matches!(
         path,
-        ["add" | "repin"]
+        ["add" | "repin" | "sync"]
+            | ["archive", "create" | "restore" | "prune"]
             | ["pin", "add" | "rm" | "update" | "edit" | "move" | "restore" | "forget"]
             | ["pin", "import"]
             | ["orphans", "rm"]
@@ -238,8 +241,9 @@ pub(crate) fn is_write(run: &Run) -> bool {
 /// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because `errors retry` writes.
 pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     // `rebalance` has its own `--dry-run` flag, which the peer implements.
-    // So has `pin import`.
-    writes(path) && path != ["pin", "import"] && path != ["rebalance"] || path == ["errors"]
+    // So have `pin import` and `archive prune`. The other `archive` commands send too many requests to print.
+    writes(path) && path.first() != Some(&"archive") && path != ["pin", "import"] && path != ["rebalance"]
+        || path == ["errors"]
 }
 
 /// Looks up the command that `words` name and parses its flags. Errors are one-line messages.
@@ -251,8 +255,9 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     let command = loop {
         let at = path.join(" ");
         let Some((word, others)) = rest.split_first() else {
-            // A group without a subcommand runs its `ls` subcommand if it has one.
-            match commands.iter().find(|command| command.name == "ls") {
+            // A group without a subcommand lists what it manages. `archive ls` needs an argument.
+            match commands.iter().find(|command| matches!(command.name, "ls" | "summary") && at != "archive")
+            {
                 Some(command) => {
                     path.push(command.name);
                     break command;
@@ -374,7 +379,8 @@ mod tests {
             ("peers", "peers ls []"),
             ("pin", "pin ls []"),
             ("pin add x --name n", "pin add [\"x\"]"),
-            ("health", "help health"),
+            ("health", "health summary []"),
+            ("ipfs", "help ipfs"),
             ("quit", "exit []"),
             ("help pin add", "help pin add"),
             ("pin add --help", "help pin add"),
@@ -394,7 +400,8 @@ mod tests {
     #[test]
     fn every_command_is_read_only_or_has_dry_run() {
         let read_only = "id version status why audit backup activity events top watch pins find diff \
-                         ls cat get safe-to-stop graph metrics alerts bandwidth raft summary removed capacity";
+                         ls cat get safe-to-stop graph metrics alerts bandwidth raft summary removed capacity \
+                         commands completion man verify";
         let app = app();
         for command in app.commands.iter().filter(|command| !SESSION_COMMANDS.contains(&command.name)) {
             let mut paths: Vec<Vec<&str>> =
@@ -402,6 +409,7 @@ mod tests {
             if paths.is_empty() {
                 paths.push(vec![command.name]);
             }
+            paths.retain(|path| !matches!(path[..], ["archive", "create" | "restore"]));
             for path in paths {
                 if read_only.split(' ').any(|name| path.last() == Some(&name)) {
                     assert!(!writes(&path), "{path:?}");
@@ -414,12 +422,43 @@ mod tests {
         }
     }
 
+    /// Returns the commands that have no subcommands, each with its path.
+    fn leaves(app: &App) -> Vec<(Vec<&'static str>, &Command)> {
+        let mut found = Vec::new();
+        for command in &app.commands {
+            found.extend(command.commands.iter().map(|leaf| (vec![command.name, leaf.name], leaf)));
+            found.extend(command.commands.is_empty().then(|| (vec![command.name], command)));
+        }
+        found
+    }
+
     #[test]
-    fn shell_includes_the_commands_of_ctl() {
-        let shell = app();
-        for command in ctl::app().commands.iter().filter(|command| !EXCLUDED.contains(&command.name)) {
-            let here = shell.commands.iter().find(|known| known.name == command.name).unwrap();
-            assert_eq!(here.commands.len(), command.commands.len());
+    fn shell_has_every_command_of_ctl_and_every_argument_has_a_kind() {
+        let (shell, ctl) = (app(), ctl::app());
+        let in_shell = leaves(&shell);
+        for (path, _) in leaves(&ctl) {
+            assert!(path == ["shell"] || in_shell.iter().any(|(known, _)| *known == path), "{path:?}");
+        }
+        for (path, command) in leaves(&ctl).into_iter().chain(in_shell) {
+            let has_kinds = !ctl::arguments::kinds(&path).is_empty();
+            assert_eq!(has_kinds, !command.args_usage.trim().is_empty(), "{path:?}");
+        }
+    }
+
+    #[test]
+    fn help_of_ctl_begins_with_daily_work_and_has_no_long_line() {
+        let ctl = ctl::app();
+        let page = |path: &[&str]| match ctl
+            .parse(path.iter().chain(&["--help"]).map(OsString::from).collect(), &|_| None)
+        {
+            crate::cli::table::Parsed::Done(done) => done.stdout,
+            crate::cli::table::Parsed::Run(run) => panic!("{run:?}"),
+        };
+        assert!(page(&[]).contains("COMMANDS:\n\n Store and get back:\n   add  "));
+        for (path, _) in leaves(&ctl) {
+            for text in [page(&[]), page(&path[..1]), page(&path)] {
+                assert!(text.lines().all(|line| line.len() <= 120), "{text}");
+            }
         }
     }
 }

@@ -5,13 +5,14 @@ use std::path::Path;
 use cluster_compat::text::is_control;
 use cluster_compat::types::TrackerStatus;
 
-use crate::cli::complete::SHELLS;
+use crate::cli::ctl::arguments::{self, Argument, LOCAL_FLAGS};
 use crate::cli::table::{App, Command, Flag, Kind};
 use crate::render::view::truncate_middle;
 use crate::shell::cache::CacheSnapshot;
 use crate::shell::filter::FIELDS;
-use crate::shell::parse::{quote, unquote};
-use crate::shell::pipe::{Format, STAGES};
+use crate::shell::local_paths::with_home;
+use crate::shell::parse::{Word, quote, unquote};
+use crate::shell::pipe::STAGES;
 
 /// Maximum number of completion candidates that the shell lists.
 pub(crate) const MAX_SHOWN: usize = 200;
@@ -36,6 +37,8 @@ pub(crate) struct Completions {
     pub(crate) files: bool,
     /// Whether the candidates depend on the cached pins or peers.
     pub(crate) uses_cache: bool,
+    /// The kind of argument for which the peer has [further candidates](super::listing).
+    pub(crate) listed: Option<Argument>,
 }
 
 /// The command being typed, split into its finished words and the partial word at the cursor.
@@ -110,7 +113,10 @@ fn offer<'a>(completions: &mut Completions, last: &str, names: impl Iterator<Ite
 pub(crate) fn files(word: &str) -> Vec<(String, String)> {
     let typed = unquote(word);
     let (directory, start) = typed.split_at(typed.rfind('/').map_or(0, |at| at + 1));
-    let Ok(entries) = Path::new(".").join(directory).read_dir() else { return Vec::new() };
+    let is_home = word.starts_with("~/");
+    let chars = directory.chars().map(|c| (c, !is_home)).collect();
+    let path = with_home(&Word { chars, empty_quotes: Vec::new() }).to_string();
+    let Ok(entries) = Path::new(".").join(path).read_dir() else { return Vec::new() };
     let candidate = |entry: std::fs::DirEntry| {
         let name = entry.file_name().into_string().ok();
         let name = name.filter(|name| name.starts_with(start) && !name.contains(is_control))?;
@@ -118,7 +124,8 @@ pub(crate) fn files(word: &str) -> Vec<(String, String)> {
         let directory = if directory.is_empty() && name.starts_with('-') { "./" } else { directory };
         let slash = if entry.path().is_dir() { "/" } else { "" };
         let word = quote(&format!("{directory}{name}{slash}"));
-        Some((name, word))
+        // The tilde must stay unquoted.
+        Some((name, if is_home { word.replacen("\\~", "~", 1) } else { word }))
     };
     let mut candidates: Vec<_> = entries.flatten().filter_map(candidate).collect();
     candidates.sort_unstable();
@@ -164,11 +171,11 @@ fn arguments(
     let names = |flag: &Flag| -> Vec<String> {
         flag.names.iter().map(|name| format!("{}{name}", if name.len() == 1 { "-" } else { "--" })).collect()
     };
-    let valued = words.last().and_then(|word| {
+    let takes_value = |word: &&str| {
         let named = command.flags.iter().find(|flag| names(flag).iter().any(|name| name == word));
         named.filter(|flag| flag.kind != Kind::Bool)
-    });
-    if let Some(flag) = valued {
+    };
+    if let Some(flag) = words.last().and_then(takes_value) {
         return values(completions, last, path, flag.name(), context);
     }
     if let Some((name, value)) = last.split_once('=').filter(|_| last.starts_with('-')) {
@@ -189,29 +196,28 @@ fn arguments(
         return offer(completions, last, flags.iter().map(String::as_str));
     }
     let peers = || context.snapshot.names.values().map(String::as_str);
-    match path {
-        ["add" | "source" | "backup"] | ["pin", "import"] => completions.files = true,
-        ["publish"] => completions.files = !words.is_empty(),
-        // These commands do not apply to the pins in the pinset.
-        ["pin", "removed" | "restore" | "forget"] => {}
-        ["status" | "recover" | "sync" | "why" | "find" | "repin"] | ["pin", _] => {
-            pins(completions, last, context)
+    let is_argument =
+        |at: &usize| !words[*at].starts_with('-') && words[..*at].last().and_then(takes_value).is_none();
+    let Some(kind) = arguments::kind(path, (0..words.len()).filter(is_argument).count()) else { return };
+    match kind {
+        Argument::Local | Argument::Locals => completions.files = true,
+        Argument::Pin => {
+            pins(completions, last, context);
+            completions.listed = Some(Argument::Published);
         }
-        ["diff"] => offer(completions, last, peers()),
-        ["peers", "maintenance"] if !words.iter().any(|word| matches!(*word, "on" | "off")) => {
-            offer(completions, last, ["on", "off"].into_iter());
+        Argument::Unpinned | Argument::Cid => pins(completions, last, context),
+        Argument::Content | Argument::Removed | Argument::Published | Argument::Token => {
+            completions.listed = Some(kind);
         }
-        ["peers", "rm" | "drain" | "undrain" | "replace" | "maintenance" | "safe-to-stop"] => {
-            peer_ids(completions, last, context)
+        Argument::Peer => peer_ids(completions, last, context),
+        Argument::PeerName => offer(completions, last, peers()),
+        Argument::Word(known) => offer(completions, last, known.iter().copied()),
+        Argument::Connection => offer(completions, last, context.hosts.iter().map(String::as_str)),
+        Argument::Condition => condition(completions, last, words, peers()),
+        Argument::Command => {
+            offer(completions, last, context.app.commands.iter().map(|command| command.name))
         }
-        ["use"] => offer(completions, last, context.hosts.iter().map(String::as_str)),
-        ["format"] => offer(completions, last, Format::ALL.iter().map(|(name, _)| *name)),
-        ["timing" | "absolute" | "pager"] => offer(completions, last, ["on", "off"].into_iter()),
-        ["errors"] if words.is_empty() => offer(completions, last, ["retry"].into_iter()),
-        ["completion"] => offer(completions, last, SHELLS.into_iter()),
-        ["health", "metrics"] => offer(completions, last, ["freespace", "ping", "pinqueue"].into_iter()),
-        ["pins"] => condition(completions, last, words, peers()),
-        _ => {}
+        Argument::Text => {}
     }
 }
 
@@ -238,7 +244,13 @@ fn values(completions: &mut Completions, last: &str, path: &[&str], flag: &str, 
         (_, "allocations") => {
             return in_list(completions, last, |completions, last| peer_ids(completions, last, context));
         }
-        (_, "file") => {
+        (_, "peer") => {
+            return in_list(completions, last, |completions, last| peer_ids(completions, last, context));
+        }
+        (_, "cid") => {
+            return in_list(completions, last, |completions, last| pins(completions, last, context));
+        }
+        (_, flag) if LOCAL_FLAGS.contains(&flag) => {
             completions.files = true;
             &[]
         }
@@ -399,6 +411,11 @@ mod tests {
             ("pin rm QmZ", "pin rm QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN"),
             ("why backup", "why QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN"),
             ("add ", "add FILES"),
+            ("get --force x ", "get --force x FILES"),
+            ("get -o ", "get -o FILES"),
+            ("archive verify ", "archive verify FILES"),
+            ("publish --keep 3 ", "publish --keep 3 "),
+            ("peers maintenance o", "peers maintenance on off"),
             ("pins wh", "pins where"),
             ("pins where status=pinn", "pins where status=pinned status=pinning"),
             ("pins where (status=pinn", "pins where (status=pinned status=pinning"),

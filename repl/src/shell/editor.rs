@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cluster_compat::client::RestClient;
 use crossterm::style::Stylize as _;
 use parking_lot::Mutex;
 use rustyline::completion::{Completer, Pair};
@@ -13,10 +14,11 @@ use rustyline::hint::{Hint, Hinter};
 use rustyline::history::{DefaultHistory, History as _, SearchDirection};
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor, Helper};
+use tokio::runtime::Handle;
 
 use crate::shell::cache::Cache;
 use crate::shell::completion::{self, Context};
-use crate::shell::parse;
+use crate::shell::{listing, parse};
 
 /// Maximum number of lines in the history.
 const MAX_HISTORY: usize = 10_000;
@@ -29,6 +31,8 @@ const MAX_HISTORY_LINE_BYTES: usize = 16 * 1024;
 pub(crate) struct CompletionState {
     pub(crate) cache: Option<Cache>,
     pub(crate) hosts: Vec<String>,
+    /// The selected peer, and the runtime on which it is asked for candidates.
+    pub(crate) peer: Option<(RestClient, Handle)>,
 }
 
 /// The rustyline helper that provides completion, hints and multi-line input.
@@ -69,7 +73,14 @@ impl Completer for ShellHelper {
             hosts: &completion_state.hosts,
             max_candidates: completion::MAX_SHOWN,
         };
-        let found = completion::complete(&line[..at], &context);
+        let mut found = completion::complete(&line[..at], &context);
+        if let (Some(kind), Some((client, runtime))) = (found.listed, &completion_state.peer) {
+            found.candidates.extend(runtime.block_on(listing::candidates(
+                client,
+                kind,
+                &line[found.start..at],
+            )));
+        }
         let candidates =
             if found.files { completion::files(&line[found.start..at]) } else { found.candidates };
         let pairs = candidates.into_iter().map(|(display, replacement)| Pair { display, replacement });

@@ -8,10 +8,11 @@ mod pushdown;
 use std::collections::BTreeMap;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_span};
-use cluster_compat::values::find_peer;
+use cluster_compat::types::{Cid, FileInfo, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_span};
+use cluster_compat::values::{find_peer, parse_size};
 use regex::Regex;
 
+use crate::cli::ctl::labels::every_name;
 use crate::render::view::{Names, excerpt};
 use crate::shell::parse::Word;
 use crate::shell::pipe::expression;
@@ -20,8 +21,9 @@ use crate::shell::pipe::expression;
 const MAX_DEPTH: usize = 64;
 
 /// The name and description of each field that a condition can use.
-pub(crate) const FIELDS: [(&str, &str); 14] = [
-    ("name", "the name of the pin"),
+pub(crate) const FIELDS: [(&str, &str); 15] = [
+    ("name", "any name of the pin or of its file"),
+    ("size", "the size of the content: 10MB, 1.5GiB"),
     ("cid", "the CID of the content"),
     ("status", "the status on any peer: pinned, pin_error, error, queued, …"),
     ("error", "the error message on any peer"),
@@ -41,6 +43,7 @@ pub(crate) const FIELDS: [(&str, &str); 14] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Field {
     Name,
+    Size,
     Cid,
     Status,
     Error,
@@ -111,6 +114,7 @@ pub(crate) struct Filter {
 pub(crate) struct Subject<'a> {
     pub(crate) cid: Cid,
     pub(crate) pin: Option<&'a Pin>,
+    pub(crate) file: Option<&'a FileInfo>,
     pub(crate) info: Option<&'a GlobalPinInfo>,
     pub(crate) names: &'a Names,
     pub(crate) now: Time,
@@ -147,6 +151,16 @@ impl Filter {
             matches!(field, Field::Expires | Field::Min | Field::Max | Field::Mode | Field::Type)
         };
         self.uses(&is_of_pin)
+    }
+
+    /// Returns whether the filter uses the file names or the size of a pin.
+    pub(crate) fn needs_file(&self) -> bool {
+        self.uses(&|field| matches!(field, Field::Name | Field::Size))
+    }
+
+    /// Returns whether the filter uses the size of a pin.
+    pub(crate) fn needs_size(&self) -> bool {
+        self.uses(&|field| *field == Field::Size)
     }
 
     fn uses(&self, wanted: &dyn Fn(&Field) -> bool) -> bool {
@@ -222,13 +236,20 @@ fn evaluate(node: &Node, subject: &Subject<'_>) -> bool {
 
 impl Comparison {
     fn evaluate(&self, subject: &Subject<'_>) -> bool {
-        let Subject { pin, info, names, now, .. } = subject;
+        let Subject { pin, file, info, names, now, .. } = subject;
         let options = pin.map(|pin| &pin.options);
         let created = pin.map(|pin| pin.timestamp).or(info.map(|info| info.created)).unwrap_or(Time::ZERO);
         match &self.field {
             Field::Name => {
-                let name = options.map(|options| &options.name).or(info.map(|info| &info.name));
-                self.text(name.map_or("", String::as_str))
+                let mut all = pin.map(|pin| every_name(pin, *file)).unwrap_or_default();
+                if all.is_empty() {
+                    all.push(info.map(|info| info.name.clone()).unwrap_or_default());
+                }
+                all.iter().any(|name| self.matches_text(name)) == matches!(self.op, Op::Is | Op::Matches)
+            }
+            Field::Size => {
+                let size = file.and_then(|file| file.size);
+                size.is_some_and(|size| self.number(i64::try_from(size).unwrap_or(i64::MAX)))
             }
             Field::Cid => self.text(&subject.cid.to_string()),
             Field::Status => info.is_some_and(|info| {
@@ -492,9 +513,7 @@ fn field(name: &str) -> Result<Field, String> {
         "max" => Field::Max,
         "mode" => Field::Mode,
         "type" => Field::Type,
-        "size" => {
-            return Err("size cannot be used in a condition, because the pinset does not record sizes".into());
-        }
+        "size" => Field::Size,
         lower if lower.starts_with("meta.") => Field::Meta(name["meta.".len()..].to_owned()),
         _ => {
             let known = FIELDS.map(|(name, _)| name).join(", ");
@@ -522,6 +541,12 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
         ),
         Field::Copies | Field::Min | Field::Max => Value::Number(
             text.parse().map_err(|_| format!("\"{shown}\" is not a number: {name} takes an integer"))?,
+        ),
+        Field::Size => Value::Number(
+            parse_size(&text)
+                .ok()
+                .and_then(|size| i64::try_from(size).ok())
+                .ok_or_else(|| format!("\"{shown}\" is not a size: {name} takes 4096, 10MB, 1.5GiB"))?,
         ),
         Field::Status => {
             let status = TrackerStatus::all()

@@ -1,13 +1,18 @@
 //! Checks that precede a command: argument validation and confirmation of risky operations.
 
+use cluster_compat::client::RestClient;
 use cluster_compat::types::{parse_cid, parse_peer_id};
 
+use crate::cli::ctl::labels;
 use crate::cli::table::{App, Run};
 use crate::render::view::{Names, excerpt};
 use crate::shell::catalog::{self, Action};
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::Word;
 use crate::shell::screen::Screen;
+
+/// Maximum number of pins that a question names.
+const MAX_NAMED: usize = 20;
 
 /// Checks that required arguments are present and that CID arguments are valid.
 pub(crate) fn check_arguments(run: &Run) -> CommandResult {
@@ -77,7 +82,7 @@ fn question(run: &Run, names: &Names) -> Option<String> {
             Some(format!("Remove the name {} and release all its versions", excerpt(&name, 64)))
         }
         ["orphans", "rm"] if run.args.is_empty() => Some(format!("Unpin all orphans on {whose}")),
-        ["recover"] if run.args.is_empty() => Some(format!("Retry all failed pins on {whose}")),
+        ["recover" | "sync"] if run.args.is_empty() => Some(format!("Retry all failed pins on {whose}")),
         ["peers", "rm"] => {
             let peer = run.args.first().map(|arg| arg.to_string_lossy()).unwrap_or_default();
             let name = parse_peer_id(&peer).ok().and_then(|id| names.get(&id));
@@ -108,16 +113,56 @@ pub(crate) struct Confirmer<'a> {
 
 impl Confirmer<'_> {
     /// Asks for confirmation if the command is destructive or affects many pins.
-    pub(crate) fn confirm_command(self, run: &Run, names: &Names) -> CommandResult {
-        question(run, names).map_or(Ok(()), |question| self.confirm(&question))
+    pub(crate) async fn confirm_command(
+        self,
+        client: &RestClient,
+        run: &Run,
+        names: &Names,
+    ) -> CommandResult {
+        let Some(question) = question(run, names) else { return Ok(()) };
+        match run.path[..] {
+            ["pin", "rm" | "forget"] => {
+                let args: Vec<String> =
+                    run.args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+                self.confirm_pins(client, run, &question, &args).await
+            }
+            _ => self.confirm(&question),
+        }
     }
 
-    /// Asks for confirmation before `| each` runs a write command on `n` CIDs.
-    pub(crate) fn confirm_each(self, run: &Run, n: usize) -> CommandResult {
-        if n == 0 || !catalog::is_write(run) {
+    /// Asks for confirmation before `| each` runs a write command on `cids`.
+    pub(crate) async fn confirm_each(self, client: &RestClient, run: &Run, cids: &[String]) -> CommandResult {
+        if cids.is_empty() || !catalog::is_write(run) {
             return Ok(());
         }
-        self.confirm(&format!("Run {} for {}", run.path.join(" "), pluralize(n, "pin")))
+        let question = format!("Run {} for {}", run.path.join(" "), pluralize(cids.len(), "pin"));
+        self.confirm_pins(client, run, &question, cids).await
+    }
+
+    /// Asks a question that ends with the names of the pins that the command is given.
+    async fn confirm_pins(
+        self,
+        client: &RestClient,
+        run: &Run,
+        question: &str,
+        args: &[String],
+    ) -> CommandResult {
+        if self.policy == ConfirmPolicy::Automatic(true) {
+            return Ok(());
+        }
+        let shown = &args[..args.len().min(MAX_NAMED)];
+        let cids: Vec<_> = shown.iter().filter_map(|arg| parse_cid(arg).ok()).collect();
+        let are_removed = matches!(run.path[..], ["pin", "forget" | "restore"]);
+        // If the names cannot be read, the question has the CIDs, and the command reports the peer's error.
+        let mut names =
+            Box::pin(labels::describe(client, &cids, are_removed)).await.unwrap_or_default().into_iter();
+        let name =
+            |arg: &String| parse_cid(arg).ok().and_then(|_| names.next()).unwrap_or_else(|| arg.clone());
+        let mut list = shown.iter().map(name).map(|name| excerpt(&name, 200)).collect::<Vec<_>>().join(", ");
+        if args.len() > shown.len() {
+            list.push_str(&format!(" and {} more", args.len() - shown.len()));
+        }
+        self.confirm(&format!("{question}: {list}"))
     }
 
     /// Asks for confirmation before `@all` runs a write command on every connected peer.

@@ -129,8 +129,8 @@ fn leaf(path: &[&Command], joins_lines: bool) -> String {
     let head = format!("{}{bracket} {}", names.join(" "), command.args_usage.trim());
     let mut page = format!("{}\n{}\n", head.trim_end(), command.usage);
     if !command.description.is_empty() {
-        let text = command.description.trim_matches('\n');
-        page.push_str(&format!("\n{}\n", if joins_lines { join_paragraphs(text) } else { text.to_owned() }));
+        let text = command.description.trim_matches('\n').replace(help::PROGRAM, catalog::NAME);
+        page.push_str(&format!("\n{}\n", if joins_lines { join_paragraphs(&text) } else { text }));
     }
     if !flags.is_empty() {
         page.push_str(&format!("\n{}", help::aligned(&flags)));

@@ -12,6 +12,8 @@ pub(crate) mod guard;
 pub(crate) mod health;
 pub(crate) mod help;
 pub(crate) mod host;
+mod listing;
+pub(crate) mod local_paths;
 pub mod offers;
 mod pager;
 pub(crate) mod parse;

@@ -7,15 +7,22 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
+use cluster_compat::client::RestClient;
+
+use crate::cli::ctl::arguments::Argument;
 use crate::cli::ctl::{DialerOf, connect};
 use crate::cli::exit::{self, Failure};
 use crate::cli::table::{App, Flag, Kind};
 use crate::shell::cache::{CacheSnapshot, MAX_PINS};
 use crate::shell::completion::{self, Completions, Context, typed};
+use crate::shell::listing;
 use crate::shell::parse::unquote;
 
 /// Timeout for connecting to the peer, and again for querying it. It is short because the user is waiting.
 const TIMEOUT: Duration = Duration::from_millis(700);
+
+/// Requests the candidates for a partial argument from the peer that the global flags select.
+type Listed<'a> = &'a dyn Fn(Vec<OsString>, Argument, &str) -> Vec<(String, String)>;
 
 /// Prints the completions for `line`, which starts with the program name. Each output line has a candidate, optionally
 /// followed by a tab and a description. Exit code 1 tells the script to complete file names instead.
@@ -25,7 +32,16 @@ pub fn print(
     env: &dyn Fn(&str) -> Option<String>,
     dialer: DialerOf<'_>,
 ) -> Result<(), Failure> {
-    let offered = offers(app, line, &|globals| snapshot(app, globals, env, dialer));
+    let offered = offers(
+        app,
+        line,
+        &|globals| {
+            ask(app, globals, env, dialer, async |client| CacheSnapshot::within(&client, TIMEOUT).await)
+        },
+        &|globals, kind, word| {
+            ask(app, globals, env, dialer, async |client| listing::candidates(&client, kind, word).await)
+        },
+    );
     let Some(words) = offered else { return Err(Failure { line: String::new(), code: 1 }) };
     let lines = words.into_iter().map(|(word, description)| match description.is_empty() {
         true => format!("{word}\n"),
@@ -35,12 +51,13 @@ pub fn print(
     Ok(())
 }
 
-/// Returns candidates with their descriptions, or `None` if file names should be completed. The callback fetches pins
-/// and peers from the peer that the global flags select.
+/// Returns candidates with their descriptions, or `None` if file names should be completed. The callbacks fetch pins,
+/// peers and other candidates from the peer that the global flags select.
 fn offers(
     app: &App,
     line: &str,
     snapshot: &dyn Fn(Vec<OsString>) -> CacheSnapshot,
+    listed: Listed<'_>,
 ) -> Option<Vec<(String, String)>> {
     let typed = typed(line);
     let mut words = typed.words.get(1..).unwrap_or_default();
@@ -70,7 +87,10 @@ fn offers(
     };
     let mut found = complete_with(&CacheSnapshot::default());
     if found.uses_cache {
-        found = complete_with(&snapshot(globals));
+        found = complete_with(&snapshot(globals.clone()));
+    }
+    if let Some(kind) = found.listed {
+        found.candidates.extend(listed(globals, kind, typed.last));
     }
     let Completions { start, candidates, files, .. } = found;
     // When completing a word such as `--filter=a,b`, the user's shell replaces everything after the equals sign.
@@ -98,27 +118,27 @@ fn global_flag_values(flag: &Flag, typed: &str) -> Vec<(String, String)> {
     fitting.map(|value| ((*value).to_owned(), String::new())).collect()
 }
 
-/// Fetches the pins and peer names that the selected peer returns before the timeout.
-fn snapshot(
+/// Runs `query` against the selected peer. The result is empty if that peer cannot be reached.
+fn ask<T: Default>(
     app: &App,
     globals: Vec<OsString>,
     env: &dyn Fn(&str) -> Option<String>,
     dialer: DialerOf<'_>,
-) -> CacheSnapshot {
-    let Ok((globals, _)) = app.globals(globals, env) else { return CacheSnapshot::default() };
+    query: impl AsyncFnOnce(RestClient) -> T,
+) -> T {
+    let Ok((globals, _)) = app.globals(globals, env) else { return T::default() };
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
-        return CacheSnapshot::default();
+        return T::default();
     };
-    let snapshot = runtime.block_on(async {
-        let connected = tokio::time::timeout(TIMEOUT, connect(&globals, dialer)).await;
-        match connected {
-            Ok(Ok(client)) => CacheSnapshot::within(&client, TIMEOUT).await,
-            _ => CacheSnapshot::default(),
+    let answer = runtime.block_on(async {
+        match tokio::time::timeout(TIMEOUT, connect(&globals, dialer)).await {
+            Ok(Ok(client)) => query(client).await,
+            _ => T::default(),
         }
     });
     // Return the completion data without waiting for API requests that are still in flight.
     runtime.shutdown_background();
-    snapshot
+    answer
 }
 
 #[cfg(test)]
@@ -145,7 +165,7 @@ mod tests {
                 has_fetched_names: true,
             }
         };
-        let words = offers(&ctl::app(), line, &snapshot);
+        let words = offers(&ctl::app(), line, &snapshot, &|_, _, _| Vec::new());
         let text = words.map(|words| {
             words
                 .into_iter()

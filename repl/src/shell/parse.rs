@@ -13,6 +13,7 @@ use std::ops::Range;
 
 use crate::render::view::excerpt;
 use crate::shell::filter::ends_in_field;
+use crate::shell::local_paths::with_home;
 
 /// Maximum length of a line or script. It is enough for about 17,000 CIDs.
 pub(crate) const MAX_LINE_BYTES: usize = 1024 * 1024;
@@ -200,7 +201,7 @@ pub(crate) fn statements(
                 if path.chars.is_empty() {
                     return Err(Error::NothingAfter(">"));
                 }
-                current.redirect = Some(Redirect { path: path.to_string(), append });
+                current.redirect = Some(Redirect { path: with_home(&path).to_string(), append });
             }
             None | Some(Token::End) => {
                 if is_piped {

@@ -4,23 +4,28 @@ use std::ffi::OsString;
 
 use cluster_compat::types::Cid;
 
-use crate::cli::ctl::names::{Lookup, MAX_LISTED, matching_pins};
-use crate::cli::ctl::output::Failure;
+use crate::cli::ctl::names::{AMBIGUOUS, Lookup, find_pin};
+use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::peer_names::PeerResolver;
 use crate::cli::table::Run;
 use crate::render::view::excerpt;
 use crate::shell::error::CommandError;
 use crate::shell::host::Host;
 use crate::shell::parse::Word;
+use crate::shell::pipe::Pipe;
 
 /// Replaces names and abbreviations in a command's arguments with full CIDs and peer IDs.
-pub(crate) async fn resolve_arguments(host: &mut Host, run: &Run) -> Result<Run, CommandError> {
+pub(crate) async fn resolve_arguments(
+    host: &mut Host,
+    run: &Run,
+    pipe: &mut Pipe,
+) -> Result<Run, CommandError> {
     let run = &PeerResolver::new(&host.client).resolve(run, true).await?;
     let mut args = Vec::with_capacity(run.args.len());
-    for arg in &run.args {
+    for (n, arg) in run.args.iter().enumerate() {
         let text = arg.to_string_lossy();
-        args.push(match Lookup::of(&run.path, &text) {
-            Some(lookup) => resolve_pin(host, &text, lookup).await?.to_string().into(),
+        args.push(match Lookup::of(&run.path, n, &text) {
+            Some(lookup) => resolve_pin(host, &text, lookup, pipe).await?.to_string().into(),
             None => arg.clone(),
         });
     }
@@ -42,25 +47,25 @@ fn clone(run: &Run, args: Vec<OsString>) -> Run {
 }
 
 /// Resolves an abbreviated CID or a name to exactly one pin.
-async fn resolve_pin(host: &mut Host, text: &str, lookup: Lookup) -> Result<Cid, CommandError> {
-    let found = Box::pin(matching_pins(&host.client, text, lookup)).await;
+async fn resolve_pin(
+    host: &mut Host,
+    text: &str,
+    lookup: Lookup,
+    pipe: &mut Pipe,
+) -> Result<Cid, CommandError> {
+    let found = Box::pin(find_pin(&host.client, text, lookup, &mut Output::to(pipe))).await;
     host.is_reachable = !matches!(&found, Err(Failure::Call(error)) if error.code == 0);
-    let (found, is_short) = (found?, text.contains('…'));
     let shown = excerpt(text, 60);
-    match found[..] {
-        [cid] => Ok(cid),
-        [] if is_short => Err(CommandError::Usage(format!("no pinned CID matches {shown}"))),
-        [] => Err(CommandError::Usage(format!(
+    match found.map_err(CommandError::from) {
+        Ok(Some(cid)) => Ok(cid),
+        Ok(None) if text.contains('…') => {
+            Err(CommandError::Usage(format!("no pinned CID matches {shown}")))
+        }
+        Ok(None) => Err(CommandError::Usage(format!(
             "\"{shown}\" is neither a CID nor the name of a pin; use find to search for part of a name"
         ))),
-        _ => {
-            let cids: Vec<String> = found.iter().take(MAX_LISTED).map(Cid::to_string).collect();
-            let more = if found.len() > MAX_LISTED { " and more" } else { "" };
-            Err(CommandError::Usage(format!(
-                "\"{shown}\" matches several pins; use one of these CIDs: {}{more}",
-                cids.join(", ")
-            )))
-        }
+        Err(CommandError::Message(text)) if text.contains(AMBIGUOUS) => Err(CommandError::Usage(text)),
+        Err(error) => Err(error),
     }
 }
 

@@ -285,6 +285,11 @@ impl Cluster {
         let _ = self.inner.archives.configured.set(settings);
     }
 
+    /// Sets the host names under which the embedded IPFS node serves content. Only the first call has an effect.
+    pub fn set_public_hosts(&self, hosts: cluster_compat::api::PublicHosts) {
+        let _ = self.inner.files.public_hosts.set(hosts);
+    }
+
     /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.
     pub fn set_gateways(&self, gateways: &[Multiaddr]) {
         let _ = self.inner.gateways.set(gateways.to_vec());

@@ -80,7 +80,8 @@ impl Fetch {
         let timeout = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
         let limits = FetchLimits { is_offline: self.is_offline, timeout };
         let before = *self.progress.lock();
-        let mut reports = context.api.fetch_and_pin(PinRequest::new(pin, context.requester), limits);
+        let reports = context.api.fetch_and_pin(PinRequest::new(pin, context.requester), limits);
+        let mut reports = crate::api::space::explained_items(Arc::clone(&context.api), reports);
         while let Some(report) = reports.try_next().await? {
             *self.progress.lock() = FetchProgress {
                 n_blocks: before.n_blocks.saturating_add(report.n_blocks),

@@ -152,7 +152,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         }
         let waits =
             stream::iter(awaited).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_WAITS, |cid| async move {
-                client.wait(wait_for(cid).await).await.map(|_| ())
+                super::wait::wait_quietly(client, wait_for(cid).await).await.map(|_| ())
             });
         waits.await?;
     }

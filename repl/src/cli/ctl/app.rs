@@ -14,20 +14,24 @@ use crate::cli::table::{App, Command, Flag};
 const VERSION: &str = "1.1.6";
 
 /// Default value of the `--host` flag.
-const DEFAULT_HOST: &str = "/ip4/127.0.0.1/tcp/9094";
+pub(super) const DEFAULT_HOST: &str = "/ip4/127.0.0.1/tcp/9094";
 
 const ABOUT: &str = "
 ipfs-cluster-ctl sends requests to the REST API of a cluster peer and prints the
 responses as text or, with --encoding json, as JSON.
 
+  add -r photos         store a folder, or a newer version of it
+  ls                    list what is stored, with the date and CID of each version
+  get CID old-photos    download one version into old-photos
+  pin rm CID            remove it; \"pin restore CID\" undoes that
+  health summary        check that everything is safe
+
+A name such as photos works in place of a CID, unless several pins have it.
+
 By default it contacts /ip4/127.0.0.1/tcp/9094. Use --host for another peer, or
 for a comma-separated list: the first peer that responds is used. A host is a
 multiaddress, host:port, or a URL such as https://example.org/cluster. If a name
 has several addresses, each of them is tried.
-
-The commands status, recover, why, pin ls, pin rm, pin edit, pin move, pin restore,
-pin forget and moves cancel accept the name of a pin or of an added file in place of
-its CID.
 
 \"ipfs-cluster-ctl help <command>\" describes a command.
 ";
@@ -217,7 +221,8 @@ fn globals() -> Vec<Flag> {
             "host, l",
             "API endpoints: multiaddresses, host:port or URLs (comma-separated)",
             DEFAULT_HOST,
-        ),
+        )
+        .env("CLUSTER_HOST"),
         Flag::string(
             "secret",
             "cluster secret (32 byte pnet-key) as needed. Only when using the LibP2P endpoint",

@@ -1,11 +1,13 @@
 //! The sizes, kinds and file names in `pin ls` and `pin edit`, and the `health capacity` command.
 
+use cluster_compat::go::query::Query;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinTypes};
+use cluster_compat::types::{Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinQuery, PinTypes};
 use cluster_compat::values::format_size;
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::format::{Lines, Text, put_line};
+use super::labels;
 use super::output::{Failure, Output};
 use super::query;
 use super::request::Request;
@@ -50,18 +52,33 @@ pub(super) async fn list(
     if query.pins.limit.is_none() {
         return match is_long {
             true => output.stream(client.every_file(query)).await,
-            false => output.stream(client.every_file(query).map_ok(|found| found.pin)).await,
+            false => request.stream(client.every_file(query).map_ok(|found| found.pin).boxed(), output).await,
         };
     }
     let page = client.find_files(query).await?;
     if is_long {
         return query::show(page, output).await;
     }
-    query::show(
-        Page { items: page.items.into_iter().map(|found| found.pin).collect(), next: page.next },
-        output,
-    )
-    .await
+    request
+        .page(
+            Page { items: page.items.into_iter().map(|found| found.pin).collect(), next: page.next },
+            output,
+        )
+        .await
+}
+
+/// Lists everything that is stored, the oldest first, without the parts of sharded pins.
+pub(super) async fn list_stored(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let mut parameters = Query::default();
+    parameters.set("sort", "created");
+    let query =
+        PinQuery::from_query(&parameters).map_err(|cause| Failure::new("", cause))?.unwrap_or_default();
+    let query = PinQuery { types: PinTypes::parse("pin,meta-pin").unwrap_or_default(), ..query };
+    output.stream(labels::pins(&request.client, &query)).await?;
+    if !output.has_items() && !output.is_shell() {
+        output.note("Nothing is stored yet. \"add -r PATH\" stores a file or a directory.");
+    }
+    Ok(())
 }
 
 /// Returns the name of a pin if it has one, and then the file names that differ from it.

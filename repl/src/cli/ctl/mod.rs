@@ -16,6 +16,7 @@ mod activity;
 mod add;
 mod app;
 mod archive;
+pub(crate) mod arguments;
 mod audit;
 mod backup;
 mod content;
@@ -27,6 +28,7 @@ pub(crate) mod format;
 mod graph;
 mod health;
 mod import;
+pub(crate) mod labels;
 mod maintenance;
 mod mfs;
 mod moves;
@@ -54,9 +56,11 @@ use std::time::Duration;
 use cluster_compat::client::{ApiUrl, Dialer, Host, Options, RestClient};
 use cluster_compat::http::tls;
 use cluster_compat::types::{Multiaddr, multiaddr_peer, parse_multiaddr};
+use tokio_util::sync::CancellationToken;
 
 pub use self::app::app;
 pub(crate) use self::app::script_flags;
+pub use self::archive::run::run_archive;
 use self::output::{Failure, Output};
 use self::request::Request;
 pub use self::tokens::from_env as token_from_env;
@@ -119,6 +123,10 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["token", "ls"] => tokens::ls(&request, output).await,
         ["token", "revoke"] => tokens::revoke(&request, output).await,
         ["backup"] => backup::backup(&request, output).await,
+        ["archive", _] => {
+            let never = CancellationToken::new();
+            Box::pin(archive::run::execute(Some(&request.client), run, never, output)).await
+        }
         ["events"] => events::events(&request, output).await,
         ["why"] => why::why(&request, output).await,
         ["commands"] => output.raw(&commands()),
@@ -153,7 +161,11 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
         tls.transpose().map_err(|error| Failure::new("creating API client", error))
     };
     let mut hosts = Vec::new();
-    let list = globals.string("host");
+    let list = match globals.string("host") {
+        // An empty environment variable counts as unset.
+        "" if !globals.is_argument("host") => app::DEFAULT_HOST,
+        list => list,
+    };
     // A comma in a password splits the URL, and an error about one of the pieces would quote the password.
     let may_split_password = list.split_once(',').is_some_and(|(_, rest)| rest.contains('@'));
     let invalid = |failure: Failure| {

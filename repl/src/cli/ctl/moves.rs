@@ -151,7 +151,7 @@ pub(super) async fn move_pin(request: &Request<'_>, output: &mut Output<'_>) -> 
         return Err(Failure::new("", "--to is missing: the peer that receives the replica"));
     }
     let from = Some(request.flags.string("from")).filter(|from| !from.is_empty());
-    output.show(&request.client.move_pin(cid, to, from).await?)
+    request.show(request.client.move_pin(cid, to, from).await?, output).await
 }
 
 /// Runs the `rebalance` command.
@@ -160,6 +160,7 @@ pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) ->
     let is_dry_run = request.flags.bool("dry-run");
     let (mut n_moves, mut n_bytes) = (0_u64, 0_u64);
     let moves = request.client.rebalance(is_dry_run, max_bytes);
+    let moves = if output.is_json() { moves } else { super::labels::named(&request.client, moves) };
     let moves = futures::StreamExt::inspect(moves, |item| {
         if let Ok(found) = item {
             n_moves += 1;

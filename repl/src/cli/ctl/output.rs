@@ -3,7 +3,7 @@
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
-use cluster_compat::api::split_reason;
+use cluster_compat::api::{is_no_space, split_reason};
 use cluster_compat::client::{self, WaitError};
 use cluster_compat::go::json;
 use cluster_compat::go::time::Time;
@@ -64,6 +64,8 @@ pub struct Output<'a> {
     to: Destination<'a>,
     /// Number of items passed to `show` or `stream` so far.
     n_items: usize,
+    /// Whether the user has given a pin by its name.
+    has_names: bool,
     /// The progress bar that must stay below the printed output.
     bar: Option<ProgressBar>,
 }
@@ -98,12 +100,12 @@ const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 impl<'a> Output<'a> {
     /// Creates an output that writes text, or JSON if `is_json` is set.
     pub fn new(is_json: bool, writer: &'a mut dyn Write) -> Self {
-        Self { is_json, to: Destination::Bytes(writer), n_items: 0, bar: None }
+        Self { is_json, to: Destination::Bytes(writer), n_items: 0, has_names: false, bar: None }
     }
 
     /// Creates an output that passes items to a sink, such as the shell's pipeline.
     pub fn to(sink: &'a mut dyn Sink) -> Self {
-        Self { is_json: false, to: Destination::Sink(sink), n_items: 0, bar: None }
+        Self { is_json: false, to: Destination::Sink(sink), n_items: 0, has_names: false, bar: None }
     }
 
     /// Returns whether to show a progress bar by default, which requires an interactive terminal.
@@ -113,6 +115,49 @@ impl<'a> Output<'a> {
                 std::io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
             }
             Destination::Sink(sink) => sink.wants_progress(),
+        }
+    }
+
+    /// Returns whether results are printed as JSON.
+    pub(super) fn is_json(&self) -> bool {
+        match &self.to {
+            Destination::Bytes(_) => self.is_json,
+            Destination::Sink(sink) => sink.wants().json,
+        }
+    }
+
+    /// Returns whether results go to the shell's pipeline.
+    pub(super) fn is_shell(&self) -> bool {
+        matches!(self.to, Destination::Sink(_))
+    }
+
+    /// Returns whether results must be exactly what the Go implementation prints, because a program may read them.
+    pub(super) fn is_verbatim(&self) -> bool {
+        self.is_json()
+            || match &self.to {
+                Destination::Bytes(_) => !self.has_names && !std::io::stdout().is_terminal(),
+                Destination::Sink(sink) => sink.wants().text,
+            }
+    }
+
+    /// Records that the command has a name as an argument, which the Go implementation would refuse.
+    pub(super) fn use_names(&mut self) {
+        self.has_names = true;
+    }
+
+    /// Prints one line, which is either the JSON of `value` or `text`.
+    pub(super) fn record(&mut self, value: &impl Serialize, text: &str) -> Result<(), Failure> {
+        let (json, text) = (json::to_string(value), format!("{}\n", one_line(text).trim_end()));
+        match &mut self.to {
+            Destination::Sink(sink) => {
+                if sink.take(Answer { rows: None, text, json }) {
+                    Ok(())
+                } else {
+                    Err(Failure::Gone)
+                }
+            }
+            Destination::Bytes(_) if self.is_json => self.raw(&format!("{}\n", json.trim_end())),
+            Destination::Bytes(_) => self.raw(&text),
         }
     }
 
@@ -274,7 +319,11 @@ impl<'a> Output<'a> {
                 }
                 failure.code
             }
-            Err(Failure::Call(error)) => {
+            Err(Failure::Call(mut error)) => {
+                // An upload that fails after its response has begun has the status 200.
+                if is_no_space(&error.message) {
+                    error.code = 500;
+                }
                 // The Go implementation does not print the detailed reason of an error. To keep standard output
                 // identical, the reason goes to standard error.
                 let (message, reason) = split_reason(&error.message);

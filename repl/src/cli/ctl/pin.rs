@@ -91,7 +91,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             query::warn_ignored(request.flags, output);
             match request.flags.bool("long") {
                 true => output.show(&request.client.file(cid).await?),
-                false => output.show(&request.client.allocation(cid).await?),
+                false => request.show(request.client.allocation(cid).await?, output).await,
             }
         }
     }
@@ -105,10 +105,10 @@ async fn list(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Fail
     }
     match query::from_flags(request.flags, pin_types)? {
         Some(query) if query.limit.is_some() => {
-            query::show(request.client.find_pins(&query).await?, output).await
+            request.page(request.client.find_pins(&query).await?, output).await
         }
-        Some(query) => output.stream(request.client.every_pin(&query)).await,
-        None => output.stream(request.client.allocations(&types(filter))).await,
+        Some(query) => request.stream(request.client.every_pin(&query), output).await,
+        None => request.stream(request.client.allocations(&types(filter)), output).await,
     }
 }
 
@@ -149,7 +149,7 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
     }
     let (pin, (expire_at, factors)) = (request.client.edit(cid, &edit).await?, edit.requested());
     warn_overruled(&pin, expire_at, factors, output);
-    output.show(&pin)
+    request.show(pin, output).await
 }
 
 /// Says which of the requested options have no effect, and whose claim is the reason.
@@ -205,7 +205,7 @@ async fn finish_write(
             }
         }
     };
-    output.show(&status)
+    request.show(status, output).await
 }
 
 /// Converts an `--expire-in` duration to an expiry time. An empty string gives the zero time, which means never.

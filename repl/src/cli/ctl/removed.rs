@@ -3,12 +3,13 @@
 
 use cluster_compat::client;
 use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{Cid, ContentState, Pin, RemovedPin, RestoredPin, cid_begins};
+use cluster_compat::types::{Cid, ContentState, FilePin, Pin, RemovedPin, RestoredPin, cid_begins};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::file_info::all_names;
 use super::format::{Lines, Text, date_and_time, put, put_line};
-use super::names::{MAX_LISTED, ambiguous};
+use super::labels;
+use super::names::{MAX_CANDIDATES, ambiguous};
 use super::output::{Failure, Output};
 use super::request::{Request, cid};
 use crate::answer::{Cell, Rows, essence};
@@ -41,7 +42,7 @@ first. The peer's configuration limits how many it remembers, and for how long.
 ",
             vec![
                 Flag::string("since", "list only pins removed within this `DURATION`, such as 1h", ""),
-                Flag::bool("long, l", "also show file names"),
+                Flag::bool("long, l", "also show file names in JSON"),
             ],
         ),
         command(
@@ -89,20 +90,15 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
         ));
     }
     let (client, since) = (&request.client, since(request)?);
-    output
-        .stream(if request.flags.bool("long") {
-            client.removed_files(since)
-        } else {
-            client.removed_pins(since)
-        })
-        .await
+    let has_names = request.flags.bool("long") || !output.is_json();
+    output.stream(if has_names { client.removed_files(since) } else { client.removed_pins(since) }).await
 }
 
 /// Runs the `pin restore` command.
 pub(super) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let results = match (since(request)?, request.args.is_empty()) {
         (Some(since), true) => request.client.restore_pins(since),
-        (None, false) => restore_each(request.client.clone(), cids(request).await?),
+        (None, false) => restore_each(request.client.clone(), cids(request, output).await?),
         (Some(_), false) => {
             return Err(Failure::new("", "pin restore takes either CIDs or --since, not both"));
         }
@@ -112,6 +108,7 @@ pub(super) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
             return Err(Failure::new("", usage));
         }
     };
+    let results = if output.is_json() { results } else { labels::named(&request.client, results) };
     let mut totals = Totals::default();
     let results = results.inspect_ok(|result| totals.count(result)).boxed();
     output.stream(results).await?;
@@ -138,7 +135,7 @@ fn restore_each(client: client::RestClient, cids: Vec<Cid>) -> client::Items<Res
 
 /// Runs the `pin forget` command.
 pub(super) async fn forget(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let cids = cids(request).await?;
+    let cids = cids(request, output).await?;
     if cids.is_empty() {
         return Err(Failure::new("", "pin forget needs a CID; \"pin removed\" lists the pins"));
     }
@@ -181,16 +178,17 @@ fn since(request: &Request<'_>) -> Result<Option<Duration>, Failure> {
 }
 
 /// Resolves the arguments, which are CIDs, or the names or abbreviated CIDs of removed pins.
-async fn cids(request: &Request<'_>) -> Result<Vec<Cid>, Failure> {
+async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>, Failure> {
     let texts: Vec<String> = (0..request.args.len()).map(|n| request.arg(n)).collect();
-    let mut sought: Vec<(&str, Vec<Cid>)> =
+    let mut sought: Vec<(&str, Vec<FilePin>)> =
         texts.iter().filter(|text| cid(text).is_err()).map(|text| (text.as_str(), Vec::new())).collect();
     if !sought.is_empty() {
         let mut listed = request.client.removed_files(None);
         while let Some(record) = listed.try_next().await? {
             for (text, found) in &mut sought {
-                if found.len() <= MAX_LISTED && !found.contains(&record.pin.cid) && is_meant(&record, text) {
-                    found.push(record.pin.cid);
+                let is_new = |found: &[FilePin]| found.iter().all(|known| known.pin.cid != record.pin.cid);
+                if found.len() < MAX_CANDIDATES && is_meant(&record, text) && is_new(found) {
+                    found.push(labels::of_removed(record.clone()));
                 }
             }
         }
@@ -198,13 +196,13 @@ async fn cids(request: &Request<'_>) -> Result<Vec<Cid>, Failure> {
     let resolve = |text: &String| {
         let cause = match sought.iter().find(|(name, _)| name == text).map(|(_, found)| &found[..]) {
             None => return cid(text),
-            Some([only]) => return Ok(*only),
+            Some([only]) => return Ok(only.pin.cid),
             Some([]) => {
                 format!(
                     "{text:?} is neither a CID nor the name of a removed pin; \"pin removed --long\" lists them"
                 )
             }
-            Some(several) => ambiguous(text, several),
+            Some(several) => return Err(ambiguous(text, several.to_vec(), output)),
         };
         Err(Failure::new("finding the pin", cause))
     };

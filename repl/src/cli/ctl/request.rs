@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
-use cluster_compat::client::RestClient;
-use cluster_compat::types::{Cid, parse_cid};
+use cluster_compat::client::{Items, RestClient};
+use cluster_compat::types::{Cid, Page, parse_cid};
+use futures::{StreamExt as _, stream};
+use serde::Serialize;
 
-use super::output::Failure;
+use super::format::Text;
+use super::labels::{self, Named};
+use super::output::{Failure, Output};
 use crate::cli::table::Values;
 
 /// The inputs of a ctl command: the API client, the parsed flags and the positional arguments.
@@ -25,6 +29,36 @@ impl Request<'_> {
     /// Parses all positional arguments as CIDs.
     pub(super) fn cids(&self) -> Result<Vec<Cid>, Failure> {
         (0..self.args.len()).map(|n| cid(&self.arg(n))).collect()
+    }
+
+    /// Prints a response that the Go implementation also prints. For a person, a blank name becomes the file name.
+    pub(super) async fn show<T: Named + Text + Serialize>(
+        &self,
+        item: T,
+        output: &mut Output<'_>,
+    ) -> Result<(), Failure> {
+        let item = if output.is_verbatim() { item } else { labels::name(&self.client, item).await };
+        output.show(&item)
+    }
+
+    /// Like [`Self::show`] for a list.
+    pub(super) async fn stream<T: Named + Text + Serialize>(
+        &self,
+        items: Items<T>,
+        output: &mut Output<'_>,
+    ) -> Result<(), Failure> {
+        let items = if output.is_verbatim() { items } else { labels::named(&self.client, items) };
+        output.stream(items).await
+    }
+
+    /// Prints one page like [`Self::stream`], followed by the cursor for the next page.
+    pub(super) async fn page<T: Named + Text + Serialize>(
+        &self,
+        page: Page<T>,
+        output: &mut Output<'_>,
+    ) -> Result<(), Failure> {
+        self.stream(stream::iter(page.items).map(Ok).boxed(), output).await?;
+        super::query::show(Page::<T> { items: Vec::new(), next: page.next }, output).await
     }
 
     /// Returns whether the `--local` flag is set.

@@ -24,18 +24,18 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
             let (client, filter, is_local) = (&request.client, status_filter(filter), request.local());
             match query::from_flags(request.flags, PinTypes::ALL)? {
                 Some(query) if query.limit.is_some() => {
-                    query::show(client.find_statuses(&query, &filter, is_local).await?, output).await?;
+                    request.page(client.find_statuses(&query, &filter, is_local).await?, output).await?;
                 }
-                Some(query) => output.stream(client.every_status(&query, &filter, is_local)).await?,
-                None => output.stream(client.status_all(&filter, is_local)).await?,
+                Some(query) => request.stream(client.every_status(&query, &filter, is_local), output).await?,
+                None => request.stream(client.status_all(&filter, is_local), output).await?,
             }
             if !text.is_empty() && !is_local {
                 summary::hint_at_unavailable_pins(request, output).await;
             }
             empty_list::explain(request, output).await
         }
-        [cid] => output.show(&request.client.status(cid, request.local()).await?),
-        _ => output.stream(request.client.status_cids(&cids, request.local())).await,
+        [cid] => request.show(request.client.status(cid, request.local()).await?, output).await,
+        _ => request.stream(request.client.status_cids(&cids, request.local()), output).await,
     }
 }
 
@@ -43,10 +43,10 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
 pub(super) async fn recover(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.arg(0).as_str() {
         "" => {
-            output.stream(request.client.recover_all(request.local())).await?;
+            request.stream(request.client.recover_all(request.local()), output).await?;
             empty_list::explain(request, output).await
         }
-        text => output.show(&request.client.recover(cid(text)?, request.local()).await?),
+        text => request.show(request.client.recover(cid(text)?, request.local()).await?, output).await,
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn sync(request: &Request<'_>, output: &mut Output<'_>) -> Resu
         while let Some(item) = queued.next().await {
             item?;
         }
-        output.stream(request.client.status_all("", request.local())).await?;
+        request.stream(request.client.status_all("", request.local()), output).await?;
         empty_list::explain(request, output).await
     } else {
         recover(request, output).await

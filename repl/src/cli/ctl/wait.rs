@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use cluster_compat::api::{is_no_space, no_space_message};
 use cluster_compat::client::{RestClient, Wait, WaitError};
 use cluster_compat::types::{FetchPercentage, GlobalPinInfo, TrackerStatus};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -26,7 +27,7 @@ pub(super) async fn wait(
 ) -> Result<GlobalPinInfo, Failure> {
     let client = &request.client;
     if !output.wants_progress() {
-        return Ok(client.wait(wait).await?);
+        return wait_quietly(client, wait).await;
     }
     let style = ProgressStyle::with_template("{spinner} {elapsed} {wide_msg}");
     let bar =
@@ -34,11 +35,16 @@ pub(super) async fn wait(
     bar.enable_steady_tick(REDRAW_INTERVAL);
     output.show_progress(&bar);
     let waited = tokio::select! {
-        waited = client.wait(wait) => waited,
+        waited = wait_quietly(client, wait) => waited,
         never = update_progress(client, &wait, &bar) => match never {},
     };
     bar.finish_and_clear();
-    match waited {
+    waited
+}
+
+/// Waits without a progress line. If the pin fails, the error has the reasons of the peers.
+pub(super) async fn wait_quietly(client: &RestClient, wait: Wait) -> Result<GlobalPinInfo, Failure> {
+    match client.wait(wait).await {
         Ok(status) => Ok(status),
         Err(error @ WaitError::Failed(_)) => Err(with_peer_errors(client, &wait, error).await),
         Err(error) => Err(error.into()),
@@ -83,6 +89,10 @@ async fn with_peer_errors(client: &RestClient, wait: &Wait, error: WaitError) ->
     });
     let reasons: Vec<String> = reasons.collect();
     match reasons.is_empty() {
+        false if reasons.iter().any(|reason| is_no_space(reason)) => {
+            let advice = no_space_message(client.health_summary().await.ok().as_ref());
+            Failure::new("waiting for pin status", format!("{advice} ({})", reasons.join("; ")))
+        }
         true => error.into(),
         false => Failure::new("waiting for pin status", format!("{error} ({})", reasons.join("; "))),
     }

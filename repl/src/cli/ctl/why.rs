@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use cluster_compat::api::ClusterApi;
+use cluster_compat::api::{ClusterApi, NO_SPACE, is_no_space};
 use cluster_compat::client::RestClient;
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
@@ -42,6 +42,7 @@ const PLAIN_WIDTH: usize = 100;
 pub(super) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cid = cid(&request.arg(0))?;
     let why = ClusterApi::why(&request.client, cid).await.map_err(|error| Failure::new("", error))?;
+    let why = if output.is_json() { why } else { super::labels::name(&request.client, why).await };
     let progress = progress(&request.client, &why).await;
     output.show(&Report { why, progress, view: None })
 }
@@ -407,6 +408,7 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
         _ if mentions(&["connection refused", "no such file or directory", "connect:"]) => {
             format!("the IPFS daemon does not respond. Start it; {next}. To retry now, run recover {cid}")
         }
+        _ if is_no_space(&peer.error) => format!("{NO_SPACE}; health summary says how to get space; {next}"),
         _ if mentions(&["queue is full"]) => {
             format!("its pin queue is full; wait, or raise max_pin_queue_size; {next}")
         }

@@ -35,7 +35,7 @@ pub(crate) async fn run(host: &mut Host, screen: &Screen, run: &Run, pipe: &mut 
         host.cache.invalidate();
     }
     let batch_size = match run.path[..] {
-        ["pin", "add" | "rm" | "ls" | "edit" | "move"] | ["recover"] => 1,
+        ["pin", "add" | "rm" | "ls" | "edit" | "move"] | ["recover" | "sync"] => 1,
         // In a dry run, a command ends at its first request.
         ["orphans", "rm"] | ["moves", "cancel"] | ["pin", "restore" | "forget"] if is_dry_run => 1,
         // The CIDs are sent in the URL, so they are split into batches. The last batch must not be a single CID,

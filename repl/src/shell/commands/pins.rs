@@ -5,11 +5,12 @@ use std::time::Duration;
 use cluster_compat::api::ClusterApi;
 use cluster_compat::client::{Items, RestClient, status_filter};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Metric, Pin, PinEdit, PinQuery, WhyPeer, parse_cid};
+use cluster_compat::types::{Cid, FilePin, Metric, Pin, PinEdit, PinQuery, WhyPeer, parse_cid};
 use futures::{Stream, StreamExt as _, stream};
 
 use crate::answer::{Answer, Sink as _};
 use crate::cli::ctl::format::{Lines, Text};
+use crate::cli::ctl::labels;
 use crate::cli::ctl::summary::unavailable_pins_message;
 use crate::cli::table::Run;
 use crate::escape::clean;
@@ -91,22 +92,35 @@ pub(crate) async fn pins(host: &mut Host, now: Time, words: &[Word], pipe: &mut 
     let client = host.client.clone();
     let names = pipe.view().names.clone();
     if query.condition.is_empty() {
-        return print_scan(host, client.allocations("all"), pipe, &|_| true).await;
+        return print_scan(host, labels::pins(&client, &PinQuery::default()), pipe, &|_| true).await;
     }
     let filter = Filter::parse(query.condition).map_err(CommandError::Usage)?;
     if let Some(error) = filter.peer_error(&names) {
         return Err(CommandError::Usage(error));
     }
+    if filter.needs_size() {
+        // This fails if the peer knows no sizes. Without it, a negated condition would match every pin.
+        let one = PinQuery { limit: Some(1), ..PinQuery::default() };
+        host.track(client.find_files(&one.into()).await)?;
+    }
     if filter.needs_status() {
         return print_by_status(host, &client, &filter, &names, now, pipe).await;
     }
-    let matches =
-        |pin: &Pin| filter.matches(&Subject { cid: pin.cid, pin: Some(pin), info: None, names: &names, now });
+    let matches = |FilePin { pin, file }: &FilePin| {
+        filter.matches(&Subject {
+            cid: pin.cid,
+            pin: Some(pin),
+            file: Some(file),
+            info: None,
+            names: &names,
+            now,
+        })
+    };
     let queries = filter.queries(now, &names);
     if queries.is_empty() {
-        return print_scan(host, client.allocations("all"), pipe, &matches).await;
+        return print_scan(host, labels::pins(&client, &PinQuery::default()), pipe, &matches).await;
     }
-    let pins = stream::iter(queries.into_iter().map(move |query| client.every_pin(&query))).flatten();
+    let pins = stream::iter(queries.into_iter().map(move |query| labels::pins(&client, &query))).flatten();
     print_query_result(host, pins.boxed(), pipe, &matches).await
 }
 
@@ -121,7 +135,7 @@ async fn print_by_status(
     pipe: &mut Pipe,
 ) -> CommandResult {
     let wanted = status_filter(filter.statuses());
-    let needs_pin = filter.needs_pin();
+    let needs_pin = filter.needs_pin() || filter.needs_file();
     let shows_pins = !filter.tests_peer_status() && matches!(pipe.format(), Format::Table | Format::Csv);
     let items = match filter.query(now) {
         Some(query) => client.every_status(&query, &wanted, false),
@@ -131,31 +145,34 @@ async fn print_by_status(
     };
     let with_pins = items.map(|item| async {
         let info = item?;
-        let is_shown_as_pin = shows_pins
-            && info.cid.is_some_and(|cid| {
-                filter.matches(&Subject { cid, pin: None, info: Some(&info), names, now })
-            });
-        let pin = match info.cid {
-            Some(cid) if needs_pin || is_shown_as_pin => client.allocation(cid).await.map(Some),
-            _ => Ok(None),
-        };
-        match pin {
-            Ok(pin) => Ok(Some((info, pin))),
-            // Skip a pin that was unpinned between reading its status and fetching the pin.
-            Err(error) if error.code == 404 => Ok(None),
-            Err(error) => Err(error),
+        let Some(cid) = info.cid else { return Ok(None) };
+        if !needs_pin
+            && !filter.matches(&Subject { cid, pin: None, file: None, info: Some(&info), names, now })
+        {
+            return Ok(None);
         }
+        if !needs_pin && !shows_pins && !info.name.is_empty() {
+            return Ok(Some((info, None)));
+        }
+        // The pin may have been removed since its status was read, or be in the course of its removal.
+        let found = labels::pins_of(client, &[cid]).await?.pop();
+        let is_missed = found.is_none() && (shows_pins || filter.needs_pin());
+        Ok::<_, cluster_compat::client::Error>((!is_missed).then_some((info, found)))
     });
     let mut items = Box::pin(with_pins.buffered(MAX_CONCURRENT_READS));
     let mut n_found: u64 = 0;
     while let Some(item) = next(&mut items, pipe).await? {
-        let Some((info, pin)) = host.track(item)? else { continue };
+        let Some((mut info, found)) = host.track(item)? else { continue };
         let Some(cid) = info.cid else { continue };
-        let subject = Subject { cid, pin: pin.as_ref(), info: Some(&info), names, now };
-        if filter.matches(&subject) {
+        let (pin, file) = found.as_ref().map(|found| (&found.pin, &found.file)).unzip();
+        if filter.matches(&Subject { cid, pin, file, info: Some(&info), names, now }) {
             n_found += 1;
-            match &pin {
-                Some(pin) if shows_pins => show(pin, pipe)?,
+            match found {
+                Some(found) if shows_pins => show_pin(found, pipe)?,
+                Some(found) if shows_labels(pipe) => {
+                    info.name = found.label().to_owned();
+                    show(&info, pipe)?;
+                }
                 _ => show(&info, pipe)?,
             }
         }
@@ -180,6 +197,18 @@ async fn next<S: Stream + Unpin>(items: &mut S, pipe: &mut Pipe) -> Result<Optio
     }
 }
 
+/// Returns whether the format shows file names in place of blank names. The others are those of the API and of Go.
+fn shows_labels(pipe: &Pipe) -> bool {
+    matches!(pipe.format(), Format::Table | Format::Csv)
+}
+
+fn show_pin(mut found: FilePin, pipe: &mut Pipe) -> CommandResult {
+    if shows_labels(pipe) {
+        found.pin.options.name = found.label().to_owned();
+    }
+    show(&found.pin, pipe)
+}
+
 /// Sends an API response to the output pipeline.
 pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> CommandResult {
     let wants = pipe.wants();
@@ -196,9 +225,9 @@ pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> C
 /// Prints the matching pins from a full scan, followed by the numbers of matching and scanned pins.
 async fn print_scan(
     host: &mut Host,
-    items: Items<Pin>,
+    items: Items<FilePin>,
     pipe: &mut Pipe,
-    matches: &(dyn Fn(&Pin) -> bool + Sync),
+    matches: &(dyn Fn(&FilePin) -> bool + Sync),
 ) -> CommandResult {
     let (n_found, n_seen) = print_matches(host, items, pipe, matches).await?;
     footer(pipe, n_found, Some(n_seen));
@@ -208,9 +237,9 @@ async fn print_scan(
 /// Prints the matching pins from an index query, followed by their number.
 async fn print_query_result(
     host: &mut Host,
-    items: Items<Pin>,
+    items: Items<FilePin>,
     pipe: &mut Pipe,
-    matches: &(dyn Fn(&Pin) -> bool + Sync),
+    matches: &(dyn Fn(&FilePin) -> bool + Sync),
 ) -> CommandResult {
     let (n_found, _) = print_matches(host, items, pipe, matches).await?;
     footer(pipe, n_found, None);
@@ -220,9 +249,9 @@ async fn print_query_result(
 /// Prints the matching pins. Returns the numbers of matching and scanned pins.
 async fn print_matches(
     host: &mut Host,
-    mut items: Items<Pin>,
+    mut items: Items<FilePin>,
     pipe: &mut Pipe,
-    matches: &(dyn Fn(&Pin) -> bool + Sync),
+    matches: &(dyn Fn(&FilePin) -> bool + Sync),
 ) -> Result<(u64, u64), CommandError> {
     let (mut n_found, mut n_seen) = (0, 0);
     while let Some(item) = next(&mut items, pipe).await? {
@@ -230,7 +259,7 @@ async fn print_matches(
         n_seen += 1;
         if matches(&pin) {
             n_found += 1;
-            show(&pin, pipe)?;
+            show_pin(pin, pipe)?;
         }
     }
     Ok((n_found, n_seen))
@@ -253,17 +282,14 @@ pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Com
     }
     let client = host.client.clone();
     if let Ok(cid) = parse_cid(&text) {
-        return match client.allocation(cid).await {
-            Ok(pin) => show(&pin, pipe),
-            Err(error) if error.code == 404 => {
-                footer(pipe, 0, None);
-                Ok(())
-            }
-            Err(error) => Err(error.into()),
+        let Some(found) = labels::pins_of(&client, &[cid]).await?.pop() else {
+            footer(pipe, 0, None);
+            return Ok(());
         };
+        return show_pin(found, pipe);
     }
     let query = PinQuery { text, ..PinQuery::default() };
-    print_query_result(host, client.every_pin(&query), pipe, &|_| true).await
+    print_query_result(host, labels::pins(&client, &query), pipe, &|_| true).await
 }
 
 /// Waits until the metrics have expired for the offline peers that the pin is allocated to. Until then, the allocator

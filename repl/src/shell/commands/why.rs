@@ -4,11 +4,12 @@ use cluster_compat::api::ClusterApi;
 use cluster_compat::types::parse_cid;
 
 use super::pins::show;
+use crate::cli::ctl::labels;
 use crate::cli::ctl::why::{Report, lines, page, progress};
 use crate::render::view::{View, excerpt};
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::host::Host;
-use crate::shell::pipe::Pipe;
+use crate::shell::pipe::{Format, Pipe};
 
 /// Runs the `why` command.
 pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> CommandResult {
@@ -33,6 +34,7 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
     let why = ClusterApi::why(&client, cid).await;
     host.is_reachable = !matches!(&why, Err(error) if error.message.contains("dial "));
     let why = why.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
+    let why = if pipe.format() == Format::Json { why } else { labels::name(&client, why).await };
     let progress = progress(&client, &why).await;
     if pipe.accepts_reports() {
         let page = match pipe.has_stages() {

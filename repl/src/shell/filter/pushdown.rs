@@ -1,7 +1,7 @@
 //! Predicate pushdown: converts a filter to queries on the peer's index, so that the shell need not read every pin.
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{NameMatch, PinQuery};
+use cluster_compat::types::PinQuery;
 
 use super::{Comparison, Field, Filter, Node, Op, Value};
 use crate::render::view::Names;
@@ -13,13 +13,12 @@ impl Filter {
         for node in self.tests() {
             let Node::Comparison(Comparison { field, op, value }) = node else { continue };
             match (field, op, value) {
-                (Field::Name, Op::Is, Value::Text(name)) if query.name.is_empty() => {
-                    (query.name, query.matching) = (name.clone(), NameMatch::Exact);
+                // Only the text search covers both the name of a pin and its file names.
+                (Field::Name, Op::Is, Value::Text(name)) if query.text.is_empty() => {
+                    query.text.clone_from(name)
                 }
-                (Field::Name, Op::Matches, Value::Pattern(part)) if query.name.is_empty() => {
-                    if let Some((part, matching)) = literal(part.as_str()) {
-                        (query.name, query.matching) = (part.to_owned(), matching);
-                    }
+                (Field::Name, Op::Matches, Value::Pattern(part)) if query.text.is_empty() => {
+                    query.text = literal(part.as_str()).unwrap_or_default().to_owned();
                 }
                 (Field::Meta(key), Op::Is, Value::Text(value)) if !value.is_empty() => {
                     query.metadata.insert(key.clone(), value.clone());
@@ -68,14 +67,13 @@ impl Filter {
     }
 }
 
-/// If a regular expression is a literal with optional anchors, returns the literal and how to match names against it.
-fn literal(expression: &str) -> Option<(&str, NameMatch)> {
+/// If a regular expression is a literal with optional anchors, returns the literal.
+fn literal(expression: &str) -> Option<&str> {
     let text = expression.strip_prefix("(?i)").unwrap_or(expression);
     let text = text.strip_suffix('$').unwrap_or(text);
-    let (text, matching) =
-        text.strip_prefix('^').map_or((text, NameMatch::Ipartial), |text| (text, NameMatch::Iprefix));
+    let text = text.strip_prefix('^').unwrap_or(text);
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, ' ' | '-' | '_' | '/' | ':');
-    (!text.is_empty() && text.chars().all(is_plain)).then_some((text, matching))
+    (!text.is_empty() && text.chars().all(is_plain)).then_some(text)
 }
 
 /// Returns the first whole second after a Unix time in nanoseconds.
@@ -89,9 +87,9 @@ mod tests {
 
     #[test]
     fn only_literal_patterns_use_the_index() {
-        assert_eq!(literal("^backup-"), Some(("backup-", NameMatch::Iprefix)));
-        assert_eq!(literal("(?i)^backup$"), Some(("backup", NameMatch::Iprefix)));
-        assert_eq!(literal("2026$"), Some(("2026", NameMatch::Ipartial)));
+        assert_eq!(literal("^backup-"), Some("backup-"));
+        assert_eq!(literal("(?i)^backup$"), Some("backup"));
+        assert_eq!(literal("2026$"), Some("2026"));
         for expression in ["^$", "^a|b", "^ab?", r"a\$"] {
             assert_eq!(literal(expression), None, "{expression}");
         }

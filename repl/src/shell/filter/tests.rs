@@ -35,7 +35,8 @@ fn matches(text: &str) -> bool {
     .unwrap();
     let names: Names = std::sync::Arc::new([(peer, "alpha".to_owned())].into());
     let now = Time::parse_rfc3339("2026-05-03T10:00:00Z").unwrap();
-    let subject = Subject { cid, pin: Some(&pin), info: Some(&info), names: &names, now };
+    let file = FileInfo { name: "dump.sql".into(), size: Some(2_000_000), ..FileInfo::default() };
+    let subject = Subject { cid, pin: Some(&pin), file: Some(&file), info: Some(&info), names: &names, now };
     parse(text).unwrap_or_else(|error| panic!("{text}: {error}")).matches(&subject)
 }
 
@@ -46,6 +47,9 @@ fn pins_match_by_every_field() {
         "name = 'Nightly backup (db)'",
         "name~\"(db)\"",
         "name!=x",
+        "name=dump.sql",
+        "not name!~dump",
+        "size > 1MB and size<=2MB",
         "(name~nightly and not name~weekly) or name=x",
         "NOT (name=x OR name=y)",
         "cid~^QmZUL",
@@ -111,7 +115,7 @@ fn invalid_expressions_have_specific_errors() {
         ("min=x", "\"x\" is not a number: min takes an integer"),
         ("name<x", "name is a text field; compare it with =, !=, ~ or !~"),
         ("name~'('", "\"(\" is not a valid regular expression: unclosed group"),
-        ("size>1GiB", "size cannot be used in a condition, because the pinset does not record sizes"),
+        ("size>big", "\"big\" is not a size: size takes 4096"),
     ] {
         let error = parse(text).err().unwrap_or_else(|| panic!("{text} is accepted"));
         assert!(error.starts_with(expected), "{text}: {error}");

@@ -48,6 +48,8 @@ pub(super) fn start(
 
 /// Serves the requests of clients.
 pub(super) struct Files {
+    /// Set once during startup.
+    pub(super) public_hosts: std::sync::OnceLock<cluster_compat::api::PublicHosts>,
     pub(super) config: Arc<config::Cluster>,
     pub(super) consensus: Arc<dyn Consensus>,
     pub(super) records: Arc<Records>,
@@ -85,6 +87,10 @@ impl Files {
 
 #[async_trait]
 impl FileInfoApi for Files {
+    fn public_hosts(&self) -> cluster_compat::api::PublicHosts {
+        self.public_hosts.get().cloned().unwrap_or_default()
+    }
+
     async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>> {
         let page = self.find_pins(query).await?;
         Ok(Page { items: self.join(page.items).await?, next: page.next })

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_compat::api::SpaceRemedy;
 use cluster_compat::go::size;
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{
@@ -17,9 +18,6 @@ use crate::placement::RepairState;
 
 /// Pin counts that lag behind the pinset by more than this are reported as old.
 const MAX_COUNTS_AGE: Duration = Duration::from_secs(30);
-
-/// A repository is nearly full if less than its limit divided by this number is free.
-const NEARLY_FULL_DIVISOR: u64 = 10;
 
 /// Maximum number of peers that one sentence names.
 const MAX_NAMED: usize = 3;
@@ -110,10 +108,6 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
     for member in &members {
         let n_allocated = replicas.n_allocated.get(&member.id).copied().unwrap_or(0);
         let pins = facts.counts.covers_pinset.then_some(n_allocated + replicas.n_everywhere);
-        // An untrusted peer that the cluster does not rely on must not be able to raise problems.
-        if member.is_trusted || n_allocated > 0 {
-            problems.extend(member_problems(member, pins));
-        }
         let (used_bytes, total_bytes) = member.disk();
         peers.push(HealthPeer {
             id: member.id,
@@ -126,6 +120,12 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
             used_bytes,
             total_bytes,
         });
+    }
+    for (member, peer) in members.iter().zip(&peers) {
+        // An untrusted peer that the cluster does not rely on must not be able to raise problems.
+        if member.is_trusted || replicas.n_allocated.get(&member.id).is_some_and(|n| *n > 0) {
+            problems.extend(member_problems(member, peer.pins, SpaceRemedy::of(peer, &peers)));
+        }
     }
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
     members.retain(|member| member.is_trusted || replicas.n_allocated.contains_key(&member.id));
@@ -252,8 +252,8 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
     problems
 }
 
-/// Returns the problems of one member, to which `pins` pins are allocated.
-fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
+/// Returns the problems of one member, to which `pins` pins are allocated. It has a `remedy` if it lacks space.
+fn member_problems(member: &Member, pins: Option<u64>, remedy: Option<SpaceRemedy>) -> Vec<HealthProblem> {
     let (mut problems, name, id) = (Vec::new(), member.label(), member.id);
     let is_stop_expected = member.is_in_maintenance || (member.drain.is_some() && pins == Some(0));
     let outage = if is_stop_expected { Severity::Info } else { Severity::Warning };
@@ -304,12 +304,15 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
         problems.push(problem(ProblemKind::Other, Severity::Warning, message, "names ls"));
     }
     if let (Some(used), Some(total)) = member.disk()
-        && total.saturating_sub(used) <= total / NEARLY_FULL_DIVISOR
+        && let Some(remedy) = remedy
     {
         let state = if used < total { "nearly full" } else { "full, so it gets no new pins" };
         let (used, total) = (size::bytes(used), size::bytes(total));
-        let message = format!("The IPFS repository of {name} is {state}: {used} of {total} are used.");
-        problems.push(problem(ProblemKind::DiskFull, Severity::Warning, message, "rebalance --dry-run"));
+        let message = format!(
+            "The IPFS repository of {name} is {state}: {used} of {total} are used. {}",
+            remedy.advice()
+        );
+        problems.push(problem(ProblemKind::DiskFull, Severity::Warning, message, remedy.command()));
     }
     if member.report().is_some_and(|report| report.is_database_full) {
         let message = format!(

@@ -51,7 +51,7 @@ pub(in crate::cli::ctl) async fn get(request: &Request<'_>, output: &mut Output<
         }
         (None, target) => Path::new(target),
     };
-    let (path, name) = source(request, 2).await?;
+    let (path, name) = source(request, 2, output).await?;
     let entry = request.client.content_stat(&path).await?;
     let target = target(given, &name)?;
     let may_replace = request.flags.bool("force") && entry.kind != FileKind::Directory;

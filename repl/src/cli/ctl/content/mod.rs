@@ -32,11 +32,14 @@ pub(super) const NAMES: [&str; 3] = ["ls", "cat", "get"];
 pub(super) fn ls_command() -> Command {
     command(
         "ls",
-        "<CID|name>[/path]",
-        "List a stored directory",
+        "[<CID|name>[/path]]",
+        "List what is stored, or a stored directory",
         "
-Prints the CID, kind, size and name of each entry. The name can be a published name,
-the name of a pin, or the name of the file or directory that was added.
+Without an argument, it lists everything that is stored, the oldest first, with its
+CID, kind, size, date and names. With one, it lists the entries of that directory.
+
+The name can be a published name, the name of a pin, or the name of the file or
+directory that was added. If several versions have the same name, give the CID.
 ",
         vec![Flag::bool("recursive, r", "list subdirectories too")],
     )
@@ -76,7 +79,10 @@ same command again to resume it.
 
 /// Runs the `ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let (path, name) = source(request, 1).await?;
+    if request.args.is_empty() && !request.flags.bool("recursive") {
+        return super::file_info::list_stored(request, output).await;
+    }
+    let (path, name) = source(request, 1, output).await?;
     let entry = request.client.content_stat(&path).await?;
     if entry.kind != FileKind::Directory {
         let named = ContentEntry::new(&name, entry.cid, entry.kind, entry.size);
@@ -97,7 +103,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 /// Runs the `cat` command.
 pub(super) async fn cat(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let printed = async {
-        let (path, _) = source(request, 1).await?;
+        let (path, _) = source(request, 1, output).await?;
         let mut transfer = Transfer::new(&request.client, path);
         // The bytes of a character or a line that the next piece completes.
         let mut rest = Vec::new();
@@ -114,14 +120,18 @@ pub(super) async fn cat(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 }
 
 /// Resolves the first of at most `max_args` arguments to a path and a name for its content.
-async fn source(request: &Request<'_>, max_args: usize) -> Result<(ContentPath, Vec<u8>), Failure> {
+async fn source(
+    request: &Request<'_>,
+    max_args: usize,
+    output: &mut Output<'_>,
+) -> Result<(ContentPath, Vec<u8>), Failure> {
     match request.args {
         [text, ..] if !text.is_empty() && request.args.len() <= max_args => {
-            names::content_path(&request.client, text).await
+            names::content_path(&request.client, text, output).await
         }
         _ => Err(Failure::new(
             "",
-            "give one CID or name, with a path if you like; \"pin ls --long\" lists the pins",
+            "give one CID or name, with a path if you like; \"ls\" lists what is stored",
         )),
     }
 }

@@ -1,4 +1,7 @@
-//! Declares the `archive` commands. The root crate runs them, because this crate cannot read blocks.
+//! The `archive` commands. This file declares them.
+
+mod reporter;
+pub(super) mod run;
 
 use cluster_compat::go::time::Duration;
 

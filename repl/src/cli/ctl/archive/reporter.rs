@@ -16,7 +16,7 @@ const REDRAW_EVERY: Duration = Duration::from_millis(250);
 /// Draws a progress bar if standard error is a terminal, and prints problems above it.
 pub(super) struct Reporter {
     /// Whether problems are JSON lines on standard output, instead of text on standard error.
-    pub(super) is_json: bool,
+    is_json: bool,
     bar: ProgressBar,
     n_bytes: Cell<u64>,
 }

@@ -4,16 +4,15 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use archive::{Archive, Context, CreateOptions, Env, Error, Progress as _, PruneOptions, RestoreOptions};
-use cluster_compat::text::one_line;
+use cluster_compat::client::RestClient;
 use cluster_compat::values::format_size;
-use cluster_repl::cli::ctl::connect;
-use cluster_repl::cli::ctl::output::{Failure, Output};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::dialer;
 use super::reporter::{Reporter, count};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::{DialerOf, connect};
 use crate::cli::exit;
 use crate::cli::table::{Run, Values};
 
@@ -29,8 +28,31 @@ const MAX_PARALLEL: usize = 64;
 const READING_ARGUMENTS: &str = "reading the arguments";
 const USING_ARCHIVE: &str = "using the archive";
 
-/// Runs one of the `archive` commands.
-pub(super) async fn run(run: &Run, env: Env<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+/// Runs one of the `archive` commands as the only work of the process, which then handles signals. It connects to a
+/// peer only if the command needs one.
+pub async fn run_archive(run: &Run, dialer: DialerOf<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    if !matches!(run.globals.string("encoding"), "text" | "json") {
+        return Err(Failure::new(READING_ARGUMENTS, "unsupported encoding"));
+    }
+    let client = match run.path[..] {
+        [_, "create" | "restore"] => Some(connect(&run.globals, dialer).await?),
+        _ => None,
+    };
+    let stop = CancellationToken::new();
+    tokio::select! {
+        result = Box::pin(execute(client.as_ref(), run, stop.clone(), output)) => result,
+        // A listing holds no lock, so a signal may end it at once.
+        failure = handle_signals(stop.clone()), if run.path != ["archive", "ls"] => Err(failure),
+    }
+}
+
+/// Runs one of the `archive` commands until it ends or `stop` is cancelled.
+pub(crate) async fn execute(
+    client: Option<&RestClient>,
+    run: &Run,
+    stop: CancellationToken,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let name = run.path.last().copied().unwrap_or_default();
     let args: Option<Vec<&str>> = run.args.iter().map(|arg| arg.to_str()).collect();
     let args = args.ok_or_else(|| Failure::new(READING_ARGUMENTS, "the arguments must be valid UTF-8"))?;
@@ -43,25 +65,16 @@ pub(super) async fn run(run: &Run, env: Env<'_>, output: &mut Output<'_>) -> Res
             format!("archive {name} takes one directory or s3://BUCKET/PREFIX"),
         ));
     };
-    let is_json = match run.globals.string("encoding") {
-        encoding @ ("text" | "json") => encoding == "json",
-        _ => return Err(Failure::new(READING_ARGUMENTS, "unsupported encoding")),
-    };
-    let (reporter, stop) = (Reporter::new(is_json), CancellationToken::new());
-    let mut command = Command { run, location, env, reporter: &reporter, stop: stop.clone(), output };
-    let work = async {
-        match name {
-            "create" => command.create().await,
-            "verify" => command.verify().await,
-            "restore" => command.restore(pins).await,
-            "prune" => command.prune().await,
-            _ => command.ls().await,
-        }
-    };
-    tokio::select! {
-        result = Box::pin(work) => result,
-        // A listing holds no lock, so a signal may end it at once.
-        failure = handle_signals(stop), if name != "ls" => Err(failure),
+    let reporter = Reporter::new(output.is_json() && !output.is_shell());
+    let env = |name: &str| std::env::var(name).ok();
+    let mut command = Command { run, location, env: &env, reporter: &reporter, stop, output };
+    match (name, client) {
+        ("create", Some(client)) => command.create(client).await,
+        ("restore", Some(client)) => command.restore(client, pins).await,
+        ("verify", _) => command.verify().await,
+        ("prune", _) => command.prune().await,
+        ("ls", _) => command.ls().await,
+        _ => Err(Failure::new(USING_ARCHIVE, format!("archive {name} needs a peer"))),
     }
 }
 
@@ -148,14 +161,10 @@ impl<'a> Command<'a, '_> {
     /// Prints one line, which is either the JSON of `value` or `text`.
     fn print(&mut self, value: &impl Serialize, text: &str) -> Result<(), Failure> {
         self.reporter.clear();
-        let line = match self.reporter.is_json {
-            true => cluster_compat::go::json::to_string(value),
-            false => one_line(text).into_owned(),
-        };
-        self.output.raw(&format!("{}\n", line.trim_end()))
+        self.output.record(value, text)
     }
 
-    async fn create(&mut self) -> Result<(), Failure> {
+    async fn create(&mut self, client: &RestClient) -> Result<(), Failure> {
         let flags = &self.run.flags;
         let requires_existing = flags.bool("require-existing");
         let options = CreateOptions {
@@ -163,8 +172,8 @@ impl<'a> Command<'a, '_> {
             allows_empty: flags.bool("allow-empty"),
             requires_existing,
         };
-        let (client, archive) = (connect(&self.run.globals, &dialer).await?, self.open(!requires_existing)?);
-        let run = archive::create(&self.context(&archive)?, &client, options).await.map_err(failure)?;
+        let archive = self.open(!requires_existing)?;
+        let run = archive::create(&self.context(&archive)?, client, options).await.map_err(failure)?;
         self.print(&RunRow::of(&run), &format!("Saved run {}", describe(&run)))?;
         finish(
             !run.unconfirmed,
@@ -227,15 +236,15 @@ impl<'a> Command<'a, '_> {
         finish(is_intact, "the archive is damaged; \"archive create\" replaces what the cluster still has")
     }
 
-    async fn restore(&mut self, pins: &[&str]) -> Result<(), Failure> {
+    async fn restore(&mut self, client: &RestClient, pins: &[&str]) -> Result<(), Failure> {
         let options = RestoreOptions {
             run: self.run.flags.string("run").to_owned(),
             pins: pins.iter().map(|pin| (*pin).to_owned()).collect(),
             parallel: parallel(&self.run.flags)?,
             allows_public: self.run.flags.bool("allow-public"),
         };
-        let (client, archive) = (connect(&self.run.globals, &dialer).await?, self.open(false)?);
-        let done = archive::restore(&self.context(&archive)?, &client, &options).await.map_err(failure)?;
+        let archive = self.open(false)?;
+        let done = archive::restore(&self.context(&archive)?, client, &options).await.map_err(failure)?;
         if done.under_replicated_pins > 0 {
             let pins = count(done.under_replicated_pins, "pin");
             self.reporter.warn(&format!(
@@ -252,7 +261,8 @@ impl<'a> Command<'a, '_> {
             text.extend((n > 0).then(|| format!(", {n} {state}")));
         }
         self.print(&done, &text)?;
-        for (kind, names) in done.lacking.iter().filter(|_| !self.reporter.is_json) {
+        let is_json = self.output.is_json();
+        for (kind, names) in done.lacking.iter().filter(|_| !is_json) {
             self.print(
                 &(),
                 &format!("This cluster lacks {kind} that the archived one had: {}", names.join(", ")),
@@ -287,7 +297,8 @@ impl<'a> Command<'a, '_> {
         let pruned = archive::prune(&self.context(&archive)?, &options).await.map_err(failure)?;
         let (remove, free, keep) =
             if options.is_dry_run { ("Would remove", "free", "keep") } else { ("Removed", "freed", "kept") };
-        for id in pruned.removed_runs.iter().filter(|_| !self.reporter.is_json) {
+        let is_json = self.output.is_json();
+        for id in pruned.removed_runs.iter().filter(|_| !is_json) {
             self.print(&(), &format!("{remove} run {id}"))?;
         }
         let (removed, freed) =

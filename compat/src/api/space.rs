@@ -1,0 +1,168 @@
+//! The error for a cluster without space, and the advice on how to get some. All APIs and the health summary use it.
+
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+
+use super::{ClusterApi, Error, Items};
+use crate::types::{HealthPeer, HealthSummary};
+
+/// Prefix of the error of a request that has failed for lack of storage space.
+pub const NO_SPACE: &str = "the cluster has no space left";
+
+/// How IPFS daemons and operating systems report a lack of space.
+const SIGNS: [&str; 4] =
+    [NO_SPACE, "maximum storage limit exceeded", "no space left on device", "disk quota exceeded"];
+
+/// Prefix of the allocator's error. Go: `allocate.go`.
+const NOT_ENOUGH_PEERS: &str = "not enough peers to allocate CID";
+
+/// A repository is nearly full if at most its limit divided by this number is free.
+const NEARLY_FULL_DIVISOR: u64 = 10;
+
+/// Returns whether an error of a request or of a pin says that space is lacking.
+pub fn is_no_space(message: &str) -> bool {
+    let message = message.to_ascii_lowercase();
+    SIGNS.iter().any(|sign| message.contains(sign))
+}
+
+/// What makes room on a full peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SpaceRemedy {
+    /// No pin is allocated to the peer.
+    Collect,
+    /// Another peer has room, and lacks some of the full peer's pins.
+    Rebalance,
+    /// No pin can move. Garbage collection helps only if pins have been removed.
+    Grow,
+}
+
+impl SpaceRemedy {
+    /// Returns the remedy for `peer`, which is one of `peers`, or `None` if it is not even nearly full.
+    pub fn of(peer: &HealthPeer, peers: &[HealthPeer]) -> Option<Self> {
+        let can_take = |other: &HealthPeer| {
+            let works = other.online && other.daemon_up != Some(false) && !other.drained;
+            works && !is_nearly_full(other) && other.pins.zip(peer.pins).is_some_and(|(its, own)| its < own)
+        };
+        is_nearly_full(peer).then(|| match peer.pins {
+            Some(0) => Self::Collect,
+            _ if peers.iter().any(can_take) => Self::Rebalance,
+            _ => Self::Grow,
+        })
+    }
+
+    /// Returns the advice as complete sentences.
+    pub const fn advice(self) -> &'static str {
+        match self {
+            Self::Collect => "No pin needs the space. Run \"ipfs gc\" to delete the content of removed pins.",
+            Self::Rebalance => {
+                "Another peer has room. Run \"rebalance\" to move replicas there, and then \"ipfs gc\"."
+            }
+            Self::Grow => {
+                "Run \"ipfs gc\" to delete the content of removed pins. If that frees too little, remove pins, free \
+                 disk space, raise the limit with \"up --storage\", or add a machine."
+            }
+        }
+    }
+
+    /// Returns the ctl command to run first.
+    pub const fn command(self) -> &'static str {
+        match self {
+            Self::Rebalance => "rebalance --dry-run",
+            Self::Collect | Self::Grow => "ipfs gc",
+        }
+    }
+}
+
+fn is_nearly_full(peer: &HealthPeer) -> bool {
+    let disk = peer.used_bytes.zip(peer.total_bytes);
+    disk.is_some_and(|(used, total)| total.saturating_sub(used) <= total / NEARLY_FULL_DIVISOR)
+}
+
+/// Returns [`NO_SPACE`] with the advice for the cluster that `health` describes, if that is known.
+pub fn no_space_message(health: Option<&HealthSummary>) -> String {
+    let peers = health.map_or(&[][..], |health| &health.peers[..]);
+    let remedy = peers.iter().find_map(|peer| SpaceRemedy::of(peer, peers));
+    format!("{NO_SPACE}. {}", remedy.unwrap_or(SpaceRemedy::Grow).advice())
+}
+
+/// Returns whether the full peers would have been enough for an allocation that has failed with `message`.
+fn lacks_only_space(message: &str, peers: &[HealthPeer]) -> bool {
+    let number = |label: &str| message.split_once(label)?.1.split('.').next()?.parse::<usize>().ok();
+    let n_full = peers.iter().filter(|peer| !peer.drained && is_nearly_full(peer)).count();
+    let counts = number("Needed at least: ").zip(number("Available candidates: "));
+    counts.is_some_and(|(n_needed, n_available)| n_full > 0 && n_available.saturating_add(n_full) >= n_needed)
+}
+
+/// Replaces the message of a failed write with [`no_space_message`] if space is the reason.
+pub(crate) async fn explain(api: &dyn ClusterApi, message: &mut String) {
+    let is_certain = is_no_space(message);
+    if !is_certain && !message.contains(NOT_ENOUGH_PEERS) {
+        return;
+    }
+    let health = api.health_summary().await.ok();
+    if is_certain || health.as_ref().is_some_and(|health| lacks_only_space(message, &health.peers)) {
+        tracing::warn!(target: "cluster", "{NO_SPACE}: {message}");
+        *message = no_space_message(health.as_ref());
+    }
+}
+
+/// Applies [`explain`] to an error.
+pub(crate) async fn explained<T>(api: &dyn ClusterApi, mut result: Result<T, Error>) -> Result<T, Error> {
+    if let Err(error) = &mut result {
+        explain(api, &mut error.message).await;
+    }
+    result
+}
+
+/// Applies [`explain`] to the errors of a stream.
+pub(crate) fn explained_items<T: Send + 'static>(api: Arc<dyn ClusterApi>, items: Items<T>) -> Items<T> {
+    let explain = move |item| {
+        let api = Arc::clone(&api);
+        async move { explained(&*api, item).await }
+    };
+    items.then(explain).boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::PeerId;
+
+    fn peer(used: u64, pins: u64) -> HealthPeer {
+        HealthPeer {
+            id: PeerId::random(),
+            name: String::new(),
+            online: true,
+            daemon_up: Some(true),
+            drained: false,
+            build: None,
+            pins: Some(pins),
+            used_bytes: Some(used),
+            total_bytes: Some(100),
+        }
+    }
+
+    #[test]
+    fn rebalance_is_advised_only_if_a_pin_can_move() {
+        let remedy = |peers: &[HealthPeer]| SpaceRemedy::of(&peers[0], peers);
+        assert_eq!(remedy(&[peer(50, 3)]), None);
+        assert_eq!(remedy(&[peer(100, 0), peer(0, 0)]), Some(SpaceRemedy::Collect));
+        assert_eq!(remedy(&[peer(100, 3), peer(10, 1)]), Some(SpaceRemedy::Rebalance));
+        for other in [peer(95, 1), peer(10, 3), HealthPeer { drained: true, ..peer(0, 0) }] {
+            assert_eq!(remedy(&[peer(100, 3), other]), Some(SpaceRemedy::Grow));
+        }
+    }
+
+    #[test]
+    fn too_many_replicas_are_not_blamed_on_space() {
+        let error = |n| {
+            format!(
+                "{NOT_ENOUGH_PEERS}. Needed at least: {n}. Wanted at most: 9. Available candidates: 1. See"
+            )
+        };
+        let peers = [peer(100, 1), peer(0, 0)];
+        assert!(lacks_only_space(&error(2), &peers));
+        assert!(!lacks_only_space(&error(3), &peers) && !lacks_only_space(&error(2), &peers[1..]));
+    }
+}
