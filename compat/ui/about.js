@@ -11,9 +11,37 @@ export function setAbout(about) {
   known = { ...about, gateways: Array.isArray(about.gateways) ? about.gateways.map(String) : [] };
 }
 
+/** The scopes of tokens, from the narrowest to the widest. */
+const SCOPES = ['read', 'add', 'write', 'admin'];
+
 /** Returns whether the peer rejects changes to the pinset. */
 export function isReadOnly() {
   return known.read_only;
+}
+
+/** Returns whether the user's token, if there is one, has a scope. @param {'add' | 'write' | 'admin'} scope */
+export function hasScope(scope) {
+  if (known.own) return scope === 'add';
+  return SCOPES.indexOf(known.scope ?? 'admin') >= SCOPES.indexOf(scope);
+}
+
+/** Returns whether the peer accepts the user's changes that need a scope. @param {'add' | 'write' | 'admin'} scope */
+export function may(scope) {
+  return !isReadOnly() && hasScope(scope);
+}
+
+/** Returns whether the user may unpin. A token with the scope `own` sees only pins that it may remove. */
+export function mayUnpin() {
+  return may(known.own ? 'add' : 'write');
+}
+
+/** Returns the URL of a published name: its own host, or else its current version on a gateway. @param {import('./types.js').PublishedName} published */
+export function siteAddress({ name, current }) {
+  if (!current) return null;
+  const [host] = Object.entries(known.sites ?? {}).find(([, served]) => served === name) ?? [];
+  if (!host) return fileAddress(current.cid);
+  // A name below localhost has no certificate, so it is opened on the gateway's own port.
+  return host.endsWith('.localhost') ? `http://${host}:${known.gateways[0]?.split('/')[4] ?? 80}/` : `https://${host}/`;
 }
 
 /** @param {string} host */
@@ -22,11 +50,14 @@ function isLoopback(host) {
 }
 
 /**
- * Returns the URL of a CID or a path below it on the embedded node's gateway, or null if this browser cannot reach a gateway.
+ * Returns the URL of a CID or a path below it on the embedded node's gateway, under its public host name if it has one.
+ * Returns null if this browser cannot reach a gateway.
  * @param {string} path
  * @returns {string | null}
  */
 export function fileAddress(path) {
+  const [publicHost] = known.public_gateways ?? [];
+  if (publicHost) return `https://${publicHost}/ipfs/${path}`;
   for (const gateway of known.gateways) {
     const [, kind = '', host = '', , port] = gateway.split('/');
     if (!port) continue;

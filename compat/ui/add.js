@@ -1,7 +1,7 @@
 // @ts-check
 // The Add view: uploading files and directories, and pinning existing CIDs.
 
-import { isReadOnly } from './about.js';
+import { isReadOnly, may } from './about.js';
 import { Refused, get, request } from './api.js';
 import { cidLink, el, errorText, fill, set, sure } from './dom.js';
 import { lastSearch } from './files.js';
@@ -13,8 +13,8 @@ import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 /** @param {View} view */
 export function add({ root, signal }) {
   root.append(el('p', { class: 'crumbs' }, el('a', { href: lastSearch() }, 'All files')), el('h1', {}, 'Add'));
-  if (isReadOnly()) {
-    root.append(el('p', { class: 'card' }, 'This peer follows a cluster, so it cannot add or remove pins.'));
+  if (!may('add')) {
+    root.append(el('p', { class: 'card' }, isReadOnly() ? 'This peer follows a cluster, so it cannot add or remove pins.' : 'Your token may only read.'));
     return;
   }
   const name = el('input', { name: 'name', autocomplete: 'off' });

@@ -58,7 +58,7 @@ export function parse(text) {
 
 /**
  * Prompts the user for credentials. Set by app.js.
- * @type {(reason: string) => Promise<{ user: string, password: string }>}
+ * @type {(reason: string, wantsToken: boolean) => Promise<{ user: string, password: string }>}
  */
 let ask = () => Promise.reject(new Refused(401, 'unauthorized'));
 
@@ -134,12 +134,17 @@ async function send(method, path, headers, signal) {
 /** Exchanges the user's password for a token, so that the password need not be stored. */
 async function signIn() {
   let reason = '';
+  const wantsToken = (await send('GET', '/version', {})).headers.get('X-Cluster-Sign-In') === 'token';
   for (;;) {
-    const { user, password } = await ask(reason);
+    const { user, password } = await ask(reason, wantsToken);
     // A scoped token is used as it is. If it is invalid, the next request prompts again.
     if (/^ipfsc_\w+$/.test(password)) {
       sessionStorage.setItem(KEPT, `Bearer ${password}`);
       return;
+    }
+    if (wantsToken) {
+      reason = 'This is not a token. A token begins with ipfsc_.';
+      continue;
     }
     const bytes = new TextEncoder().encode(`${user}:${password}`);
     const basic = `Basic ${btoa(String.fromCharCode(...bytes))}`;

@@ -3,7 +3,7 @@
 
 import { Refused, authorization, follow, get, signOut, whenUnauthorized } from './api.js';
 import { decode, el, errorText, note, set } from './dom.js';
-import { setAbout } from './about.js';
+import { hasScope, setAbout } from './about.js';
 import { activity, lastEventId, remember } from './activity.js';
 import { add } from './add.js';
 import { browse } from './browse.js';
@@ -50,6 +50,8 @@ const question = /** @type {HTMLDialogElement} */ (document.getElementById('ques
 
 /** @type {Set<(event: ClusterEvent) => void>} */
 const listeners = new Set();
+/** Whether the token may use only one view of its section. */
+let isLimited = false;
 let shown = new AbortController();
 
 /** Renders the links to the views of a view's section. @param {string} current */
@@ -72,7 +74,7 @@ function show(isFirst) {
   shown = new AbortController();
   const { signal } = shown;
   const root = el('div');
-  main.replaceChildren(sectionLinks(name) ?? '', root);
+  main.replaceChildren((isLimited ? null : sectionLinks(name)) ?? '', root);
   document.title = `${page.title} – IPFS Cluster`;
   for (const link of document.querySelectorAll('#tabs a')) {
     set(link, 'aria-current', link.getAttribute('href') === `#/${page.tab}` ? 'true' : null);
@@ -92,11 +94,13 @@ function show(isFirst) {
   window.scrollTo(0, 0);
 }
 
-whenUnauthorized((reason) => {
+whenUnauthorized((reason, wantsToken) => {
   const dialog = /** @type {HTMLDialogElement} */ (document.getElementById('login'));
   const form = /** @type {HTMLFormElement} */ (dialog.querySelector('form'));
   const why = /** @type {HTMLElement} */ (document.getElementById('login-reason'));
-  why.textContent = reason || 'Enter your user name and password.';
+  why.textContent = reason || (wantsToken ? 'Enter your token. An administrator creates one with “ipfs-cluster-ctl token create”.' : 'Enter your user name and password. A token needs no user name.');
+  for (const label of form.querySelectorAll('label:has([name=user])')) label.toggleAttribute('hidden', wantsToken);
+  for (const label of form.querySelectorAll('#login-secret')) label.textContent = wantsToken ? 'Token' : 'Password';
   form.reset();
   dialog.showModal();
   return new Promise((resolve) => {
@@ -105,7 +109,7 @@ whenUnauthorized((reason) => {
       const user = String(data.get('user') ?? '');
       const password = String(data.get('password') ?? '');
       // Reopen the dialog if it was closed with Escape, because nothing can be shown without credentials.
-      if (!user || !password) return dialog.showModal();
+      if (!password) return dialog.showModal();
       dialog.removeEventListener('close', closed);
       form.reset();
       leave.hidden = false;
@@ -154,10 +158,15 @@ async function start() {
   const failure = await get('/about').then(introduce, (error) => error);
   // Only a token for publishing may not read this. It cannot follow events either.
   const mayOnlyPublish = failure instanceof Refused && failure.code === 403;
-  if (failure) note(errorText(failure));
+  isLimited = mayOnlyPublish || seesOnlyOwnFiles;
+  if (failure && !mayOnlyPublish) note(errorText(failure));
   if (seesOnlyOwnFiles) {
     for (const link of document.querySelectorAll('nav a')) link.toggleAttribute('hidden', link.getAttribute('href') !== '#/files');
     if (!/^#\/(files|add)/.test(location.hash)) history.replaceState(null, '', '#/files');
+  }
+  if (!hasScope('admin')) document.querySelector('#tabs a[href="#/tokens"]')?.toggleAttribute('hidden', true);
+  if (mayOnlyPublish) {
+    for (const link of document.querySelectorAll('#tabs a')) link.toggleAttribute('hidden', true);
   }
   if (mayOnlyPublish && !location.hash.startsWith('#/name')) history.replaceState(null, '', '#/names');
   leave.hidden = !authorization().Authorization;
@@ -172,7 +181,7 @@ async function start() {
   window.addEventListener('hashchange', () => show(false));
   // Stop the browser from navigating to a file that is dropped outside the drop zone.
   for (const type of ['dragover', 'drop']) window.addEventListener(type, (event) => event.preventDefault());
-  if (mayOnlyPublish || seesOnlyOwnFiles) {
+  if (isLimited) {
     live.textContent = 'Limited access';
     return;
   }

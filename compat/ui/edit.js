@@ -79,7 +79,8 @@ export async function setReplicas(cids) {
  * @param {AbortSignal} signal
  */
 export async function unpinAll(cids, rows, signal) {
-  const text = `Selected pins: ${number(cids.size)}. ${await removalWarning([...cids], signal)}${UNPIN_EFFECT}`;
+  const names = rows.filter((row) => cids.has(row.cid)).map((row) => (row.name ? `“${row.name}”` : row.cid));
+  const text = `Selected pins: ${number(cids.size)}. This removes ${names.join(', ')}. ${await removalWarning([...cids], signal)}${UNPIN_EFFECT}`;
   if (!(await sure('Unpin the selected pins?', text, 'Unpin'))) return;
   const done = new Set();
   const message = await forEach(cids, 'Unpinned', 'DELETE', '', (cid) => done.add(cid)).catch(errorText);

@@ -1,6 +1,7 @@
 // @ts-check
 // The Errors view: failed pins grouped by cause, with buttons to retry them.
 
+import { hasScope } from './about.js';
 import { lines, request } from './api.js';
 import { badge, el, errorText, fill, nameAndCid, note, number, poll, renewing } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
@@ -74,7 +75,7 @@ export function errors(view) {
       el('p', {}, remedy(group.status, group.reason)),
       el('ul', { class: 'plain' }, first.map(([cid, name]) => el('li', {}, nameAndCid(cid, name || labelOf(unnamed.get(cid)))))),
       n > first.length && el('p', { class: 'soft' }, `and ${number(n - first.length)} more`),
-      el('p', { class: 'actions' }, el('button', { class: 'primary', disabled: isRetrying, onclick: () => retry(group.key) }, 'Try again',
+      hasScope('write') && el('p', { class: 'actions' }, el('button', { class: 'primary', disabled: isRetrying, onclick: () => retry(group.key) }, 'Try again',
         el('span', { class: 'hidden' }, ` for the error: ${group.reason}`))));
   }
 

@@ -1,7 +1,7 @@
 // @ts-check
 // The Files view: uploading, and searching, sorting and paging through the pinset.
 
-import { isReadOnly } from './about.js';
+import { may, mayUnpin } from './about.js';
 import { isAbort } from './api.js';
 import { action, badge, cidLink, el, errorText, fill, number, peerLink, pinLink, poll, renewing, table, time } from './dom.js';
 import { setReplicas, unpinAll } from './edit.js';
@@ -73,6 +73,7 @@ export function files(view) {
   const all = el('input', { type: 'checkbox', name: 'all' });
   const nSelected = el('span', { class: 'soft' });
   const bulk = [action('Set replicas', () => load(), () => setReplicas(selected)), action('Unpin selected', () => load(), () => unpinAll(selected, rows.map((row) => ({ cid: row.cid, name: labelOf(row) })), signal), 'danger')];
+  if (!may('write')) bulk.shift();
   const selection = el('p', { class: 'actions', hidden: true }, el('label', { class: 'check' }, all, 'Select this page'), bulk, nSelected);
   const text = el('input', { name: 'text', type: 'search', placeholder: 'Name, CID or key=value', autocomplete: 'off', spellcheck: 'false' });
   const state = el('select', { name: 'state' }, STATES.map(([value, name]) => el('option', { value }, name)));
@@ -89,9 +90,9 @@ export function files(view) {
   list.node.classList.add('files');
   /** @type {import('./upload-controls.js').Begin} */
   const send = (items) => upload(items, '', false);
-  if (!isReadOnly()) acceptDrops(list.node, send, signal);
+  if (may('add')) acceptDrops(list.node, send, signal);
   fill(root,
-    el('div', { class: 'title' }, el('h1', {}, 'Files'), !isReadOnly() && el('p', { class: 'actions' },
+    el('div', { class: 'title' }, el('h1', {}, 'Files'), may('add') && el('p', { class: 'actions' },
       el('span', { class: 'soft wide' }, 'Drop files anywhere, or'), picker('Upload', false, send, 'primary'), picker('Upload a folder', true, send, 'wide'),
       el('a', { class: 'button', href: '#/add' }, 'More options'))),
     uploadReport(signal, true),
@@ -198,13 +199,13 @@ export function files(view) {
 
   function drawRows() {
     const isSearch = last.text || last.state || last.peer || NEEDS[last.order];
-    list.draw(rows, isSearch ? 'No pin matches the search.' : `Nothing is pinned yet.${isReadOnly() ? '' : ' Drop files or folders here, or choose Upload.'}`);
+    list.draw(rows, isSearch ? 'No pin matches the search.' : `Nothing is pinned yet.${!may('add') ? '' : ' Drop files or folders here, or choose Upload.'}`);
     for (const cid of selected) if (!rows.some((row) => row.cid === cid)) selected.delete(cid);
     for (const box of list.node.querySelectorAll('input')) box.checked = selected.has(box.value);
     all.checked = selected.size > 0 && selected.size === rows.length;
     for (const button of bulk) button.hidden = !selected.size;
     nSelected.textContent = selected.size ? `${number(selected.size)} selected` : '';
-    selection.hidden = isReadOnly() || !rows.length;
+    selection.hidden = !mayUnpin() || !rows.length;
   }
 
   /** @param {number} by */
@@ -268,7 +269,7 @@ function cells(row) {
   const name = labelOf(row);
   return [
     el('div', { class: 'entry' },
-      !isReadOnly() && el('input', { type: 'checkbox', value: row.cid, 'aria-label': `Select ${name || row.cid}` }),
+      mayUnpin() && el('input', { type: 'checkbox', value: row.cid, 'aria-label': `Select ${name || row.cid}` }),
       icon(row.file?.kind, row.file?.name || name), pinLink(row.cid, name)),
     typeof row.file?.size === 'number' ? size(row.file.size) : '–',
     time(row.created),

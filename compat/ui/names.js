@@ -1,7 +1,7 @@
 // @ts-check
 // The views of published names: their list, and one name's versions with a rollback.
 
-import { isReadOnly } from './about.js';
+import { may, siteAddress } from './about.js';
 import { Refused, get, request, visibleText } from './api.js';
 import { action, cidLink, el, fill, label, named, number, poll, sure, table, time } from './dom.js';
 import { filesOf } from './file-info.js';
@@ -20,15 +20,22 @@ const STATES = {
   releasing: ['', 'being released'],
 };
 
+/** @param {PublishedName} published */
+function siteLink(published) {
+  const href = siteAddress(published);
+  return href ? el('a', { href, target: '_blank', rel: 'noopener noreferrer' }, 'Open the site') : null;
+}
+
 /** @param {import('./types.js').View} view */
 export function names(view) {
-  const list = table('Published names', ['Name', 'Current version', 'CID', 'Published', 'Versions'], (/** @type {PublishedName} */ one) => one.name,
-    ({ name, current, versions }) => [
+  const list = table('Published names', ['Name', 'Current version', 'CID', 'Published', 'Versions', 'Site'], (/** @type {PublishedName} */ one) => one.name,
+    ({ name, current, versions, keep }) => [
       el('a', { href: `#/name/${encodeURIComponent(name)}` }, named(name)),
       [current ? `${current.version} ` : 'none yet ', versions.some(({ state }) => state === 'pending') && label('busy', 'update waiting for replicas')],
       current ? cidLink(current.cid) : '–',
       time(current?.published_at),
       number(versions.length),
+      siteLink({ name, current, versions, keep }) ?? '–',
     ]);
   view.root.append(el('h1', {}, 'Published names'),
     el('p', { class: 'soft' }, 'A name points to the current version of a site or a file. To publish a version, run ', el('code', {}, 'ipfs-cluster-ctl publish NAME PATH'), '.'),
@@ -50,7 +57,7 @@ export function publishedName(view) {
   const status = el('p', { class: 'status', role: 'status' });
   /** @type {Map<string, import('./types.js').FilePin>} */
   let pins = new Map();
-  const heads = ['Version', 'State', 'Content', 'Size', 'Published', ...(isReadOnly() ? [] : ['Action'])];
+  const heads = ['Version', 'State', 'Content', 'Size', 'Published', ...(!may('write') ? [] : ['Action'])];
   const list = table('Versions', heads, (/** @type {NameVersion} */ one) => one.id, (one) => {
     const bytes = pins.get(one.cid)?.file.size;
     const button = /^(previous|superseded)$/.test(one.state) && action('Roll back', renew, () => rollBack(one));
@@ -63,9 +70,10 @@ export function publishedName(view) {
   const renew = poll(view, 3000, async () => {
     try {
       /** @type {PublishedName} */
-      const { current, keep, versions } = await get(path, signal);
+      const published = await get(path, signal);
+      const { current, keep, versions } = published;
       pins = await filesOf(versions.map(({ cid }) => cid), signal);
-      fill(status, `${current ? `Version ${current.version} is current.` : 'No version is current yet.'} The cluster keeps up to ${number(keep)}.`);
+      fill(status, `${current ? `Version ${current.version} is current.` : 'No version is current yet.'} The cluster keeps up to ${number(keep)}. `, siteLink(published));
       list.draw(versions, 'There are no versions.');
     } catch (error) {
       if (!(error instanceof Refused)) throw error;

@@ -1,7 +1,7 @@
 // @ts-check
 // The Peer view: one peer's details, and drain, replace, maintenance and removal.
 
-import { isReadOnly } from './about.js';
+import { may } from './about.js';
 import { Refused, collect, get, request } from './api.js';
 import { action, el, fact, field, fill, formDialog, number, peerSelect, poll, short, sure, time } from './dom.js';
 import { buildOf, capacity, health, peerState, problemList } from './health.js';
@@ -46,7 +46,7 @@ export function peer(view) {
     undrain.hidden = !draining;
     begin.hidden = Boolean(maintenance);
     end.hidden = !maintenance;
-    actions.hidden = isReadOnly();
+    actions.hidden = !may('admin');
   });
   // These requests wait for offline peers, so they must not delay the state above.
   poll(view, 30000, async () => fill(details, await describe(id, signal)), /^(peer|missed)/);

@@ -1,7 +1,7 @@
 // @ts-check
 // The Peers view: the cluster's members and their connections.
 
-import { isReadOnly } from './about.js';
+import { may } from './about.js';
 import { Unreachable, get, isAbort, lines } from './api.js';
 import { el, fill, named, number, peerLink, renewing, short, svg, table, tile, time } from './dom.js';
 import { buildOf, health } from './health.js';
@@ -62,7 +62,7 @@ export function peers({ root, signal, onEvent }) {
       summary ? problemTile(summary) : tile('Problems', '…'));
     list.draw(rows, 'Asking the peers');
     fill(drawing, ...picture(rows));
-    fill(others, rows.length === 1 && !isReadOnly() && el('p', { class: 'soft' },
+    fill(others, rows.length === 1 && may('admin') && el('p', { class: 'soft' },
       'This is the only peer. To get an invitation for another, run ', el('code', {}, 'ipfs-cluster-service invite'), ' on its machine.'));
   }
 

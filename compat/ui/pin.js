@@ -1,7 +1,7 @@
 // @ts-check
 // The Pin view: one pin's content and options, its status on each peer, and how its peers were chosen.
 
-import { isReadOnly } from './about.js';
+import { hasScope, may, mayUnpin } from './about.js';
 import { Refused, Unreachable, get, isAbort, request } from './api.js';
 import { claimsOf, neededBy, removalWarning, visibleMetadata } from './claims.js';
 import { content } from './content.js';
@@ -43,7 +43,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   known.append(
     el('div', { class: 'title' },
       el('p', { class: 'actions' }, buttons, el('button', { onclick: () => copy(cid, 'The CID is in the clipboard.') }, 'Copy CID')),
-      el('p', { class: 'actions' }, again, edit, move, !isReadOnly() && unpin)),
+      el('p', { class: 'actions' }, again, edit, move, mayUnpin() && unpin)),
     el('div', { class: 'details' }, node, facts),
     el('h2', {}, 'On each peer'), list.node, needed, chosen);
   let name = '';
@@ -80,10 +80,10 @@ export function pin({ root, signal, argument: cid, onEvent }) {
     node.hidden = !why.pin;
     if (why.pin) showContent(why.peers.filter((peer) => peer.status === 'pinned').length);
     current = why.pin;
-    edit.hidden = isReadOnly() || !current;
+    edit.hidden = !may('write') || !current;
     move.hidden = edit.hidden || !current?.allocations?.length;
     unpin.disabled = !why.pin;
-    again.hidden = !why.peers.some((peer) => isBad(peer.status));
+    again.hidden = !hasScope('write') || !why.peers.some((peer) => isBad(peer.status));
     fill(facts, ...describe(why, file));
     why.peers.sort((a, b) => a.peername.localeCompare(b.peername) || (a.peer < b.peer ? -1 : 1));
     list.draw(why.peers, 'No peer reports this pin.');

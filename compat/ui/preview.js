@@ -1,6 +1,7 @@
 // @ts-check
-// Previews of images and text. Stored content never runs: text is inserted as text, and images are shown by <img>
-// from data: URLs, which do not have the web UI's origin even if the user opens them in a tab.
+// Previews of files. Stored content never runs: text is inserted as text, and images are shown by <img> from data:
+// URLs, which do not have the web UI's origin even if the user opens them in a tab. Audio, video and PDF files become
+// blobs with one of the media types below, so the browser passes them to its player or viewer and never parses markup.
 
 import { readBytes } from './api.js';
 import { el } from './dom.js';
@@ -22,6 +23,21 @@ const IMAGES = [
   ['image/svg+xml', /^(\xef\xbb\xbf)?\s*(<[?!][^>]*>\s*)*<svg[\s>]/],
 ];
 
+/** Maximum size of an audio, video or PDF file that is shown. It is kept in memory, because a URL cannot carry a token. */
+const MAX_MEDIA_BYTES = 64 * 2 ** 20;
+
+/** The media types of audio, video and PDF files, with the patterns of their first bytes. @type {[string, RegExp][]} */
+const MEDIA = [
+  ['application/pdf', /^%PDF-/],
+  ['audio/mpeg', /^(ID3[\x02-\x04]|\xff[\xe2\xe3\xf2\xf3\xfa\xfb])/],
+  ['audio/flac', /^fLaC[\0\x80]/],
+  ['audio/wav', /^RIFF[^]{4}WAVE/],
+  ['audio/ogg', /^OggS\0/],
+  ['audio/mp4', /^\0[^]{3}ftypM4[AB]/],
+  ['video/mp4', /^\0[^]{3}ftyp/],
+  ['video/webm', /^\x1aE\xdf\xa3/],
+];
+
 /** @param {string} text */
 const notice = (text) => el('p', { class: 'empty' }, text);
 
@@ -41,12 +57,29 @@ export async function preview(path, name, bytes, signal) {
     const image = el('img', { src, alt: `Preview of ${name}`, onerror: () => image.replaceWith(notice('The browser cannot show this image.')) });
     return image;
   }
+  const [mediaType] = MEDIA.find(([, pattern]) => pattern.test(signature)) ?? [];
+  if (mediaType) {
+    if (bytes > MAX_MEDIA_BYTES) return notice(`Audio, video and PDF files larger than ${size(MAX_MEDIA_BYTES)} have no preview.`);
+    if (mediaType === 'application/pdf' && !navigator.pdfViewerEnabled) return notice('This browser cannot show PDF files.');
+    return media(new Blob([isWhole ? start : await readBytes(path, bytes, signal)], { type: mediaType }), name, signal);
+  }
   const text = toText(start, isWhole);
-  if (text === null) return notice('Only images and text have a preview.');
+  if (text === null) return notice('Only text, images, audio, video and PDF files have a preview.');
   return [
     el('pre', { tabindex: 0, role: 'region', 'aria-label': `Preview of ${name}` }, text),
     !isWhole && el('p', { class: 'soft cut' }, `Only the first ${size(MAX_TEXT_BYTES)} are shown.`),
   ];
+}
+
+/** Renders a player or a PDF viewer. @param {Blob} blob @param {string} name @param {AbortSignal} signal */
+function media(blob, name, signal) {
+  const src = URL.createObjectURL(blob);
+  signal.addEventListener('abort', () => URL.revokeObjectURL(src));
+  if (blob.type === 'application/pdf') return el('iframe', { src, title: `Preview of ${name}` });
+  const player = el(blob.type.startsWith('audio/') ? 'audio' : 'video', {
+    src, controls: true, 'aria-label': `Preview of ${name}`, onerror: () => player.replaceWith(notice('The browser cannot play this file.')),
+  });
+  return player;
 }
 
 /** Decodes UTF-8 text, or returns null for binary data. @param {Uint8Array} bytes @param {boolean} isWhole */
@@ -54,7 +87,7 @@ function toText(bytes, isWhole) {
   try {
     // As a stream, the text may end in the middle of a character.
     const text = new TextDecoder('utf-8', { fatal: true }).decode(bytes, { stream: !isWhole });
-    return text.includes('\0') || text.startsWith('%PDF-') ? null : text;
+    return text.includes('\0') ? null : text;
   } catch {
     return null;
   }

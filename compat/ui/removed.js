@@ -1,7 +1,7 @@
 // @ts-check
 // The Removed view: listing, restoring and forgetting pins that were removed or have expired.
 
-import { isReadOnly } from './about.js';
+import { may } from './about.js';
 import { Refused, collect, request } from './api.js';
 import { action, cidLink, el, fill, named, number, poll, sure, table, time } from './dom.js';
 import { labelOf, rememberLabel } from './file-info.js';
@@ -17,16 +17,16 @@ export function removed(view) {
   const { root, signal } = view;
   const results = el('div', { class: 'results', role: 'status' });
   const status = el('p', { class: 'status', role: 'status' });
-  const heads = ['Name', 'CID', 'Removed', ...(isReadOnly() ? [] : ['Actions'])];
+  const heads = ['Name', 'CID', 'Removed', ...(!may('write') ? [] : ['Actions'])];
   const list = table('Removed pins', heads, (/** @type {RemovedPin} */ { pin }) => pin.cid, ({ pin, removed_at }) => [
     pin.name.trim() ? named(pin.name) : el('span', { class: 'soft' }, 'unnamed'), cidLink(pin.cid), time(removed_at),
-    ...(isReadOnly() ? [] : [el('div', { class: 'actions' },
-      action('Restore', null, () => restorePins([pin])), action('Forget', () => renew(), () => forget(pin), 'danger'))]),
+    ...(!may('write') ? [] : [el('div', { class: 'actions' },
+      action('Restore', null, () => restorePins([pin])), may('admin') && action('Forget', () => renew(), () => forget(pin), 'danger'))]),
   ]);
   fill(root,
     el('h1', {}, 'Removed'),
     el('p', {}, 'This peer remembers removed and expired pins for a limited time. Their content stays until the next garbage collection.'),
-    !isReadOnly() && el('p', { class: 'actions' }, restoreButton('hour', '1h'), restoreButton('day', '24h')),
+    may('write') && el('p', { class: 'actions' }, restoreButton('hour', '1h'), restoreButton('day', '24h')),
     results, status, list.node);
 
   const renew = poll(view, 30000, async () => {

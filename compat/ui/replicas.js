@@ -1,7 +1,7 @@
 // @ts-check
 // The Replicas view: under-replicated pins, rebalancing, the progress of moves, and orphans.
 
-import { isReadOnly } from './about.js';
+import { may } from './about.js';
 import { collect, get, lines, request } from './api.js';
 import { action, badge, cidLink, el, fill, nameAndCid, number, peerLink, pinLink, poll, sure, table } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
@@ -61,7 +61,7 @@ function rebalance(view) {
       el('p', {}, 'Moves run by ', peerLink(peer, peername), `: ${number(left)} left, ${number(done)} done, ${number(failed)} failed, ${number(cancelled)} cancelled.`),
       left > 0 && el('progress', { 'aria-label': 'Moves', value: done / (left + done) }),
       reason && el('p', { class: 'reason' }, reason))));
-    cancel.hidden = isReadOnly() || !peers.some((peer) => peer.left);
+    cancel.hidden = !may('admin') || !peers.some((peer) => peer.left);
   });
   const preview = action('Preview rebalance', null, async () => {
     names = new Map((await health(signal)).peers.map((peer) => [peer.id, peer.name]));
@@ -85,7 +85,7 @@ function rebalance(view) {
     return 'The moves were cancelled.';
   }, 'danger');
   start.hidden = cancel.hidden = plan.node.hidden = true;
-  preview.hidden = isReadOnly();
+  preview.hidden = !may('admin');
   // The next step of some health problems links here.
   if (view.argument === 'rebalance' && !preview.hidden) preview.click();
   return [el('h2', {}, 'Rebalance and moves'), progress, el('p', { class: 'actions' }, preview, start, cancel, more), plan.node];
@@ -113,7 +113,7 @@ function orphans({ signal }) {
     list.draw(rows, 'There are no orphans.');
     more.textContent = cutOff(rows);
     list.node.hidden = false;
-    remove.hidden = isReadOnly() || !(more.textContent || rows.some((row) => row.from_cluster));
+    remove.hidden = !may('admin') || !(more.textContent || rows.some((row) => row.from_cluster));
   });
   const remove = action('Remove orphans', () => find.click(), async () => {
     if (!(await sure('Remove the orphans?', 'The IPFS daemons unpin all orphans that the cluster left behind. Pins made outside the cluster stay.', 'Remove'))) return;

@@ -1,6 +1,7 @@
 // @ts-check
 // The Tokens view: listing, creating and revoking scoped tokens.
 
+import { hasScope } from './about.js';
 import { Refused, get, request } from './api.js';
 import { action, el, field, fill, formDialog, named, renewing, sure, table, time } from './dom.js';
 import { apiDuration } from './values.js';
@@ -46,7 +47,7 @@ export function tokens({ root, signal }) {
         warning && el('p', { class: 'reason' }, warning)));
     });
   }, 'primary');
-  root.append(el('h1', {}, 'Tokens'), el('p', { class: 'actions' }, create), secret, list.node);
+  root.append(el('h1', {}, 'Tokens'), el('p', { class: 'actions' }, hasScope('admin') && create), secret, list.node);
   renew();
 
   /** @param {Token} token */

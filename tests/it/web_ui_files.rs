@@ -132,7 +132,7 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     assert_eq!(browser.eval("document.querySelector('pre').textContent.length"), 65_536 / 3);
     browser.press("site");
     browser.press("100%.bin");
-    browser.wait_for("Only images and text have a preview.");
+    browser.wait_for("Only text, images, audio, video and PDF files have a preview.");
     assert!(download(&mut browser, "Download", "100%.bin").await == binary);
     browser.go(&format!("#/browse/{root}/%2e%2e/%2e%2e/id"));
     browser.wait_for("This is not a valid path.");

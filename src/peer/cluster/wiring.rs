@@ -224,6 +224,7 @@ impl Components {
         );
         let backups = Backups::new(&handles, scratch);
         let files = Arc::new(Files {
+            public_hosts: std::sync::OnceLock::new(),
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
             records,

@@ -144,6 +144,8 @@ fn full_disks_and_skewed_clocks_count_only_on_peers_that_the_cluster_relies_on()
     facts.members[1].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
     facts.members[1].clock_skew = Some(time::Duration(-60_000_000_000));
     assert_eq!(kinds(&facts), [ProblemKind::DiskFull, ProblemKind::ClockSkew]);
+    // The other peer already has the only pin, so a rebalance could move nothing.
+    assert_eq!(summary(&facts).problems[0].command, "ipfs-cluster-ctl ipfs gc");
     facts.members[1].is_trusted = false;
     assert_eq!(summary(&facts).state, HealthState::Healthy);
 }
