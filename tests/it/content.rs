@@ -270,8 +270,8 @@ async fn get_writes_only_complete_content_below_its_target() {
     stdout(ctl(&members, dir, &["pin", "rm", "--no-status", "web/v1"]));
     assert_eq!(members.peers[0].pins().await.into_keys().collect::<Vec<_>>(), [other.as_str()]);
 
-    // A removed pin keeps its names, but only `--long` adds the file name to the JSON.
-    assert!(stdout(ctl(&members, dir, &["pin", "removed"])).contains(" | web/v1, site | "));
+    // A removed pin keeps its names, but only `--long` adds the file name to the output.
+    assert!(stdout(ctl(&members, dir, &["pin", "removed"])).contains(" | web/v1 | "));
     assert!(!stdout(ctl(&members, dir, &["--enc", "json", "pin", "removed"])).contains("\"file\""));
     assert!(stdout(ctl(&members, dir, &["pin", "removed", "--long"])).contains(" | web/v1, site | "));
     stdout(ctl(&members, dir, &["pin", "rm", "--no-status", &other]));

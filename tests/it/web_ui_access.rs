@@ -1,7 +1,5 @@
 //! Tests in Chromium that the web UI fits the user's token, links to published names, and previews media files.
 
-use std::sync::Arc;
-
 use cluster_compat::config::HttpApi;
 use cluster_compat::testing::cluster::FakeCluster;
 use ipfs_cluster::daemon::demo::Demo;
@@ -21,7 +19,7 @@ fn silence() -> Vec<u8> {
 async fn sign_in_asks_for_a_token_if_there_are_no_passwords() {
     let Some(mut browser) = Browser::start() else { return };
     let config = HttpApi { require_token: true, ..HttpApi::rest() };
-    let (address, _serving) = served(&Arc::new(FakeCluster::new()), config).await;
+    let (address, _serving) = served(&FakeCluster::new(), config).await;
     browser.open(&format!("{address}/ui/"));
     browser.wait_for("Enter your token.");
     assert_eq!(browser.eval("document.querySelector('[name=user]').checkVisibility()"), false);

@@ -20,10 +20,11 @@ const NOT_ENOUGH_PEERS: &str = "not enough peers to allocate CID";
 /// A repository is nearly full if at most its limit divided by this number is free.
 const NEARLY_FULL_DIVISOR: u64 = 10;
 
-/// Returns whether an error of a request or of a pin says that space is lacking.
+/// Returns whether an error of a request or of a pin says that space for content is lacking.
 pub fn is_no_space(message: &str) -> bool {
     let message = message.to_ascii_lowercase();
-    SIGNS.iter().any(|sign| message.contains(sign))
+    // The errors of a peer's own database have other remedies, and say whether a write was applied.
+    !message.contains("database: ") && SIGNS.iter().any(|sign| message.contains(sign))
 }
 
 /// What makes room on a full peer.

@@ -42,7 +42,7 @@ first. The peer's configuration limits how many it remembers, and for how long.
 ",
             vec![
                 Flag::string("since", "list only pins removed within this `DURATION`, such as 1h", ""),
-                Flag::bool("long, l", "also show file names in JSON"),
+                Flag::bool("long, l", "show all file names"),
             ],
         ),
         command(
@@ -90,8 +90,19 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
         ));
     }
     let (client, since) = (&request.client, since(request)?);
-    let has_names = request.flags.bool("long") || !output.is_json();
-    output.stream(if has_names { client.removed_files(since) } else { client.removed_pins(since) }).await
+    match (request.flags.bool("long"), output.is_json()) {
+        (true, _) => output.stream(client.removed_files(since)).await,
+        (false, true) => output.stream(client.removed_pins(since)).await,
+        (false, false) => {
+            let with_one_name = |mut record: RemovedPin| {
+                if let Some(file) = record.file.take().filter(|_| record.pin.options.name.is_empty()) {
+                    record.pin.options.name = file.name;
+                }
+                record
+            };
+            output.stream(client.removed_files(since).map_ok(with_one_name)).await
+        }
+    }
 }
 
 /// Runs the `pin restore` command.
