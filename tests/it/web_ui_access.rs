@@ -48,7 +48,8 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
     browser.wait_for("docs@2");
     assert!(!browser.text().contains("docs@1") && browser.text().contains("Upload"));
     browser.eval(
-        "(async () => { const { token } = await (await fetch('/tokens?name=guest&scope=read', { method: 'POST' })).json(); \
+        "(async () => { const { token } = await (await fetch('/tokens?name=guest&scope=read', \
+         { method: 'POST' })).json(); \
          sessionStorage.setItem(`ipfs-cluster authorization ${location.origin}/`, `Bearer ${token}`); })()",
     );
     browser.call("Page.reload", serde_json::json!({}));
