@@ -120,7 +120,7 @@ impl Blocks {
     }
 
     /// Returns how many more bytes of blocks the limits and the file systems allow.
-    pub(crate) fn space(&self) -> u64 {
+    pub fn space(&self) -> u64 {
         (0..self.disks.len()).fold(0, |sum, disk| self.space_on(disk).saturating_add(sum))
     }
 

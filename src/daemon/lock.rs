@@ -32,8 +32,13 @@ pub struct Lock {
 impl Lock {
     /// Locks `folder`, creating it if necessary. The error texts match the Go implementation.
     pub fn take(folder: &Path) -> Result<Self, String> {
+        Self::take_file(folder, NAME)
+    }
+
+    /// Like [`Lock::take`], with another name for the file. Kubo locks its repository in the same way.
+    pub(crate) fn take_file(folder: &Path, name: &str) -> Result<Self, String> {
         make_folder(folder)?;
-        let path = folder.join(NAME);
+        let path = folder.join(name);
         for _ in 0..MAX_ATTEMPTS {
             let file = open(&path).map_err(|reason| go_error("lock", &path, &reason))?;
             let meta = file.metadata().map_err(|reason| go_error("lock", &path, &reason))?;

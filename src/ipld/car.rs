@@ -103,12 +103,13 @@ pub struct Sections<'a> {
     rest: Bytes,
     /// Number of CARv2 payload bytes that are still to be read from the input. It is `None` for CARv1.
     left: Option<u64>,
+    position: u64,
 }
 
 impl<'a> Sections<'a> {
     /// Creates a reader that refuses sections of more than `max_bytes`. [`Sections::roots`] must be called first.
     pub fn new(input: BoxStream<'a, api::Result<Bytes>>, max_bytes: u64) -> Self {
-        Self { input, max_bytes, rest: Bytes::new(), left: None }
+        Self { input, max_bytes, rest: Bytes::new(), left: None, position: 0 }
     }
 
     /// Like [`Sections::new`], for the current entry of an upload.
@@ -117,6 +118,11 @@ impl<'a> Sections<'a> {
             Ok(upload.read().await?.map(|piece| (piece, upload)))
         });
         Self::new(pieces.boxed(), max_bytes)
+    }
+
+    /// Returns the offset in the file at which the last section ended.
+    pub fn position(&self) -> u64 {
+        self.position
     }
 
     /// Reads the CAR header and returns its roots.
@@ -191,6 +197,7 @@ impl<'a> Sections<'a> {
                 return if is_end { Ok(None) } else { Err(invalid("unexpected EOF")) };
             }
             let byte = self.rest.get_u8();
+            self.position += 1;
             if n == 9 && byte > 1 {
                 break;
             }
@@ -204,6 +211,7 @@ impl<'a> Sections<'a> {
 
     /// Reads exactly `len` bytes.
     async fn take(&mut self, len: usize) -> Result<Bytes, Error> {
+        self.position += len as u64;
         if self.rest.len() >= len {
             return Ok(self.rest.split_to(len));
         }
@@ -228,6 +236,7 @@ impl<'a> Sections<'a> {
             let n = (self.rest.len() as u64).min(len);
             self.rest.advance(n as usize);
             len -= n;
+            self.position += n;
         }
         Ok(())
     }

@@ -67,6 +67,7 @@ pub use self::content::monitor::{StoreMonitor, StoreStatus, rebuild_index};
 use self::content::source::{Source, StoredBlocks};
 pub use self::error::Error;
 use self::names::dnslink::DnsLinks;
+pub use self::names::ipns::adopt_record;
 pub use self::names::keystore;
 pub use self::names::published::CurrentVersions;
 use self::names::published::PublishedHosts;
@@ -85,9 +86,11 @@ pub use self::rpc::rpc_signatures;
 /// File name of the RPC's Unix socket in the configuration directory.
 const SOCKET: &str = "node-socket";
 /// File name of the node's libp2p identity in the node's directory.
-const IDENTITY: &str = "identity.json";
+pub const IDENTITY: &str = "identity.json";
+/// File in the node's directory that exists while `ipfs-cluster-service adopt` has not finished.
+pub const UNFINISHED_ADOPTION: &str = "adoption-unfinished";
 /// Block of the empty UnixFS directory, which every new Kubo repository stores and pins.
-const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
+pub const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
 /// Maximum size of a request line and headers. The limit is high because RPC arguments are sent in the query string.
 const MAX_HEADER_BYTES: usize = 1 << 20;
 /// How long the start waits for the block index. A longer scan continues in the background.
@@ -222,6 +225,14 @@ impl Node {
         let NodeArgs { mut config, folder: dir, keypair, is_alone } = args;
         let node_dir = config.path(&dir);
         cluster_compat::config::make_folder(&node_dir).map_err(Error::Start)?;
+        let marker = node_dir.join(UNFINISHED_ADOPTION);
+        if marker.exists() {
+            return Err(Error::Start(format!(
+                "the adoption of a Kubo repository is unfinished; repeat `ipfs-cluster-service adopt`. To give it up, \
+                 and to lose the blocks that --delete-blocks has moved, delete {}",
+                marker.display()
+            )));
+        }
         let keypair = match keypair {
             Some(keypair) => keypair,
             None => identity(&node_dir)?,

@@ -70,7 +70,7 @@ pub use self::crdt::{Batching, Compaction, Crdt};
 pub use self::datastore::{Badger, Badger3, Datastore, Leveldb, Lmdb, Pebble};
 use self::declare::TableMapping as _;
 pub use self::disk::{make_folder, read_text, write_private};
-pub use self::edit::with_storage_limit;
+pub use self::edit::{with_connector_value, with_storage_limit};
 pub use self::embedded::Embedded;
 use self::file::{Document, SECTIONS};
 pub use self::gateways::{PublicGateway, PublicGateways};

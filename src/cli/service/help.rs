@@ -120,6 +120,17 @@ CLUSTER_BLOCKSTORE_* environment variables. The RPC API listens on node-socket
 in the configuration directory, and on api_listen_multiaddress.
 ";
 
+pub(super) const ADOPT: &str = "
+Takes over the peer ID, IPNS keys and records, swarm key, denylists, pins, MFS and
+blocks of a stopped Kubo, and switches the stopped peer to its embedded IPFS node.
+If there is no peer, it creates one as \"up\" does. The default directory is
+Kubo's own default. Its datastore must be flatfs with LevelDB.
+
+Kubo's data stays unchanged, unless you pass --delete-blocks. You can interrupt
+the command and repeat it. It ends with a list of what it did not take over. The
+exit code is 4 if that includes data.
+";
+
 pub(super) const REBUILD_INDEX: &str = "
 Reads the pack files of the embedded IPFS node, and writes a new index of their
 blocks. Use it if the index is damaged or lost. Pins, keys and the MFS are kept.

@@ -4,6 +4,7 @@
 //! the directory's lock (`daemon::lock`). An error prints one line, `error <operation>: <cause>`, and exits with code
 //! 1.
 
+mod adopt;
 mod blockstore;
 mod demo;
 mod doctor;
@@ -170,6 +171,7 @@ async fn dispatch(context: &Context, run: &Run) -> Result<(), Failure> {
         ["init"] => init::run(context, run),
         ["daemon"] => run::run(context, run).await,
         ["node"] => node::run(context).await,
+        ["adopt"] => adopt::run(context, run).await,
         ["blockstore", "rebuild-index"] => blockstore::rebuild_index(context).await,
         ["key", command] => key::run(context, run, command).await,
         ["demo"] => demo::run(run).await,
@@ -342,6 +344,7 @@ pub(super) fn app(folder: &Path) -> App {
                 ..Command::default()
             },
             state_commands(),
+            adopt::command(),
             blockstore::commands(),
             key::commands(),
             Command {

@@ -15,7 +15,7 @@ const DIRECTORY: &str = "/var/lib/ipfs-cluster";
 const ENVIRONMENT_FILE: &str = "/etc/default/ipfs-cluster";
 
 /// The commands that work on an existing peer. The others create or run one, so they never choose the unit's directory.
-const MANAGING: [&str; 5] = ["doctor", "invite", "state", "key", "blockstore"];
+const MANAGING: [&str; 6] = ["doctor", "invite", "state", "key", "blockstore", "adopt"];
 
 /// Returns the context of `command`, and whether its directory is the unit's. `is_chosen` says that the user has named
 /// `folder`.

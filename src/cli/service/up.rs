@@ -27,6 +27,7 @@ const OPERATION: &str = "setting up the peer";
 const KUBO_VARIABLE: &str = "CLUSTER_IPFSHTTP_NODEMULTIADDRESS";
 
 /// What the command line asks for. `None` means that it leaves the choice to the configuration or the defaults.
+#[derive(Default)]
 struct Request {
     invitation: Option<Invitation>,
     consensus: Option<Consensus>,
@@ -147,6 +148,11 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
         swarm_key::require(&config.folder).map_err(failed("marking the IPFS node as private"))?;
     }
     init::save(context, &config, &request.bootstrap())
+}
+
+/// Creates a peer as `up` does without flags.
+pub(super) fn create_default(context: &Context) -> Result<(), Failure> {
+    create(context, &Request::default())
 }
 
 /// Applies the settings in which `up` differs from `init` to a default configuration.

@@ -10,7 +10,7 @@ use crate::names::IDENTITY;
 
 /// The blocks that have arrived, and those that they link to. Both are kept as 128-bit hashes with random keys.
 #[derive(Default)]
-pub(super) struct Completeness {
+pub struct Completeness {
     keys: [RandomState; 2],
     present: HashSet<[u64; 2]>,
     missing: HashSet<[u64; 2]>,
@@ -23,7 +23,7 @@ impl Completeness {
     }
 
     /// Records a block and its links.
-    pub(super) fn add(&mut self, cid: &Cid, block: &[u8]) -> Result<(), Error> {
+    pub fn add(&mut self, cid: &Cid, block: &[u8]) -> Result<(), Error> {
         let fingerprint = self.fingerprint(cid);
         self.present.insert(fingerprint);
         self.missing.remove(&fingerprint);
@@ -48,7 +48,7 @@ impl Completeness {
     }
 
     /// Fails unless the root and all linked blocks have arrived.
-    pub(super) fn check(&mut self, root: Cid) -> Result<(), Error> {
+    pub fn check(&mut self, root: Cid) -> Result<(), Error> {
         self.require(&root)?;
         match self.missing.len() {
             0 => Ok(()),

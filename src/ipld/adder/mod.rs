@@ -49,6 +49,7 @@ mod tree;
 
 use cluster_compat::api::{self, NO_DESTINATION};
 
+pub use self::completeness::Completeness;
 pub use self::directory::{DirectoryEntry, directory_of};
 pub use self::host::{Batch, Guard, Hold, Host};
 pub use self::import::{Shape, import, import_shaped, import_with, memory_of};

@@ -214,6 +214,19 @@ fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
     }
 }
 
+/// Stores a record that another node has published, even an expired one, unless the repository has a later one. Performs
+/// blocking I/O.
+pub fn adopt_record(repo: &blockstore::Repo, name: &PeerId, bytes: &[u8]) -> Result<(), String> {
+    let (record, row) = (verify(name, bytes, SystemTime::UNIX_EPOCH)?, name.to_bytes());
+    let stored = repo.name_record(&row).map_err(|cause| cause.to_string())?;
+    let stored = stored.and_then(|stored| verify(name, &stored, SystemTime::UNIX_EPOCH).ok());
+    if stored.is_some_and(|stored| stored.sequence >= record.sequence) {
+        return Ok(());
+    }
+    let lifetime = super::LIFETIME.max(record.remaining_lifetime(SystemTime::now()));
+    repo.set_name_record(&row, bytes.to_vec(), lifetime).map_err(|cause| cause.to_string())
+}
+
 /// Returns the DHT key of a name's IPNS record.
 pub(crate) fn routing_key(name: &PeerId) -> Vec<u8> {
     [DHT_KEY_PREFIX, name.to_bytes().as_slice()].concat()

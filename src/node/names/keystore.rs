@@ -121,6 +121,11 @@ impl PrivateKey {
         Ok(format!("{PEM_BEGIN}\n{}\n{PEM_END}\n", lines.join("\n")).into_bytes())
     }
 
+    /// Returns the peer ID of the key.
+    pub fn peer(&self) -> libp2p::PeerId {
+        self.keypair.public().to_peer_id()
+    }
+
     /// Returns the IPNS name of the key in base 36.
     pub fn ipns_name(&self) -> String {
         multibase::encode(Base::Base36Lower, ipns::name_cid(&self.keypair.public().to_peer_id()).to_bytes())

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_compat::api::Upload;
 use cluster_compat::client::Wait;
 use cluster_compat::go::query::Query;
 use cluster_compat::go::time::Time;
@@ -11,6 +12,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Serialize, Serializer};
 use tokio::io::BufReader;
 
+use super::car_files;
 use super::files::{FileOptions, Files, Stdin};
 use super::format::{Lines, Text};
 use super::output::{Failure, Output};
@@ -92,7 +94,11 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     // add.
     let mut awaited: Vec<Cid> = Vec::new();
     let mut result = Ok(());
-    let mut outputs = request.client.add(&query, Box::new(files));
+    let upload: Box<dyn Upload> = match is_car && request.args.len() > 1 {
+        true => car_files::join(request.args, bar.clone()).await.map_err(|error| Failure::new("", error))?,
+        false => Box::new(files),
+    };
+    let mut outputs = request.client.add(&query, upload);
     while let Some(item) = outputs.next().await {
         match item {
             Ok(item) if item.cid.is_none() => {}
@@ -207,7 +213,8 @@ pub(super) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Fa
         chunker: flags.string("chunker").into(),
         raw_leaves: flags.bool("raw-leaves") || cid_version > 0 || no_copy,
         hidden: flags.bool("hidden"),
-        wrap_with_directory: flags.bool("wrap-with-directory") || request.args.len() > 1,
+        wrap_with_directory: flags.bool("wrap-with-directory")
+            || request.args.len() > 1 && flags.string("format") != "car",
         cid_version,
         hash: flags.string("hash").into(),
         no_copy,

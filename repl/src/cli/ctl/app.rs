@@ -289,8 +289,8 @@ a directory. The path - means standard input.
 With --local, only the contacted peer's daemon receives the blocks during the
 upload. That is faster, and the other daemons fetch the blocks afterwards.
 
-With --format car, the blocks of a CAR file are imported unchanged, and its roots
-are pinned.
+With --format car, the blocks of CAR files are imported unchanged, and their roots
+are pinned. Give all files of one upload in one command.
 
 With --shard, the blocks are spread over shards, which are allocated separately.
 

@@ -18,6 +18,7 @@ mod app;
 mod archive;
 mod audit;
 mod backup;
+mod car_files;
 mod content;
 mod empty_list;
 mod events;

@@ -69,6 +69,13 @@ impl<'a> Pending<'a> {
     }
 }
 
+/// Returns whether an existing pin is known to need no content.
+pub(super) async fn has_arrived(client: &RestClient, entry: &Entry, pin: &Pin) -> bool {
+    let counts = client.count_replicas(&[pin], Purpose::Report).await.unwrap_or_default();
+    let verdict = counts.first().map(|count| Pending::new(entry, pin.clone(), false).update(count));
+    matches!(verdict, Some(Verdict::Arrived | Verdict::Unchecked))
+}
+
 /// Polls the pins until none is left or `timeout` has passed, and records the results in `report`. A timeout of zero
 /// means no limit.
 pub(super) async fn wait(

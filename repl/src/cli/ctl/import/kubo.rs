@@ -1,8 +1,9 @@
-//! Reads the recursive and direct pins of a Kubo daemon through its RPC API.
+//! Reads the recursive and direct pins and the MFS of a Kubo daemon through its RPC API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 
-use cluster_compat::types::{PinMode, parse_cid};
+use cluster_compat::types::{Multiaddr, PinMode, parse_cid};
 use reqwest::Method;
 use serde::Deserialize;
 
@@ -11,6 +12,9 @@ use super::progress::Progress;
 use super::remote::Remote;
 
 const API: &str = "/api/v0";
+
+/// The block of an empty UnixFS directory.
+const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -34,6 +38,12 @@ struct Key {
     name: Option<String>,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Stat {
+    hash: String,
+}
+
 /// Converts the multiaddress of an RPC API to a URL.
 pub(super) fn url(address: &str) -> Result<String, String> {
     let parts: Vec<&str> = address.trim_matches('/').split('/').collect();
@@ -52,14 +62,22 @@ pub(super) fn url(address: &str) -> Result<String, String> {
     })
 }
 
-/// Adds the daemon's pins to `listing`, with the daemon as their origin.
+/// Adds the daemon's pins and, if `wants_mfs`, its MFS to `listing`, with the daemon as their origin.
 pub(super) async fn read(
     remote: &Remote,
+    wants_mfs: bool,
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
-    let identity: Identity = remote.json(Method::POST, remote.url(API, "/id"), progress).await?;
-    let origins = origins(identity.addresses.iter().flatten().map(String::as_str));
+    let origins = match remote.json::<Identity>(Method::POST, remote.url(API, "/id"), progress).await {
+        Ok(identity) => origins_at(remote.host(), identity.addresses.unwrap_or_default()),
+        Err(error) if error.status == 0 => return Err(error.into()),
+        Err(error) => {
+            progress
+                .note(&format!("Warning: {}; the cluster must find the content by itself", error.message));
+            Vec::new()
+        }
+    };
     for kind in ["recursive", "direct"] {
         let mut url = remote.url(API, "/pin/ls");
         url.set_query(Some(&format!("type={kind}&names=true")));
@@ -73,5 +91,49 @@ pub(super) async fn read(
             }
         }
     }
+    if !wants_mfs {
+        return Ok(());
+    }
+    let mut url = remote.url(API, "/files/stat");
+    url.set_query(Some("arg=/"));
+    let root = match remote.json::<Stat>(Method::POST, url, progress).await {
+        Err(error) if matches!(error.status, 404 | 501) => {
+            progress.note(&format!("The source has no MFS: {}", error.message));
+            return Ok(());
+        }
+        stat => stat.map_err(|error| error.message).and_then(|stat| parse_cid(&stat.hash)),
+    };
+    match root {
+        Ok(cid) if ipld::hash::verify(&cid, EMPTY_DIRECTORY).is_ok() => {}
+        Ok(cid) => {
+            let name = format!("MFS of {}", remote.host());
+            progress.note(&format!("The MFS is imported as the directory {cid}"));
+            listing.add(Entry { cid, name, origins, ..Entry::default() })?;
+        }
+        Err(cause) => listing.reject("the MFS", format!("{cause}; allow files/stat, or pass --no-mfs")),
+    }
     Ok(())
+}
+
+/// Chooses the origins among a daemon's addresses. The host at which the user reaches the daemon comes first, and the
+/// other hosts take turns.
+pub(super) fn origins_at(host: &str, mut addresses: Vec<String>) -> Vec<Multiaddr> {
+    let host_of = |address: &str| address.split('/').nth(2).unwrap_or_default().to_owned();
+    // Plain TCP has the fewest parts, and every node can dial it.
+    addresses.sort_by_key(|address| address.matches('/').count());
+    // Behind a published port or a host name, the daemon does not know this address.
+    if addresses.iter().all(|address| host_of(address) != host)
+        && let Some(rest) = addresses.iter().find_map(|address| Some(address.split_once("/tcp/")?.1))
+    {
+        let family = host.parse::<IpAddr>().map_or("dns", |ip| if ip.is_ipv4() { "ip4" } else { "ip6" });
+        addresses.push(format!("/{family}/{host}/tcp/{rest}"));
+    }
+    let (mut n_of_host, mut ranked) = (HashMap::new(), Vec::new());
+    for address in &addresses {
+        let rank = n_of_host.entry(host_of(address)).or_insert(0_usize);
+        *rank += 1;
+        ranked.push(((*rank, host_of(address) != host), address.as_str()));
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    origins(ranked.into_iter().map(|(_, address)| address))
 }

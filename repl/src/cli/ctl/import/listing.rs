@@ -15,6 +15,9 @@ const MAX_ENTRIES: usize = 5_000_000;
 /// Maximum number of origins of a pin. A peer connects to no more than these.
 const MAX_ORIGINS: usize = 10;
 
+/// Why a request that a pinning service could not fulfil is skipped.
+pub(super) const FAILED: &str = "the request had failed at the source";
+
 /// A pin as the source describes it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub(super) struct Entry {
@@ -64,6 +67,18 @@ pub(super) struct Listing {
     entries: Vec<Entry>,
     positions: HashMap<Cid, usize>,
     rejected: Vec<Missing>,
+    /// The CIDs that are left out unless the source also lists them as pins, each with whether that is harmless.
+    left_out: Vec<(Cid, Missing, bool)>,
+    left_out_at: HashMap<Cid, usize>,
+}
+
+/// The result of reading a source.
+pub(super) struct Account {
+    pub(super) entries: Vec<Entry>,
+    /// What should have been imported, but cannot be.
+    pub(super) rejected: Vec<Missing>,
+    /// What needs no pin.
+    pub(super) skipped: Vec<Missing>,
 }
 
 impl Listing {
@@ -92,9 +107,36 @@ impl Listing {
         self.rejected.push(Missing { source: excerpt(place, 120), name: String::new(), reason });
     }
 
+    /// Records a CID that needs no pin.
+    pub(super) fn skip(&mut self, entry: &Entry, reason: &str) {
+        self.leave_out(entry, reason, true);
+    }
+
+    /// Records a CID that cannot be pinned.
+    pub(super) fn refuse(&mut self, entry: &Entry, reason: &str) {
+        self.leave_out(entry, reason, false);
+    }
+
+    fn leave_out(&mut self, entry: &Entry, reason: &str, is_harmless: bool) {
+        let row = (entry.cid, entry.missing(reason), is_harmless);
+        match self.left_out_at.get(&entry.cid).and_then(|at| self.left_out.get_mut(*at)) {
+            Some(_) if is_harmless => {}
+            Some(first) => *first = row,
+            None => {
+                self.left_out_at.insert(entry.cid, self.left_out.len());
+                self.left_out.push(row);
+            }
+        }
+    }
+
+    /// Returns whether a CID has been added, skipped or refused.
+    pub(super) fn knows(&self, cid: &Cid) -> bool {
+        self.positions.contains_key(cid) || self.left_out_at.contains_key(cid)
+    }
+
     /// Fails if no further entry fits.
     pub(super) fn check_space(&self) -> Result<(), String> {
-        match self.entries.len() + self.rejected.len() < MAX_ENTRIES {
+        match self.entries.len() + self.rejected.len() + self.left_out.len() < MAX_ENTRIES {
             true => Ok(()),
             false => Err(format!("one import takes at most {MAX_ENTRIES} pins; split the list into files")),
         }
@@ -104,8 +146,16 @@ impl Listing {
         &self.entries
     }
 
-    pub(super) fn into_parts(self) -> (Vec<Entry>, Vec<Missing>) {
-        (self.entries, self.rejected)
+    pub(super) fn into_account(self) -> Account {
+        let mut account = Account { entries: self.entries, rejected: self.rejected, skipped: Vec::new() };
+        for (cid, missing, is_harmless) in self.left_out {
+            match is_harmless {
+                _ if self.positions.contains_key(&cid) => {}
+                true => account.skipped.push(missing),
+                false => account.rejected.push(missing),
+            }
+        }
+        account
     }
 }
 

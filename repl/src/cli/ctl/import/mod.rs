@@ -1,18 +1,25 @@
-//! The `pin import` command: pins everything that a pinning service, a Kubo daemon or a file lists.
+//! The `pin import` command: pins everything that a pinning service, a Kubo daemon, a file or CAR files list.
 //!
 //! ```text
-//! file | service | kubo ──► Listing ──► submit (pinset) ──► arrival (replicas) ──► Report
+//! file | service | kubo | cars ──► Listing ──► submit (pinset, content) ──► arrival (replicas) ──► Report
 //! ```
 //!
 //! - The source is only read. An existing pin keeps its name, metadata, replication and expiry, so a run can be repeated.
-//! - The exit code is 0 only if the whole source was read and every pin has arrived.
+//! - The exit code is 0 only if the whole source was read and every pin has arrived. A CID that needs no pin is
+//!   listed as skipped.
 
 mod arrival;
+mod cars;
+mod content;
 mod file;
+mod json;
 mod kubo;
+mod labels;
+mod lines;
 mod listing;
 mod progress;
 mod remote;
+mod scan;
 mod service;
 mod submit;
 #[cfg(test)]
@@ -22,7 +29,8 @@ use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{PinOptions, parse_multiaddr};
 use serde::Serialize;
 
-use self::listing::{Listing, Missing};
+use self::content::Content;
+use self::listing::{Account, Listing, Missing};
 use self::progress::Progress;
 use self::remote::Remote;
 use super::format::{Lines, Text, put_line};
@@ -44,21 +52,24 @@ pub(super) fn pin_subcommands() -> Vec<Command> {
     vec![command(
         "import",
         "<file|URL|multiaddress>",
-        "Pin everything from a pinning service, a Kubo daemon or a file",
+        "Pin everything from a pinning service, a Kubo daemon, a list or CAR files",
         "
 Pins what the source lists, waits for the content, and ends with the pins that did
 not arrive. It can be repeated: existing pins keep their names and options.
 
 A URL is the endpoint of a Pinning Service API. Its token is read from
---source-token-file or CLUSTER_SOURCE_TOKEN. A multiaddress is Kubo's RPC API.
-A file has a CID and an optional name on each line, as plain text or CSV.
-The file - means standard input.
+--source-token-file or CLUSTER_SOURCE_TOKEN. A multiaddress is Kubo's RPC API,
+whose MFS is imported too. A file is plain text, CSV or JSON, and every CID in it
+is pinned or reported. The file - means standard input. CAR files, or directories
+of them, also supply the content.
 
 The exit code is 4 if a pin did not arrive, or part of the source was unreadable.
 ",
         vec![
             Flag::string("source-token-file", "`FILE` that holds the bearer token of the source", ""),
             Flag::bool("kubo", "The URL is Kubo's RPC API, not a pinning service"),
+            Flag::bool("no-mfs", "Leave out Kubo's MFS"),
+            Flag::string("gateway", "Download the content from the HTTP gateway at `URL`, and verify it", ""),
             Flag::int("replication, r", "Replication factor of new pins (overrides -rmax and -rmin)", 0),
             Flag::int("replication-min, rmin", "Minimum replication factor of new pins", 0),
             Flag::int("replication-max, rmax", "Maximum replication factor of new pins", 0),
@@ -85,6 +96,9 @@ struct Report {
     /// Number of pins that have their replicas, or `None` if the command did not wait.
     arrived: Option<usize>,
     not_arrived: Vec<Missing>,
+    /// The CIDs of the source that need no pin.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    skipped: Vec<Missing>,
 }
 
 impl Text for Report {
@@ -95,6 +109,10 @@ impl Text for Report {
             out,
             "Listed: {listed} | Added: {added} | Already in the pinset: {existing} | Arrived: {arrived}"
         );
+        if !self.skipped.is_empty() {
+            put_line!(out, "Skipped: {}", self.skipped.len());
+        }
+        self.skipped.iter().for_each(|skipped| skipped.text(now, out));
         if !self.not_arrived.is_empty() {
             out.line("Did not arrive:");
         }
@@ -112,28 +130,38 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
             format!("--wait-timeout {timeout} must be positive, and excludes --no-wait"),
         ));
     }
-    if request.args.len() != 1 {
+    let has_cars = !request.args.is_empty() && request.args.iter().all(|path| cars::is_source(path.as_ref()));
+    if request.args.len() != 1 && !has_cars {
         return Err(Failure::new(
             "reading the arguments",
-            "pin import takes one source: a file, a URL or a multiaddress",
+            "pin import takes one source: a file, a URL or a multiaddress; only CAR files may be several",
         ));
     }
+    let mut content = match flags.string("gateway") {
+        "" => None,
+        _ if has_cars => return Err(Failure::new("reading the arguments", "--gateway excludes CAR files")),
+        url => Some(Content::Gateway(
+            Remote::new(url, String::new()).map_err(|cause| Failure::new("reading --gateway", cause))?,
+        )),
+    };
     let mut progress = Progress::new(output);
     let mut listing = Listing::default();
-    if let Err(cause) = read(request, &mut listing, &mut progress).await {
+    if let Err(cause) = read(request, has_cars, &mut listing, &mut content, &mut progress).await {
         if listing.entries().is_empty() {
             return Err(Failure::new("reading the source", cause));
         }
         listing.reject("the rest of the source", cause);
     }
-    let (entries, not_arrived) = listing.into_parts();
-    let mut report = Report { listed: entries.len(), not_arrived, ..Report::default() };
+    let Account { entries, rejected: not_arrived, skipped } = listing.into_account();
+    let mut report = Report { listed: entries.len(), not_arrived, skipped, ..Report::default() };
     if flags.bool("dry-run") {
         drop(progress);
         entries.iter().try_for_each(|entry| output.show(entry))?;
-        report.not_arrived.iter().try_for_each(|missing| output.show(missing))?;
+        report.skipped.iter().chain(&report.not_arrived).try_for_each(|missing| output.show(missing))?;
     } else {
-        let pending = submit::all(&request.client, &entries, &defaults, &mut report, &mut progress).await?;
+        let pending =
+            submit::all(&request.client, &entries, &defaults, content.as_ref(), &mut report, &mut progress)
+                .await?;
         if !flags.bool("no-wait") {
             arrival::wait(&request.client, pending, timeout.to_std(), &mut report, &mut progress).await;
         }
@@ -169,10 +197,13 @@ fn new_pin_options(request: &Request<'_>) -> Result<PinOptions, Failure> {
     Ok(options)
 }
 
-/// Reads the source into `listing`. After an error, `listing` has what was read until then.
+/// Reads the source into `listing`. After an error, `listing` has what was read until then. CAR files
+/// become the `content`.
 async fn read(
     request: &Request<'_>,
+    has_cars: bool,
     listing: &mut Listing,
+    content: &mut Option<Content>,
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
     let (source, flags) = (request.arg(0), request.flags);
@@ -180,13 +211,21 @@ async fn read(
     let (url, is_kubo) = match parse_multiaddr(&source) {
         Ok(_) if !source.starts_with("/ipfs/") => (kubo::url(&source)?, true),
         _ if source.contains("://") => (source, flags.bool("kubo")),
-        _ if flags.bool("kubo") || !token_file.is_empty() => {
+        _ if flags.bool("kubo") || flags.bool("no-mfs") || !token_file.is_empty() => {
             return Err(
-                "--kubo and --source-token-file need a source that begins with http:// or https://".into()
+                "--kubo, --no-mfs and --source-token-file need a URL or a multiaddress as the source".into(),
             );
+        }
+        _ if has_cars => {
+            let (index, roots) = cars::read(request.args, listing, progress).await?;
+            *content = Some(Content::Cars(index.into()));
+            return roots.into_iter().try_for_each(|root| listing.add(root));
         }
         _ => return file::read(&request.args[0], listing, progress).await,
     };
+    if flags.bool("no-mfs") && !is_kubo {
+        return Err("--no-mfs needs Kubo as the source; add --kubo".into());
+    }
     let token = match token_file {
         "" => std::env::var(TOKEN_VARIABLE).unwrap_or_default().trim().to_owned(),
         path => tokens::read_file(path)?,
@@ -194,7 +233,7 @@ async fn read(
     let remote = Remote::new(&url, token)?;
     progress.start("Listed", 0);
     if is_kubo {
-        kubo::read(&remote, listing, progress).await
+        kubo::read(&remote, !flags.bool("no-mfs"), listing, progress).await
     } else {
         service::read(&remote, listing, progress).await
     }

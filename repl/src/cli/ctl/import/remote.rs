@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use percent_encoding::percent_decode_str;
 use reqwest::header::{ACCEPT, RETRY_AFTER};
-use reqwest::{Client, Method, Response, StatusCode, Url};
+use reqwest::{Client, Method, Response, Url};
 use serde::de::DeserializeOwned;
 
 use super::TOKEN_VARIABLE;
@@ -17,6 +17,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum size of a response. A Go cluster and Kubo send their whole list in one.
 const MAX_RESPONSE_BYTES: usize = 1 << 30;
+
+/// Maximum size of the body of an error response.
+const MAX_ERROR_BYTES: usize = 1 << 20;
 
 /// How often one request is repeated after a failure, and after a rate limit.
 const MAX_RETRIES: u32 = 4;
@@ -31,18 +34,61 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
 /// A failed request.
 pub(super) struct RequestError {
-    /// Whether the source refused the parameters, so that others may succeed.
-    pub(super) is_refusal: bool,
+    /// The HTTP status, or 0 if there was no usable response.
+    pub(super) status: u16,
     pub(super) message: String,
 }
 
-impl From<RequestError> for String {
-    fn from(error: RequestError) -> Self {
-        error.message
+impl RequestError {
+    /// Returns whether the source refused the parameters, so that others may succeed.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(self.status, 400 | 413 | 422)
     }
 }
 
-/// The API of a pinning service or of Kubo.
+impl From<RequestError> for String {
+    fn from(RequestError { status, message }: RequestError) -> Self {
+        match status {
+            401 | 403 => {
+                format!("{message}; give a valid token with --source-token-file or {TOKEN_VARIABLE}")
+            }
+            _ => message,
+        }
+    }
+}
+
+/// One attempt that failed, and the pause that its response asks for.
+type Setback = (RequestError, Option<Duration>);
+
+/// Counts the failed attempts of one request.
+#[derive(Default)]
+struct Attempts {
+    n_failures: u32,
+    n_limits: u32,
+}
+
+impl Attempts {
+    /// Returns the pause before the next attempt and the reason for it, or the error if there is no next attempt.
+    fn pause(&mut self, (error, asked_pause): Setback) -> Result<(Duration, String), RequestError> {
+        let (n_attempts, max) = match error.status {
+            429 => (&mut self.n_limits, MAX_RATE_LIMITS),
+            503 if asked_pause.is_some() => (&mut self.n_limits, MAX_RATE_LIMITS),
+            // Content delivery networks report an unreachable origin with statuses from 520.
+            0 | 408 | 500 | 502..=504 | 506..=599 => (&mut self.n_failures, MAX_RETRIES),
+            _ => return Err(error),
+        };
+        let backoff = (FIRST_BACKOFF * 2_u32.pow((*n_attempts).min(10))).min(MAX_BACKOFF);
+        let pause = asked_pause.map_or(backoff, |pause| pause.max(FIRST_BACKOFF));
+        *n_attempts += 1;
+        if pause > MAX_RETRY_AFTER {
+            let message = format!("{}; it asks to wait {} s", error.message, pause.as_secs());
+            return Err(RequestError { message, ..error });
+        }
+        if *n_attempts > max { Err(error) } else { Ok((pause, error.message)) }
+    }
+}
+
+/// The API of a pinning service or of Kubo, or an HTTP gateway.
 pub(super) struct Remote {
     client: Client,
     /// The endpoint, without credentials.
@@ -93,76 +139,76 @@ impl Remote {
         url: Url,
         progress: &mut Progress<'_, '_>,
     ) -> Result<T, RequestError> {
-        let place = format!("{}{}", url.origin().ascii_serialization(), url.path());
-        let fail =
-            |is_refusal, cause: &str| RequestError { is_refusal, message: format!("{place}: {cause}") };
-        let (mut n_failures, mut n_limits) = (0, 0);
+        let mut attempts = Attempts::default();
         loop {
-            let (status, asked_pause, cause) = match self.send(method.clone(), url.clone()).await {
-                Ok((status, _, body)) if status.is_success() => {
+            let body = match self.send(method.clone(), &url, "application/json").await {
+                Ok(response) => body(response, MAX_RESPONSE_BYTES)
+                    .await
+                    .map_err(|cause| (self.error(&url, 0, &cause), None)),
+                Err(setback) => Err(setback),
+            };
+            let (pause, cause) = match body {
+                Ok(body) => {
                     return serde_json::from_slice(&body).map_err(|cause| {
-                        let cause = self.quotable(&cause.to_string());
-                        fail(false, &format!("the response is not that of the expected API: {cause}"))
+                        self.error(
+                            &url,
+                            200,
+                            &format!("the response is not that of the expected API: {cause}"),
+                        )
                     });
                 }
-                Ok((status, pause, body)) => {
-                    let body = self.quotable(&String::from_utf8_lossy(&body));
-                    (status.as_u16(), pause, format!("{status}: {body}"))
-                }
-                Err(cause) => (0, None, self.quotable(&cause)),
-            };
-            let (n_attempts, max) = match status {
-                429 => (&mut n_limits, MAX_RATE_LIMITS),
-                503 if asked_pause.is_some() => (&mut n_limits, MAX_RATE_LIMITS),
-                0 | 408 | 500 | 502..=504 => (&mut n_failures, MAX_RETRIES),
-                401 | 403 => {
-                    let advice = format!("give a valid token with --source-token-file or {TOKEN_VARIABLE}");
-                    return Err(fail(false, &format!("{cause}; {advice}")));
-                }
                 // Only a pinning service is read with GET.
-                404 | 405 if method == Method::GET => {
+                Err((error, _)) if matches!(error.status, 404 | 405) && method == Method::GET => {
                     let advice =
                         "give the endpoint of a Pinning Service API, or add --kubo for Kubo's RPC API";
-                    return Err(fail(false, &format!("{cause}; {advice}")));
+                    return Err(RequestError { message: format!("{}; {advice}", error.message), ..error });
                 }
-                _ => return Err(fail(matches!(status, 400 | 413 | 422), &cause)),
+                Err(setback) => attempts.pause(setback)?,
             };
-            let backoff = (FIRST_BACKOFF * 2_u32.pow((*n_attempts).min(10))).min(MAX_BACKOFF);
-            let pause = asked_pause.map_or(backoff, |pause| pause.max(FIRST_BACKOFF));
-            *n_attempts += 1;
-            if pause > MAX_RETRY_AFTER {
-                return Err(fail(false, &format!("{cause}; it asks to wait {} s", pause.as_secs())));
-            }
-            if *n_attempts > max {
-                return Err(fail(false, &cause));
-            }
-            progress.note(&format!("{place}: {cause}; trying again in {:.1} s", pause.as_secs_f64()));
+            progress.note(&format!("{cause}; trying again in {:.1} s", pause.as_secs_f64()));
             tokio::time::sleep(pause).await;
         }
     }
 
-    /// Returns the status, the `Retry-After` and the body of a response.
-    async fn send(
-        &self,
-        method: Method,
-        url: Url,
-    ) -> Result<(StatusCode, Option<Duration>, Vec<u8>), String> {
-        let request = self.client.request(method, url).header(ACCEPT, "application/json");
+    /// Returns the successful response to a GET request, whose body has not been read.
+    pub(super) async fn get(&self, url: &Url, accept: &str) -> Result<Response, RequestError> {
+        let mut attempts = Attempts::default();
+        loop {
+            match self.send(Method::GET, url, accept).await {
+                Ok(response) => return Ok(response),
+                Err(setback) => tokio::time::sleep(attempts.pause(setback)?.0).await,
+            }
+        }
+    }
+
+    /// Makes one attempt.
+    async fn send(&self, method: Method, url: &Url, accept: &str) -> Result<Response, Setback> {
+        let request = self.client.request(method, url.clone()).header(ACCEPT, accept);
         let request = request.header("Prefer", cluster_compat::pinsvc::PREFERS_SHARDED);
         let request = match &self.basic {
             Some((name, password)) => request.basic_auth(name, Some(password)),
             None if self.token.is_empty() => request,
             None => request.bearer_auth(&self.token),
         };
-        let mut response = request.send().await.map_err(describe)?;
-        let (status, pause, mut body) = (response.status(), retry_after(&response), Vec::new());
-        while let Some(chunk) = response.chunk().await.map_err(describe)? {
-            if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-                return Err(format!("the response is larger than {MAX_RESPONSE_BYTES} bytes"));
-            }
-            body.extend_from_slice(&chunk);
+        let response = request.send().await.map_err(|cause| (self.error(url, 0, &describe(cause)), None))?;
+        let (status, pause) = (response.status(), retry_after(&response));
+        if status.is_success() {
+            return Ok(response);
         }
-        Ok((status, pause, body))
+        let text = body(response, MAX_ERROR_BYTES).await.unwrap_or_else(String::into_bytes);
+        let cause = format!("{status}: {}", String::from_utf8_lossy(&text).trim());
+        Err((self.error(url, status.as_u16(), &cause), pause))
+    }
+
+    fn error(&self, url: &Url, status: u16, cause: &str) -> RequestError {
+        let message =
+            format!("{}{}: {}", url.origin().ascii_serialization(), url.path(), self.quotable(cause));
+        RequestError { status, message }
+    }
+
+    /// Returns the host of the endpoint, as the user typed it.
+    pub(super) fn host(&self) -> &str {
+        self.base.host_str().unwrap_or_default().trim_matches(['[', ']'])
     }
 
     /// Shortens text from the source for a message, and hides the credentials, which a source may echo.
@@ -177,6 +223,17 @@ impl Remote {
     }
 }
 
+async fn body(mut response: Response, max_bytes: usize) -> Result<Vec<u8>, String> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(describe)? {
+        if body.len() + chunk.len() > max_bytes {
+            return Err(format!("the response is larger than {max_bytes} bytes"));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
+}
+
 /// Reads `Retry-After`, which is a number of seconds or a date.
 fn retry_after(response: &Response) -> Option<Duration> {
     let text = response.headers().get(RETRY_AFTER)?.to_str().ok()?.trim();
@@ -189,7 +246,7 @@ fn retry_after(response: &Response) -> Option<Duration> {
 }
 
 /// Returns the innermost cause of an error.
-fn describe(error: reqwest::Error) -> String {
+pub(super) fn describe(error: reqwest::Error) -> String {
     let error = error.without_url();
     let mut cause: &dyn std::error::Error = &error;
     while let Some(inner) = cause.source() {

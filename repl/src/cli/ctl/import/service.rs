@@ -14,9 +14,10 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::listing::{Entry, Listing, origins};
+use super::listing::{Entry, FAILED, Listing, origins};
 use super::progress::Progress;
 use super::remote::{Remote, RequestError};
+use super::scan;
 use crate::cli::ctl::add::DAG_CBOR;
 
 /// The page sizes to try: the largest of the specification first, and its default last.
@@ -36,6 +37,8 @@ struct Page {
 struct PinStatus {
     #[serde(default)]
     requestid: Value,
+    #[serde(default)]
+    status: Value,
     created: Option<String>,
     pin: Pin,
     delegates: Option<Vec<String>>,
@@ -68,7 +71,7 @@ struct Pager<'a, 'b, 'c> {
     limit: usize,
 }
 
-/// Adds the service's pins to `listing`, whatever their status.
+/// Adds the service's pins to `listing`. Requests that have failed there are skipped.
 pub(super) async fn read(
     remote: &Remote,
     listing: &mut Listing,
@@ -99,7 +102,7 @@ impl Pager<'_, '_, '_> {
         let mut smaller = LIMITS.iter().skip(1);
         loop {
             match (self.fetch(ALL_STATUSES, self.limit, &[]).await, smaller.next()) {
-                (Err(error), Some(limit)) if error.is_refusal => self.limit = *limit,
+                (Err(error), Some(limit)) if error.is_refusal() => self.limit = *limit,
                 (result, _) => return Ok(result?),
             }
         }
@@ -132,7 +135,7 @@ impl Pager<'_, '_, '_> {
         }
         match self.fetch(ALL_STATUSES, page.count.saturating_add(self.limit), times).await {
             Ok(all) if all.n_results >= all.count => return Ok(all.count),
-            Err(error) if !error.is_refusal => return Err(error.into()),
+            Err(error) if !error.is_refusal() => return Err(error.into()),
             _ => {}
         }
         for status in ALL_STATUSES.split(',') {
@@ -159,13 +162,13 @@ impl Pager<'_, '_, '_> {
         let tick = [1_000_000_000, 1_000_000].into_iter().find(divides_all).unwrap_or(1000);
         let (n_results, oldest) = (results.len(), created.iter().min().copied());
         for result in results {
-            self.add(result).map_err(|message| RequestError { is_refusal: false, message })?;
+            self.add(result).map_err(|message| RequestError { status: 0, message })?;
         }
         self.progress.set(self.seen.len());
         Ok(Extent { count: page.count, n_results, oldest, tick: Duration(i64::from(tick)) })
     }
 
-    fn add(&mut self, PinStatus { requestid, pin, delegates, .. }: PinStatus) -> Result<(), String> {
+    fn add(&mut self, PinStatus { requestid, status, pin, delegates, .. }: PinStatus) -> Result<(), String> {
         let text = pin.cid.unwrap_or_default();
         if !self.seen.insert(self.hasher.hash_one((requestid.to_string(), &text))) {
             return Ok(());
@@ -173,7 +176,15 @@ impl Pager<'_, '_, '_> {
         self.listing.check_space()?;
         let name = pin.name.unwrap_or_default();
         let cid = match parse_cid(&text) {
+            Ok(cid) if status == "failed" => {
+                self.listing.skip(&Entry { cid, name, ..Entry::default() }, FAILED);
+                return Ok(());
+            }
             Ok(cid) => cid,
+            Err(_) if status == "failed" => {
+                self.progress.note(&format!("Skipping request {requestid}, which has no CID: {FAILED}"));
+                return Ok(());
+            }
             Err(cause) => {
                 self.listing.reject(&format!("{text:?} of request {requestid}"), cause);
                 return Ok(());
@@ -191,7 +202,13 @@ impl Pager<'_, '_, '_> {
             Value::String(text) => Some((key, text)),
             other => Some((key, other.to_string())),
         };
-        let metadata = pin.meta.into_iter().flatten().filter_map(as_text).collect();
+        let metadata: BTreeMap<_, _> = pin.meta.into_iter().flatten().filter_map(as_text).collect();
+        for cid in
+            metadata.values().chain([&name]).flat_map(|text| scan::cids(text)).filter(|other| *other != cid)
+        {
+            let reason = "the service does not pin it, and has it only in the name or metadata of a pin";
+            self.listing.skip(&Entry { cid, ..Entry::default() }, reason);
+        }
         let origins = origins(delegates.iter().chain(&pin.origins).flatten().map(String::as_str));
         self.listing.add(Entry { cid, name, metadata, origins, ..Entry::default() })
     }

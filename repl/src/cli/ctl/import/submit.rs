@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use cluster_compat::client::{self, RestClient};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{PartyKind, Pin, PinMode, PinOptions, PinType};
+use cluster_compat::types::{PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType};
 use futures::{StreamExt as _, stream};
 
 use super::Report;
-use super::arrival::Pending;
+use super::arrival::{Pending, has_arrived};
+use super::content::{Content, SOURCE_FAILED};
 use super::listing::Entry;
 use super::progress::Progress;
 use crate::cli::ctl::output::Failure;
@@ -19,6 +20,9 @@ const MAX_CONCURRENT: usize = 8;
 /// Origins are left out of a longer query, because by default a peer accepts only 4 KiB of request headers.
 const MAX_QUERY_BYTES: usize = 3000;
 
+/// The status of a request whose headers are too long.
+const TOO_LONG: u16 = 431;
+
 /// The pauses before the retries of a request to a peer that is busy or unreachable.
 const BACKOFF: [Duration; 3] = [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(4)];
 
@@ -28,14 +32,23 @@ pub(super) async fn all<'a>(
     client: &RestClient,
     entries: &'a [Entry],
     defaults: &PinOptions,
+    content: Option<&Content>,
     report: &mut Report,
     progress: &mut Progress<'_, '_>,
 ) -> Result<Vec<Pending<'a>>, Failure> {
     progress.start("Submitted", entries.len());
-    let submit = |entry| async move { (entry, retry(|| one(client, entry, defaults)).await) };
+    let submit = |entry| async move {
+        let result = retry(|| one(client, entry, defaults, content)).await;
+        let lost_metadata = match &result {
+            Ok((pin, _)) => add_long_metadata(client, &new_pin(entry, defaults), pin).await,
+            Err(_) => Vec::new(),
+        };
+        (entry, result, lost_metadata)
+    };
     let mut results = stream::iter(entries).map(submit).buffered(MAX_CONCURRENT).enumerate();
     let mut pending = Vec::new();
-    while let Some((n, (entry, result))) = results.next().await {
+    while let Some((n, (entry, result, lost_metadata))) = results.next().await {
+        report.not_arrived.extend(lost_metadata.into_iter().map(|reason| entry.missing(reason)));
         match result {
             Ok((pin, existed)) => {
                 *(if existed { &mut report.existing } else { &mut report.added }) += 1;
@@ -53,6 +66,9 @@ pub(super) async fn all<'a>(
                     entries.len()
                 ));
                 return Err(error.into());
+            }
+            Err(error) if error.code == SOURCE_FAILED => {
+                report.not_arrived.push(entry.missing(error.message))
             }
             Err(error) => {
                 report.not_arrived.push(entry.missing(format!("refused: {}", error.message.trim())))
@@ -77,18 +93,78 @@ pub(super) async fn retry<T, F: Future<Output = client::Result<T>>>(
 }
 
 /// Makes sure that the pinset has the entry. Returns the pin, and whether it existed before.
-async fn one(client: &RestClient, entry: &Entry, defaults: &PinOptions) -> client::Result<(Pin, bool)> {
+async fn one(
+    client: &RestClient,
+    entry: &Entry,
+    defaults: &PinOptions,
+    content: Option<&Content>,
+) -> client::Result<(Pin, bool)> {
     let existing = match client.allocation(entry.cid).await {
         Ok(pin) => pin,
         Err(error) if error.code == 404 => {
-            return Ok((client.pin(entry.cid, &new_pin(entry, defaults)).await?, false));
+            return Ok((create(client, entry, defaults, content).await?, false));
         }
         Err(error) => return Err(error),
     };
-    match repin(entry, defaults, &existing) {
-        Some(options) => Ok((client.pin(entry.cid, &options).await?, true)),
-        None => Ok((existing, true)),
+    let (pin, is_changed) = match repin(entry, defaults, &existing) {
+        Some(options) => (client.pin(entry.cid, &options).await?, true),
+        None => (existing, false),
+    };
+    if let Some(content) = content
+        && (is_changed || !has_arrived(client, entry, &pin).await)
+    {
+        // The blocks go to the peers that wait for them, and the pin stays as it is.
+        let mut options = PinOptions { user_allocations: pin.allocations.clone(), ..PinOptions::default() };
+        options.set_factors(pin.options.factors());
+        content.upload(client, entry, options, false).await?;
     }
+    Ok((pin, true))
+}
+
+/// Adds a new pin, after its content if ctl supplies that.
+async fn create(
+    client: &RestClient,
+    entry: &Entry,
+    defaults: &PinOptions,
+    content: Option<&Content>,
+) -> client::Result<Pin> {
+    let mut options = new_pin(entry, defaults);
+    let short = |options: &PinOptions| match is_long(options) {
+        true => shorten(PinOptions { metadata: None, ..options.clone() }),
+        false => options.clone(),
+    };
+    if let Some(content) = content {
+        // An upload can make only a recursive pin.
+        let pins = entry.mode == PinMode::Recursive;
+        let allocations = content.upload(client, entry, short(&options), pins).await?;
+        if !pins && !allocations.is_empty() {
+            options.user_allocations = Some(allocations);
+        }
+    }
+    match client.pin(entry.cid, &options).await {
+        Err(error) if error.code == TOO_LONG => client.pin(entry.cid, &short(&options)).await,
+        result => result,
+    }
+}
+
+/// Sends the metadata that did not fit into the request for a pin, one key at a time. Returns what is still lacking.
+async fn add_long_metadata(client: &RestClient, wanted: &PinOptions, pin: &Pin) -> Vec<String> {
+    let mut lacking = Vec::new();
+    for (key, value) in wanted.metadata.as_ref().filter(|_| is_long(wanted)).into_iter().flatten() {
+        if value.is_empty() || pin.options.metadata.as_ref().is_some_and(|has| has.contains_key(key)) {
+            continue;
+        }
+        let edit = PinEdit { metadata: [(key.clone(), Some(value.clone()))].into(), ..PinEdit::default() };
+        if let Err(error) = retry(|| client.edit(pin.cid, &edit)).await {
+            let cause = match error.code {
+                TOO_LONG => "raise api.restapi.max_header_bytes of the peer",
+                _ => error.message.trim(),
+            };
+            lacking
+                .push(format!("it is pinned without its metadata {key:?} of {} bytes: {cause}", value.len()));
+        }
+    }
+    lacking
 }
 
 fn new_pin(entry: &Entry, defaults: &PinOptions) -> PinOptions {
@@ -97,9 +173,16 @@ fn new_pin(entry: &Entry, defaults: &PinOptions) -> PinOptions {
     let mut options = PinOptions { name, mode: entry.mode, metadata, origins, ..defaults.clone() };
     // The claims of a source cluster mean nothing here.
     options.clear_owners();
-    while options.to_query().encode().len() > MAX_QUERY_BYTES
-        && options.origins.as_mut().and_then(Vec::pop).is_some()
-    {}
+    options
+}
+
+fn is_long(options: &PinOptions) -> bool {
+    options.to_query().encode().len() > MAX_QUERY_BYTES
+}
+
+/// Drops the last origins until the options fit into a request.
+fn shorten(mut options: PinOptions) -> PinOptions {
+    while is_long(&options) && options.origins.as_mut().and_then(Vec::pop).is_some() {}
     options
 }
 
@@ -110,7 +193,7 @@ fn repin(entry: &Entry, defaults: &PinOptions, existing: &Pin) -> Option<PinOpti
     let lead = existing.claims().into_iter().next()?;
     if lead.party.kind() == PartyKind::Users {
         let origins = lead.options.origins.clone().filter(|origins| !origins.is_empty());
-        let origins = origins.or_else(|| new_pin(entry, defaults).origins);
+        let origins = origins.or_else(|| shorten(new_pin(entry, defaults)).origins);
         let user_allocations = existing.allocations.clone();
         // A pin that has expired only awaits its removal.
         let has_expired = existing.is_expired_at(Time::now());
@@ -128,5 +211,5 @@ fn repin(entry: &Entry, defaults: &PinOptions, existing: &Pin) -> Option<PinOpti
             entry.name = lead.options.name;
         }
     }
-    Some(new_pin(&entry, defaults))
+    Some(shorten(new_pin(&entry, defaults)))
 }

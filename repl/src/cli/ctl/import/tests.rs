@@ -180,7 +180,7 @@ async fn url_that_is_no_pinning_service_suggests_the_kubo_flag() {
     let (mut output, remote) = (Output::new(false, &mut printed), Remote::new(&url, String::new()).unwrap());
     let mut progress = Progress::new(&mut output);
     let as_service = super::service::read(&remote, &mut listing, &mut progress).await.unwrap_err();
-    let as_kubo = super::kubo::read(&remote, &mut listing, &mut progress).await.unwrap_err();
+    let as_kubo = super::kubo::read(&remote, true, &mut listing, &mut progress).await.unwrap_err();
     assert!(as_service.contains("--kubo") && !as_kubo.contains("--kubo"), "{as_service}\n{as_kubo}");
 }
 

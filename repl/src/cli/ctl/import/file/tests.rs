@@ -1,5 +1,8 @@
 //! Tests of the forms in which people save lists of CIDs.
 
+use cluster_compat::testing::chance::Chance;
+
+use super::super::listing::Account;
 use super::*;
 
 const ONE: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
@@ -9,7 +12,7 @@ const TWO: &str = "bafybeigxhyyshaovknmxuqstphof2nyek54wqgvu5om5fkwzklsb4se63u";
 fn read(bytes: &[u8]) -> Result<Vec<String>, String> {
     let mut listing = Listing::default();
     parse(bytes.to_vec(), &mut listing, &mut |_| {})?;
-    let (entries, rejected) = listing.into_parts();
+    let Account { entries, rejected, .. } = listing.into_account();
     let pins = entries.iter().map(|entry| {
         let direct = if entry.mode == PinMode::Direct { " (direct)" } else { "" };
         format!("{}={}{direct}", entry.cid, entry.name).replace(ONE, "@1").replace(TWO, "@2")

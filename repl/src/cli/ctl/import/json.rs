@@ -1,0 +1,100 @@
+//! Finds the names of the CIDs in JSON of any schema: one document, or one after another.
+
+use serde_json::{Map, Value};
+
+use super::labels::{CID_HEADINGS, Labels, NAME_HEADINGS, heading, not_a_cid};
+use super::listing::Listing;
+use super::scan;
+
+/// What the enclosing objects say about a value.
+#[derive(Clone, Copy, Default)]
+struct Record<'a> {
+    name: &'a str,
+    kind: &'a str,
+    has_subject: bool,
+}
+
+/// Returns whether a text begins like a JSON object or array.
+pub(super) fn is_json(text: &str) -> bool {
+    let mut start = text.chars().filter(|c| !c.is_whitespace());
+    matches!(
+        (start.next(), start.next()),
+        (Some('{'), Some('"' | '}')) | (Some('['), Some('{' | '"' | '[' | ']'))
+    )
+}
+
+/// Labels the CIDs of a text. Records whose CID is invalid are rejected in `listing`.
+pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
+    // The parser limits the depth, and so the recursion of `visit`.
+    for document in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
+        match document {
+            Ok(value) => visit(&value, "", Record::default(), labels, listing),
+            Err(cause) => {
+                labels.bad_lines.insert(cause.line().max(1), format!("the JSON is damaged or cut: {cause}"));
+                return;
+            }
+        }
+    }
+}
+
+/// Returns the first text under one of the headings.
+fn field<'a>(object: &'a Map<String, Value>, headings: &[&str]) -> Option<&'a str> {
+    let text = |value: &'a Value| value.get("/").unwrap_or(value).as_str().filter(|text| !text.is_empty());
+    let ranked = object.iter().filter_map(|(key, value)| {
+        let (text, key) = (text(value)?, heading(key));
+        Some((headings.iter().position(|wanted| *wanted == key)?, text))
+    });
+    ranked.min().map(|(_, text)| text)
+}
+
+/// Returns the record that an object describes.
+fn describe<'a>(object: &'a Map<String, Value>, outer: Record<'a>) -> Record<'a> {
+    let has_subject = field(object, &CID_HEADINGS).is_some_and(|text| scan::cids(text).next().is_some());
+    let mut nested = ["metadata", "pinataMetadata", "meta"].into_iter();
+    let name = field(object, &NAME_HEADINGS)
+        .or_else(|| nested.find_map(|key| field(object.get(key)?.as_object()?, &NAME_HEADINGS)));
+    Record {
+        name: name.unwrap_or(if has_subject { "" } else { outer.name }),
+        kind: field(object, &["status", "type"]).unwrap_or(outer.kind),
+        has_subject: has_subject || outer.has_subject,
+    }
+}
+
+/// `key` is the heading under which `value` stands.
+fn visit<'a>(value: &'a Value, key: &str, record: Record<'a>, labels: &mut Labels, listing: &mut Listing) {
+    match value {
+        Value::String(text) => {
+            for cid in scan::cids(text) {
+                match key {
+                    "peerid" | "peer" | "peers" | "allocations" => {
+                        labels.excuses.insert(cid, "it is a peer ID");
+                    }
+                    _ if record.has_subject && !CID_HEADINGS.contains(&key) => {
+                        labels.companion(cid, record.name)
+                    }
+                    _ => labels.subject(cid, record.name, record.kind),
+                }
+            }
+            // Other headings, such as `hash`, are also used for other things. The scan reports damaged CIDs.
+            let needs_cid = key.ends_with("cid") && CID_HEADINGS.contains(&key) || key == "ipfspinhash";
+            if needs_cid && record.kind != "failed" && scan::tokens(text).next().is_none() {
+                listing.reject(&format!("the record {:?}", record.name), not_a_cid(text));
+            }
+        }
+        Value::Array(items) => items.iter().for_each(|item| visit(item, key, record, labels, listing)),
+        Value::Object(object) => {
+            let record = describe(object, record);
+            for (inner_key, inner) in object {
+                // In Kubo's `pin/ls`, the CIDs are the keys.
+                for cid in scan::cids(inner_key) {
+                    let own = inner.as_object().map(|inner| describe(inner, Record::default()));
+                    let own = own.unwrap_or(Record { name: inner.as_str().unwrap_or_default(), ..record });
+                    labels.subject(cid, own.name, own.kind);
+                }
+                let inner_key = if inner_key == "/" { key.to_owned() } else { heading(inner_key) };
+                visit(inner, &inner_key, record, labels, listing);
+            }
+        }
+        _ => {}
+    }
+}

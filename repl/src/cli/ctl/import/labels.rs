@@ -1,0 +1,76 @@
+//! What the format of a file says about its CIDs. It cannot hide a CID, because the scan finds them all.
+
+use std::collections::{BTreeMap, HashMap};
+
+use cluster_compat::types::{Cid, PinMode};
+
+use super::listing::FAILED;
+use crate::render::view::excerpt;
+
+/// Headings of the CID and of the name in a table or a JSON object, in order of preference, as [`heading`] returns them.
+pub(super) const CID_HEADINGS: [&str; 12] = [
+    "cid",
+    "cids",
+    "rootcid",
+    "ipfscid",
+    "pincid",
+    "contentcid",
+    "contentid",
+    "ipfshash",
+    "ipfspinhash",
+    "hash",
+    "root",
+    "ipfs",
+];
+pub(super) const NAME_HEADINGS: [&str; 8] =
+    ["name", "pinname", "filename", "metadataname", "title", "label", "file", "path"];
+
+const INDIRECT: &str = "it is a part of a recursive pin";
+
+#[derive(Default)]
+pub(super) struct Labels {
+    /// The name and the mode of each CID that is the subject of a record.
+    pub(super) subjects: HashMap<Cid, (String, PinMode)>,
+    /// The other CIDs of such records, each with the name of the first.
+    pub(super) companions: HashMap<Cid, String>,
+    /// Why a CID needs no pin, unless it is also a subject.
+    pub(super) excuses: HashMap<Cid, &'static str>,
+    /// What is wrong with lines, by their numbers.
+    pub(super) bad_lines: BTreeMap<usize, String>,
+}
+
+impl Labels {
+    /// Records the subject of a record. `kind` is Kubo's pin type, a service's status, or empty.
+    pub(super) fn subject(&mut self, cid: Cid, name: &str, kind: &str) {
+        if let "indirect" | "failed" = kind {
+            self.excuses.insert(cid, if kind == "failed" { FAILED } else { INDIRECT });
+            return;
+        }
+        let (first_name, mode) = self.subjects.entry(cid).or_insert((String::new(), PinMode::Direct));
+        if first_name.is_empty() {
+            name.clone_into(first_name);
+        }
+        if kind != "direct" {
+            *mode = PinMode::Recursive;
+        }
+    }
+
+    pub(super) fn companion(&mut self, cid: Cid, name: &str) {
+        self.companions.entry(cid).or_insert_with(|| name.to_owned());
+    }
+
+    /// Withdraws the excuse of indirect pins if the file has no recursive pin that they could be a part of.
+    pub(super) fn check_indirect_pins(&mut self) {
+        if self.subjects.values().all(|(_, mode)| *mode == PinMode::Direct) {
+            self.excuses.retain(|_, excuse| *excuse != INDIRECT);
+        }
+    }
+}
+
+pub(super) fn heading(field: &str) -> String {
+    field.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
+}
+
+pub(super) fn not_a_cid(text: &str) -> String {
+    format!("{:?} is not a CID", excerpt(text.trim(), 120))
+}

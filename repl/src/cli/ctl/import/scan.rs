@@ -1,0 +1,87 @@
+//! Finds every CID in a text, whatever its format. It knows only that a CID is a run of letters and digits.
+
+use cluster_compat::types::{Cid, parse_cid};
+
+/// Length of a CIDv0.
+const V0_LEN: usize = 46;
+
+/// A shorter run is a CID only if it begins with `ba`, because some numbers are valid CIDs in base 8, 10 or 16.
+const MIN_LEN: usize = 32;
+
+/// A longer run is not parsed, because base 58 takes quadratic time.
+const MAX_LEN: usize = 600;
+
+/// A CID, or a run that looks like a mistyped or cut one.
+#[derive(Debug, PartialEq)]
+pub(super) struct Token<'a> {
+    /// The text before the token.
+    pub(super) before: &'a str,
+    pub(super) text: &'a str,
+    pub(super) cid: Option<Cid>,
+}
+
+/// Returns the tokens of a text in order. The peer ID in a multiaddress is not a token.
+pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        loop {
+            let start = at + text[at..].find(|c: char| c.is_ascii_alphanumeric())?;
+            let (before, rest) = text.split_at(start);
+            let run = &rest[..rest.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(rest.len())];
+            at = start + run.len();
+            if before.ends_with("/p2p/") {
+                continue;
+            }
+            // A run begins with the end of an escape sequence such as `%2F`, `%252F`, `\n` or `\u002f`.
+            let skips: &[usize] = match before.as_bytes().last() {
+                Some(b'%') => &[0, 2, 4],
+                Some(b'\\') => &[0, 1, 3, 5],
+                _ => &[0],
+            };
+            let runs = || skips.iter().filter_map(|skip| Some((start + skip, run.get(*skip..)?)));
+            let found = runs()
+                .chain(base64_run(rest).map(|run| (start, run)))
+                .find_map(|(start, run)| Some((start, run, Some(parse(run)?))))
+                .or_else(|| runs().find(|(_, run)| is_damaged(run)).map(|(start, run)| (start, run, None)));
+            if let Some((start, run, cid)) = found {
+                at = at.max(start + run.len());
+                return Some(Token { before: &text[..start], text: run, cid });
+            }
+        }
+    })
+}
+
+/// Returns the valid CIDs of a text.
+pub(super) fn cids(text: &str) -> impl Iterator<Item = Cid> {
+    tokens(text).filter_map(|token| token.cid)
+}
+
+fn parse(run: &str) -> Option<Cid> {
+    let is_long = run.len() >= MIN_LEN && !run.bytes().all(|byte| byte.is_ascii_digit());
+    let may_be_cid = run.len() <= MAX_LEN && (is_long || run.starts_with("ba"));
+    may_be_cid.then(|| parse_cid(run).ok()).flatten()
+}
+
+/// Returns the start of `text` if that may be a CID in base 64, whose alphabets have two more characters.
+fn base64_run(text: &str) -> Option<&str> {
+    let more: &[u8] = match text.get(..2)? {
+        "uA" => b"-_",
+        "mA" => b"+/",
+        _ => return None,
+    };
+    let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() || more.contains(byte);
+    text.get(..text.bytes().take(MAX_LEN).take_while(is_digit).count())
+}
+
+/// Returns whether a run that is no CID begins like one, or has one inside, as if a separator was lost.
+fn is_damaged(run: &str) -> bool {
+    if run.len() < 20 || run.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return false;
+    }
+    let is_base32 = |text: &str| text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7'));
+    let has_v0 = |(at, _): (usize, &str)| run.get(at..at + V0_LEN).and_then(parse).is_some();
+    let has_v1 = |(at, _): (usize, &str)| run.get(at..at + V0_LEN).is_some_and(is_base32);
+    ["Qm", "baf"].iter().any(|start| run.starts_with(start))
+        || run.match_indices("Qm").any(has_v0)
+        || run.match_indices("baf").chain(run.match_indices("bag")).any(has_v1)
+}

@@ -1,0 +1,186 @@
+//! The `adopt` command: makes a stopped Kubo's repository the embedded node's. See `docs/design/adoption.md`.
+//!
+//! ```text
+//! repository, datastore ─▶ identity (peer ID, keys, swarm key) ─▶ blocks ─▶ roots (pins, MFS) ─▶ settings
+//! ```
+//!
+//! Invariants:
+//! - Nothing of Kubo's is changed, except that `--delete-blocks` deletes a block file after the block is durable here.
+//! - The node refuses to start until the last step, so it cannot collect blocks whose pins are still to come.
+//! - Every step can be repeated.
+
+mod blocks;
+mod datastore;
+mod identity;
+mod repository;
+mod roots;
+mod settings;
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+
+use ::blockstore::blocks::Coverage;
+use ::blockstore::{Repo, RepoArgs};
+use ::node::UNFINISHED_ADOPTION;
+use cluster_compat::config::{Config, make_folder, write_private};
+use cluster_compat::go::size;
+
+use self::repository::Repository;
+use super::{Context, NAME, help, owner, release_lock};
+use crate::cli::exit::{Failure, failed, print, print_error};
+use crate::cli::paths;
+use crate::cli::table::{Command, Flag, Run};
+use crate::daemon::allow_open_files;
+
+const OPERATION: &str = "adopting Kubo's repository";
+
+/// Exit code if data was not taken over. `pin import` uses the same code.
+const INCOMPLETE: u8 = 4;
+
+/// The content of the marker of an unfinished adoption that has to create the peer.
+const NEW_PEER: &str = "new peer\n";
+
+/// Maximum number of losses that are listed. The others are counted.
+const MAX_LISTED: usize = 1000;
+
+pub(super) fn command() -> Command {
+    Command {
+        name: "adopt",
+        usage: "Moves a stopped Kubo's identity, keys, pins and content into the embedded IPFS node",
+        args_usage: "[kubo-directory]",
+        description: help::ADOPT,
+        flags: vec![Flag::bool(
+            "delete-blocks",
+            "delete each of Kubo's block files once it is safely copied",
+        )],
+        ..Command::default()
+    }
+}
+
+/// What was not taken over.
+#[derive(Default)]
+struct Leftovers {
+    /// The first of the blocks, pins, keys and records that are lost without Kubo's repository.
+    losses: Vec<String>,
+    n_losses: usize,
+    /// Settings, and other things whose absence loses no data.
+    remarks: Vec<String>,
+}
+
+impl Leftovers {
+    fn lose(&mut self, what: String) {
+        self.n_losses += 1;
+        if self.losses.len() < MAX_LISTED {
+            self.losses.push(what);
+        }
+    }
+
+    fn print(&self) {
+        print("Not taken over:\n");
+        // The lines quote names from the repository.
+        self.remarks
+            .iter()
+            .chain(&self.losses)
+            .for_each(|line| print(&format!("  - {}\n", line.replace(char::is_control, " "))));
+        if self.n_losses > self.losses.len() {
+            print(&format!("  - and {} more\n", self.n_losses - self.losses.len()));
+        }
+    }
+}
+
+/// Returns a closure for `map_err` that puts a path before an error.
+fn in_file<E: Display>(path: &Path) -> impl FnOnce(E) -> String {
+    move |cause| format!("{}: {cause}", path.display())
+}
+
+/// Runs `job` with the rights of the user who started the program, because Kubo often has a user of its own.
+fn as_caller<T>(job: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    owner::as_caller(|| Ok(job())).map_err(|cause| cause.to_string())?
+}
+
+/// Runs `work` on several threads, and returns the first error.
+fn on_threads(n_threads: usize, work: impl Fn() -> Result<(), String> + Sync) -> Result<(), String> {
+    std::thread::scope(|scope| {
+        let threads: Vec<_> =
+            (0..n_threads).map(|_| std::thread::Builder::new().spawn_scoped(scope, &work)).collect();
+        threads.into_iter().try_for_each(|thread| {
+            let thread = thread.map_err(|cause| format!("starting a thread: {cause}"))?;
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    })
+}
+
+pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
+    let dir = match &run.args[..] {
+        [] => std::env::var_os("IPFS_PATH").map_or_else(|| paths::home(".ipfs"), PathBuf::from),
+        [dir] => PathBuf::from(dir),
+        _ => return Err(Failure::new(OPERATION, "give one directory, and put the flags before it")),
+    };
+    let dir = std::path::absolute(&dir).map_err(in_file(&dir)).map_err(failed(OPERATION))?;
+    let lock = context.lock()?;
+    let result = adopt(context, &dir, run.flags.bool("delete-blocks")).await;
+    release_lock(lock, result)
+}
+
+/// It performs blocking I/O, because no other task runs.
+async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failure> {
+    let fail = |cause: String| Failure::new(OPERATION, cause);
+    allow_open_files();
+    let (config, mut left) = (settings::load(context).await?, Leftovers::default());
+    let kubo = as_caller(|| Repository::open(dir, &context.folder, &mut left)).map_err(fail)?;
+    let node_dir = config.embedded.path(&context.folder);
+    identity::check(&kubo, &config).map_err(fail)?;
+    let has_denylists = settings::copy_denylists(&kubo, &context.folder).await.map_err(fail)?;
+
+    make_folder(&node_dir).map_err(fail)?;
+    let marker = node_dir.join(UNFINISHED_ADOPTION);
+    let earlier = std::fs::read_to_string(&marker).ok();
+    let is_new = !context.service_json().exists() || earlier.as_deref() == Some(NEW_PEER);
+    let repo = open_store(&kubo, &config).map_err(fail)?;
+    let plan = blocks::Plan::new(&kubo, &repo, deletes).map_err(fail)?;
+    write_private(&marker, if is_new { NEW_PEER } else { "" }).map_err(fail)?;
+    std::fs::File::open(&node_dir)
+        .and_then(|dir| dir.sync_all())
+        .map_err(in_file(&node_dir))
+        .map_err(fail)?;
+
+    let unfinished =
+        |cause: String| fail(format!("{cause}. Nothing is lost; repeat the command to continue"));
+    let n_keys = identity::install(&kubo, &config, &repo, &mut left).map_err(unfinished)?;
+    plan.copy(&mut left).map_err(unfinished)?;
+    print_error("Checking the pins.\n");
+    roots::install(&kubo, &repo, &mut left).map_err(unfinished)?;
+    let stat = repo.stat();
+    repo.stop().map_err(|cause| unfinished(cause.to_string()))?;
+    settings::switch(context, &kubo, stat.n_bytes, has_denylists, &mut left).await?;
+    let advice = roots::offer_to_cluster(context, &kubo, is_new).await?;
+    std::fs::remove_file(&marker).map_err(in_file(&marker)).map_err(fail)?;
+
+    print(&format!(
+        "Adopted the IPFS node {}.\nBlocks: {} ({}) | Pins: {} | IPNS keys: {n_keys}\n\
+         Start the peer with `{NAME} up`, and keep Kubo stopped.\n{advice}",
+        kubo.identity.id,
+        stat.n_objects,
+        size::bytes(stat.n_bytes),
+        kubo.data.pins.len(),
+    ));
+    left.print();
+    match left.n_losses {
+        0 => Ok(()),
+        n => Err(fail(format!("{n} of its items were not taken over; keep {}", dir.display()))
+            .with_code(INCOMPLETE)),
+    }
+}
+
+/// Opens the node's block store without its limit, which is raised afterwards, and without garbage collection.
+fn open_store(kubo: &Repository, config: &Config) -> Result<Repo, String> {
+    let mut args =
+        RepoArgs::new(&config.embedded, config.blockstore.value.clone(), &config.folder, kubo.identity.id);
+    args.blockstore.auto_gc = false;
+    if args.blockstore.directories.is_empty() {
+        args.max_bytes = u64::MAX / 4;
+    }
+    let repo = Repo::open(&args).map_err(|cause| cause.to_string())?;
+    repo.blocks().wait_for(Coverage::Complete).map_err(|cause| cause.to_string())?;
+    Ok(repo)
+}
