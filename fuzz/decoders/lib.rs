@@ -7,6 +7,8 @@
 
 #[path = "../../src/node/content/denylist/format.rs"]
 mod denylist;
+#[path = "../../repl/src/cli/ctl/import/scan.rs"]
+mod scan;
 #[path = "../../src/node/gateway/sniff/mod.rs"]
 mod sniff;
 mod uploads;
@@ -57,10 +59,25 @@ pub const TARGETS: &[Target] = &[
     Target { name: "media-type", run: media_type, seeds: file_starts, max_growth: 80 },
     // YAML aliases in the header expand up to the YAML parser's own limit.
     Target { name: "denylist", run: denylist_rules, seeds: denylists, max_growth: usize::MAX },
+    Target { name: "cid-scan", run: cid_scan, seeds: cid_lists, max_growth: usize::MAX },
     Target { name: "wal", run: wal_record, seeds: wal_changes, max_growth: 40 },
     // Prefix compression lets a block grow to the reader's fixed limit, whatever its size.
     Target { name: "go-store", run: go_block, seeds: go_blocks, max_growth: usize::MAX },
 ];
+
+const LISTED_CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
+
+/// No text hides a CID that follows it.
+fn cid_scan(data: &[u8]) {
+    let text = format!("{} {LISTED_CID}", String::from_utf8_lossy(data));
+    assert!(scan::tokens(&text).all(|token| text[token.before.len()..].starts_with(token.text)));
+    assert_eq!(scan::cids(&text).last().map(|cid| cid.to_string()).as_deref(), Some(LISTED_CID));
+}
+
+fn cid_lists() -> Vec<Vec<u8>> {
+    let lists = ["@ name\n#@", r#"{"a": "x\u002f@", "b": "uAVUAAA"}"#, "ipfs%3A%2F%2F@/p2p/@"];
+    lists.map(|list| list.replace('@', LISTED_CID).into_bytes()).into()
+}
 
 fn go_block(data: &[u8]) {
     gostore::fuzzing::decode(data);

@@ -17,7 +17,7 @@ fn host(peer: &Peer) -> [String; 2] {
 }
 
 /// Runs ctl against a peer and returns its exit code, standard output and standard error.
-fn ctl(peer: &Peer, args: &[&str]) -> (Option<i32>, String, String) {
+pub(crate) fn ctl(peer: &Peer, args: &[&str]) -> (Option<i32>, String, String) {
     decode_output(&command(peer, args).output().unwrap())
 }
 

@@ -18,6 +18,7 @@ mod settings;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use ::blockstore::blocks::Coverage;
 use ::blockstore::{Repo, RepoArgs};
@@ -26,7 +27,7 @@ use cluster_compat::config::{Config, make_folder, write_private};
 use cluster_compat::go::size;
 
 use self::repository::Repository;
-use super::{Context, NAME, help, owner, release_lock};
+use super::{Context, NAME, help, owner, release_lock, up};
 use crate::cli::exit::{Failure, failed, print, print_error};
 use crate::cli::paths;
 use crate::cli::table::{Command, Flag, Run};
@@ -39,6 +40,9 @@ const INCOMPLETE: u8 = 4;
 
 /// The content of the marker of an unfinished adoption that has to create the peer.
 const NEW_PEER: &str = "new peer\n";
+
+/// Longest wait for the block index, which must scan the packs that were written before a kill.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Maximum number of losses that are listed. The others are counted.
 const MAX_LISTED: usize = 1000;
@@ -152,6 +156,10 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     roots::install(&kubo, &repo, &mut left).map_err(unfinished)?;
     let stat = repo.stat();
     repo.stop().map_err(|cause| unfinished(cause.to_string()))?;
+    // A kill can come between the two files.
+    if is_new && !(context.service_json().exists() && context.identity_json().exists()) {
+        up::create_default(context)?;
+    }
     settings::switch(context, &kubo, stat.n_bytes, has_denylists, &mut left).await?;
     let advice = roots::offer_to_cluster(context, &kubo, is_new).await?;
     std::fs::remove_file(&marker).map_err(in_file(&marker)).map_err(fail)?;
@@ -181,6 +189,10 @@ fn open_store(kubo: &Repository, config: &Config) -> Result<Repo, String> {
         args.max_bytes = u64::MAX / 4;
     }
     let repo = Repo::open(&args).map_err(|cause| cause.to_string())?;
-    repo.blocks().wait_for(Coverage::Complete).map_err(|cause| cause.to_string())?;
-    Ok(repo)
+    let is_indexed = repo.blocks().health.wait_for_within(Coverage::Complete, INDEX_TIMEOUT);
+    if is_indexed {
+        Ok(repo)
+    } else {
+        Err("the node's block index is incomplete; run `blockstore rebuild-index`".into())
+    }
 }

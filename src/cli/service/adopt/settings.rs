@@ -11,8 +11,8 @@ use cluster_compat::http::cors::NO_ORIGIN;
 use cluster_compat::types::parse_multiaddr;
 use serde_json::{Value, json};
 
+use super::super::Context;
 use super::super::storage::LIMIT_VARIABLE;
-use super::super::{Context, up};
 use super::repository::Repository;
 use super::{Leftovers, OPERATION, as_caller, in_file};
 use crate::cli::exit::{Failure, failed};
@@ -84,7 +84,7 @@ pub(super) async fn copy_denylists(kubo: &Repository, folder: &Path) -> Result<b
     checked.map(|()| true).map_err(|cause| format!("{cause}; correct Kubo's list"))
 }
 
-/// Creates the configuration if there is none, and edits it. A value that the user has changed is kept, except for a
+/// Edits the configuration. A value that the user has changed is kept, except for a
 /// storage limit that is too low for the `stored_bytes`.
 pub(super) async fn switch(
     context: &Context,
@@ -95,9 +95,6 @@ pub(super) async fn switch(
 ) -> Result<(), Failure> {
     let fail = |cause: String| Failure::new(OPERATION, cause);
     let path = context.service_json();
-    if !path.exists() {
-        up::create_default(context)?;
-    }
     let (mut text, config) = (read_text(&path).map_err(fail)?, load(context).await?);
     let is_private = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?.is_some();
     let mut changes = network_changes(&kubo.config, &config.embedded, is_private, left);

@@ -52,7 +52,7 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
 
 /// Returns whether a line is empty, a comment or Excel's `sep=;`.
 pub(super) fn is_ignored(line: &str) -> bool {
-    words(line).next().is_none()
+    !line.contains(char::is_alphanumeric)
         || is_comment(line)
         || line.trim_start_matches([' ', '"']).starts_with("sep=")
 }
@@ -192,7 +192,10 @@ fn parse_table(text: &str, start: usize, has_header: bool, delimiter: char, labe
                 record.position().map_or((0, 0), |at| (at.line() as usize, at.byte() as usize));
             (line + text.bytes().skip(byte).take_while(|byte| *byte == b'\n').count(), fields)
         });
-        rows.filter(|(_, fields): &Row| !fields.is_empty() && !is_comment(&fields.join(",")))
+        rows.filter(|(_, fields): &Row| {
+            let line = fields.join(",");
+            line.contains(char::is_alphanumeric) && (has_cid(&line) || !is_comment(&line))
+        })
     };
     let header = rows().next().filter(|_| has_header).map(|(_, fields)| fields).unwrap_or_default();
     let data = || rows().filter(|(_, fields)| *fields != header);
@@ -210,7 +213,10 @@ impl Columns {
             headings.iter().find_map(|wanted| header.iter().position(|field| heading(field) == *wanted))
         };
         let found = || rows().find_map(|(_, fields)| fields.iter().position(|field| cid(field).is_some()));
-        let at = titled(&CID_HEADINGS).or_else(found).unwrap_or(0);
+        // A column with the heading `hash` may have other hashes.
+        let is_used =
+            |at: &usize| rows().any(|(_, fields)| fields.get(*at).is_some_and(|field| has_cid(field)));
+        let at = titled(&CID_HEADINGS).filter(is_used).or_else(found).unwrap_or(0);
         let with_cid = || {
             rows()
                 .map(|(_, fields)| fields)

@@ -81,7 +81,7 @@ fn is_damaged(run: &str) -> bool {
     let is_base32 = |text: &str| text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7'));
     let has_v0 = |(at, _): (usize, &str)| run.get(at..at + V0_LEN).and_then(parse).is_some();
     let has_v1 = |(at, _): (usize, &str)| run.get(at..at + V0_LEN).is_some_and(is_base32);
-    ["Qm", "baf"].iter().any(|start| run.starts_with(start))
+    ["Qm", "bafy", "bafk"].iter().any(|start| run.starts_with(start))
         || run.match_indices("Qm").any(has_v0)
         || run.match_indices("baf").chain(run.match_indices("bag")).any(has_v1)
 }

@@ -153,10 +153,50 @@ async fn service_is_copied_after_its_rate_limit_and_the_token_stays_secret() {
 }
 
 #[tokio::test]
-async fn kubo_pins_keep_their_names_and_modes() {
+async fn failed_requests_are_skipped_after_a_retry_of_status_522() {
+    let result =
+        |n: usize, status| json!({"requestid": n, "status": status, "pin": {"cid": cid(n % 2).to_string()}});
+    let page =
+        json!({"count": 3, "results": [result(0, "failed"), result(1, "failed"), result(2, "pinned")]});
+    let mut statuses = ["522 Timeout"].into_iter();
+    let url = source(move |_, _| (statuses.next().unwrap_or("200 OK"), page.to_string())).await;
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+    let expected = format!(
+        "Listed: 1 | Added: 1 | Already in the pinset: 0 | Arrived: 1\nSkipped: 1\n\
+         {} |  | the request had failed at the source\n",
+        cid(1)
+    );
+    assert_eq!(ctl(&host, &["pin", "import", &url]).await, (0, expected));
+}
+
+#[test]
+fn typed_host_is_the_first_origin() {
+    let address = |host: &str| format!("/ip4/{host}/tcp/4001/p2p/{PEER}");
+    let bridges: Vec<String> = (17..40).map(|n| address(&format!("172.{n}.0.1"))).collect();
+    for host in ["172.39.0.1", "192.0.2.1"] {
+        assert_eq!(super::kubo::origins_at(host, bridges.clone())[0].to_string(), address(host));
+    }
+}
+
+#[tokio::test]
+async fn unreadable_mfs_fails_the_import_unless_it_is_left_out() {
+    let url = source(|_, head| match head.contains("/pin/ls") {
+        true => ("200 OK", json!({"Keys": {cid(1).to_string(): {"Type": "recursive"}}}).to_string()),
+        false => ("403 Forbidden", String::new()),
+    });
+    let (url, cluster) = (url.await, FakeCluster::new());
+    let (host, _guard) = serve(&cluster).await;
+    let (code, printed) = ctl(&host, &["pin", "import", "--kubo", &url]).await;
+    assert!(code == 4 && printed.contains("Arrived: 1") && printed.contains("--no-mfs"), "{printed}");
+    assert_eq!(ctl(&host, &["pin", "import", "--kubo", "--no-mfs", &url]).await.0, 0);
+}
+
+#[tokio::test]
+async fn kubo_pins_keep_their_names_and_modes_and_the_mfs_is_pinned() {
     let url = source(|query, _| {
         let body = match query.get("type") {
-            "" => json!({"ID": PEER, "Addresses": null}),
+            "" => json!({"ID": PEER, "Addresses": null, "Hash": cid(10).to_string()}),
             kind => {
                 json!({"Keys": {cid(kind.len()).to_string(): {"Type": kind, "Name": format!("a {kind}")}}})
             }
@@ -166,11 +206,12 @@ async fn kubo_pins_keep_their_names_and_modes() {
     let address = url.await.replace("http://127.0.0.1:", "/ip4/127.0.0.1/tcp/");
     let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
-    assert_eq!(ctl(&host, &["pin", "import", "--dry-run", &address]).await.1.lines().count(), 2);
+    assert_eq!(ctl(&host, &["pin", "import", "--dry-run", &address]).await.1.lines().count(), 3);
     assert!(cluster.pins().is_empty());
     assert_eq!(ctl(&host, &["pin", "import", &address]).await.0, 0);
     let pins: Vec<_> = cluster.pins().into_iter().map(|pin| (pin.options.name, pin.options.mode)).collect();
-    assert_eq!(pins, [("a direct".into(), PinMode::Direct), ("a recursive".into(), PinMode::Recursive)]);
+    assert_eq!(pins[..2], [("a direct".into(), PinMode::Direct), ("a recursive".into(), PinMode::Recursive)]);
+    assert_eq!(pins[2], ("MFS of 127.0.0.1".into(), PinMode::Recursive));
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ fn usual_forms_give_the_same_pins() {
         "CID NAME\n@1 a, b\n@2",
         "a, b @1\n@2",
         "@1 | a, b | PIN\n@2 |  | PIN",
-        "@1\tpinned\ta, b\n@2\tfailed\t",
+        "@1\tpinned\ta, b\n@2\tqueued\t",
         "@1 recursive a, b\n@2 recursive\nbafkqaaa indirect",
         "@1\n@2\n@1;a, b\n@1;later",
     ] {
@@ -72,13 +72,106 @@ fn other_encodings_keep_their_names() {
 
 #[test]
 fn unreadable_lines_are_rejected_by_number() {
-    check("not-a-cid\n@1\n\n@2/below\n@1 @2", &["@1=", "line 1", "line 4", "line 5"]);
+    check("not-a-cid\n@1\n\n@2@1", &["@1=", "line 1", "line 4"]);
     check("QmShort,a\n@1,b\n\nTotal,2", &["@1=b", "line 1", "line 4"]);
-    check("cid,name\n@1,\"open\n@2,x", &["line 2"]);
-    check("cid,name,size\n@1,a,b,5\n@2,c,6", &["@2=c", "line 2"]);
-    check("@1,@2", &["line 1"]);
-    for text in ["", "cid,name\n", "PK\u{3}\u{4}\0\0@1", "{\"Keys\":{\"@1\":{}}}"] {
+    check("@1 QmZULkCELmmk5XNfCgTnCyFgAVxBRBXy", &["@1=QmZULkCELmmk5XNfCgTnCyFgAVxBRBXy", "line 1"]);
+    check("[{\"cid\": \"@1\"}, {\"cid\": \"@2", &["@1=", "@2=", "line 1"]);
+    for text in ["", "cid,name\n", "PK\u{3}\u{4}\0\0@1"] {
         assert!(read(fill(text).as_bytes()).is_err(), "{text:?}");
+    }
+}
+
+#[test]
+fn every_cid_of_a_row_is_pinned() {
+    for text in ["@1 @2 a", "@1,@2,a", "name,image,metadata\na,ipfs://@1/1.png,https://@2.ipfs.example.org/"]
+    {
+        check(text, &["@1=a", "@2=a"]);
+    }
+    check("#1 @1\nadded @2 a/b c", &["@1=#1", "@2=a/b c"]);
+    check("cid,name\n@1,\"open\n@2,x", &["@1=", "@2="]);
+    check("cid,name,parent\n@1,child,@2\n@2,parent,", &["@1=child", "@2=parent"]);
+    check("@1\n# also @2", &["@1=", TWO]);
+}
+
+#[test]
+fn json_of_services_and_tools_keeps_its_names() {
+    for text in [
+        r#"{"files": [{"name": "a", "cid": "@1"}, {"name": null, "cid": "@2"}]}"#,
+        r#"{"rows": [{"ipfs_pin_hash": "@1", "metadata": {"name": "a"}}, {"ipfs_pin_hash": "@2"}]}"#,
+        r#"{"Keys": {"@1": {"Type": "recursive", "Name": "a"}, "@2": {}, "bafkqaaa": {"Type": "indirect"}}}"#,
+        "{\"Name\": \"a\", \"Hash\": \"@1\"}\n{\"root\": {\"/\": \"@2\"}}",
+        r#"[{"pin": {"cid": "@1", "name": "a"}}, "@2", {"status": "failed", "pin": {"cid": "bafkqaaa"}}]"#,
+    ] {
+        check(text, &["@1=a", "@2="]);
+    }
+}
+
+#[test]
+fn car_shard_is_skipped_only_beside_its_root() {
+    let shard = Cid::new_v1(0x0202, ipld::adder::digest(0x12, 32, b"shard").unwrap()).to_string();
+    check(&format!(r#"{{"root": {{"/": "@1"}}, "shards": [{{"/": "{shard}"}}]}}"#), &["@1="]);
+    check(&format!("@1\n{shard}"), &["@1=", &shard]);
+}
+
+#[test]
+fn each_cid_in_any_shape_is_pinned_or_reported() {
+    let links = [
+        "@",
+        "/ipfs/@",
+        "ipfs://@/a/b.json",
+        "https://@.ipfs.example.org/",
+        "https://example.org/ipfs/@?filename=a",
+        "https://example.org/?u=ipfs%3A%2F%2F@%2Fa",
+        "(see @).",
+        "a_@.png",
+    ];
+    let lines = [
+        "@ name",
+        "name @",
+        "#7 @",
+        "# @",
+        "# old: @",
+        "@ @ x",
+        "1,@,@",
+        "a;\"@;@",
+        "| @ | @ |",
+        "added @ f",
+    ];
+    let documents = [
+        r#"{"cid": "@", "name": "@"}"#,
+        r#"["@", {"@": ["@"]}]"#,
+        r#"{"status": "failed", "pin": {"cid": "@", "meta": {"a": "x\n@"}}}"#,
+        r#"{"root": {"/": "@"}, "note": "\u002f@"#,
+    ];
+    for seed in 0..1000 {
+        let (mut chance, mut cids) = (Chance::new(seed), Vec::new());
+        let shapes = if chance.one_in(3) { &documents[..] } else { &lines[..] };
+        let mut text = String::from(if chance.one_in(4) { "cid,name\n" } else { "" });
+        for _ in 0..=chance.below(8) {
+            for (n, piece) in shapes[chance.below(shapes.len())].split('@').enumerate() {
+                if n > 0 {
+                    let hash = ipld::adder::digest(0x12, 32, text.as_bytes()).unwrap();
+                    let cid =
+                        if chance.one_in(2) { Cid::new_v0(hash).unwrap() } else { Cid::new_v1(0x55, hash) };
+                    text += &links[chance.below(links.len())].replace('@', &cid.to_string());
+                    cids.push(cid);
+                }
+                text += piece;
+            }
+            text += ["\n", "\r\n", "\n\n"][chance.below(3)];
+        }
+        let mut listing = Listing::default();
+        parse(text.clone().into_bytes(), &mut listing, &mut |_| {}).unwrap();
+        let Account { entries, rejected, skipped } = listing.into_account();
+        for cid in &cids {
+            let is_reported = rejected.iter().chain(&skipped).any(|row| row.source == cid.to_string());
+            assert_ne!(
+                entries.iter().any(|entry| entry.cid == *cid),
+                is_reported,
+                "seed {seed}: {cid} in {text}"
+            );
+        }
+        assert!(entries.iter().all(|entry| cids.contains(&entry.cid)), "seed {seed}: {text}");
     }
 }
 
