@@ -136,7 +136,7 @@ impl Copier<'_> {
     }
 
     fn store(&self, batch: &[Source]) -> Result<(), String> {
-        let (mut blocks, mut block_files) = (Vec::new(), Vec::new());
+        let (mut blocks, mut block_files) = (Vec::new(), Vec::<&PathBuf>::new());
         as_caller(|| {
             for source in batch {
                 let deletes = self.deletes && source.offset.is_none();

@@ -65,7 +65,7 @@ impl Repository {
             |name: &str| serde_json::from_str::<Value>(&read(name)?).map_err(in_file(&dir.join(name)));
         let version =
             read("version").map_err(|cause| format!("{cause}; give the directory of Kubo's repository"))?;
-        if !version.trim().parse().is_ok_and(|version| VERSIONS.contains(&version)) {
+        if !version.trim().parse::<u32>().is_ok_and(|version| VERSIONS.contains(&version)) {
             return Err(format!(
                 "the repository has version {:?}, but only {VERSIONS:?} can be read; migrate an older one with Kubo, or \
                  use `pin import`",

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use ::blockstore::local_walk::{Found, LocalWalk};
 use ::blockstore::{Error, Pin, PinKind, Repo};
 use cluster_compat::config::write_private;
-use cluster_compat::go::time::Time;
 use cluster_compat::types::{self, Cid, PinMode, PinOptions};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -121,7 +120,7 @@ pub(super) async fn offer_to_cluster(
         let mut options = PinOptions { name: pin.name.clone(), mode: mode(pin), ..PinOptions::default() };
         options.set_factors(factors);
         let allocations = Some(if factors.0 > 0 { vec![identity.id] } else { Vec::new() });
-        Ok(types::Pin { allocations, timestamp: Time::now(), ..types::Pin::with_options(*cid, options) })
+        Ok(types::Pin { allocations, ..types::Pin::with_options(*cid, options) })
     });
     let mut export = Vec::new();
     ::state::export_pins(pins, &mut export).map_err(failed(OPERATION))?;

@@ -173,7 +173,7 @@ fn network_changes(
     if own.announce_multiaddress.is_empty() && !announced.is_empty() {
         changes.push(("embedded", "announce_multiaddress", json!(announced)));
     }
-    let mut bootstrap = usable("/Bootstrap", &|addr| addr.contains("/p2p/") || addr.contains("/ipfs/"));
+    let mut bootstrap = usable("/Bootstrap", &|addr: &str| addr.contains("/p2p/") || addr.contains("/ipfs/"));
     if !is_private && list("/Bootstrap").contains(&"auto") {
         bootstrap.extend(defaults.bootstrap.iter().map(ToString::to_string));
     }

@@ -150,7 +150,8 @@ async fn create(
 /// Sends the metadata that did not fit into the request for a pin, one key at a time. Returns what is still lacking.
 async fn add_long_metadata(client: &RestClient, wanted: &PinOptions, pin: &Pin) -> Vec<String> {
     let mut lacking = Vec::new();
-    for (key, value) in wanted.metadata.as_ref().filter(|_| is_long(wanted)).into_iter().flatten() {
+    let Some(metadata) = wanted.metadata.as_ref().filter(|_| is_long(wanted)) else { return lacking };
+    for (key, value) in metadata {
         if value.is_empty() || pin.options.metadata.as_ref().is_some_and(|has| has.contains_key(key)) {
             continue;
         }
