@@ -155,7 +155,7 @@ fn network_changes(
     };
     // Private networks have no QUIC.
     let is_transport = |addr: &str| match addr.split('/').skip(3).collect::<Vec<_>>()[..] {
-        ["tcp", _, ..] => !addr.contains("/tls") && !addr.contains("/wss"),
+        ["tcp", _] => true,
         ["udp", _, "quic-v1"] => !is_private,
         _ => false,
     };
