@@ -19,6 +19,7 @@ mod archive;
 pub(crate) mod arguments;
 mod audit;
 mod backup;
+mod car_files;
 mod content;
 mod empty_list;
 mod events;
