@@ -106,12 +106,13 @@ fn file_starts() -> Vec<Vec<u8>> {
 /// Checks that an error names a line of the list, and that line endings do not change the rules.
 fn denylist_rules(data: &[u8]) {
     let parse = |list: &[u8]| {
-        let mut rules = Vec::new();
-        let parsed = denylist::parse(list, |rule| {
+        let (mut rules, mut invalid) = (Vec::new(), None);
+        let add = |rule| {
             rules.push(rule);
             Ok(())
-        });
-        parsed.map(|()| rules)
+        };
+        assert!(denylist::parse(list, add, |error| invalid = Some(error)).is_ok());
+        invalid.map_or(Ok(rules), Err)
     };
     let lines: Vec<&[u8]> = data.split(|byte| *byte == b'\n').collect();
     match (parse(data), parse(&lines.join(&b"\r\n"[..]))) {

@@ -231,6 +231,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         let connectivity = node.connectivity();
         cluster.set_network_fault(move || connectivity.status().fault().to_owned());
     }
+    super::embedded::report_denylists(config, &cluster, node.as_ref());
     super::names::start(config, &cluster, node.as_ref());
     let mut addresses = Addresses::default();
     for listener in &rest_listeners {

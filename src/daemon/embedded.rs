@@ -39,6 +39,20 @@ pub(super) fn store_report(status: StoreStatus) -> StoreReport {
     StoreReport { n_corrupt_blocks, n_damaged_pins, n_repaired_pins, faults }
 }
 
+/// Makes the health summary show the parts of the denylists that are not in force.
+pub(super) fn report_denylists(config: &Config, cluster: &peer::cluster::Cluster, node: Option<&Node>) {
+    const IGNORED: &str = "ipfs_connector.network.denylists has no effect, because only the embedded IPFS node applies \
+                           it; give the lists to the IPFS daemon, and remove the key";
+    match node {
+        Some(node) => cluster.set_denylist_fault(node.denylist_fault()),
+        None if config.network.denylists.is_empty() => {}
+        None => {
+            warn!(target: "service", "{IGNORED}");
+            cluster.set_denylist_fault(|| IGNORED.to_owned());
+        }
+    }
+}
+
 /// Warns about non-default IPFS daemon addresses in the configuration, which are ignored in favour of the embedded
 /// node.
 fn warn_of_other_daemons(config: &Config) {

@@ -21,9 +21,8 @@ pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
     let obstacle = match node {
         Some(node) => {
             node.set_versions(Versions(cluster.published_names()));
-            node.gateways()
-                .is_empty()
-                .then_some("ipfs_connector.embedded.gateway_listen_multiaddress is empty")
+            (node.gateways().is_empty() && config.names.listen_multiaddress.is_empty())
+                .then_some("ipfs_connector.names.listen_multiaddress is empty, and the node has no gateway")
         }
         None => Some(
             "only the embedded IPFS node serves these hosts. For Kubo's gateway, set ipfs_connector.names.ipns_keys \

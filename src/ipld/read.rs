@@ -10,6 +10,7 @@ pub mod car;
 pub mod directory;
 mod links;
 pub mod path;
+pub mod redirects;
 mod source;
 pub mod tar;
 #[cfg(test)]

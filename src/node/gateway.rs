@@ -13,10 +13,14 @@
 //! - With `no_fetch` or `Cache-Control: only-if-cached`, no other IPFS node is asked for a block or an IPNS record.
 //! - Content cannot act on behalf of another web origin: a website's redirect rules and error pages apply only on its
 //!   own subdomain or DNSLink domain.
+//! - A listener for sites serves nothing but the hosts of published names.
+//! - A response reserves its memory in the [`Budget`] before it reads content.
 //! - A request resolves its name once, so its response comes from one version of a website.
 
 mod access;
 mod block;
+mod budget;
+mod canonical;
 mod car;
 mod cluster_only;
 mod denied;
@@ -30,7 +34,6 @@ mod pages;
 mod preview;
 mod ranges;
 mod record;
-mod redirects;
 mod response;
 mod routing;
 mod sniff;
@@ -38,11 +41,11 @@ mod tunnel;
 mod uri;
 mod website;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cluster_compat::byte_text;
-use cluster_compat::go::query::{Query, escape_path};
+use cluster_compat::go::query::Query;
 use cluster_compat::http::conn::{Handler, PeerAddr, Request};
 use cluster_compat::http::mux;
 use cluster_compat::http::respond::{self, Body, Response};
@@ -57,18 +60,19 @@ use ipld::read::car::{Export, ExportScope, ExportSpec};
 use ipld::read::path::{self, Path, Resolved};
 use ipld::read::unixfs::{self, EntryKind};
 use ipld::read::{Filter as _, tar};
-use multibase::Base;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::Semaphore;
 
 use self::access::Access;
+pub(crate) use self::budget::Budget;
+use self::budget::Reservation;
+use self::canonical::{canonical_redirect, protocol_handler_path};
 use self::format::{Format, accepts_html};
 use self::host::{Hosts, Origin, Route};
 use self::response::{GatewayError, TIMEOUT, redirect, text_response, without_body};
 use super::{Core, Error, names};
 use crate::content::denylist::Denylist;
 use crate::content::source::Source;
-use crate::names::ipns;
 
 /// Timeout for resolving the path of an `only-if-cached` request, which may still need a DNS lookup.
 const CACHED_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,6 +80,8 @@ const CACHED_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_CHECKED: usize = 10_000;
 /// Maximum length of a URL's query string.
 const MAX_QUERY_BYTES: usize = 16 << 10;
+/// Estimate of how much larger a generated page is than the block that it shows.
+const MARKUP_FACTOR: u64 = 16;
 const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=29030400, immutable");
 const X_IPFS_PATH: HeaderName = HeaderName::from_static("x-ipfs-path");
 const X_IPFS_ROOTS: HeaderName = HeaderName::from_static("x-ipfs-roots");
@@ -88,35 +94,47 @@ struct Gateway {
     core: Arc<Core>,
     access: Arc<Access>,
     hosts: Hosts,
+    audience: Audience,
     /// Limits the number of concurrent `CONNECT` tunnels.
     tunnels: Arc<Semaphore>,
     router: routing::Router,
 }
 
-/// Returns the HTTP handler of the gateway.
-pub(super) fn handler(core: Arc<Core>) -> Handler {
+/// What a listener serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    Everything,
+    /// Only the hosts of published names.
+    Sites,
+}
+
+/// Returns the HTTP handler of a listener.
+pub(super) fn handler(core: Arc<Core>, audience: Audience) -> Handler {
     let hosts = Hosts::new(core.config.known_gateways(), !core.config.no_dnslink);
     let tunnels = Arc::new(Semaphore::new(tunnel::MAX_TUNNELS));
     let access = Arc::new(Access::new(&core.config, &core.network, core.names.links().published()));
     let router = routing::Router::new(Arc::clone(&core));
-    make_handler(Arc::new(Gateway { core, access, hosts, tunnels, router }))
+    make_handler(Arc::new(Gateway { core, access, hosts, audience, tunnels, router }))
 }
 
 fn make_handler(gateway: Arc<Gateway>) -> Handler {
     let access = Arc::clone(&gateway.access);
-    access.layer(Arc::new(move |request: Request, peer: PeerAddr| {
+    budget::layer(access.layer(Arc::new(move |request: Request, peer: PeerAddr| {
         let gateway = Arc::clone(&gateway);
         async move {
             let (head, body) = request.into_parts();
             // The host of a published site may be the only one that is exposed, so it serves nothing else.
             let is_site = host::is_published(gateway.core.names.links(), &head);
+            if let Err(refusal) = gateway.check_host(&head, is_site) {
+                return refusal.into_response(false);
+            }
             if head.method == Method::CONNECT && !is_site {
                 return tunnel::open(&gateway, Request::from_parts(head, body), peer);
             }
             if gateway.router.serves(&head) && !is_site && !gateway.hosts.is_subdomain(&head) {
                 return gateway.router.respond(head, body).await;
             }
-            let result = tokio::time::timeout(TIMEOUT, gateway.handle(&head)).await;
+            let result = tokio::time::timeout(TIMEOUT, gateway.handle(&head, is_site)).await;
             let timed_out =
                 || Err(GatewayError::new(StatusCode::GATEWAY_TIMEOUT, "the content was not found in time"));
             let result = result.unwrap_or_else(|_| timed_out());
@@ -126,7 +144,7 @@ fn make_handler(gateway: Arc<Gateway>) -> Handler {
             if head.method == Method::HEAD { without_body(response) } else { response }
         }
         .boxed()
-    }))
+    })))
 }
 
 /// A parsed gateway request for content.
@@ -143,11 +161,25 @@ struct ContentRequest<'a> {
     is_head: bool,
     /// Whether the content path starts with the host of a published name.
     is_published: bool,
+    /// Whether the request is for the host of a published name.
+    is_site: bool,
+    budget: &'a Budget,
+    reservation: OnceLock<Reservation>,
     format: Option<Format>,
     car: car::Options,
 }
 
 impl ContentRequest<'_> {
+    /// Waits for the memory of a response that reads up to `n_bytes`. A request calls this at most once.
+    async fn reserve(&self, n_bytes: u64) -> Result<(), GatewayError> {
+        if !self.is_head
+            && let Some(reservation) = self.budget.reserve(n_bytes).await?
+        {
+            let _ = self.reservation.set(reservation);
+        }
+        Ok(())
+    }
+
     fn is_mutable(&self) -> bool {
         matches!(self.path, Path::Mutable { .. })
     }
@@ -199,7 +231,18 @@ impl ContentRequest<'_> {
 }
 
 impl Gateway {
-    async fn handle(&self, head: &Parts) -> Result<Response, GatewayError> {
+    fn check_host(&self, head: &Parts, is_site: bool) -> Result<(), GatewayError> {
+        host::check_request(head)?;
+        if self.audience == Audience::Sites && !is_site {
+            return Err(GatewayError::new(
+                StatusCode::NOT_FOUND,
+                "no site is published under this host name",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn handle(&self, head: &Parts, is_site: bool) -> Result<Response, GatewayError> {
         let allowed = HeaderValue::from_static("GET, HEAD, OPTIONS");
         if !matches!(head.method, Method::GET | Method::HEAD) {
             let mut response = match head.method {
@@ -222,7 +265,7 @@ impl Gateway {
         }
         let url_path = byte_text::from_bytes(&url_path);
         let (url_path, query) = (url_path.as_str(), Query::parse(raw_query));
-        if let Some(location) = protocol_handler_path(url_path, &query)? {
+        if !is_site && let Some(location) = protocol_handler_path(url_path, &query)? {
             return redirect(StatusCode::MOVED_PERMANENTLY, &location);
         }
         let missing = || GatewayError::new(StatusCode::NOT_FOUND, "404 page not found");
@@ -238,7 +281,11 @@ impl Gateway {
         if let Some(response) = canonical_redirect(&text, &origin, head)? {
             return Ok(response);
         }
-        let format = Format::of(&query, &head.headers)?;
+        let format = match Format::of(&query, &head.headers) {
+            // A site's own scripts may give `format` another meaning.
+            Err(_) if is_site => Format::of(&Query::parse(""), &head.headers)?,
+            format => format?,
+        };
         let car = match format {
             Some(Format::Car) => {
                 car::Options::of(&query, &head.headers).map_err(|message| bad_request(&message))?
@@ -255,7 +302,7 @@ impl Gateway {
         let headers = &head.headers;
         let is_published =
             matches!(&path, Path::Mutable { name, .. } if self.core.names.links().is_published(name));
-        let request = ContentRequest {
+        let mut request = ContentRequest {
             text,
             path,
             url_path,
@@ -265,11 +312,17 @@ impl Gateway {
             headers,
             is_head,
             is_published,
+            is_site,
+            budget: &self.core.gateway_budget,
+            reservation: OnceLock::new(),
             format,
             car,
         };
         let result = self.content(&request).await;
         let mut response = result.unwrap_or_else(|error| error.into_response(accepts_html(headers)));
+        if let Some(reservation) = request.reservation.take() {
+            response = reservation.attach(response);
+        }
         let response_headers = response.headers_mut();
         if is_published {
             headers::require_revalidation(response_headers);
@@ -313,7 +366,7 @@ impl Gateway {
         }
         // An `only-if-cached` request fails instead of waiting for missing content.
         match tokio::time::timeout(CACHED_TIMEOUT, resolve_request(&source, request)).await {
-            Ok(Ok(Lookup::Content(resolved))) if !is_local(&source, &resolved, request).await => {
+            Ok(Ok(Lookup::Content(resolved, _))) if !is_local(&source, &resolved, request).await => {
                 Err(missing())
             }
             Ok(Ok(found)) => respond(source, found, request).await,
@@ -325,7 +378,8 @@ impl Gateway {
 
 /// Outcome of resolving the content path of a request.
 enum Lookup {
-    Content(Resolved),
+    /// The content, with the name of the file that is served. A `_redirects` rule may have chosen another than the URL.
+    Content(Resolved, String),
     /// A response produced by the website's `_redirects` rules.
     Response(Response),
     /// The path of a CAR request does not exist below this root CID. The blocks read during resolution prove the
@@ -342,7 +396,8 @@ async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Resul
     let cause = match source.resolve(&path).await {
         Ok(resolved) => {
             denied::check(source, &path, &resolved, request).await?;
-            return Ok(Lookup::Content(Resolved { max_age, ..resolved }));
+            let name = headers::file_name(&request.text).to_owned();
+            return Ok(Lookup::Content(Resolved { max_age, ..resolved }, name));
         }
         Err(cause) => cause,
     };
@@ -352,7 +407,8 @@ async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Resul
     if let (Some(Format::Car), Path::Immutable { root, .. }) = (request.format, &path) {
         return Ok(Lookup::Absent(*root));
     }
-    if request.format.is_none() && request.origin != Origin::Shared {
+    let wants_page = request.format.is_none() || request.is_site && request.format == Some(Format::Json);
+    if wants_page && request.origin != Origin::Shared {
         match website::fallback(&source.unrecorded(), &path, request).await? {
             Some(website::Fallback::Response(response)) => return Ok(Lookup::Response(response)),
             Some(website::Fallback::Path(other)) => {
@@ -361,7 +417,8 @@ async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Resul
                 let resolved =
                     resolved.map_err(|cause| GatewayError::unresolved(&other.to_string(), &cause))?;
                 denied::check(source, &other, &resolved, request).await?;
-                return Ok(Lookup::Content(Resolved { max_age, ..resolved }));
+                let name = headers::file_name(&other.to_string()).to_owned();
+                return Ok(Lookup::Content(Resolved { max_age, ..resolved }, name));
             }
             None => {}
         }
@@ -377,14 +434,29 @@ async fn respond(
 ) -> Result<Response, GatewayError> {
     let path_blocks = source.recorded();
     let source = source.unrecorded();
-    let resolved = match found {
-        Lookup::Content(resolved) => resolved,
+    let (resolved, name) = match found {
+        Lookup::Content(resolved, name) => (resolved, name),
         Lookup::Response(response) => return Ok(response),
         Lookup::Absent(root) => return car::serve_absence_proof(source, root, path_blocks, request).await,
     };
     let native_format = Format::of_codec(resolved.cid.codec());
     let etags = etags(&resolved, native_format, &path_blocks, request)?;
-    let mut response = match ranges::matching_etag(request.headers, &etags) {
+    let matching_etag = ranges::matching_etag(request.headers, &etags);
+    let is_unixfs = matches!(request.format, None | Some(Format::Json | Format::Cbor))
+        && native_format.is_none()
+        && resolved.remainder.is_empty()
+        && listing::may_be_unixfs(&resolved.cid);
+    // Files and listings reserve their memory when they know their size.
+    if matching_etag.is_none() && !is_unixfs && !request.is_head {
+        let block_bytes = source.size(resolved.cid).await?;
+        let n_bytes = match request.format {
+            Some(Format::Car | Format::Tar) => budget::LONG_BYTES,
+            Some(Format::Raw) => block_bytes,
+            _ => block_bytes.saturating_mul(MARKUP_FACTOR),
+        };
+        request.reserve(n_bytes).await?;
+    }
+    let mut response = match matching_etag {
         Some(etag) => not_modified(etag, &resolved, request),
         None => match request.format {
             Some(Format::Raw) => block::raw(&source, &resolved, request).await?,
@@ -394,7 +466,7 @@ async fn respond(
             _ if native_format.is_some() || !resolved.remainder.is_empty() => {
                 block::document(&source, &resolved, request).await?
             }
-            _ => serve_unixfs(&source, &resolved, request).await?,
+            _ => serve_unixfs(&source, &resolved, &name, request).await?,
         },
     };
     let is_inlined = resolved.long_cid.is_some() || resolved.cid.hash().code() == ipld::names::IDENTITY;
@@ -469,6 +541,7 @@ fn not_modified(etag: &str, resolved: &Resolved, request: &ContentRequest<'_>) -
 async fn serve_unixfs(
     source: &Source,
     resolved: &Resolved,
+    name: &str,
     request: &ContentRequest<'_>,
 ) -> Result<Response, GatewayError> {
     if !listing::may_be_unixfs(&resolved.cid) {
@@ -482,7 +555,7 @@ async fn serve_unixfs(
         }
         EntryKind::File => {
             let etag = headers::etag(&resolved.cid, None);
-            file::serve(source, &entry, request, headers::file_name(&request.text), &etag).await
+            file::serve(source, &entry, request, name, &etag).await
         }
         EntryKind::Symlink(target) => {
             let mut response = Response::new(Body::whole(target.clone()));
@@ -548,51 +621,5 @@ fn is_trustless(path: &Path, format: Option<Format>) -> bool {
             segments.is_empty() && names::parse_ipns_name(name).is_some()
         }
         _ => false,
-    }
-}
-
-/// Converts `?uri=ipfs://…` to a gateway path. Browsers send this query if the gateway is their protocol handler.
-fn protocol_handler_path(url_path: &str, query: &Query) -> Result<Option<String>, GatewayError> {
-    let uri = query.get("uri");
-    if uri.is_empty() || !matches!(url_path, "/ipfs/" | "/ipns/" | "/ipfs" | "/ipns") {
-        return Ok(None);
-    }
-    let (scheme, rest) = uri.split_once("://").unwrap_or_default();
-    if !matches!(scheme, "ipfs" | "ipns") {
-        let message = format!("uri query parameter scheme must be ipfs or ipns: {uri:?}");
-        return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
-    }
-    let (path, query) = rest.split_once('?').map_or((rest, None), |(path, query)| (path, Some(query)));
-    let path = escape_path(&percent_decode_str(path).collect::<Vec<u8>>());
-    let query = query.map_or_else(String::new, |query| format!("?{}", headers::escape(query)));
-    Ok(Some(format!("/{scheme}/{}{query}", path.trim_start_matches('/'))))
-}
-
-/// Redirects a non-canonical content path, and rejects the registration of a service worker for a whole namespace.
-fn canonical_redirect(text: &str, origin: &Origin, head: &Parts) -> Result<Option<Response>, GatewayError> {
-    let mut segments = text.split('/').skip(1);
-    let (namespace, root) = (segments.next().unwrap_or_default(), segments.next().unwrap_or_default());
-    let rest: String = segments.map(|segment| format!("/{segment}")).collect();
-    if rest.is_empty() && head.headers.get("service-worker").is_some_and(|value| value == "script") {
-        let message = "navigator.serviceWorker: registration is not allowed for this scope";
-        return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
-    }
-    if *origin != Origin::Shared {
-        return Ok(None);
-    }
-    let query = head.uri.query().map_or_else(String::new, |query| format!("?{query}"));
-    if namespace == "ipfs" && matches!(root, "ipfs" | "ipns") && rest.len() > 1 {
-        let location = format!("/{root}{}{query}", headers::escape(&rest));
-        return redirect(StatusCode::MOVED_PERMANENTLY, &location).map(Some);
-    }
-    // An IPNS name has one canonical URL, in lower-case base 36, because subdomains are case-insensitive.
-    let peer = names::parse_ipns_name(root).filter(|_| namespace == "ipns");
-    let name = peer.map(|peer| multibase::encode(Base::Base36Lower, ipns::name_cid(&peer).to_bytes()));
-    match name.filter(|name| name != root) {
-        Some(name) => {
-            let location = format!("/ipns/{name}{}{query}", headers::escape(&rest));
-            redirect(StatusCode::FOUND, &location).map(Some)
-        }
-        None => Ok(None),
     }
 }

@@ -59,8 +59,8 @@ use tracing::{info, warn};
 
 use self::cluster::{Cluster, Content};
 pub use self::cluster::{ClusterView, Member};
-pub use self::content::denylist::check_denylists;
 use self::content::denylist::{Denylist, ServedBlocks};
+pub use self::content::denylist::{check_denylists, unread_denylists};
 use self::content::heal;
 use self::content::mfs::Mfs;
 pub use self::content::monitor::{StoreMonitor, StoreStatus, rebuild_index};
@@ -115,6 +115,10 @@ pub struct NodeOptions {
     pub network: NodeNetwork,
     /// `ipfs_connector.names.hosts`: the published name that each host stands for.
     pub published_hosts: BTreeMap<String, String>,
+    /// `ipfs_connector.names.listen_multiaddress`: the listeners that serve only these hosts.
+    pub site_listeners: Vec<Multiaddr>,
+    /// `cluster.memory_limit`, from which the gateway's budget follows. 0 selects the default budget.
+    pub memory_limit: u64,
 }
 
 impl From<&Config> for NodeOptions {
@@ -123,6 +127,8 @@ impl From<&Config> for NodeOptions {
             blockstore: config.blockstore.value.clone(),
             network: config.network.value.clone(),
             published_hosts: config.names.hosts.clone(),
+            site_listeners: config.names.listen_multiaddress.clone(),
+            memory_limit: config.cluster.memory_limit,
         }
     }
 }
@@ -132,6 +138,7 @@ struct Core {
     config: Embedded,
     network: NodeNetwork,
     denylist: Option<Arc<Denylist>>,
+    gateway_budget: gateway::Budget,
     repo: Repo,
     swarm: Swarm,
     fetcher: Arc<Fetcher>,
@@ -159,10 +166,15 @@ impl Core {
         self.source_with((!is_offline).then(|| self.fetcher.session().for_reading()), is_offline)
     }
 
+    /// Like [`Self::reading_source`], but it refuses what the denylists deny.
+    fn filtered_source(&self, is_offline: bool) -> Source {
+        self.reading_source(is_offline).filtered(self.denylist.as_ref().map(Denylist::filter))
+    }
+
     /// Returns a block source for a gateway request. If the node has no connected peers, the source resolves IPNS names
     /// from local records.
     fn gateway_source(&self, is_offline: bool) -> Source {
-        let session = (!is_offline).then(|| self.fetcher.session().for_reading());
+        let session = (!is_offline).then(|| self.fetcher.session().for_gateway());
         self.source_with(session, is_offline || self.swarm.connections().is_empty())
     }
 
@@ -218,7 +230,7 @@ impl Node {
 
     /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
     pub async fn start_with(args: NodeArgs, options: NodeOptions) -> Result<Self, Error> {
-        let NodeOptions { blockstore, network, published_hosts } = options;
+        let NodeOptions { blockstore, network, published_hosts, site_listeners, memory_limit } = options;
         let NodeArgs { mut config, folder: dir, keypair, is_alone } = args;
         let node_dir = config.path(&dir);
         cluster_compat::config::make_folder(&node_dir).map_err(Error::Start)?;
@@ -233,7 +245,8 @@ impl Node {
         let repo = blocking(move || open(&repo_args)).await?;
         let peer_lists = Arc::new(PeerLists::open(&config.path(&dir), &config.bootstrap)?);
         config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);
-        let api_listeners = listen::apis(&config.api_listen_multiaddress).await?;
+        let api_listeners = listen::exactly(&config.api_listen_multiaddress).await?;
+        let site_listeners = listen::exactly(&site_listeners).await?;
         let gateway_listeners = listen::gateways(&config.gateway_listen_multiaddress).await?;
         let apis: Vec<_> = api_listeners.iter().map(Listener::local_addr).collect();
         let gateways: Vec<_> = gateway_listeners.iter().map(Listener::local_addr).collect();
@@ -273,6 +286,7 @@ impl Node {
             config,
             network,
             denylist,
+            gateway_budget: gateway::Budget::new(memory_limit),
             repo,
             swarm,
             fetcher,
@@ -305,8 +319,13 @@ impl Node {
         }
         for listener in gateway_listeners {
             info!(target: "node", "IPFS gateway: {}", listener.local_addr());
-            let handler = gateway::handler(Arc::clone(&core));
+            let handler = gateway::handler(Arc::clone(&core), gateway::Audience::Everything);
             serving.spawn("node gateway", conn::serve(listener, handler, options, serving.token()));
+        }
+        for listener in site_listeners {
+            info!(target: "node", "Published sites: {}", listener.local_addr());
+            let handler = gateway::handler(Arc::clone(&core), gateway::Audience::Sites);
+            serving.spawn("node sites", conn::serve(listener, handler, options, serving.token()));
         }
         let store = StoreMonitor { repo: core.repo.downgrade(), damage: Arc::default() };
         tasks.spawn_until_stopped("node repair", heal::run(Arc::clone(&core), Arc::clone(&store.damage)));
@@ -331,6 +350,12 @@ impl Node {
     pub fn denylist(&self) -> Option<NewFilter> {
         let denylist = self.core.denylist.clone()?;
         Some(Box::new(move || denylist.filter()))
+    }
+
+    /// Returns a function that says which parts of the denylists are not in force. It returns nothing if all are.
+    pub fn denylist_fault(&self) -> impl Fn() -> String + Send + Sync + use<> {
+        let denylist = self.core.denylist.as_ref().map(Arc::downgrade).unwrap_or_default();
+        move || denylist.upgrade().map(|denylist| denylist.fault()).unwrap_or_default()
     }
 
     /// Returns a handle for observing the connection to the public DHT.

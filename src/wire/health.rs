@@ -6,7 +6,8 @@ use super::Error;
 use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 
-const KEYS: [&str; 16] = ["i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w"];
+const KEYS: [&str; 17] =
+    ["i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l"];
 
 /// Maximum number of failing operations in a report.
 pub const MAX_LISTED: usize = 1000;
@@ -55,6 +56,8 @@ pub struct Report {
     pub network_fault: String,
     /// The published names whose IPNS records the peer cannot publish, each with the reason. Empty if there are none.
     pub ipns_fault: String,
+    /// Which parts of the peer's denylists are not in force, and why. Empty if all are.
+    pub denylist_fault: String,
 }
 
 /// Damage and faults in the block store of an embedded IPFS node.
@@ -95,6 +98,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("m", &report.mfs_gaps);
         record.text("w", &report.network_fault);
         record.text("i", &report.ipns_fault);
+        record.text("l", &report.denylist_fault);
         if report.store != StoreReport::default() {
             write_store(record.field("k"), &report.store);
         }
@@ -134,6 +138,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "s" => report.is_database_full = r.bool()?,
             "m" => report.mfs_gaps = read_text(r)?,
             "i" => report.ipns_fault = r.text()?.chars().take(MAX_FAULT_CHARS).collect(),
+            "l" => report.denylist_fault = r.text()?.chars().take(MAX_FAULT_CHARS).collect(),
             "k" => report.store = read_store(r)?,
             "w" => report.network_fault = r.text()?.chars().take(MAX_FAULT_CHARS).collect(),
             _ => r.skip()?,
@@ -231,6 +236,7 @@ mod tests {
             gap: String::new(),
             is_database_full: true,
             mfs_gaps: "/a".into(),
+            denylist_fault: "a.deny:1".into(),
             ipns_fault: "docs: no key".into(),
             network_fault: "No bootstrap node responds.".into(),
             store: StoreReport {

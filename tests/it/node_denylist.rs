@@ -1,7 +1,5 @@
 //! Tests that the embedded node's gateway and Bitswap withhold what `network.denylists` names, and nothing else.
 
-use std::time::Duration;
-
 use cluster_compat::config::Embedded;
 use cluster_compat::types::{Cid, Multiaddr};
 use node::{Node, NodeArgs, NodeOptions};
@@ -108,7 +106,11 @@ async fn denied_block_is_gone_by_every_route() {
     for path in [Cid::new_v1(0x55, *bad.hash()).to_string(), large.to_owned()] {
         assert_status(&node, "127.0.0.1", &format!("/ipfs/{path}"), 410).await;
     }
-    assert_eq!(node.rpc.call_raw("cat", &[("arg", &bad.to_string())]).await.unwrap(), b"bad");
+    for command in ["cat", "get"] {
+        let refusal = node.rpc.call_raw(command, &[("arg", &bad.to_string())]).await.unwrap_err();
+        assert!(refusal.contains("denylist"), "{command}: {refusal}");
+    }
+    assert!(node.rpc.call_raw("block/get", &[("arg", &bad.to_string())]).await.is_ok());
 }
 
 #[tokio::test]
@@ -174,7 +176,7 @@ async fn bitswap_sends_a_denied_block_only_to_members() {
 }
 
 #[tokio::test]
-async fn lists_are_reloaded_unless_one_is_invalid() {
+async fn lists_are_reloaded_and_an_invalid_line_is_reported() {
     let node = isolated().await;
     let path = format!("/ipfs/{}/file", node.add_directory(&[("file", b"file")]).await);
     let node = restart(node, "", &[]).await;
@@ -188,27 +190,26 @@ async fn lists_are_reloaded_unless_one_is_invalid() {
     write_list(&node.dir, "a.deny", &path);
     becomes(410).await;
     write_list(&node.dir, "b.deny", &format!("!{path}\nnonsense"));
-    // A rejected list has no effect to wait for. A reload takes two seconds.
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(status(&node, &path, &[]).await, 410);
-    write_list(&node.dir, "b.deny", &format!("!{path}"));
     becomes(200).await;
+    let fault = node.node.denylist_fault();
+    eventually("the line is reported", async || fault().contains("b.deny:2: ")).await.unwrap();
     std::fs::remove_file(node.dir.path().join("lists/b.deny")).unwrap();
     becomes(410).await;
 }
 
 #[tokio::test]
-async fn missing_or_invalid_list_prevents_the_start() {
+async fn missing_list_prevents_the_start_and_an_invalid_line_does_not() {
     let error = start_in(tempfile::tempdir().unwrap(), &[]).await.err().unwrap();
     assert!(error.contains("cannot read the denylist") && error.contains("/lists"), "{error}");
     let dir = tempfile::tempdir().unwrap();
     write_list(&dir, "a.deny", "# comment\n/ipfs/nonsense\n");
-    let error = start_in(dir, &[]).await.err().unwrap();
-    assert!(error.contains("lists/a.deny:2: "), "{error}");
+    let node = start_in(dir, &[]).await.unwrap();
+    let fault = node.node.denylist_fault()();
+    assert!(fault.contains("lists/a.deny:2: "), "{fault}");
 }
 
 #[tokio::test]
-async fn doctor_reports_a_list_that_prevents_the_start() {
+async fn doctor_reports_an_invalid_line() {
     let daemon = cluster_compat::testing::kubo::FakeKubo::start().await.unwrap();
     let peer = test_support::Peer::init(&daemon, |config| {
         crate::proxy_cluster::use_embedded_node(config);
@@ -218,4 +219,34 @@ async fn doctor_reports_a_list_that_prevents_the_start() {
     let output = peer.service(&["doctor"]);
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(!output.status.success() && report.contains("a.deny:1: "), "{report}");
+}
+
+#[tokio::test]
+async fn path_rule_of_a_subdirectory_holds_in_an_archive_of_its_parent() {
+    let node = isolated().await;
+    let root = node.add_directory(&[("sub/open", b"1"), ("sub/shut", b"secret")]).await;
+    let sub = cid_at(&node, &format!("{root}/sub")).await;
+    let node = restart(node, &format!("/ipfs/{sub}/shut"), &[]).await;
+    let url = format!("http://127.0.0.1:{}/ipfs/{root}?format=tar", node.gateway_port());
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let archive = async { client.get(url).send().await?.error_for_status()?.bytes().await };
+    assert!(within("the archive", archive).await.is_err(), "an archive contains a denied path");
+    assert!(node.rpc.call_raw("cat", &[("arg", &format!("{root}/sub/shut"))]).await.is_err());
+    assert_eq!(node.rpc.call_raw("cat", &[("arg", &format!("{root}/sub/open"))]).await.unwrap(), b"1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn list_without_an_embedded_node_is_reported() {
+    let mut members = test_support::Members::init(1, |_, daemon| {
+        test_support::Peer::init(daemon, |config| {
+            config["ipfs_connector"]["network"] = serde_json::json!({"denylists": ["a.deny"]});
+        })
+    })
+    .await;
+    members.start_and_wait_for_metrics(&[0]).await;
+    let peer = &members.peers[0];
+    let is_reported =
+        async || peer.rest("GET", "/health/summary").await.text().contains("denylists has no effect");
+    eventually("the summary names the key", is_reported).await.unwrap();
+    assert!(String::from_utf8_lossy(&peer.service(&["doctor"]).stdout).contains("denylists cannot apply"));
 }

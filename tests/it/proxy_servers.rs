@@ -64,6 +64,8 @@ impl Proxy {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
         let (root, temp) = (env!("CARGO_MANIFEST_DIR"), dir.path().display());
         let mut sites = fs::read_to_string(format!("{root}/packaging/proxy/{name}")).unwrap();
+        // The listener for sites takes the place of the gateway.
+        sites = sites.replace("127.0.0.1:9099", "127.0.0.1:9098");
         for (usual, port) in PORTS.into_iter().zip(ports) {
             for end in [';', '\n'] {
                 sites = sites.replace(&format!("127.0.0.1:{usual}{end}"), &format!("127.0.0.1:{port}{end}"));

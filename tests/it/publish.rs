@@ -179,3 +179,32 @@ async fn version_is_allocated_to_a_peer_by_its_name() {
         assert_eq!(pin["allocations"], json!([members.peers[at].id()]));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broken_build_is_refused_and_skipped_files_are_named() {
+    let mut members = Members::init(1, |_, daemon| Peer::init(daemon, |_| {})).await;
+    members.start_and_wait_for_metrics(&[0]).await;
+    let peer = &members.peers[0];
+    fs::create_dir_all(peer.path("site/.well-known")).unwrap();
+    fs::write(peer.path("site/.well-known/a"), "hidden").unwrap();
+    assert_refused(peer, "publish docs site", "the build is empty");
+    write_site(peer, "one");
+    fs::write(peer.path("site/_redirects"), "/old /new 301!\n").unwrap();
+    assert_refused(peer, "publish docs site", "forced redirects");
+    assert_eq!(run(peer, "names ls"), "");
+    let cid = run(peer, "publish docs site --force -Q");
+
+    std::os::unix::fs::symlink("site", peer.path("result")).unwrap();
+    let Output { stdout, stderr, .. } = ctl(peer, "publish docs ./result/ --force");
+    let (stdout, stderr) = (String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap());
+    assert!(stdout.contains(&cid), "{stdout}{stderr}");
+    assert!(
+        stderr.contains("\"result/.well-known\"") && stderr.ends_with("Published 2 files, 18 B.\n"),
+        "{stderr}"
+    );
+    assert!(String::from_utf8(ctl(peer, "add -r site").stderr).unwrap().contains("\"site/.well-known\""));
+    for text in [format!("/ipfs/{cid}"), format!("ipfs://{cid}/")] {
+        assert_eq!(run(peer, &format!("publish docs {text} --force -Q")), cid);
+    }
+    assert_refused(peer, &format!("publish docs /ipfs/{cid}/index.html"), "has a path");
+}

@@ -269,7 +269,14 @@ async fn check_ipns(peer: &mut Peer, daemon: &Rpc) {
         daemon.call_raw("name/publish", &args).await
     };
     assert!(publish_by_hand(stamp).await.unwrap_err().contains("sequence"));
-    // At its start, the peer replaces a record with a higher number.
+    // A record that can stand for a later version stays.
+    publish_by_hand(stamp + 1000).await.unwrap();
+    peer.stop().await;
+    peer.start().await;
+    let lags = async || peer.rest("GET", "/health/summary").await.text().contains("lags behind: the record");
+    eventually("the lag is reported", lags).await.unwrap();
+    points_to(peer, "bafkqaaa").await;
+    // At its start, the peer replaces a record whose number is no stamp.
     publish_by_hand(stamp * 2).await.unwrap();
     points_to(peer, "bafkqaaa").await;
     peer.stop().await;
@@ -311,17 +318,81 @@ async fn nginx_exposes_a_site_and_no_other_content() {
         return;
     }
     let (gateway, host) = (Gateway::new(), "docs.localhost");
-    let members =
-        start_alone(&gateway, |connector| connector["names"]["hosts"] = json!({host: "docs"})).await;
+    let sites = free_port();
+    let members = start_alone(&gateway, |connector| {
+        connector["names"] =
+            json!({"hosts": {host: "docs"}, "listen_multiaddress": [format!("/ip4/127.0.0.1/tcp/{sites}")]});
+    })
+    .await;
     let other = format!("/ipfs/{}/", publish(&members.peers[0], "keep=2", 1).await);
     publish(&members.peers[0], "keep=2", 2).await;
-    let proxy = Proxy::launch("nginx", "nginx-site.conf", [gateway.port; 5]);
+    let proxy = Proxy::launch("nginx", "nginx-site.conf", [sites; 5]);
     eventually("the site is served", async || proxy.curl(host, "/", &[]).1 == page(2)).await.unwrap();
     assert_eq!(gateway.get(&other, &[]).await.text().await.unwrap(), page(1));
+    let long =
+        succeeded(proxy.curl(host, &format!("/{}", "%D1%8F".repeat(1000)), &["--include", "--http1.1"]));
+    assert!(long.starts_with("HTTP/1.1 404"), "{long}");
     let climbing = format!("/..%2f..%2f{}", other.trim_start_matches('/'));
     assert_eq!(gateway.get(&climbing, &[("x-forwarded-host", host)]).await.status(), 404);
     for header in ["Accept: */*", "Host: 127.0.0.1", "X-Forwarded-Host: 127.0.0.1"] {
         let response = succeeded(proxy.curl(host, &other, &["--include", "--http1.1", "--header", header]));
         assert!(response.starts_with("HTTP/1.1 404"), "{header}: {response}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listener_for_sites_serves_a_site_and_nothing_else() {
+    let (gateway, sites) = (Gateway::new(), Gateway::new());
+    let members = start_alone(&gateway, |connector| {
+        connector["names"]["listen_multiaddress"] = json!([format!("/ip4/127.0.0.1/tcp/{}", sites.port)]);
+    })
+    .await;
+    let peer = &members.peers[0];
+    std::fs::create_dir(peer.path("site")).unwrap();
+    for (name, text) in [
+        ("index.html", &*page(1)),
+        ("404.html", "lost"),
+        ("a.txt", "a"),
+        ("_redirects", "/app/* /index.html 200"),
+    ] {
+        std::fs::write(peer.path("site").join(name), text).unwrap();
+    }
+    let by_cid = format!("/ipfs/{}/", crate::publish::run(peer, "publish docs site -Q"));
+    sites.wait_for(1).await;
+    assert_eq!(sites.text("/?format=print").await, (200, page(1)));
+    assert_eq!(sites.text(&by_cid).await, (404, "lost".to_owned()));
+    for (path, kind) in [("/app/v1.css", "text/html"), ("/a.txt?filename=a.html", "text/plain")] {
+        let response = sites.get(path, &[]).await;
+        assert!(response.headers()["content-type"].to_str().unwrap().starts_with(kind), "{path}");
+    }
+    for (host, at_gateway, at_sites) in
+        [("127.0.0.1", 200, 404), ("docs.example.org]", 400, 400), ("[docs.example.org", 400, 400)]
+    {
+        for (listener, expected) in [(&gateway, at_gateway), (&sites, at_sites)] {
+            assert_eq!(
+                listener.get(&by_cid, &[("x-forwarded-host", host)]).await.status(),
+                expected,
+                "{host}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unread_downloads_are_closed_and_keep_nobody_out() {
+    let gateway = Gateway::new();
+    let members = start_alone(&gateway, |_| {}).await;
+    let (peer, size) = (&members.peers[0], 24 << 20);
+    std::fs::write(peer.path("video"), vec![1; size]).unwrap();
+    crate::publish::run(peer, "publish docs video --raw-leaves --chunker size-1048576");
+    let mut unread = Vec::new();
+    for _ in 0..40 {
+        let mut client = TcpStream::connect(("127.0.0.1", gateway.port)).await.unwrap();
+        client.write_all(format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n").as_bytes()).await.unwrap();
+        unread.push(client);
+    }
+    let other = gateway.get("/", &[("x-forwarded-for", "192.0.2.1")]).await;
+    assert_eq!(other.bytes().await.unwrap().len(), size);
+    let closes = async || peer.log().contains("stalled connections of the anonymous client at 127.0.0.1");
+    eventually("stalled readers are closed", closes).await.unwrap();
 }

@@ -4,33 +4,58 @@
 //! environment variables into the file. These functions leave every other byte as it is.
 
 use super::file::{Document, SECTIONS};
-use super::json::{self, Kind};
+use super::json::{self, Json, Kind};
+
+const CONNECTOR: &str = "ipfs_connector";
 
 /// Returns the text of `service.json` with `ipfs_connector.embedded.storage_max_bytes` set to `bytes`. Returns `None` if
 /// the text has no such section, or if its configuration comes from a `source` URL.
 pub fn with_storage_limit(text: &str, bytes: u64) -> Option<String> {
-    const KEY: &str = "storage_max_bytes";
     let json = json::parse(text).ok()?;
-    let document = Document::new(&json).ok().filter(|document| document.source.is_empty())?;
-    let section = SECTIONS.iter().position(|name| *name == "ipfs_connector")?;
-    let embedded = document.component(section, "embedded")?;
-    let Kind::Object(entries) = &embedded.kind else { return None };
-    // Of duplicate keys, the last one counts.
-    let (old, new) = match entries.iter().rev().find(|(name, _)| name.eq_ignore_ascii_case(KEY)) {
-        Some((_, value)) => (value.raw, bytes.to_string()),
-        None => {
-            let comma = if entries.is_empty() { "" } else { "," };
-            (embedded.raw.get(..1)?, format!("{{\"{KEY}\": {bytes}{comma}"))
-        }
-    };
+    let section = SECTIONS.iter().position(|name| *name == CONNECTOR)?;
+    Document::new(&json).ok()?.component(section, "embedded")?;
+    with_connector_value(text, "embedded", "storage_max_bytes", &bytes.to_string())
+}
+
+/// Returns the text of `service.json` with a key of a component of `ipfs_connector` set to the JSON text `value`. A
+/// missing component is added. Returns `None` if the configuration comes from a `source` URL.
+pub fn with_connector_value(text: &str, component: &str, key: &str, value: &str) -> Option<String> {
+    let json = json::parse(text).ok()?;
+    Document::new(&json).ok().filter(|document| document.source.is_empty())?;
+    let (old, new) = replacement(&json, &[CONNECTOR, component, key], value)?;
     // `old` is a slice of `text`.
     let start = old.as_ptr().addr().checked_sub(text.as_ptr().addr())?;
     Some([text.get(..start)?, &new, text.get(start + old.len()..)?].concat())
 }
 
+/// Returns the piece of `json` that must be replaced to set the value at `path`, and its replacement.
+fn replacement<'a>(json: &'a Json<'a>, path: &[&str], value: &str) -> Option<(&'a str, String)> {
+    let nested = |path: &[&str]| {
+        path.iter().rev().fold(value.to_owned(), |inner, key| format!("{{\"{key}\": {inner}}}"))
+    };
+    let (Some((key, rest)), Kind::Object(entries)) = (path.split_first(), &json.kind) else {
+        return Some((json.raw, nested(path)));
+    };
+    // Of duplicate keys, the last one counts.
+    match entries.iter().rev().find(|(name, _)| name.eq_ignore_ascii_case(key)) {
+        Some((_, inner)) => replacement(inner, rest, value),
+        None => {
+            let comma = if entries.is_empty() { "" } else { "," };
+            Some((json.raw.get(..1)?, format!("{{\"{key}\": {}{comma}", nested(rest))))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn missing_component_is_added() {
+        let changed =
+            with_connector_value(r#"{"ipfs_connector": {"x": 1}}"#, "network", "routing_api", "true");
+        assert_eq!(changed.unwrap(), r#"{"ipfs_connector": {"network": {"routing_api": true},"x": 1}}"#);
+    }
 
     #[test]
     fn only_the_storage_limit_changes() {

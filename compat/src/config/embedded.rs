@@ -15,8 +15,13 @@ use super::provide::ProvideStrategy;
 use super::section::{Component, default_addr, require};
 use crate::types::Multiaddr;
 
-/// Default bootstrap nodes of the public IPFS network. (Kubo: `config.DefaultBootstrapAddresses`)
-const BOOTSTRAP: [&str; 6] = [
+/// Default bootstrap nodes of the public IPFS network. The IPNI team runs the first four (ipni/terraform-deployments,
+/// `dns.tf` of ipni.io). The others are Kubo's `config.DefaultBootstrapAddresses`, with the same four under older names.
+const BOOTSTRAP: [&str; 10] = [
+    "/dnsaddr/bootstrap.ipni.io/p2p/QmNnooDu7bfjPFoTZYxMNLWUQJyrVwtbZg5gBMjTezGAJN",
+    "/dnsaddr/bootstrap.ipni.io/p2p/QmQCU2EcMqAqQPR2i9bChDtGNJchTbq5TbXJJ16u19uLTa",
+    "/dnsaddr/bootstrap.ipni.io/p2p/QmbLHAnMoJPWSCR5Zhtx6BHJX9KiKNN6tpvbUcqanj75Nb",
+    "/dnsaddr/bootstrap.ipni.io/p2p/QmcZf59bWwK5XFi76CZX8cbJ4BhTzzA3gU1ZjYZcYW3dwt",
     "/dnsaddr/bootstrap.libp2p.io/p2p/QmNnooDu7bfjPFoTZYxMNLWUQJyrVwtbZg5gBMjTezGAJN",
     "/dnsaddr/bootstrap.libp2p.io/p2p/QmQCU2EcMqAqQPR2i9bChDtGNJchTbq5TbXJJ16u19uLTa",
     "/dnsaddr/bootstrap.libp2p.io/p2p/QmbLHAnMoJPWSCR5Zhtx6BHJX9KiKNN6tpvbUcqanj75Nb",
@@ -118,7 +123,8 @@ impl Embedded {
 fn is_default_bootstrap_node(addr: &Multiaddr) -> bool {
     let text = addr.to_string();
     let mut ids = BOOTSTRAP.iter().filter_map(|known| known.rsplit('/').next());
-    text == "/dnsaddr/bootstrap.libp2p.io" || ids.any(|id| text.ends_with(id))
+    matches!(&*text, "/dnsaddr/bootstrap.libp2p.io" | "/dnsaddr/bootstrap.ipni.io")
+        || ids.any(|id| text.ends_with(id))
 }
 
 /// The codec of `provide_strategy`: words joined by `+`.

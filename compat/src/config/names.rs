@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Embedded;
-use super::declare::{NonEmpty, Plain, section};
+use super::declare::{AddrList, NonEmpty, Plain, section};
 use super::section::{Component, require};
 use crate::go::time::Duration;
-use crate::types::check_published_name;
+use crate::types::{Multiaddr, check_published_name};
 
 /// Maximum length of a domain name and of one of its labels. See RFC 1035, section 2.3.4.
 const MAX_HOST_BYTES: usize = 253;
@@ -20,6 +20,9 @@ section! {
     Names, NamesTable = "names.jsonConfig" {
         /// Host names, each with the published name that the embedded node's gateway serves there. Default empty.
         pub hosts: BTreeMap<String, String> = BTreeMap::new() => "Hosts" Plain unless_default;
+        /// Addresses at which the embedded node serves these hosts and nothing else. Default empty.
+        pub listen_multiaddress: Vec<Multiaddr> = Vec::new()
+            => "ListenMultiaddress" AddrList("error parsing names.listen_multiaddress") unless_default;
         /// Published names, each with the key in the IPFS daemon's keystore whose IPNS record follows it. Default empty.
         pub ipns_keys: BTreeMap<String, String> = BTreeMap::new() => "IPNSKeys" Plain unless_default;
         /// How long resolvers may cache these records. Default 1 minute, at most 24 hours.
@@ -44,7 +47,7 @@ impl Names {
 }
 
 /// Returns whether a text is a domain of at least two labels. An IP address is not.
-fn is_domain(host: &str) -> bool {
+pub fn is_domain(host: &str) -> bool {
     let is_label = |label: &str| {
         (1..=MAX_LABEL_BYTES).contains(&label.len())
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
@@ -75,6 +78,10 @@ impl Component for Names {
             require(hosts.insert(host.to_ascii_lowercase()), &format!("names.hosts lists {host:?} twice"))?;
             check_published_name(name).map_err(|cause| format!("names.hosts: {host:?}: {cause}"))?;
         }
+        require(
+            self.listen_multiaddress.is_empty() || !self.hosts.is_empty(),
+            "names.listen_multiaddress is set, but names.hosts is empty, so the listener would serve nothing",
+        )?;
         let mut keys = BTreeMap::new();
         for (name, key) in &self.ipns_keys {
             check_published_name(name).map_err(|cause| format!("names.ipns_keys: {cause}"))?;

@@ -7,6 +7,7 @@
 mod blockstore;
 mod demo;
 mod doctor;
+mod domain;
 mod help;
 mod init;
 mod invitation;
@@ -221,6 +222,11 @@ pub(super) fn app(folder: &Path) -> App {
                     Flag::string(
                         "storage",
                         "storage `LIMIT` of the embedded node, such as 500GB, 2TiB or 80% of the disk",
+                        "",
+                    ),
+                    Flag::string(
+                        "domain",
+                        "serve the public under the host `NAME`, and print a Caddyfile for it",
                         "",
                     ),
                     Flag::string(

@@ -1,6 +1,6 @@
 //! The `up` command: writes the recommended configuration if there is none, and runs the peer.
 //!
-//! Only `--storage` changes an existing configuration. `up` refuses to start if another flag or its token contradicts
+//! Only `--storage` and `--domain` change an existing configuration. `up` refuses to start if another flag or its token contradicts
 //! the configuration, and checks a new configuration in the same way before it saves it.
 
 use std::io::Read as _;
@@ -12,6 +12,7 @@ use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr};
 use libp2p::multiaddr::Protocol;
 use node::swarm_key;
 
+use super::domain::Domain;
 use super::invitation::{self, Invitation, consensus_name, parse_consensus};
 use super::invite::is_host_name;
 use super::run::check_sections;
@@ -36,6 +37,7 @@ struct Request {
     is_private: Option<bool>,
     replication: Option<(i64, i64)>,
     storage: Option<StorageLimit>,
+    domain: Option<Domain>,
 }
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
@@ -70,6 +72,9 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
         let notice =
             storage::change(&mut config, &context.service_json(), bytes).map_err(failed(OPERATION))?;
         print(&notice.unwrap_or_default());
+    }
+    if let Some(domain) = &request.domain {
+        print(&domain.apply(&mut config, &context.service_json(), &context.env).map_err(failed(OPERATION))?);
     }
     print(&summary(&config, identity.id, key.is_some(), request.invitation.as_ref()));
     let args = RunArgs {
@@ -203,6 +208,7 @@ impl Request {
             is_private: flags.is_set("private").then(|| flags.bool("private")),
             replication,
             storage,
+            domain: given("domain").map(Domain::parse).transpose()?,
         })
     }
 
@@ -255,6 +261,9 @@ impl Request {
                 "--storage needs the embedded node; the limit of a Kubo daemon is its own Datastore.StorageMax"
                     .to_owned(),
             );
+        }
+        if self.domain.is_some() && (has_key || !config.embedded.present) {
+            conflicts.push("--domain needs an embedded node that is on the public IPFS network".to_owned());
         }
         if let Some((min, max)) = self.replication.filter(|wanted| *wanted != factors(config)) {
             let (own_min, own_max) = factors(config);

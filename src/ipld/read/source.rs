@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::Error;
-use super::path::Path;
+use super::path::{Namespace, Path, Resolved};
 
 /// Size of the largest input that is decoded, hashed or compressed directly on an async runtime thread.
 const MAX_INLINE_BYTES: usize = 32 << 10;
@@ -41,6 +41,12 @@ pub trait Filter: Send + Sync {
 
     /// Checks a relative path below the requested content.
     fn check_below(&self, relative: &[u8]) -> Result<(), Error>;
+
+    /// Checks the next entry of a depth-first traversal by its relative path, and by its path below each directory
+    /// above it.
+    fn check_entry(&self, relative: &[u8], _cid: &Cid) -> Result<(), Error> {
+        self.check_below(relative)
+    }
 }
 
 /// Creates the filter of a request.
@@ -113,6 +119,26 @@ impl Source {
     /// Fails if the filter denies a path that leads to the requested content.
     pub fn enter(&self, path: &Path) -> Result<(), Error> {
         self.filter().map_or(Ok(()), |filter| filter.enter(path))
+    }
+
+    /// Like [`Self::enter`], for the other paths that resolving `path` has revealed: one from each directory on the way.
+    pub async fn enter_resolved(&self, path: &Path, resolved: &Resolved) -> Result<(), Error> {
+        let (Some(filter), Path::Immutable { segments, .. }) = (self.filter(), path) else { return Ok(()) };
+        let below = |root: Cid, segments: &[String]| Path::Immutable {
+            namespace: Namespace::Ipfs,
+            root,
+            inlined: None,
+            segments: segments.to_vec(),
+        };
+        // The rest of the path is known only if each segment is one link.
+        if resolved.roots.len() == segments.len() + 1 {
+            for (at, cid) in resolved.roots.iter().enumerate().skip(1) {
+                filter.enter(&below(*cid, &segments[at..]))?;
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+        filter.check_block(&resolved.cid)?;
+        filter.enter(&below(resolved.cid, &[]))
     }
 
     /// Returns a clone of the source that records the CID of each requested block, or one that does not.

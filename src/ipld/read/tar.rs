@@ -112,7 +112,7 @@ impl State {
         };
         // The first segment is the name of the archive's root.
         if let (Some(filter), Some(at)) = (self.source.filter(), path.iter().position(|byte| *byte == b'/')) {
-            filter.check_below(&path[at + 1..])?;
+            filter.check_entry(&path[at + 1..], &cid)?;
         }
         let entry = unixfs::stat(&self.source, cid).await?;
         self.check(&entry, &path)

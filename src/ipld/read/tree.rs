@@ -131,7 +131,7 @@ impl Tree {
         if let Some(filter) =
             self.walk.source.filter().filter(|_| step.entry.is_some() && !self.path.is_empty())
         {
-            filter.check_below(&self.path)?;
+            filter.check_entry(&self.path, &step.cid)?;
         }
         match step.inlined.clone() {
             Some(block) => self.accept(step, block).await,

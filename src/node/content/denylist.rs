@@ -6,8 +6,9 @@
 //! ```
 //!
 //! Invariants:
-//! - Pins are kept and replicated whatever the lists say. The RPC, fetching and Bitswap to members are not filtered.
-//! - The rules are replaced only if all lists are valid.
+//! - Pins are kept and replicated whatever the lists say. Fetching, Bitswap to members and the RPC's block commands
+//!   are not filtered.
+//! - The rules are replaced only if all lists can be read. An invalid line is reported, and affects no other line.
 
 mod files;
 mod filter;
@@ -34,6 +35,8 @@ use crate::{Error, blocking};
 pub(crate) struct Denylist {
     /// The lock is never held across an await.
     rules: RwLock<Arc<Rules>>,
+    /// Which parts of the lists are not in force. The lock is never held across an await.
+    fault: RwLock<String>,
     members: OnceLock<Members>,
     paths: Arc<[PathBuf]>,
     /// The files as they were at the start.
@@ -49,8 +52,9 @@ impl Denylist {
         let paths: Arc<[PathBuf]> = paths.iter().map(|path| config_dir.join(path)).collect();
         let opened = blocking(move || {
             let first_snapshot = files::scan(&paths)?;
-            let rules = RwLock::new(Arc::new(files::load(&first_snapshot)?));
-            Ok(Some(Arc::new(Self { rules, members: OnceLock::new(), paths, first_snapshot })))
+            let (rules, fault) = files::load(&first_snapshot)?;
+            let (rules, fault) = (RwLock::new(Arc::new(rules)), RwLock::new(fault));
+            Ok(Some(Arc::new(Self { rules, fault, members: OnceLock::new(), paths, first_snapshot })))
         });
         opened.await.map_err(|cause| Error::Start(format!("network.denylists: {cause}")))
     }
@@ -71,6 +75,11 @@ impl Denylist {
         Arc::new(Filter::new(Arc::clone(self)))
     }
 
+    /// Says which parts of the lists are not in force. Empty if all are.
+    pub(crate) fn fault(&self) -> String {
+        self.fault.read().clone()
+    }
+
     fn verdict(&self, root: &Root, path: &[u8]) -> Verdict {
         let rules = Arc::clone(&self.rules.read());
         rules.verdict(root, path)
@@ -81,9 +90,19 @@ impl Denylist {
     }
 }
 
-/// Fails if a node with the denylists at `paths`, which are relative to `config_dir`, would not start.
+/// Fails if the denylists at `paths`, which are relative to `config_dir`, cannot be read or have an invalid line.
 pub async fn check_denylists(config_dir: &Path, paths: &[String]) -> Result<(), Error> {
-    Denylist::open(config_dir, paths).await.map(drop)
+    let fault = Denylist::open(config_dir, paths).await?.map(|denylist| denylist.fault());
+    fault.filter(|fault| !fault.is_empty()).map_or(Ok(()), |fault| Err(Error::message(fault)))
+}
+
+/// Returns the lists in `directory` that `paths` do not include. Performs blocking I/O.
+pub fn unread_denylists(config_dir: &Path, paths: &[String], directory: &Path) -> Vec<PathBuf> {
+    let scanned = paths.iter().filter_map(|path| files::scan(&[config_dir.join(path)]).ok());
+    let read: Vec<PathBuf> = scanned.flatten().filter_map(|(file, _)| file.canonicalize().ok()).collect();
+    let mut lists = files::lists_in(directory).unwrap_or_default();
+    lists.retain(|list| list.canonicalize().is_ok_and(|list| !read.contains(&list)));
+    lists
 }
 
 /// The blocks that Bitswap serves.

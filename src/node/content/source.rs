@@ -103,6 +103,15 @@ impl Source {
         Ok(Resolved { max_age, ..path::resolve(self, &path).await? })
     }
 
+    /// Like [`Self::resolve`], for the content that a request reads. The filter sees every path that leads to it.
+    pub(crate) async fn open(&self, path: &Path) -> Result<Resolved, Error> {
+        let (path, max_age) = self.follow(path.clone()).await?;
+        self.enter(&path)?;
+        let resolved = path::resolve(self, &path).await?;
+        self.enter_resolved(&path, &resolved).await?;
+        Ok(Resolved { max_age, ..resolved })
+    }
+
     /// Resolves the name at the start of a mutable path. Returns the immutable path and how long it may be cached.
     pub(crate) async fn follow(&self, path: Path) -> Result<(Path, Option<Duration>), Error> {
         let Path::Mutable { name, segments } = path else { return Ok((path, None)) };

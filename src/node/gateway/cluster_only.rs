@@ -21,7 +21,7 @@ pub(super) fn source(core: &Core, is_offline: bool) -> Source {
     }
     let session = (!is_offline).then(|| {
         let members = core.cluster.members().into_iter().map(|member| member.node.peer).collect();
-        core.fetcher.session().for_reading().limited_to(members)
+        core.fetcher.session().for_gateway().limited_to(members)
     });
     Source::new(core.repo.clone(), session, Some((names(core), is_offline)))
         .within(Scope::new(core.content.clone(), is_offline))

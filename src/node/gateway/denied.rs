@@ -26,18 +26,8 @@ pub(super) async fn check(
 ) -> Result<(), Error> {
     let Some(filter) = source.filter() else { return Ok(()) };
     let source = source.unrecorded();
-    // If each segment is one link, the rest of the path is also a path below each directory on the way.
-    if let Path::Immutable { segments, .. } = path
-        && resolved.roots.len() == segments.len() + 1
-    {
-        for (at, cid) in resolved.roots.iter().enumerate().skip(1) {
-            filter.check_path(cid, &segments[at..])?;
-            tokio::task::coop::consume_budget().await;
-        }
-    }
-    filter.check_block(&resolved.cid)?;
+    source.enter_resolved(path, resolved).await?;
     let mut target = resolved.cid;
-    filter.enter(&below(target, &[]))?;
     if matches!(request.format, None | Some(Format::Json | Format::Cbor))
         && target.codec() == ipld::DAG_PB
         && resolved.remainder.is_empty()

@@ -5,6 +5,7 @@ use futures::TryStreamExt as _;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue, LAST_MODIFIED};
 use ipld::read::unixfs::{self, Entry};
 
+use super::budget::SHORT_BYTES;
 use super::headers::Disposition;
 use super::ranges::{self, ByteRange};
 use super::response::{GatewayError, prefetched_body};
@@ -12,6 +13,7 @@ use super::{ContentRequest, media_type, sniff};
 use crate::content::source::Source;
 
 /// Serves a file. The extension of `name` determines the media type, unless the `filename` parameter overrides it.
+/// It cannot on a site, where a link could otherwise turn any file into a page of that origin.
 pub(super) async fn serve(
     source: &Source,
     entry: &Entry,
@@ -24,7 +26,9 @@ pub(super) async fn serve(
     };
     let filename = request.filename();
     let filename = filename.as_str();
-    let name = if filename.is_empty() { name } else { filename };
+    let name = if filename.is_empty() || request.is_site { name } else { filename };
+    // The blocks at both ends of a range are read whole.
+    request.reserve((part.range.end - part.range.start).saturating_add(SHORT_BYTES).min(entry.size)).await?;
     let kind = match media_type::by_name(name) {
         Some(kind) => Some(kind),
         // The start of the file is not fetched just to sniff its type, because it may be unavailable on the network.

@@ -13,6 +13,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use cluster_compat::access::is_host_well_formed;
 use cluster_compat::config::PublicGateway;
 use cluster_compat::go::query::path_escape;
 use cluster_compat::types::{Cid, parse_cid};
@@ -82,7 +83,6 @@ impl Hosts {
         path: &str,
     ) -> Result<Route, GatewayError> {
         let (host, path) = (host_of(head), &*without_parents(path));
-        check_host(&host).map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))?;
         let website = |host: &str, allows_deserialized| Route::Content {
             path: format!("/ipns/{}{path}", without_port(host)),
             origin: Origin::Website(host.to_owned()),
@@ -222,12 +222,21 @@ fn host_of(head: &Parts) -> String {
     text("x-forwarded-host").or_else(requested).unwrap_or_default()
 }
 
-/// Rejects a host that is too long, or that would point to another host inside a URL, like `localhost:@example.com`.
+/// Rejects a request that names a malformed host anywhere. Every request must pass this before it is routed.
+pub(super) fn check_request(head: &Parts) -> Result<(), GatewayError> {
+    let headers = ["host", "x-forwarded-host"].into_iter().flat_map(|name| head.headers.get_all(name));
+    let target = head.uri.authority().map(|authority| authority.as_str().as_bytes());
+    let mut hosts = headers.map(|value| value.as_bytes()).chain(target);
+    let checked = hosts.try_for_each(|host| check_host(String::from_utf8_lossy(host).trim_ascii()));
+    checked.map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))
+}
+
+/// Rejects a host that is too long or malformed. An HTTP/1.0 client may send none.
 fn check_host(host: &str) -> Result<(), String> {
     if host.len() > MAX_HOST_BYTES {
         return Err(format!("the host has {} bytes, the limit is {MAX_HOST_BYTES}", host.len()));
     }
-    if host.contains(['/', '\\', '@', '?', '#']) {
+    if !host.is_empty() && !is_host_well_formed(host) {
         return Err(format!("{host:?} is not a host name"));
     }
     Ok(())

@@ -14,7 +14,7 @@ use ipld::read::path::{self, Namespace, Path, Resolved};
 use ipld::read::unixfs::{self, Entry, EntryKind};
 
 use super::response::{GatewayError, redirect};
-use super::{ContentRequest, file, headers, pages};
+use super::{ContentRequest, MARKUP_FACTOR, file, headers, pages};
 use crate::Error;
 use crate::content::source::Source;
 
@@ -68,7 +68,10 @@ pub(super) async fn serve(
     }
     let mut response = match request.is_head {
         true => respond::empty(StatusCode::OK),
-        false => pages::response(page(source, entry, request).await?),
+        false => {
+            request.reserve(source.size(entry.cid).await?.saturating_mul(MARKUP_FACTOR)).await?;
+            pages::response(page(source, entry, request).await?)
+        }
     };
     if request.is_head {
         let html = HeaderValue::from_static("text/html; charset=utf-8");

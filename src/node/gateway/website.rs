@@ -8,12 +8,12 @@ use futures::TryStreamExt as _;
 use http::StatusCode;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderValue};
 use ipld::read::path::{self, Path};
+use ipld::read::redirects::{self, Rule};
 use ipld::read::unixfs::{self, EntryKind};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
-use super::redirects::{self, Rule};
 use super::response::{GatewayError, prefetched_body, redirect};
-use super::{ContentRequest, denied, headers};
+use super::{ContentRequest, denied, headers, media_type};
 use crate::content::source::Source;
 use crate::{Error, blocking};
 
@@ -27,7 +27,8 @@ pub(super) enum Fallback {
     Response(Response),
 }
 
-/// Applies the website's `_redirects` file to a `path` that does not exist. Returns `None` if no rule matches.
+/// Applies the website's `_redirects` file to a `path` that does not exist. If no rule matches, a published site may
+/// still have a `404.html`.
 pub(super) async fn fallback(
     source: &Source,
     path: &Path,
@@ -39,12 +40,32 @@ pub(super) async fn fallback(
         message: format!("trouble processing _redirects file of {}: {}", request.text, error.message),
         ..error
     })?;
-    let Some((status, to)) = found else { return Ok(None) };
+    let Some((status, to)) = found else { return not_found_page(source, path, request).await };
     Ok(Some(match status {
         200 => Fallback::Path(website_path(path, &to)?),
         300..400 => Fallback::Response(redirect_with_query(status, &to, request)?),
         _ => Fallback::Response(error_page(source, &website_path(path, &to)?, status, request).await?),
     }))
+}
+
+async fn not_found_page(
+    source: &Source,
+    website: &Path,
+    request: &ContentRequest<'_>,
+) -> Result<Option<Fallback>, GatewayError> {
+    if !request.is_site {
+        return Ok(None);
+    }
+    let page = website_path(website, "/404.html")?;
+    let entry = match source.resolve(&page).await {
+        Ok(found) => unixfs::stat(source, found.cid).await?,
+        Err(Error::NoPath(_)) => return Ok(None),
+        Err(cause) => return Err(cause.into()),
+    };
+    if entry.kind != EntryKind::File {
+        return Ok(None);
+    }
+    Ok(Some(Fallback::Response(error_page(source, &page, 404, request).await?)))
 }
 
 /// Returns the status and target of the first `_redirects` rule that matches a path.
@@ -127,6 +148,7 @@ async fn error_page(
         let message = format!("could not convert node for {status} page to file");
         return Err(GatewayError::new(StatusCode::INTERNAL_SERVER_ERROR, message));
     }
+    request.reserve(entry.size).await?;
     let body = match request.is_head {
         true => Body::empty(),
         false => prefetched_body(unixfs::bytes(source.reader(), entry.cid, 0..entry.size), 1).await?,
@@ -135,7 +157,9 @@ async fn error_page(
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::NOT_FOUND);
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, entry.size.into());
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html"));
+    let kind = media_type::by_name(headers::file_name(&path.to_string())).filter(|_| request.is_site);
+    let kind = kind.and_then(|kind| HeaderValue::try_from(kind).ok());
+    headers.insert(CONTENT_TYPE, kind.unwrap_or(HeaderValue::from_static("text/html")));
     if let Ok(etag) = HeaderValue::from_str(&headers::etag(&entry.cid, None)) {
         headers.insert(ETAG, etag);
     }

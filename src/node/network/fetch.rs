@@ -11,6 +11,7 @@
 //! - A session uses the transport that delivered its last block. It adds the other one only if that fails or stalls.
 //! - Requests in flight are bounded by their estimated size, so thousands of small blocks or dozens of large blocks are
 //!   fetched concurrently. A stalled session takes nothing from the other sessions' budget.
+//! - The gateway's sessions have their own budget and their own searches, so strangers cannot delay replication.
 //! - A session that is limited to certain peers uses only Bitswap, asks no other peer, and does not search.
 //! - Dropping a fetch future cancels its requests.
 //! - Fetches have no timeout. The caller must apply one.
@@ -34,6 +35,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 use self::gateways::{Gateway, Miss};
+pub(crate) use self::gateways::{download_once, is_http};
 pub(crate) use self::search::Searcher;
 pub use self::search::router_lists;
 use self::writer::{Put, WriteQueue};
@@ -43,6 +45,9 @@ use crate::Error;
 /// Budget for the estimated size of the requested blocks. It applies to each session, and to all active sessions
 /// together.
 const MAX_IN_FLIGHT_KIB: usize = 64 << 10;
+
+/// Maximum number of blocks that the gateway waits for. It is half of the wants that a Bitswap peer accepts.
+const MAX_GATEWAY_WANTS: usize = 512;
 
 /// The block size that is assumed until the first block of a session arrives. It is the default chunk size of files.
 const INITIAL_ESTIMATE_KIB: u32 = 256;
@@ -72,6 +77,8 @@ pub(crate) struct Fetcher {
     pub(crate) searcher: Searcher,
     pub(crate) holders: OnceLock<Holders>,
     byte_budget: Semaphore,
+    gateway_byte_budget: Semaphore,
+    gateway_wants: Semaphore,
     writes: WriteQueue,
     /// A separate queue, because a batch is stored or refused as a whole.
     reserve_writes: WriteQueue,
@@ -89,6 +96,7 @@ pub(crate) struct Session {
     only: Option<Arc<[PeerId]>>,
     /// Whether the blocks are only passed on to a client, so that they need not be stored.
     is_for_reading: bool,
+    is_for_gateway: bool,
     uses_reserve: bool,
 }
 
@@ -116,7 +124,16 @@ impl Fetcher {
         let queue = |put: Put| WriteQueue::start(swarm.clone(), repo.clone(), put, tasks);
         let (writes, reserve_writes) = (queue(Repo::put), queue(Repo::put_from_reserve));
         let byte_budget = Semaphore::new(MAX_IN_FLIGHT_KIB);
-        Arc::new(Self { swarm, searcher, holders: OnceLock::new(), byte_budget, writes, reserve_writes })
+        Arc::new(Self {
+            swarm,
+            searcher,
+            holders: OnceLock::new(),
+            byte_budget,
+            gateway_byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
+            gateway_wants: Semaphore::new(MAX_GATEWAY_WANTS),
+            writes,
+            reserve_writes,
+        })
     }
 
     /// Starts a session, in which related blocks are fetched.
@@ -135,6 +152,7 @@ impl Fetcher {
             search_lock: Semaphore::new(1),
             only: None,
             is_for_reading: false,
+            is_for_gateway: false,
             uses_reserve: false,
         }
     }
@@ -175,7 +193,10 @@ impl Session {
         self.fetcher.swarm.check_verifiable(&cid).map_err(|cause| Error::message(cause.to_string()))?;
         let expected_kib = self.state.lock().expected_kib;
         let _own_budget = self.byte_budget.acquire_many(expected_kib).await.map_err(|_| Error::Stopped)?;
-        let shared_budget = self.fetcher.byte_budget.acquire_many(expected_kib).await;
+        let Fetcher { byte_budget, gateway_byte_budget, gateway_wants, .. } = &*self.fetcher;
+        let _want = if self.is_for_gateway { gateway_wants.acquire().await.ok() } else { None };
+        let shared_budget = if self.is_for_gateway { gateway_byte_budget } else { byte_budget };
+        let shared_budget = shared_budget.acquire_many(expected_kib).await;
         let mut shared_budget = Some(shared_budget.map_err(|_| Error::Stopped)?);
 
         let (root, gateway) = {
@@ -222,6 +243,11 @@ impl Session {
     /// Lets a new session return blocks that the node cannot store, so that a file may be larger than the node.
     pub(crate) fn for_reading(self) -> Self {
         Self { is_for_reading: true, ..self }
+    }
+
+    /// Like [`Self::for_reading`], for a request of the public.
+    pub(crate) fn for_gateway(self) -> Self {
+        Self { is_for_gateway: true, ..self.for_reading() }
     }
 
     async fn over_bitswap(
@@ -279,7 +305,7 @@ impl Session {
             if self.state.lock().active_at.elapsed() < STALL_AFTER {
                 self.stall().await;
             }
-            if let Some(fetched) = self.fetcher.searcher.search(cid, root).await {
+            if let Some(fetched) = self.fetcher.searcher.search(cid, root, self.is_for_gateway).await {
                 return fetched;
             }
             // During the backoff, Bitswap asks the newly connected providers for the block.

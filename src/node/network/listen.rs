@@ -1,6 +1,6 @@
 //! Chooses the node's listen addresses. If another program such as Kubo uses a configured port, the swarm and the
-//! gateway move to the next free port and log it. The RPC fails instead, because clients read its address from the
-//! configuration.
+//! gateway move to the next free port and log it. The RPC and the listener for sites fail instead, because their
+//! clients have the configured address.
 
 use cluster_compat::http::Error as HttpError;
 use cluster_compat::http::listen::Listener;
@@ -50,8 +50,8 @@ async fn gateway(configured: &Multiaddr) -> Result<Listener, Error> {
     Err(Error::Start(format!("{configured}: there is no free port")))
 }
 
-/// Binds the RPC's listeners at exactly the configured addresses.
-pub(crate) async fn apis(configured: &[Multiaddr]) -> Result<Vec<Listener>, Error> {
+/// Binds listeners at exactly the configured addresses.
+pub(crate) async fn exactly(configured: &[Multiaddr]) -> Result<Vec<Listener>, Error> {
     let mut listeners = Vec::new();
     for addr in configured {
         listeners.push(Listener::bind(addr).await.map_err(|cause| Error::Start(cause.to_string()))?);

@@ -34,7 +34,7 @@ const PREFETCH: usize = 16;
 
 /// Resolves a content path to a UnixFS entry. Fails if the path ends inside a block.
 async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
-    let resolved = source.resolve(&path::parse_arg(text)?).await?;
+    let resolved = source.open(&path::parse_arg(text)?).await?;
     if !resolved.remainder.is_empty() {
         return Err(Failure::new("got unixfs node with remaining path"));
     }
@@ -43,7 +43,7 @@ async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
 
 /// Handles the `cat` endpoint.
 pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.reading_source(call.is_offline());
+    let source = core.filtered_source(call.is_offline());
     let offset = call.number("offset").unwrap_or(0);
     if offset < 0 {
         return Err(Failure::new("cannot specify negative offset"));
@@ -98,7 +98,7 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
 
 /// Handles `get`, which returns a tar archive, a gzipped tar archive, or a single gzipped file.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.reading_source(call.is_offline());
+    let source = core.filtered_source(call.is_offline());
     let (archives, compresses) = (call.flag("archive"), call.flag("compress"));
     let level = call.number("compression-level").unwrap_or(if compresses { 6 } else { 0 });
     if compresses && !(1..=9).contains(&level) {

@@ -302,6 +302,11 @@ impl Cluster {
         self.inner.health.set_network_fault(Box::new(fault));
     }
 
+    /// Like [`Self::set_network_fault`], for the parts of the denylists that are not in force.
+    pub fn set_denylist_fault(&self, fault: impl Fn() -> String + Send + Sync + 'static) {
+        self.inner.health.set_denylist_fault(Box::new(fault));
+    }
+
     /// Returns a function that names the IPFS nodes of the other members to which a pin is allocated. The function does
     /// not keep the peer alive.
     pub fn holders(&self) -> impl Fn(&Cid) -> Vec<PeerId> + Send + Sync + use<> {

@@ -3,7 +3,7 @@
 //! A web page can point its own domain at this machine, and is then same-origin with the API. Its requests still carry
 //! that domain in the `Host` header. An IP address or `localhost` cannot be rebound, so these are always allowed.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use http::header::HOST;
@@ -37,10 +37,30 @@ pub fn requested_host(request: &Request) -> String {
     String::from_utf8_lossy(host.unwrap_or_default()).to_ascii_lowercase()
 }
 
+/// Returns whether a host is a name or an IP address, with or without a port. Servers disagree about what any other
+/// text means, so a reverse proxy could take it for another host than this peer does.
+pub fn is_host_well_formed(host: &str) -> bool {
+    let (name, port) = host.rsplit_once(':').filter(|_| !host.ends_with(']')).unwrap_or((host, ""));
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    };
+    let is_valid = match name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(address) => {
+            let (address, zone) = address.split_once('%').unwrap_or((address, "0"));
+            address.parse::<Ipv6Addr>().is_ok() && zone.split('.').all(is_label)
+        }
+        None => name.strip_suffix('.').unwrap_or(name).split('.').all(is_label),
+    };
+    is_valid && port.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 /// Checks a request's host against `allowed`. Both must be in lower case. An entry without a port matches every port.
 /// An empty host is allowed, because browsers always send one.
 pub fn is_host_allowed(host: &str, allowed: &[String]) -> bool {
-    let Ok(authority) = host.parse::<Authority>() else { return host.is_empty() };
+    let Some(authority) = host.parse::<Authority>().ok().filter(|_| is_host_well_formed(host)) else {
+        return host.is_empty();
+    };
     let name = authority.host().trim_end_matches('.');
     let matches = |entry: &String| {
         [name, host]
@@ -76,6 +96,19 @@ mod tests {
             ["xa.example", "a.example.evil.test", "xb.example", "c.example", "localhost.evil.test", "a b"]
         {
             assert!(!is_host_allowed(host, &allowed), "{host}");
+        }
+    }
+
+    #[test]
+    fn only_names_and_addresses_are_well_formed() {
+        for host in ["a", "A_b.example.:80", "10.0.0.1:1", "[::1]", "[::1]:9", "[fe80::1%25eth0]:9"] {
+            assert!(is_host_well_formed(host), "{host}");
+        }
+        for host in [
+            "", "a]", "[a", "[a]", "[a]:1", "a:1]", "a:b", "a:1:2", "[::1]a", ".a", "a..", "a,b", "a@b",
+            "\u{e9}",
+        ] {
+            assert!(!is_host_well_formed(host), "{host}");
         }
     }
 

@@ -14,7 +14,7 @@ use subtle::ConstantTimeEq as _;
 
 pub use self::commands::{command_scope, rpc_commands, rpc_permission, rpc_refusal};
 pub(crate) use self::hosts::host_layer;
-pub use self::hosts::{is_host_allowed, requested_host};
+pub use self::hosts::{is_host_allowed, is_host_well_formed, requested_host};
 pub(crate) use self::origins::{is_cross_origin, refuse_cross_origin_writes};
 pub(crate) use self::own::OwnRoutes;
 use super::auth::{self, Credentials, Document, User};

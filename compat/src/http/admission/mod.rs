@@ -69,7 +69,7 @@ impl Principal {
 }
 
 /// Wraps `handler`, which must come after authentication. `error` builds an error response in the format of the API.
-pub(crate) fn layer(
+pub fn layer(
     handler: Handler,
     admission: Option<Arc<Admission>>,
     error: impl Fn(StatusCode, &str) -> Response + Send + Sync + 'static,

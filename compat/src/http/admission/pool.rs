@@ -150,6 +150,13 @@ impl Pool {
 }
 
 impl Share {
+    /// Changes the share to `amount` units at once, even if the pool then holds more than its capacity.
+    pub fn resize(&self, amount: u64) {
+        if let Some((pool, ticket)) = &self.0 {
+            pool.0.lock().resize(*ticket, amount);
+        }
+    }
+
     pub(super) fn ticket_in(&self, pool: &Pool) -> Option<u64> {
         self.0.as_ref().filter(|(own, _)| Arc::ptr_eq(&own.0, &pool.0)).map(|(_, ticket)| *ticket)
     }
@@ -181,12 +188,19 @@ impl State {
     }
 
     fn raise(&mut self, ticket: u64, amount: u64) {
-        let amount = amount.min(self.capacity - self.headroom());
+        if self.holders.get(&ticket).is_some_and(|claim| claim.amount < amount) {
+            self.resize(ticket, amount);
+        }
+    }
+
+    fn resize(&mut self, ticket: u64, amount: u64) {
+        let amount = amount.clamp(1, self.capacity - self.headroom());
         let Some(claim) = self.holders.get_mut(&ticket) else { return };
-        let more = amount.saturating_sub(claim.amount);
-        claim.amount += more;
-        self.used += more;
-        self.accounts.entry(claim.principal.clone()).or_default().used += more;
+        let before = std::mem::replace(&mut claim.amount, amount);
+        let account = self.accounts.entry(claim.principal.clone()).or_default();
+        account.used = account.used - before + amount;
+        self.used = self.used - before + amount;
+        self.admit_waiting();
     }
 
     /// Removes a request, whether it is admitted or still waits.

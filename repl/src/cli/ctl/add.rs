@@ -92,6 +92,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     // add.
     let mut awaited: Vec<Cid> = Vec::new();
     let mut result = Ok(());
+    let tally = std::sync::Arc::clone(&files.tally);
     let mut outputs = request.client.add(&query, Box::new(files));
     while let Some(item) = outputs.next().await {
         match item {
@@ -121,6 +122,9 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         bar.finish_and_clear();
     }
     result?;
+    if let Some(note) = tally.lock().hidden_note() {
+        output.note(&note);
+    }
     if let Some(root) = buffered.last().filter(|_| !params.shard && !params.local) {
         let wanted = params.options.user_allocations.as_deref();
         super::peer_names::warn_unallocated(wanted, &root.output.allocations, output);

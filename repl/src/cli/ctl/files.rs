@@ -5,6 +5,7 @@ use std::fs::Metadata;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -13,6 +14,7 @@ use cluster_compat::go::system::error_text;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use indicatif::{ProgressBar, ProgressStyle};
+use parking_lot::Mutex;
 use tokio::fs::File;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
@@ -27,6 +29,9 @@ const READ_BYTES: usize = 256 * 1024;
 
 /// Maximum number of files and directories that are scanned to compute the total for the progress bar.
 const MAX_SCANNED: usize = 100_000;
+
+/// Maximum number of skipped hidden files that are named.
+const MAX_NAMED: usize = 10;
 
 /// Progress bar template for the time after the last byte is sent, while the peer still writes blocks.
 const SENT_TEMPLATE: &str = "{spinner} {bytes} sent, waiting for the peer, {elapsed}";
@@ -49,6 +54,35 @@ pub(super) struct Stdin {
     pub(super) reader: Box<dyn AsyncBufRead + Send + Unpin>,
 }
 
+/// What an upload has sent and skipped so far.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) n_files: u64,
+    pub(super) n_bytes: u64,
+    n_hidden: usize,
+    /// The first [`MAX_NAMED`] skipped paths. Those of `.well-known` come first, because sites need it.
+    hidden: Vec<String>,
+}
+
+impl Tally {
+    fn skip(&mut self, path: &[u8]) {
+        self.n_hidden += 1;
+        let at = if path.ends_with(b"/.well-known") { 0 } else { self.hidden.len() };
+        self.hidden.insert(at, format!("{:?}", String::from_utf8_lossy(path)));
+        self.hidden.truncate(MAX_NAMED);
+    }
+
+    /// Returns the sentences that name the skipped hidden files, if there are any.
+    pub(super) fn hidden_note(&self) -> Option<String> {
+        let more = match self.n_hidden - self.hidden.len() {
+            0 => String::new(),
+            n_more => format!(" and {n_more} more"),
+        };
+        let named = self.hidden.join(", ");
+        (self.n_hidden > 0).then(|| format!("Skipped hidden files: {named}{more}. --hidden includes them."))
+    }
+}
+
 /// An upload that opens and reads its sources lazily.
 pub(super) struct Files {
     options: FileOptions,
@@ -57,6 +91,8 @@ pub(super) struct Files {
     stdin: Stdin,
     current: Content,
     progress: Option<ProgressBar>,
+    /// The lock is never held across an await.
+    pub(super) tally: Arc<Mutex<Tally>>,
 }
 
 /// A source to upload. `name` is its path inside the upload.
@@ -100,7 +136,29 @@ impl Files {
             });
         }
         pending.reverse();
-        Ok(Self { options, pending, stdin, current: Content::None, progress: None })
+        Ok(Self { options, pending, stdin, current: Content::None, progress: None, tally: Arc::default() })
+    }
+
+    /// Replaces each argument that is a symbolic link by its target. Links inside directories stay links.
+    pub(super) fn follow_links(&mut self) -> Result<(), String> {
+        for source in &mut self.pending {
+            if let Source::Local { path, .. } = source
+                && path.is_symlink()
+            {
+                *path = std::fs::canonicalize(&*path).map_err(|error| {
+                    format!("cannot follow the link {}: {}", path.display(), error_text(&error))
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the path and the uploaded name of each argument that is a local file or directory.
+    pub(super) fn local_roots(&self) -> impl Iterator<Item = (&Path, &[u8])> {
+        self.pending.iter().filter_map(|source| match source {
+            Source::Local { path, name } => Some((path.as_path(), name.as_slice())),
+            Source::Web { .. } | Source::Stdin { .. } => None,
+        })
     }
 
     /// Returns the total size of the local files. Returns `None` if the upload includes a URL or standard input, or has
@@ -141,10 +199,12 @@ impl Files {
             let target = std::fs::read_link(&path).map_err(|error| io_error("readlink", &path, &error))?;
             EntryKind::Symlink(target.as_os_str().as_bytes().to_vec())
         } else if file_metadata.is_dir() {
-            let mut names =
-                list(&path, self.options.hidden).map_err(|error| io_error("open", &path, &error))?;
-            names.sort_by(|a, b| b.cmp(a));
-            self.pending.extend(names.into_iter().map(|entry| {
+            let mut names = list(&path, true).map_err(|error| io_error("open", &path, &error))?;
+            names.sort();
+            for hidden in names.extract_if(.., |entry| !self.options.hidden && is_hidden(entry)) {
+                self.tally.lock().skip(&[&name[..], b"/", hidden.as_bytes()].concat());
+            }
+            self.pending.extend(names.into_iter().rev().map(|entry| {
                 let name = [&name[..], b"/", entry.as_bytes()].concat();
                 Source::Local { path: path.join(entry), name }
             }));
@@ -152,6 +212,7 @@ impl Files {
         } else {
             let file = File::open(&path).await.map_err(|error| io_error("open", &path, &error))?;
             self.current = Content::File { file, path };
+            self.tally.lock().n_files += 1;
             EntryKind::File
         };
         Ok(Entry { path: name, kind, abspath: None })
@@ -181,10 +242,12 @@ impl Upload for Files {
             Some(Source::Local { path, name }) => self.open(path, name).await.map(Some),
             Some(Source::Web { url, name }) => {
                 self.current = Content::Web { url: url.clone() };
+                self.tally.lock().n_files += 1;
                 Ok(Some(Entry { path: name, kind: EntryKind::File, abspath: Some(url) }))
             }
             Some(Source::Stdin { name }) => {
                 self.current = Content::Stdin;
+                self.tally.lock().n_files += 1;
                 Ok(Some(Entry { path: name, kind: EntryKind::File, abspath: None }))
             }
         }
@@ -213,6 +276,7 @@ impl Upload for Files {
                 body.next().await.transpose().map_err(|error| api::Error::internal(web_error(url, &error)))?
             }
         };
+        self.tally.lock().n_bytes += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
         if let (Some(bar), Some(chunk)) = (&self.progress, &chunk) {
             bar.inc(chunk.len() as u64);
         }
@@ -255,8 +319,12 @@ fn file_metadata(path: &Path) -> Result<Metadata, String> {
 /// Returns the entry names of a directory, including dot files only if `hidden` is set.
 fn list(directory: &Path, hidden: bool) -> io::Result<Vec<OsString>> {
     let names = std::fs::read_dir(directory)?.map(|entry| entry.map(|entry| entry.file_name()));
-    let is_wanted = |name: &OsString| hidden || !name.as_bytes().starts_with(b".");
+    let is_wanted = |name: &OsString| hidden || !is_hidden(name);
     names.filter(|name| name.as_ref().map_or(true, is_wanted)).collect()
+}
+
+fn is_hidden(name: &OsStr) -> bool {
+    name.as_bytes().starts_with(b".")
 }
 
 /// Normalizes a path lexically, like Go's `filepath.Clean`.

@@ -1,10 +1,15 @@
 //! Published names: `publish`, `names ls`, `names rollback` and `names rm`.
 
+mod check;
+
+use std::ffi::OsString;
+use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::Upload;
+use cluster_compat::go::query::Query;
+use cluster_compat::go::size;
 use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{NameVersion, PublishedName, VersionState, check_published_name};
+use cluster_compat::types::{AddParams, NameVersion, PublishedName, VersionState, check_published_name};
 use tokio::io::BufReader;
 use tokio::time::{Instant, sleep};
 
@@ -47,6 +52,7 @@ pub(super) fn publish_command(add: Command) -> Command {
     let mut flags = vec![
         Flag::int("keep", "Versions to keep, including the current one. Default: as before, or 5", 0),
         Flag::string("cid", "Publish content that the cluster has or can fetch, in place of a path", ""),
+        Flag::bool("force", "Publish even if the build is empty or its _redirects is unusable"),
     ];
     flags.extend(wait_flags());
     let is_shared = |flag: &Flag| IMPORT_FLAGS.contains(&flag.name()) || PIN_FLAGS.contains(&flag.name());
@@ -60,6 +66,10 @@ Uploads a file or directory as \"add -r\" does. The name switches to the new ver
 when that has its minimum of replicas, even if this command has ended by then.
 Versions beyond --keep are released afterwards. Exit code 62 means that the wait
 timed out.
+
+A path that is a symbolic link is followed. /ipfs/CID and ipfs://CID stand for
+--cid. An empty build is refused, and so is a _redirects file that the gateway
+cannot use.
 ",
         flags,
     )
@@ -108,33 +118,108 @@ pub(super) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     if flags.is_set("keep") {
         query.set("keep", flags.int("keep").to_string());
     }
-    let mut bar = None;
-    let upload: Option<Box<dyn Upload>> = if paths.is_empty() {
-        if let Some(flag) = IMPORT_FLAGS.into_iter().find(|flag| flags.is_set(flag)) {
-            return Err(Failure::new("", format!("--{flag} applies to an upload, not to --cid")));
-        }
-        query.set("cid", cid(flags.string("cid"))?.to_string());
-        None
-    } else {
-        let options = FileOptions { recursive: true, hidden: params.hidden, no_copy: false };
-        let stdin = Stdin { name: None, reader: Box::new(BufReader::new(tokio::io::stdin())) };
-        let mut files = Files::new(paths, options, stdin).await.map_err(|error| Failure::new("", error))?;
-        if output.wants_progress() && !flags.bool("quieter") {
-            let bar = bar.insert(progress_bar(files.local_bytes()));
-            output.show_progress(bar);
-            files = files.with_progress(bar.clone());
-        }
-        Some(Box::new(files))
+    let given_cid = match paths {
+        [] => Some(flags.string("cid")),
+        [path] => path.to_str().filter(|text| without_scheme(text).is_some()),
+        _ => None,
     };
-    let version = request.client.publish_version(&name, &query, upload).await;
+    let (version, summary) = match given_cid {
+        Some(text) => publish_cid(request, output, &name, query, text).await?,
+        None => publish_files(request, output, &name, &query, &params, paths).await?,
+    };
+    let version = wait_for_switch(request, output, version).await?;
+    if flags.bool("quieter") {
+        return output.show(&OnlyCid(version));
+    }
+    output.show(&version)?;
+    if let Some(summary) = summary {
+        output.note(&summary);
+    }
+    Ok(())
+}
+
+/// Returns what follows `/ipfs/` or `ipfs://`, unless the text names a local file, as on a mounted `/ipfs`.
+fn without_scheme(text: &str) -> Option<&str> {
+    let rest = text.strip_prefix("/ipfs/").or_else(|| text.strip_prefix("ipfs://"))?;
+    std::fs::symlink_metadata(text).is_err().then(|| rest.trim_end_matches('/'))
+}
+
+/// Creates a version of content that needs no upload. Returns it with a sentence about its size, if that is known.
+async fn publish_cid(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+    name: &str,
+    mut query: Query,
+    text: &str,
+) -> Result<(NameVersion, Option<String>), Failure> {
+    if let Some(flag) = IMPORT_FLAGS.into_iter().find(|flag| request.flags.is_set(flag)) {
+        return Err(Failure::new("", format!("--{flag} applies to an upload, not to --cid")));
+    }
+    let root = without_scheme(text).unwrap_or(text);
+    if root.contains('/') {
+        return Err(Failure::new("", format!("{text:?} has a path; give the CID of that file or directory")));
+    }
+    let root = cid(root)?;
+    let checked = check::stored(&request.client, root).await;
+    if let Ok((_, fault)) = &checked {
+        refuse_unless_forced(request, output, fault.as_deref())?;
+    }
+    query.set("cid", root.to_string());
+    let version = request.client.publish_version(name, &query, None).await?;
+    if let Err(cause) = &checked {
+        output.note(&format!("The content of {root} was not checked: {cause}"));
+    }
+    Ok((version, checked.ok().map(|(n_bytes, _)| format!("Published {}.", size::bytes(n_bytes)))))
+}
+
+/// Uploads a version. Returns it with a sentence about its files.
+async fn publish_files(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+    name: &str,
+    query: &Query,
+    params: &AddParams,
+    paths: &[OsString],
+) -> Result<(NameVersion, Option<String>), Failure> {
+    let options = FileOptions { recursive: true, hidden: params.hidden, no_copy: false };
+    let stdin = Stdin { name: None, reader: Box::new(BufReader::new(tokio::io::stdin())) };
+    let mut files = Files::new(paths, options, stdin).await.map_err(|error| Failure::new("", error))?;
+    files.follow_links().map_err(|error| Failure::new("", error))?;
+    refuse_unless_forced(request, output, check::upload(&files, params.wrap_with_directory).as_deref())?;
+    let (tally, mut bar) = (Arc::clone(&files.tally), None);
+    if output.wants_progress() && !request.flags.bool("quieter") {
+        let bar = bar.insert(progress_bar(files.local_bytes()));
+        output.show_progress(bar);
+        files = files.with_progress(bar.clone());
+    }
+    let version = request.client.publish_version(name, query, Some(Box::new(files))).await;
     if let Some(bar) = bar {
         bar.finish_and_clear();
     }
-    let version = wait_for_switch(request, output, version?).await?;
-    match flags.bool("quieter") {
-        true => output.show(&OnlyCid(version)),
-        false => output.show(&version),
+    let (version, tally) = (version?, std::mem::take(&mut *tally.lock()));
+    if let Some(note) = tally.hidden_note() {
+        output.note(&note);
     }
+    let (n_files, size) = (tally.n_files, size::bytes(tally.n_bytes));
+    let summary = match n_files {
+        _ if request.flags.string("format") == "car" => format!("Published a CAR file of {size}, unchecked."),
+        1 => format!("Published 1 file, {size}."),
+        _ => format!("Published {n_files} files, {size}."),
+    };
+    Ok((version, Some(summary)))
+}
+
+fn refuse_unless_forced(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+    fault: Option<&str>,
+) -> Result<(), Failure> {
+    let Some(fault) = fault else { return Ok(()) };
+    if !request.flags.bool("force") {
+        return Err(Failure::new("", format!("{fault}. Nothing was published; --force publishes it anyway")));
+    }
+    output.note(&format!("Warning: {fault}."));
+    Ok(())
 }
 
 /// Runs the `names ls` command.

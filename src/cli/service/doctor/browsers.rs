@@ -94,7 +94,7 @@ fn check_headers(server: &str, api: &HttpApi) -> Option<Finding> {
     Some(Finding::warning(SUBJECT, format!("a configured header lets any web page read from {server}"), fix))
 }
 
-fn allows_strangers(origins: &[String]) -> bool {
+pub(super) fn allows_strangers(origins: &[String]) -> bool {
     let cors = Cors::new(&CorsOptions { allowed_origins: origins.to_vec(), ..CorsOptions::default() });
     STRANGERS.into_iter().any(|origin| cors.allows_origin(&HeaderValue::from_static(origin)))
 }

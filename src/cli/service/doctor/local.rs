@@ -33,14 +33,6 @@ const EARLIEST_TIME: Duration = Duration::from_secs(1_735_689_600);
 /// How far in the future a file's modification time may be.
 const MAX_FILE_SKEW: Duration = Duration::from_mins(5);
 
-/// Reports denylists that cannot be loaded.
-pub(super) async fn denylists(config: &Config) -> Option<Finding> {
-    let cause = node::check_denylists(&config.folder, &config.network.denylists).await.err()?;
-    let fix =
-        "Correct the list. Until then the peer does not start, and a running peer keeps its previous rules.";
-    Some(Finding::failure("denylist", cause.to_string(), fix))
-}
-
 /// Looks for risky settings in the configuration, which was loaded from `path`.
 pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
     let (cluster, rest, file) = (&config.cluster, &config.restapi, path.display());

@@ -1,6 +1,6 @@
 //! The `doctor` command: checks a running or stopped peer, and prints a fix for each problem.
 //!
-//! `local` checks this machine, `browsers` what web pages can read,
+//! `local` checks this machine, `browsers` what web pages can read, `denylists` whether those apply,
 //! `database` the peer's files, `go_data` those of a Go peer, `members` the other peers,
 //! `daemons` their IPFS daemons, `dht` the embedded node's connection to the public DHT, and `probe` one address. Only
 //! `database` takes the directory's lock. With `--cid`, `public` runs instead of these checks.
@@ -8,6 +8,7 @@
 mod browsers;
 mod daemons;
 mod database;
+mod denylists;
 mod dht;
 mod go_data;
 mod local;
@@ -123,7 +124,7 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
         return public::check(&config, cid, report).await;
     }
     report.add(local::configuration(&config, &path));
-    report.add(local::denylists(&config).await);
+    report.add(denylists::check(&config, &context.env).await);
     report.add(browsers::check(&config));
     let is_running = match Lock::is_held(&context.folder) {
         Ok(is_running) => is_running,

@@ -3,15 +3,25 @@
 use cluster_compat::config::{Config, Embedded};
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use futures::future::join_all;
+use libp2p::multiaddr::Protocol;
 use node::{ConnectivityStatus, DhtState, Visitor};
 
-use super::{Finding, Report, dht, local};
+use super::{Finding, Level, Report, browsers, dht, local};
 
 const OPEN_THE_PORT: &str = "Open the IPFS port (4001 by default, TCP and UDP) in all firewalls, and forward it on the \
     router. If the node does not detect its public address, set ipfs_connector.embedded.announce_multiaddress.";
 
 const CHECK_THE_NETWORK: &str = "Check this machine's internet access, DNS and outbound firewall, or add a reachable \
     node to ipfs_connector.embedded.bootstrap.";
+
+const OPEN_TO_BROWSERS: &str = "Run `ipfs-cluster-service up --domain NAME`, and install the Caddyfile that it prints. If you \
+    have done so, check the name's DNS record, port 443 and the proxy.";
+
+/// An address through which the block has arrived.
+struct Success<'a> {
+    addr: &'a Multiaddr,
+    n_bytes: usize,
+}
 
 /// Runs the steps until one fails in a way that makes the others pointless.
 pub(super) async fn check(config: &Config, cid: Cid, report: &mut Report) {
@@ -64,19 +74,39 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
     if addrs.is_empty() {
         addrs = visitor.find_peer(peer).await.map_err(no_dht)?.addrs;
     }
-    let connected = dial(&visitor, peer, &addrs, report).await?;
-    let n_bytes = connected.fetch(cid, peer).await.map_err(|cause| {
-        let fix = "Check that no denylist names the CID, read the peer's log, and run the check again.";
-        Finding::failure("fetch", format!("the block did not come from the node: {cause}"), fix)
-    })?;
-    report.add([
-        Finding::ok("fetch", format!("the node sent the block ({n_bytes} bytes), and it matches the CID")),
-        Finding::warning(
-            "limits",
-            "only this one block was fetched, and from the node's own machine, which may bypass a firewall or a NAT",
-            format!("To be sure, run `ipfs dag stat {cid}` on a machine in another network."),
-        ),
-    ]);
+    for mut addr in config
+        .embedded
+        .announce_multiaddress
+        .iter()
+        .chain(&config.network.append_announce_multiaddress)
+        .cloned()
+    {
+        if matches!(addr.iter().last(), Some(Protocol::P2p(_))) {
+            addr.pop();
+        }
+        if !addrs.contains(&addr) {
+            addrs.push(addr);
+        }
+    }
+    let successes = fetch_at_each(&visitor, cid, peer, &addrs, report).await;
+    let allows_pages = browsers::allows_strangers(&config.network.gateway_allowed_origins);
+    let verdicts = [for_nodes(&successes), for_browsers(&addrs, &successes, allows_pages)];
+    report.add(verdicts.map(|verdict| match verdict.level {
+        Level::Ok if record.n_naming == 0 => {
+            Finding::warning(verdict.subject, format!("{}, but cannot find it yet", verdict.text), "")
+        }
+        _ => verdict,
+    }));
+    if let Some(Success { n_bytes, .. }) = successes.first() {
+        report.add([
+            Finding::ok("fetch", format!("the node sent the block ({n_bytes} bytes), and it matches the CID")),
+            Finding::warning(
+                "limits",
+                "only this one block was fetched, and from the node's own machine, which may bypass a firewall or a NAT",
+                format!("To be sure, run `ipfs dag stat {cid}` on a machine in another network."),
+            ),
+        ]);
+    }
     Ok(())
 }
 
@@ -104,39 +134,116 @@ async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, Connectivit
     Ok((peer.ok_or_else(|| down("it reports no peer ID".to_owned()))?, status))
 }
 
-/// Dials each address separately, and returns a connected visitor. A direct connection is preferred.
-async fn dial(
+/// Fetches the block through each address separately, and returns the addresses that work.
+async fn fetch_at_each<'a>(
     visitor: &Visitor,
+    cid: Cid,
     peer: PeerId,
-    addrs: &[Multiaddr],
+    addrs: &'a [Multiaddr],
     report: &mut Report,
-) -> Result<Visitor, Finding> {
-    if addrs.is_empty() {
-        return Err(Finding::failure(
-            "address",
-            "the DHT knows no public address of the node",
-            OPEN_THE_PORT,
-        ));
-    }
-    let (mut direct, mut relayed) = (None, None);
-    for (addr, outcome) in addrs.iter().zip(join_all(addrs.iter().map(|addr| visitor.dial(peer, addr))).await)
-    {
-        let is_relayed = addr.protocol_stack().any(|name| name == "p2p-circuit");
+) -> Vec<Success<'a>> {
+    let outcomes = join_all(addrs.iter().map(|addr| visitor.fetch_at(cid, peer, addr))).await;
+    let mut successes = Vec::new();
+    for (addr, outcome) in addrs.iter().zip(outcomes) {
         report.add([match outcome {
-            Ok(visitor) => {
-                *(if is_relayed { &mut relayed } else { &mut direct }) = Some(visitor);
+            Some(Ok(n_bytes)) => {
+                successes.push(Success { addr, n_bytes });
                 Finding::ok("dial", format!("the node responds at {addr}"))
             }
-            Err(cause) => Finding::warning("dial", format!("no connection at {addr}: {cause}"), ""),
+            Some(Err(cause)) => Finding::warning("dial", format!("no block from {addr}: {cause}"), ""),
+            None => Finding::warning(
+                "dial",
+                format!("{addr} is announced, but the node has no such transport"),
+                "",
+            ),
         }]);
     }
-    if direct.is_none() && relayed.is_some() {
-        let text = "the node is reachable only through relays, so a transfer depends on hole punching";
-        report.add([Finding::warning("dial", text, OPEN_THE_PORT)]);
+    if addrs.is_empty() {
+        report.add([Finding::failure("address", "the DHT knows no public address of the node", "")]);
+    } else if successes.is_empty() {
+        let text = "the node responds at none of its public addresses with the block. Behind a NAT that does not loop \
+                    connections back (hairpinning), this also happens if the port is open to others";
+        report.add([Finding::failure(
+            "dial",
+            text,
+            "If a connection was made, check that no denylist names the CID.",
+        )]);
     }
-    direct.or(relayed).ok_or_else(|| {
-        let text = "the node responds at none of its public addresses. Behind a NAT that does not loop connections \
-                    back (hairpinning), this also happens if the port is open to others";
-        Finding::failure("dial", text, OPEN_THE_PORT)
-    })
+    successes
+}
+
+fn has_any(addr: &Multiaddr, protocols: &[&str]) -> bool {
+    addr.protocol_stack().any(|name| protocols.contains(&name))
+}
+
+fn is_relayed(addr: &Multiaddr) -> bool {
+    has_any(addr, &["p2p-circuit"])
+}
+
+fn is_http(addr: &Multiaddr) -> bool {
+    has_any(addr, &["http", "https"])
+}
+
+/// Returns whether a page that was loaded over HTTPS can download through an address.
+fn suits_browsers(addr: &Multiaddr) -> bool {
+    let is_web = is_http(addr) || has_any(addr, &["ws", "wss"]);
+    is_web && has_any(addr, &["tls", "https", "wss"]) && !is_relayed(addr)
+}
+
+fn for_nodes(successes: &[Success<'_>]) -> Finding {
+    let warn = |text| Finding::warning("nodes", text, OPEN_THE_PORT);
+    if successes.iter().any(|success| !is_relayed(success.addr) && !is_http(success.addr)) {
+        Finding::ok("nodes", "IPFS nodes can fetch the block")
+    } else if successes.iter().any(|success| is_http(success.addr)) {
+        warn("only IPFS nodes that use HTTP retrieval can fetch the block directly")
+    } else if successes.is_empty() {
+        Finding::failure("nodes", "IPFS nodes cannot fetch the block", OPEN_THE_PORT)
+    } else {
+        warn("the node is reachable only through relays, so a transfer depends on hole punching")
+    }
+}
+
+/// `allows_pages` says whether the gateway lets any web page read its responses.
+fn for_browsers(addrs: &[Multiaddr], successes: &[Success<'_>], allows_pages: bool) -> Finding {
+    let working: Vec<&Multiaddr> =
+        successes.iter().map(|success| success.addr).filter(|addr| suits_browsers(addr)).collect();
+    if working.iter().any(|addr| allows_pages || !is_http(addr)) {
+        Finding::ok("browsers", "browsers can fetch the block")
+    } else if !working.is_empty() {
+        let fix = "Set ipfs_connector.network.gateway_allowed_origins to [\"*\"], and restart the peer.";
+        Finding::failure(
+            "browsers",
+            "browsers cannot fetch the block: the gateway does not allow their origins",
+            fix,
+        )
+    } else if addrs.iter().any(suits_browsers) {
+        let text = "browsers cannot fetch the block: no announced HTTPS or secure WebSocket address works";
+        Finding::failure("browsers", text, OPEN_TO_BROWSERS)
+    } else {
+        let text = "browsers cannot fetch the block: the node announces no HTTPS or secure WebSocket address";
+        Finding::warning("browsers", text, OPEN_TO_BROWSERS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_and_browsers_get_separate_verdicts() {
+        let addrs: [Multiaddr; 3] =
+            ["/ip4/11.0.0.1/tcp/4001", "/dns4/a.example/tcp/443/https", "/dns4/a.example/tcp/443/tls/ws"]
+                .map(|addr| addr.parse().unwrap());
+        let levels = |n_announced: usize, working: &[usize], allows_pages| {
+            let successes: Vec<_> =
+                working.iter().map(|at| Success { addr: &addrs[*at], n_bytes: 1 }).collect();
+            (for_nodes(&successes).level, for_browsers(&addrs[..n_announced], &successes, allows_pages).level)
+        };
+        assert_eq!(levels(1, &[0], true), (Level::Ok, Level::Warning));
+        assert_eq!(levels(3, &[0], true), (Level::Ok, Level::Failure));
+        assert_eq!(levels(3, &[1], true), (Level::Warning, Level::Ok));
+        assert_eq!(levels(3, &[0, 1], false), (Level::Ok, Level::Failure));
+        assert_eq!(levels(3, &[2], false), (Level::Ok, Level::Ok));
+        assert_eq!(levels(3, &[], true), (Level::Failure, Level::Failure));
+    }
 }

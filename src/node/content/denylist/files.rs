@@ -54,7 +54,7 @@ pub(super) fn scan(paths: &[PathBuf]) -> Result<Snapshot, Error> {
 }
 
 /// Hidden files are skipped, because editors keep their locks in them.
-fn lists_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn lists_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
@@ -66,18 +66,28 @@ fn lists_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Reads the rules of all files. Performs blocking I/O.
-pub(super) fn load(snapshot: &Snapshot) -> Result<Rules, Error> {
-    let mut builder = Builder::default();
+/// Reads the rules of all files. Returns them with a description of the invalid lines, which is empty if there are none.
+/// Performs blocking I/O.
+pub(super) fn load(snapshot: &Snapshot) -> Result<(Rules, String), Error> {
+    let (mut builder, mut first_invalid, mut n_invalid) = (Builder::default(), None, 0_u64);
     for (path, _) in snapshot {
+        let report = |(line, why): format::LineError| {
+            n_invalid += 1;
+            first_invalid.get_or_insert_with(|| format!("{}:{line}: {why}", path.display()));
+        };
         let file = File::open(path).map_err(|cause| unreadable(path, &cause))?;
-        format::parse(BufReader::new(file), |rule| builder.add(rule)).map_err(|(line, why)| {
-            Error::message(format!("invalid denylist {}:{line}: {why}", path.display()))
-        })?;
+        format::parse(BufReader::new(file), |rule| builder.add(rule), report)
+            .map_err(|cause| unreadable(path, &cause))?;
     }
     let rules = builder.finish();
     info!(target: "node", "Denylist: {} rules from {} files", rules.n_rules(), snapshot.len());
-    Ok(rules)
+    let fault = first_invalid.map(|first| {
+        let fault =
+            format!("invalid denylist line {first} ({n_invalid} in all); the other rules are in force");
+        warn!(target: "node", "{fault}");
+        fault
+    });
+    Ok((rules, fault.unwrap_or_default()))
 }
 
 /// Replaces the rules whenever the files change. `loaded` describes the files from which the current rules came.
@@ -100,9 +110,14 @@ pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded
         }
         (tried, n_unstable, polls_until_retry) = (current.clone(), 0, None);
         match blocking(move || load(&current.map_err(Error::Message)?)).await {
-            Ok(rules) => *denylist.rules.write() = Arc::new(rules),
+            Ok((rules, fault)) => {
+                *denylist.rules.write() = Arc::new(rules);
+                *denylist.fault.write() = fault;
+            }
             Err(cause) => {
-                warn!(target: "node", "{cause}; the previous rules stay in force");
+                let fault = format!("{cause}; the previous rules stay in force");
+                warn!(target: "node", "{fault}");
+                *denylist.fault.write() = fault;
                 polls_until_retry = Some(POLLS_PER_RETRY);
             }
         }

@@ -12,6 +12,10 @@ use super::Denylist;
 use super::format::Root;
 use super::rules::Verdict;
 
+/// The path of a traversal's latest entry with a final slash, and the entries on that path, each with the length of its
+/// own part.
+type Ancestors = (Vec<u8>, Vec<(Root, usize)>);
+
 /// The denylist as one request sees it. A reload also applies to a response that is being sent.
 pub(crate) struct Filter {
     denylist: Arc<Denylist>,
@@ -21,16 +25,13 @@ pub(crate) struct Filter {
     /// Denied roots that the request may read, because a rule allows its path below them. The lock is never held across
     /// an await.
     excepted: Mutex<Vec<Root>>,
+    /// The lock is never held across an await.
+    ancestors: Mutex<Ancestors>,
 }
 
 impl Filter {
     pub(super) fn new(denylist: Arc<Denylist>) -> Self {
-        Self { denylist, aliases: Mutex::default(), excepted: Mutex::default() }
-    }
-
-    /// Fails if a path below a CID is denied.
-    pub(crate) fn check_path(&self, cid: &Cid, segments: &[String]) -> Result<(), Error> {
-        self.check(&Root::Block(*cid.hash()), &join(segments)).map(drop)
+        Self { denylist, aliases: Mutex::default(), excepted: Mutex::default(), ancestors: Mutex::default() }
     }
 
     fn check(&self, root: &Root, path: &[u8]) -> Result<Verdict, Error> {
@@ -70,6 +71,16 @@ impl ipld::read::Filter for Filter {
             let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
             self.check(root, &[path.as_slice(), separator, relative].concat()).map(drop)
         })
+    }
+
+    fn check_entry(&self, relative: &[u8], cid: &Cid) -> Result<(), Error> {
+        self.check_below(relative)?;
+        let (latest, ancestors) = &mut *self.ancestors.lock();
+        ancestors.retain(|(_, len)| relative.starts_with(&latest[..*len]));
+        *latest = [relative, b"/"].concat();
+        ancestors.iter().try_for_each(|(root, len)| self.check(root, &relative[*len..]).map(drop))?;
+        ancestors.push((Root::Block(*cid.hash()), latest.len()));
+        Ok(())
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The fuzz targets include this file, so it must not use the rest of the crate.
 
-use std::io::{BufRead, Read};
+use std::io::{self, BufRead, Read};
 
 use cluster_compat::types::{PeerId, check_id_length, excerpt, parse_cid};
 use multibase::Base;
@@ -26,6 +26,8 @@ pub(crate) enum Root {
     Key(Multihash<64>),
     /// A DNSLink domain, in lower case and without a final dot.
     Domain(String),
+    /// Every root. A rule that consists of a path alone has this one.
+    Any,
 }
 
 impl Root {
@@ -61,27 +63,37 @@ pub(crate) struct Rule {
 /// The number of a line, counted from 1, and what is wrong with it.
 pub(crate) type LineError = (usize, String);
 
-/// Passes each rule of a list to `add`, in order. Stops at the first invalid line. Performs blocking I/O.
+/// Passes each rule of a list to `add`, in order, and each invalid line to `report`. If the header is invalid, its
+/// lines are read as rules too. Performs blocking I/O.
 pub(crate) fn parse(
     mut list: impl BufRead,
     mut add: impl FnMut(Rule) -> Result<(), String>,
-) -> Result<(), LineError> {
+    mut report: impl FnMut(LineError),
+) -> io::Result<()> {
     let mut start = Vec::new();
-    list.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut start).map_err(|cause| (1, cause.to_string()))?;
+    list.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut start)?;
     let start = start.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&start);
-    let (mut number, rest) = skip_header(start)?;
+    let (mut number, rest) = skip_header(start).unwrap_or_else(|error| {
+        report(error);
+        (0, start)
+    });
     let (mut list, mut line) = (rest.chain(list), Vec::new());
     loop {
         number += 1;
         line.clear();
-        let read = list.by_ref().take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line);
-        let added = match read {
-            Err(cause) => Err(cause.to_string()),
-            Ok(0) => return Ok(()),
-            Ok(len) if len > MAX_LINE_BYTES => Err(format!("the line has more than {MAX_LINE_BYTES} bytes")),
-            Ok(_) => parse_line(&line).and_then(|rule| rule.map_or(Ok(()), &mut add)),
+        let added = match list.by_ref().take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line)? {
+            0 => return Ok(()),
+            len if len > MAX_LINE_BYTES => {
+                if !line.ends_with(b"\n") {
+                    list.skip_until(b'\n')?;
+                }
+                Err(format!("the line has more than {MAX_LINE_BYTES} bytes"))
+            }
+            _ => parse_line(&line, &mut add),
         };
-        added.map_err(|message| (number, message))?;
+        if let Err(message) = added {
+            report((number, message));
+        }
     }
 }
 
@@ -123,25 +135,31 @@ fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
     Err((line.unwrap_or_default() + 1, "only version 1 of the format is supported".to_owned()))
 }
 
-/// Returns `None` for an empty line or a comment.
-fn parse_line(line: &[u8]) -> Result<Option<Rule>, String> {
-    let line = line.trim_ascii();
-    if line.is_empty() || line.starts_with(b"#") {
-        return Ok(None);
+/// Adds the rule of a line, if it has one. As in Kubo, the words after the rule have no effect.
+fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> Result<(), String> {
+    let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+    let Some(item) = words.next().filter(|item| !item.starts_with(b"#")) else { return Ok(()) };
+    let item = str::from_utf8(item).map_err(|_| "the rule is not UTF-8".to_owned())?;
+    let (allows, text) = item.strip_prefix(['!', '+', '-']).map_or((false, item), |text| (true, text));
+    let parse = |text: &str| {
+        let pattern = text.strip_prefix("//").map_or_else(|| parse_path(text), parse_hash);
+        pattern.map_err(|why| format!("invalid rule {:?}: {why}", excerpt(item)))
+    };
+    let pattern = parse(text)?;
+    let has_path = matches!(&pattern, Pattern::Exact(_, path) if !path.is_empty());
+    add(Rule { pattern, allows })?;
+    // Kubo reads a plus sign in a path as a space, and the specification does not, so the rule covers both.
+    if text.contains('+') {
+        add(Rule { pattern: parse(&text.replace('+', "%20"))?, allows })?;
     }
-    let line = str::from_utf8(line).map_err(|_| "the line is not UTF-8".to_owned())?;
-    let mut words = line.split_ascii_whitespace();
-    let item = words.next().unwrap_or_default();
-    // Hints have no effect. Any other word probably belongs to the path, and the rule would then miss its target.
-    if let Some(word) =
-        words.take_while(|word| !word.starts_with('#')).find(|word| !word.contains([':', '=']))
-    {
-        return Err(format!("{:?} is not a hint (key:value); write a space in a path as %20", excerpt(word)));
+    // A plain word after a path may belong to it, and the rule would then miss its target.
+    match words.next().filter(|word| has_path && !word.iter().any(|byte| b"#:=".contains(byte))) {
+        Some(word) => Err(format!(
+            "the rule applies without {:?}; write a space in a path as %20, or # before a remark",
+            excerpt(&String::from_utf8_lossy(word))
+        )),
+        None => Ok(()),
     }
-    let (allows, text) = item.strip_prefix('!').map_or((false, item), |text| (true, text));
-    let pattern = text.strip_prefix("//").map_or_else(|| parse_path(text), parse_hash);
-    let pattern = pattern.map_err(|why| format!("invalid rule {:?}: {why}", excerpt(item)))?;
-    Ok(Some(Rule { pattern, allows }))
 }
 
 fn parse_hash(text: &str) -> Result<Pattern, String> {
@@ -167,12 +185,13 @@ fn parse_hash(text: &str) -> Result<Pattern, String> {
 }
 
 fn parse_path(text: &str) -> Result<Pattern, String> {
-    let unknown = "a rule starts with /ipfs/, /ipns/ or //";
-    let (namespace, rest) = text.strip_prefix('/').and_then(|text| text.split_once('/')).ok_or(unknown)?;
+    let unknown = "a rule starts with /ipfs/, /ipns/, // or the slash of a path";
+    let (namespace, rest) = text.strip_prefix('/').and_then(|text| text.split_once('/')).unwrap_or_default();
     let (root, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let root = match namespace {
-        "ipfs" | "ipld" => Root::Block(*parse_cid(root)?.hash()),
-        "ipns" => Root::of_name(root),
+    let (root, path) = match namespace {
+        "ipfs" | "ipld" => (Root::Block(*parse_cid(root)?.hash()), path),
+        "ipns" => (Root::of_name(root), path),
+        _ if text.starts_with('/') || text.ends_with('*') => (Root::Any, text),
         _ => return Err(unknown.to_owned()),
     };
     let is_domain_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
@@ -189,5 +208,8 @@ fn parse_path(text: &str) -> Result<Pattern, String> {
         return Err("a path must not have the segments . and ..".to_owned());
     }
     let path = segments.join(&b'/');
+    if root == Root::Any && path.is_empty() {
+        return Err("it would match all content".to_owned());
+    }
     Ok(if is_prefix { Pattern::Prefix(root, path) } else { Pattern::Exact(root, path) })
 }

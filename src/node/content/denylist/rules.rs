@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use cluster_compat::types::Cid;
 use multibase::Base;
@@ -26,6 +27,11 @@ const EXACT: u8 = 0;
 const PREFIX: u8 = 1;
 const DOUBLE_HASH: u8 = 2;
 const LEGACY_HASH: u8 = 3;
+
+/// The empty blocks, which are part of unrelated content and so are never denied: raw, UnixFS directory, UnixFS file,
+/// CBOR and JSON. Go: nopfs `SafeCids`.
+const EMPTY_BLOCKS: [&[u8]; 5] = [b"", &[0x0a, 2, 8, 1], &[0x0a, 4, 8, 2, 0x18, 0], &[0xa0], b"{}"];
+const SHA2_256: u64 = 0x12;
 
 type Fingerprint = [u8; 16];
 
@@ -64,6 +70,7 @@ pub(super) struct Rules {
     /// The multihash codes and digest lengths of the double hashes.
     hash_functions: BTreeSet<(u64, u8)>,
     has_legacy_hashes: bool,
+    has_rootless_paths: bool,
 }
 
 impl Builder {
@@ -72,6 +79,8 @@ impl Builder {
             return Err(format!("the lists have more than {MAX_RULES} rules"));
         }
         let rules = &mut self.rules;
+        rules.has_rootless_paths |=
+            matches!(rule.pattern, Pattern::Exact(Root::Any, _) | Pattern::Prefix(Root::Any, _));
         let hasher = match rule.pattern {
             Pattern::Exact(root, path) => rooted(EXACT, &root).chain_update(path),
             Pattern::Prefix(root, path) => {
@@ -79,7 +88,15 @@ impl Builder {
                 rooted(PREFIX, &root).chain_update(path)
             }
             Pattern::DoubleHash(hash) => {
-                rules.hash_functions.insert((hash.code(), hash.size()));
+                let function = (hash.code(), hash.size());
+                if rules.hash_functions.len() == MAX_HASH_FUNCTIONS
+                    && !rules.hash_functions.contains(&function)
+                {
+                    return Err(format!(
+                        "the double hashes use more than {MAX_HASH_FUNCTIONS} hash functions"
+                    ));
+                }
+                rules.hash_functions.insert(function);
                 Sha256::new_with_prefix([DOUBLE_HASH]).chain_update(hash.to_bytes())
             }
             Pattern::LegacyHash(digest) => {
@@ -87,9 +104,6 @@ impl Builder {
                 Sha256::new_with_prefix([LEGACY_HASH]).chain_update(digest)
             }
         };
-        if rules.hash_functions.len() > MAX_HASH_FUNCTIONS {
-            return Err(format!("the double hashes use more than {MAX_HASH_FUNCTIONS} hash functions"));
-        }
         rules.entries.push((fingerprint(hasher), Rank(self.n_added * 2 + u32::from(rule.allows))));
         self.n_added += 1;
         Ok(())
@@ -112,8 +126,12 @@ impl Rules {
 
     /// Judges a path below `root`. A denied root denies every path below it, unless a later rule allows the path.
     pub(super) fn verdict(&self, root: &Root, path: &[u8]) -> Verdict {
+        if matches!(root, Root::Block(hash) if is_empty_block(hash)) {
+            return Verdict::Allowed;
+        }
         let root_denial = self.last_match(root, b"").filter(|rank| rank.denies());
-        let of_path = if path.is_empty() { None } else { self.last_match(root, path) };
+        let of_any_root = || self.has_rootless_paths.then(|| self.last_match(&Root::Any, path)).flatten();
+        let of_path = if path.is_empty() { None } else { self.last_match(root, path).max(of_any_root()) };
         match (root_denial, of_path) {
             (_, Some(rank)) if rank.denies() => Verdict::Denied,
             (None, _) => Verdict::Allowed,
@@ -140,6 +158,7 @@ impl Rules {
         let root = match root {
             Root::Block(hash) | Root::Key(hash) => Base::Base58Btc.encode(hash.to_bytes()),
             Root::Domain(domain) => format!("/ipns/{domain}"),
+            Root::Any => return None,
         };
         let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
         let text = [root.as_bytes(), separator, path].concat();
@@ -165,6 +184,7 @@ impl Rules {
             Root::Block(hash) => LEGACY_CODECS.into_iter().filter_map(|codec| find_cid(codec, hash)).max(),
             Root::Key(hash) => find_cid(ipld::LIBP2P_KEY, hash),
             Root::Domain(domain) => find(domain),
+            Root::Any => None,
         }
     }
 
@@ -175,12 +195,23 @@ impl Rules {
     }
 }
 
+fn is_empty_block(hash: &Multihash<64>) -> bool {
+    static DIGESTS: LazyLock<[[u8; 32]; 5]> =
+        LazyLock::new(|| EMPTY_BLOCKS.map(|block| Sha256::digest(block).into()));
+    match hash.code() {
+        ipld::names::IDENTITY => EMPTY_BLOCKS.iter().any(|block| *block == hash.digest()),
+        SHA2_256 => DIGESTS.iter().any(|digest| digest == hash.digest()),
+        _ => false,
+    }
+}
+
 /// Starts the fingerprint of a pattern that has a root. The path follows.
 fn rooted(kind: u8, root: &Root) -> Sha256 {
     let (namespace, code, bytes) = match root {
         Root::Block(hash) => (0, hash.code(), hash.digest()),
         Root::Key(hash) => (1, hash.code(), hash.digest()),
         Root::Domain(domain) => (2, 0, domain.as_bytes()),
+        Root::Any => (3, 0, &[][..]),
     };
     Sha256::new_with_prefix([kind, namespace])
         .chain_update(code.to_le_bytes())

@@ -12,10 +12,15 @@ use crate::testing::block;
 
 const KEY: &str = "k51qzi5uqu5dhmzyv3zac033i7rl9hkgczxyl81lwoukda2htteop7d3x0y1mf";
 
+fn load_leniently(list: impl AsRef<[u8]>) -> (Rules, Vec<LineError>) {
+    let (mut builder, mut errors) = (Builder::default(), Vec::new());
+    format::parse(list.as_ref(), |rule| builder.add(rule), |error| errors.push(error)).unwrap();
+    (builder.finish(), errors)
+}
+
 fn load(list: impl AsRef<[u8]>) -> Result<Rules, LineError> {
-    let mut builder = Builder::default();
-    format::parse(list.as_ref(), |rule| builder.add(rule))?;
-    Ok(builder.finish())
+    let (rules, errors) = load_leniently(list);
+    errors.into_iter().next().map_or(Ok(rules), Err)
 }
 
 fn is_denied(rules: &Rules, path: &str) -> bool {
@@ -86,6 +91,38 @@ fn errors_name_their_line() {
     ] {
         let (at, message) = load(list).err().unwrap();
         assert!(at == line && message.contains(expected), "{expected}: {at}: {message}");
+    }
+}
+
+#[test]
+fn rules_that_kubo_enforces_apply_beside_invalid_lines() {
+    let long = "x".repeat(3 << 20);
+    let (rules, errors) = load_leniently(format!(
+        "/ipns/a.example reported on Monday\nnonsense\n{long}\n/ipns/b.example/*\n+/ipns/b.example/one\n\
+         -/ipns/b.example/two\n/ipns/c.example/a+b\n/secret*\n/*\n"
+    ));
+    assert_eq!(errors.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [2, 3, 9]);
+    for path in ["a.example", "b.example/x", "c.example/a b", "c.example/a+b", "d.example/secret/x"] {
+        assert!(is_denied(&rules, &format!("/ipns/{path}")), "{path}");
+    }
+    for path in ["b.example/one", "b.example/two", "d.example", "d.example/open"] {
+        assert!(!is_denied(&rules, &format!("/ipns/{path}")), "{path}");
+    }
+}
+
+#[test]
+fn empty_blocks_are_never_denied() {
+    for cid in [
+        "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn",
+        "QmbFMke1KXqnYyBBWxB74N4c5SBnJMVAiMNRcGu6x1AwQH",
+        "bafyaabakaieac",
+        "bafkqaaa",
+        "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku",
+        "bafyreigbtj4x7ip5legnfznufuopl4sg4knzc2cof6duas4b3q2fy6swua",
+        "baguqeeraiqjw7i2vwntyuekgvulpp2det2kpwt6cd7tx5ayqybqpmhfk76fa",
+    ] {
+        let path = format!("/ipfs/{cid}");
+        assert!(!is_denied(&load(&path).unwrap(), &path), "{cid}");
     }
 }
 

@@ -16,6 +16,7 @@ use net::{AddressFilter, Contact, Network, OpenArgs, OpenOptions, Scope};
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
 
+use super::super::fetch::{download_once, is_http};
 use super::super::peering::{contacts, split_peer};
 use super::addresses::{is_dialable, may_be_public};
 use super::assess::{Observation, WAN_DHT};
@@ -28,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Maximum number of addresses that are dialled.
-const MAX_ADDRS: usize = 8;
+const MAX_ADDRS: usize = 32;
 
 /// Types of DHT messages. Go: go-libp2p-kad-dht `pb/dht.proto`.
 const GET_PROVIDERS: i32 = 3;
@@ -163,7 +164,7 @@ impl Visitor {
             for addr in found.addrs.into_iter().filter_map(|bytes| Multiaddr::try_from(bytes).ok()) {
                 let addr = split_peer(&addr).map_or(addr, |(_, transport)| transport);
                 let is_new = sighting.addrs.len() < MAX_ADDRS && !sighting.addrs.contains(&addr);
-                if is_new && may_be_public(&addr) && is_dialable(&addr) {
+                if is_new && may_be_public(&addr) {
                     sighting.addrs.push(addr);
                 }
             }
@@ -193,6 +194,20 @@ impl Visitor {
         let mut response = vec![0; length];
         stream.read_exact(&mut response).await?;
         DhtMessage::decode(response.as_slice()).map_err(io::Error::other)
+    }
+
+    /// Fetches a block from `peer` through exactly one address, over HTTPS or Bitswap, and returns its size in bytes.
+    /// Returns `None` if the address has a transport that this node lacks.
+    pub async fn fetch_at(&self, cid: Cid, peer: PeerId, addr: &Multiaddr) -> Option<Result<usize, String>> {
+        if is_http(addr) {
+            let block = timeout(TIMEOUT, download_once(addr, cid, &self.filter)).await;
+            let block = block.unwrap_or_else(|_| Err(format!("no response in {} s", TIMEOUT.as_secs())));
+            return Some(block.map(|block| block.len()));
+        }
+        if !is_dialable(addr) {
+            return None;
+        }
+        Some(async { self.dial(peer, addr).await?.fetch(cid, peer).await }.await)
     }
 
     /// Connects to `peer` at exactly one address, as a new visitor that knows no other.

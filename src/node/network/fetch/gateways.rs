@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use cluster_compat::types::{Cid, Multiaddr};
 use libp2p::multiaddr::Protocol;
-use net::MAX_BLOCK_BYTES;
+use net::{AddressFilter, MAX_BLOCK_BYTES};
 use parking_lot::Mutex;
 use reqwest::{StatusCode, Url, header};
 use tokio::sync::{Semaphore, watch};
@@ -258,8 +258,24 @@ impl Gateway {
 }
 
 /// Whether an address is that of an HTTP server, and not of a libp2p host.
-pub(super) fn is_http(addr: &Multiaddr) -> bool {
+pub(crate) fn is_http(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| matches!(part, Protocol::Http | Protocol::Https))
+}
+
+/// Fetches and verifies one block from the provider at an HTTPS address, without retries.
+pub(crate) async fn download_once(
+    addr: &Multiaddr,
+    cid: Cid,
+    filter: &AddressFilter,
+) -> Result<Bytes, String> {
+    let gateways = Gateways::new(Arc::new(HttpClient::filtered(filter)));
+    let gateway = gateways.at(addr, false).ok_or("clients use only HTTPS addresses")?;
+    gateway.download(&gateways.http, cid).await.map_err(|failure| match failure {
+        Failure::Absent => "the server does not offer the block".to_owned(),
+        Failure::Transport(cause) => cause,
+        Failure::Status(status, _) => format!("the server responds with {status}"),
+        Failure::WebPage | Failure::WrongBytes => "the server sends something else than the block".to_owned(),
+    })
 }
 
 /// Converts the address of an HTTP provider to a URL.

@@ -22,7 +22,7 @@ use super::gateways::{Gateway, Gateways, is_http};
 use super::http::HttpClient;
 use super::routers::{Found, Router};
 
-/// Maximum number of concurrent searches.
+/// Maximum number of concurrent searches. The gateway's requests have as many again.
 const MAX_SEARCHES: usize = 16;
 
 /// Time after which a search stops waiting for further providers. Go: boxo `providerquerymanager` allows 10 s.
@@ -75,6 +75,7 @@ pub(crate) struct Searcher {
     pub(super) gateways: Gateways,
     pub(crate) uses_gateways: bool,
     searches: Semaphore,
+    gateway_searches: Semaphore,
 }
 
 impl Searcher {
@@ -94,6 +95,7 @@ impl Searcher {
             uses_gateways: config.http_retrieval && !is_private,
             http,
             searches: Semaphore::new(MAX_SEARCHES),
+            gateway_searches: Semaphore::new(MAX_SEARCHES),
         };
         searcher.select_routers(&config.bootstrap)?;
         Ok(searcher)
@@ -152,8 +154,14 @@ impl Searcher {
 
     /// Contacts the providers of a block and those of its DAG's root, because many nodes announce only roots. Returns
     /// the block if an HTTP provider sends it. Bitswap asks the other providers as soon as they are connected.
-    pub(super) async fn search(&self, cid: Cid, root: Cid) -> Option<(Bytes, Arc<Gateway>)> {
-        let mut searching = self.searches.acquire().await.ok();
+    pub(super) async fn search(
+        &self,
+        cid: Cid,
+        root: Cid,
+        is_for_gateway: bool,
+    ) -> Option<(Bytes, Arc<Gateway>)> {
+        let searches = if is_for_gateway { &self.gateway_searches } else { &self.searches };
+        let mut searching = searches.acquire().await.ok();
         let found = stream::select_all(
             [cid].into_iter().chain((root != cid).then_some(root)).map(|cid| self.find(cid)),
         );

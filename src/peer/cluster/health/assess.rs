@@ -303,6 +303,12 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
         let message = format!("{name} cannot publish the IPNS record of {}.", fault.trim_end_matches('.'));
         problems.push(problem(ProblemKind::Other, Severity::Warning, message, "names ls"));
     }
+    if let Some(fault) = member.report().map(|report| &report.denylist_fault).filter(|text| !text.is_empty())
+    {
+        let message = format!("The denylists of {name} need attention: {fault}.");
+        let denylist = problem(ProblemKind::Other, Severity::Warning, message, "");
+        problems.push(HealthProblem { command: "ipfs-cluster-service doctor".to_owned(), ..denylist });
+    }
     if let (Some(used), Some(total)) = member.disk()
         && total.saturating_sub(used) <= total / NEARLY_FULL_DIVISOR
     {

@@ -32,7 +32,7 @@ use wire::health::Report;
 use self::assess::{Facts, Member, assess};
 use self::counter::PinCounter;
 use self::replicas::{CouldSpread, Replicas};
-use self::reports::{NetworkReporter, Reports, StoreReporter};
+use self::reports::{FaultReporter, Reports, StoreReporter};
 use super::handles::Handles;
 use super::internal_error;
 use super::readiness::Readiness;
@@ -95,8 +95,13 @@ impl Health {
     }
 
     /// Sets the source of the IPFS node's network fault. Only the first call has an effect.
-    pub(super) fn set_network_fault(&self, fault: NetworkReporter) {
+    pub(super) fn set_network_fault(&self, fault: FaultReporter) {
         let _ = self.reports.network_fault.set(fault);
+    }
+
+    /// Sets the source of the denylists' fault. Only the first call has an effect.
+    pub(super) fn set_denylist_fault(&self, fault: FaultReporter) {
+        let _ = self.reports.denylist_fault.set(fault);
     }
 
     /// Sets the source of the block store's state. Only the first call has an effect.

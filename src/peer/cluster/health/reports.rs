@@ -72,8 +72,8 @@ pub(super) type Outcome = Result<Arc<MemberReport>, String>;
 /// Returns the current state of the embedded IPFS node's block store, without blocking.
 pub(crate) type StoreReporter = Box<dyn Fn() -> StoreReport + Send + Sync>;
 
-/// Returns why the embedded IPFS node is cut off from the IPFS network, or nothing if it is not. It does not block.
-pub(crate) type NetworkReporter = Box<dyn Fn() -> String + Send + Sync>;
+/// Returns the description of a fault, or nothing if there is none. It does not block.
+pub(crate) type FaultReporter = Box<dyn Fn() -> String + Send + Sync>;
 
 /// The state of the requests to one member.
 #[derive(Default)]
@@ -101,7 +101,8 @@ pub(super) struct Reports {
     /// Unset if the peer has no embedded IPFS node.
     pub(super) store: OnceLock<StoreReporter>,
     /// Unset if the peer has no embedded IPFS node.
-    pub(super) network_fault: OnceLock<NetworkReporter>,
+    pub(super) network_fault: OnceLock<FaultReporter>,
+    pub(super) denylist_fault: OnceLock<FaultReporter>,
     tasks: Tasks,
     /// The lock is never held across an await.
     slots: Mutex<HashMap<PeerId, Slot>>,
@@ -132,6 +133,7 @@ impl Reports {
             ipns: Arc::clone(&handles.ipns),
             store: OnceLock::new(),
             network_fault: OnceLock::new(),
+            denylist_fault: OnceLock::new(),
             tasks: handles.tasks.clone(),
             slots: Mutex::default(),
             written_at: Mutex::default(),
@@ -178,6 +180,7 @@ impl Reports {
         }
         report.store = self.store.get().map(|report| report()).unwrap_or_default();
         report.network_fault = self.network_fault.get().map(|fault| fault()).unwrap_or_default();
+        report.denylist_fault = self.denylist_fault.get().map(|fault| fault()).unwrap_or_default();
         report.mfs_gaps = self.mfs.gaps();
         report.ipns_fault = self.ipns.fault();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));

@@ -75,8 +75,9 @@ impl Content {
             format = ContentFormat::Blocks(vec![path.root]);
         }
         let mut reader = self.reader(path, pin, matches!(format, ContentFormat::Blocks(_)));
-        // Denied content stays pinned, so the operators must be able to archive it.
+        // Denied content stays pinned, so the operators must be able to archive it. An archive names no paths.
         if caller.is_none_or(|token| token.scope == Scope::Admin)
+            && path.segments.is_empty()
             && matches!(format, ContentFormat::Car | ContentFormat::Blocks(_) | ContentFormat::Raw)
         {
             reader.filter = None;

@@ -1,19 +1,23 @@
 //! Keeps IPNS records pointing at the current versions of published names.
 //!
-//! The peer only calls `key/list` and `name/publish`, so the keys stay in its daemon's keystore. The daemon renews the
+//! The peer only calls `key/list`, `name/publish` and `routing/get`, so the keys stay in its daemon's keystore. The daemon renews the
 //! records.
 //!
 //! A record's sequence number is the stamp of its version. Members that hold the same key therefore agree on the order
-//! of their records, and a daemon that has lost its last record does not start again at zero. If the daemon knows a
-//! record with at least that number, it chooses the next one itself.
+//! of their records, and a daemon that has lost its last record does not start again at zero. A member never replaces
+//! a record whose number can be the stamp of a later version. It reports that it lags instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::protobuf::{Fields, Value};
 use base::task::Tasks;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use cluster_compat::config;
 use cluster_compat::go::query::escape;
+use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, IpnsStatus, NameVersion, PublishedName};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -26,6 +30,8 @@ const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// Interval at which an unchanged version is published again, in case the daemon's key or record was replaced.
 const REFRESH_EVERY: Duration = Duration::from_secs(3600);
+/// A sequence number this far ahead of the clock is no stamp, even if a clock is wrong. It is a year in microseconds.
+const MAX_STAMP_LEAD: u64 = 365 * 86_400 * 1_000_000;
 
 /// The current version of each name, or `None` while the peer does not know the pinset.
 type Versions = Option<Arc<BTreeMap<String, NameVersion>>>;
@@ -41,6 +47,49 @@ impl Target {
     fn of(versions: &Versions, name: &str) -> Option<Self> {
         versions.as_ref()?.get(name).map(|version| Self { cid: version.cid, sequence: version.stamp })
     }
+}
+
+/// What an existing record says.
+#[derive(Default)]
+struct Record {
+    value: String,
+    sequence: u64,
+}
+
+impl Record {
+    /// Reads the protobuf fields `value` and `sequence`. The daemon has verified them against the signed data.
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut fields, mut record) = (Fields::new(bytes), Self::default());
+        while let Some(field) = fields.next().ok()? {
+            match field {
+                (1, Value::Bytes(value)) => record.value = String::from_utf8_lossy(value).into_owned(),
+                (5, Value::Varint(sequence)) => record.sequence = sequence,
+                _ => {}
+            }
+        }
+        Some(record)
+    }
+
+    /// Fails unless the daemon may choose the sequence number for `target` itself. It keeps the number of a record with
+    /// the same value, and outbids any other.
+    fn check_replaceable(&self, target: Target, now_micros: u64) -> Result<(), String> {
+        let is_same = self.sequence >= target.sequence && self.value == format!("/ipfs/{}", target.cid);
+        if is_same || self.sequence > now_micros.saturating_add(MAX_STAMP_LEAD) {
+            return Ok(());
+        }
+        Err(format!(
+            "this peer lags behind: the record stands for a later version than {}, and stays as it is. If the \
+             record was published by hand, publish a version or roll back",
+            target.cid
+        ))
+    }
+}
+
+/// The response of `routing/get`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Routed {
+    extra: String,
 }
 
 /// The response of `key/list`.
@@ -142,7 +191,7 @@ impl IpnsPublisher {
         if self.update(name, |status| std::mem::replace(&mut status.name, id.clone())) != id {
             info!(target: "cluster", "the IPNS name of {name} is /ipns/{id}");
         }
-        let Some(Target { cid, sequence }) = target else { return Ok(()) };
+        let Some(target @ Target { cid, sequence }) = target else { return Ok(()) };
         // The content may be on other members only, so it is not resolved. A daemon without DHT peers stores the record,
         // and announces it later.
         let command = format!(
@@ -153,6 +202,8 @@ impl IpnsPublisher {
         );
         let published = match self.ipfs.call::<IgnoredAny>(&format!("{command}&sequence={sequence}")).await {
             Err(kubo::Error::Daemon { message, .. }) if message.contains("sequence") => {
+                let now_micros = u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0);
+                self.record(&id).await?.check_replaceable(target, now_micros)?;
                 self.ipfs.call(&command).await
             }
             published => published,
@@ -163,6 +214,24 @@ impl IpnsPublisher {
         }
         Ok(())
     }
+
+    /// Returns the newer of the records that the daemon finds in the network and in its repository.
+    async fn record(&self, id: &str) -> Result<Record, String> {
+        let (mut records, mut fault) = (Vec::new(), "it is malformed".to_owned());
+        for is_offline in [false, true] {
+            let command = format!("routing/get?arg=/ipns/{}&offline={is_offline}", escape(id));
+            match self.ipfs.call::<Routed>(&command).await {
+                Ok(found) => {
+                    records.extend(STANDARD.decode(found.extra).ok().and_then(|bytes| Record::decode(&bytes)))
+                }
+                Err(cause) => fault = describe(cause),
+            }
+        }
+        let newest = records.into_iter().max_by_key(|record| record.sequence);
+        newest.ok_or_else(|| {
+            format!("cannot tell whether the existing record stands for a later version: {fault}")
+        })
+    }
 }
 
 /// Returns the message of a failed call without the long request path.
@@ -171,5 +240,29 @@ fn describe(error: kubo::Error) -> String {
         kubo::Error::Daemon { message, .. } => format!("the IPFS daemon says: {message}"),
         kubo::Error::Unreachable { cause, .. } => format!("the IPFS daemon does not respond: {cause}"),
         error => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn record_of_a_later_version_is_never_outbid() {
+        let (target, now) = (Target { cid: "bafkqaaa".parse().unwrap(), sequence: 100 }, 1000);
+        for (value, sequence, is_replaceable) in [
+            ("/ipfs/bafkqaaa", 100, true),
+            ("/ipfs/bafkqaaa", 200, true),
+            ("/ipfs/bafkqaaa", 99, false),
+            ("/ipfs/other", 101, false),
+            ("/ipfs/other", now + MAX_STAMP_LEAD, false),
+            ("/ipfs/other", u64::MAX, true),
+        ] {
+            let mut bytes = Vec::new();
+            base::protobuf::put_bytes(&mut bytes, 1, value.as_bytes());
+            base::protobuf::put_number(&mut bytes, 5, sequence);
+            let checked = Record::decode(&bytes).unwrap().check_replaceable(target, now);
+            assert_eq!(checked.is_ok(), is_replaceable, "{value} {sequence}");
+        }
     }
 }

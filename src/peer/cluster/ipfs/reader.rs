@@ -44,6 +44,7 @@ impl Reader {
         path::check_limits(&path.to_string())?;
         source.enter(&path)?;
         let resolved = path::resolve(&source, &path).await?;
+        source.enter_resolved(&path, &resolved).await?;
         if !resolved.remainder.is_empty() {
             return Err(Error::NoPath(format!("the path ends at a value inside the block {}", resolved.cid)));
         }

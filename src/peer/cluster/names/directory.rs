@@ -1,6 +1,6 @@
 //! Reads the published names from this peer's copy of the pinset, and announces their changes.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -32,15 +32,17 @@ pub(super) type CurrentVersions = Option<Arc<BTreeMap<String, NameVersion>>>;
 pub(crate) struct NameDirectory {
     consensus: Arc<dyn Consensus>,
     sync: Arc<PinsetSync>,
-    /// The CIDs that are known to be versions. They select the events that matter, and replace the index while it is
+    /// The CIDs that are known to be versions, with their names. They select the events that matter, and replace the index while it is
     /// being built. The lock is never held across an await.
-    cids: Mutex<HashSet<Cid>>,
+    cids: Mutex<HashMap<Cid, BTreeSet<String>>>,
+    /// The names that must be read again. The lock is never held across an await.
+    dirty: Mutex<BTreeSet<String>>,
     /// Counts the times that pins may have changed without an event for each: the start, and bulk loads.
     n_gaps: AtomicU64,
     /// The value of `n_gaps` before the last scan of the pinset. The lock lets one scan run at a time.
     n_scanned_gaps: tokio::sync::Mutex<u64>,
     changed: Notify,
-    pub(super) all: watch::Sender<Arc<Vec<PublishedName>>>,
+    pub(super) all: watch::Sender<BTreeMap<String, PublishedName>>,
     pub(super) current: watch::Sender<CurrentVersions>,
 }
 
@@ -50,6 +52,7 @@ impl NameDirectory {
             consensus: Arc::clone(&handles.consensus),
             sync: Arc::clone(&handles.sync),
             cids: Mutex::default(),
+            dirty: Mutex::default(),
             n_gaps: AtomicU64::new(1),
             n_scanned_gaps: tokio::sync::Mutex::new(0),
             changed: Notify::new(),
@@ -62,11 +65,19 @@ impl NameDirectory {
 
     /// Records that a pin was written, or was removed if `pin` is `None`.
     pub(crate) fn on_change(&self, cid: Cid, pin: Option<&Pin>) {
-        if pin.is_some_and(Pin::has_versions) {
-            self.cids.lock().insert(cid);
-        } else if !self.cids.lock().remove(&cid) {
-            return;
+        let names: BTreeSet<String> =
+            pin.into_iter().flat_map(Pin::version_claims).map(|claim| claim.name).collect();
+        let before = match names.is_empty() {
+            true => self.cids.lock().remove(&cid),
+            false => self.cids.lock().insert(cid, names.clone()),
+        };
+        for name in names.into_iter().chain(before.unwrap_or_default()) {
+            self.mark_dirty(name);
         }
+    }
+
+    fn mark_dirty(&self, name: String) {
+        self.dirty.lock().insert(name);
         self.changed.notify_one();
     }
 
@@ -125,7 +136,10 @@ impl NameDirectory {
             return Ok(pins);
         }
         self.scan().await?;
-        let (pinset, cids) = (self.consensus.pinset(), self.cids.lock().clone());
+        let is_wanted = |names: &BTreeSet<String>| name.is_none_or(|name| names.contains(name));
+        let cids: Vec<Cid> =
+            self.cids.lock().iter().filter(|(_, names)| is_wanted(names)).map(|(cid, _)| *cid).collect();
+        let pinset = self.consensus.pinset();
         let read = move || cids.iter().filter_map(|cid| pinset.get(cid).transpose()).collect();
         let pins: Result<Vec<Pin>, _> = spawn_blocking(read).await.map_err(internal_error)?;
         pins.map_err(internal_error)
@@ -138,7 +152,13 @@ impl NameDirectory {
         if *n_scanned_gaps != n_gaps {
             let mut pages = self.consensus.pinset().pages();
             while let Some(pins) = pages.try_next().await.map_err(internal_error)? {
-                self.cids.lock().extend(pins.iter().filter(|pin| pin.has_versions()).map(|pin| pin.cid));
+                for pin in pins.iter().filter(|pin| pin.has_versions()) {
+                    self.cids
+                        .lock()
+                        .entry(pin.cid)
+                        .or_default()
+                        .extend(pin.version_claims().map(|claim| claim.name));
+                }
             }
             *n_scanned_gaps = n_gaps;
         }
@@ -147,30 +167,64 @@ impl NameDirectory {
 
     async fn announce_changes(self: Arc<Self>) {
         self.sync.synced().await;
+        let mut n_announced_gaps = 0;
         loop {
-            match self.list().await {
-                Ok(names) => self.announce(names),
-                Err(cause) => {
-                    warn!(target: "cluster", "cannot read the published names: {cause}");
-                    sleep(RETRY_DELAY).await;
-                    continue;
-                }
+            let n_gaps = self.n_gaps.load(Ordering::Relaxed);
+            if let Err(cause) = self.announce(n_gaps != n_announced_gaps).await {
+                warn!(target: "cluster", "cannot read the published names: {cause}");
+                n_announced_gaps = 0;
+                sleep(RETRY_DELAY).await;
+                continue;
             }
+            n_announced_gaps = n_gaps;
             sleep(DEBOUNCE).await;
             self.changed.notified().await;
         }
     }
 
-    fn announce(&self, names: Vec<PublishedName>) {
-        for version in names.iter().flat_map(|name| &name.versions) {
-            // The removal of an unknown CID is ignored, and may have happened since the names were read.
-            if self.cids.lock().insert(version.cid) {
-                self.changed.notify_one();
+    /// Reads the names that have changed, or all names, and updates the channels.
+    async fn announce(&self, reads_all: bool) -> Result<()> {
+        let mut dirty = std::mem::take(&mut *self.dirty.lock());
+        let mut found = Vec::new();
+        if reads_all {
+            dirty.extend(self.all.borrow().keys().cloned());
+            found = self.list().await?;
+        } else {
+            for name in &dirty {
+                found.extend(self.get(name).await?);
             }
         }
-        let current = names.iter().filter_map(|name| Some((name.name.clone(), name.current.clone()?)));
-        let current = Some(Arc::new(current.collect()));
-        self.current.send_if_modified(|known| std::mem::replace(known, current) != *known);
-        self.all.send_replace(Arc::new(names));
+        for version in found.iter().flat_map(|name| &name.versions) {
+            // The removal of an unknown CID is ignored, and may have happened since the names were read.
+            let is_new = self.cids.lock().entry(version.cid).or_default().insert(version.name.clone());
+            if is_new {
+                self.mark_dirty(version.name.clone());
+            }
+        }
+        let mut changes: BTreeMap<String, Option<PublishedName>> =
+            dirty.into_iter().map(|name| (name, None)).collect();
+        changes.extend(found.into_iter().map(|name| (name.name.clone(), Some(name))));
+        self.current.send_if_modified(|known| {
+            let mut is_modified = known.is_none();
+            let known = Arc::make_mut(known.get_or_insert_default());
+            for (name, found) in &changes {
+                let current = found.as_ref().and_then(|found| found.current.as_ref());
+                let before = match current {
+                    Some(current) => known.insert(name.clone(), current.clone()),
+                    None => known.remove(name),
+                };
+                is_modified |= before.as_ref() != current;
+            }
+            is_modified
+        });
+        self.all.send_modify(|all| {
+            for (name, found) in changes {
+                match found {
+                    Some(found) => all.insert(name, found),
+                    None => all.remove(&name),
+                };
+            }
+        });
+        Ok(())
     }
 }

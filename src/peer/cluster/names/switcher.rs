@@ -70,8 +70,7 @@ impl Switcher {
                     }
                 }
                 Ok(()) = changes.changed() => {
-                    let names = Arc::clone(&changes.borrow_and_update());
-                    steps = self.plan(&names, steps);
+                    steps = self.plan(&changes.borrow_and_update(), steps);
                 }
                 () = sleep_until(due), if next.is_some() => {
                     if let Some((_, key)) = next && let Some(step) = steps.get_mut(&key) {
@@ -85,11 +84,15 @@ impl Switcher {
     }
 
     /// Returns the steps that the names need. Those that were planned before keep their times.
-    fn plan(&self, names: &[PublishedName], mut before: BTreeMap<Key, Step>) -> BTreeMap<Key, Step> {
+    fn plan(
+        &self,
+        names: &BTreeMap<String, PublishedName>,
+        mut before: BTreeMap<Key, Step>,
+    ) -> BTreeMap<Key, Step> {
         let (members, now) = (self.placement.membership().live_members(), Instant::now());
         let mut steps = BTreeMap::new();
         let mut own = self.publisher.own.lock();
-        for version in names.iter().flat_map(|name| &name.versions) {
+        for version in names.values().flat_map(|name| &name.versions) {
             let is_own = own.extract_if(.., |claim| version.claims.contains(claim)).count() > 0;
             let Some(key) = key_of(version) else { continue };
             let mut step = before.remove(&key).unwrap_or_else(|| {

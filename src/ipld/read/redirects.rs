@@ -1,12 +1,13 @@
 //! Parses and applies a website's `_redirects` file, whose rules handle paths that do not exist. See
 //! <https://specs.ipfs.tech/http-gateways/web-redirects-file/>. Error messages match `go-ipfs-redirects-file`.
 
-use ipld::read::path::MAX_PATH_BYTES;
+use cluster_compat::byte_text;
+use cluster_compat::go::query::escape_path;
 
-use super::headers;
+use super::path::MAX_PATH_BYTES;
 
 /// Maximum size of a `_redirects` file.
-pub(super) const MAX_BYTES: usize = 65_536;
+pub const MAX_BYTES: usize = 65_536;
 /// Maximum length of a rule's expanded target, enough for the longest percent-encoded path and a URL prefix.
 const MAX_TARGET_BYTES: usize = 4 * MAX_PATH_BYTES;
 const STATUSES: [u16; 9] = [200, 301, 302, 303, 307, 308, 404, 410, 451];
@@ -14,14 +15,14 @@ const SCHEMES: [&str; 4] = ["http", "https", "ipfs", "ipns"];
 
 /// One rule (line) of a `_redirects` file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Rule {
+pub struct Rule {
     from: String,
     to: String,
-    pub(super) status: u16,
+    pub status: u16,
 }
 
 /// Parses a `_redirects` file.
-pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Rule>, String> {
+pub fn parse(bytes: &[u8]) -> Result<Vec<Rule>, String> {
     if bytes.len() > MAX_BYTES {
         return Err(format!("redirects file size cannot exceed {MAX_BYTES} bytes"));
     }
@@ -68,7 +69,7 @@ fn rule(line: &str) -> Result<Rule, String> {
 
 impl Rule {
     /// Returns the rule's target if `path` matches. The target is a URL for a 3xx status, and a website path otherwise.
-    pub(super) fn apply(&self, path: &str) -> Option<Result<String, String>> {
+    pub fn apply(&self, path: &str) -> Option<Result<String, String>> {
         let mut captured: Vec<(&str, &str)> = Vec::new();
         let mut rest = Some(path.trim_end_matches('/'));
         let mut segments = self.from.trim_end_matches('/').split('/').peekable();
@@ -105,7 +106,11 @@ impl Rule {
             match named.max_by_key(|(name, _)| name.len()) {
                 None => out.push(':'),
                 Some((name, text)) => {
-                    out.push_str(&if is_url { headers::escape(text) } else { (*text).to_owned() });
+                    out.push_str(&if is_url {
+                        escape_path(&byte_text::to_bytes(text))
+                    } else {
+                        (*text).to_owned()
+                    });
                     rest = &rest[name.len()..];
                 }
             }

@@ -1,0 +1,79 @@
+//! Finds what would break a site, before `publish` creates a version of it.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+use std::time::Duration;
+
+use cluster_compat::client::{self, RestClient};
+use cluster_compat::types::{Cid, ContentFormat, ContentPath, FileKind};
+use futures::TryStreamExt as _;
+use ipld::read::redirects;
+
+use super::super::files::Files;
+
+const REDIRECTS: &str = "_redirects";
+const EMPTY: &str = "the build is empty: it has no file with content, apart from any skipped hidden files";
+const NOT_A_FILE: &str = "_redirects is not a regular file, so the gateway cannot use it";
+
+/// Timeout for reading the top of content that is published by its CID.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns what is wrong with an upload, if anything. Performs blocking I/O.
+pub(super) fn upload(files: &Files, is_wrapped: bool) -> Option<String> {
+    if files.local_bytes() == Some(0) {
+        return Some(EMPTY.to_owned());
+    }
+    let path = files.local_roots().find_map(|(path, name)| match is_wrapped {
+        true => (name == REDIRECTS.as_bytes()).then(|| path.to_owned()),
+        false => Some(path.join(REDIRECTS)),
+    })?;
+    if !path.symlink_metadata().ok()?.is_file() {
+        return Some(NOT_A_FILE.to_owned());
+    }
+    match read_start(&path) {
+        Ok(bytes) => rules(&bytes),
+        Err(cause) => Some(format!("cannot read {}: {cause}", path.display())),
+    }
+}
+
+/// Returns the size of stored content, and what is wrong with it. Fails if the peer does not show the content.
+pub(super) async fn stored(client: &RestClient, cid: Cid) -> Result<(u64, Option<String>), String> {
+    let read = tokio::time::timeout(READ_TIMEOUT, read_stored(client, &cid.into())).await;
+    let read = read.map_err(|_| format!("the peer did not find it in {} s", READ_TIMEOUT.as_secs()))?;
+    read.map_err(|error| error.message)
+}
+
+async fn read_stored(client: &RestClient, root: &ContentPath) -> client::Result<(u64, Option<String>)> {
+    let entry = client.content_stat(root).await?;
+    if entry.kind != FileKind::Directory {
+        let is_empty = entry.size == 0 || entry.kind == FileKind::Symlink;
+        return Ok((entry.size, is_empty.then(|| EMPTY.to_owned())));
+    }
+    if client.content_list(root).await?.try_next().await?.is_none() {
+        return Ok((0, Some(EMPTY.to_owned())));
+    }
+    let path = root.join(REDIRECTS.as_bytes());
+    let fault = match client.content_stat(&path).await {
+        Err(error) if error.code == 404 && error.message.contains("no link named") => None,
+        Err(error) => return Err(error),
+        Ok(file) if file.kind != FileKind::File => Some(NOT_A_FILE.to_owned()),
+        Ok(file) => {
+            let length = Some(file.size.min(redirects::MAX_BYTES as u64 + 1));
+            let pieces = client.content_read(&path, ContentFormat::File { offset: 0, length }).await?;
+            rules(&pieces.try_collect::<Vec<_>>().await?.concat())
+        }
+    };
+    Ok((entry.size, fault))
+}
+
+/// Reads one byte more than the gateway accepts, so that the parser detects an oversized file.
+fn read_start(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(redirects::MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn rules(bytes: &[u8]) -> Option<String> {
+    redirects::parse(bytes).err().map(|cause| format!("the gateway cannot use {REDIRECTS}: {cause}"))
+}

@@ -1,0 +1,193 @@
+//! `up --domain`: opens the embedded node to the public under a host name, behind a reverse proxy on the same machine.
+//!
+//! The gateway and the secure WebSocket share that name and port 443. The proxy tells them apart by `Upgrade`.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+
+use cluster_compat::config::{Config, Env, is_domain, read_text, with_connector_value, write_private};
+use cluster_compat::types::Multiaddr;
+use libp2p::multiaddr::Protocol;
+use serde_json::{Value, json};
+
+/// The port of a new WebSocket listener, unless it is in use.
+const WEBSOCKET_PORT: u16 = 4002;
+/// The directory of the denylists, in the configuration directory.
+const DENYLISTS: &str = "denylists";
+
+/// The value of `--domain`, in lower case.
+pub(super) struct Domain(String);
+
+impl Domain {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        match is_domain(text) {
+            true => Ok(Self(text.to_ascii_lowercase())),
+            false => Err(format!(
+                "--domain {text:?} is not a host name; write it as ipfs.example.org, without a scheme or a port"
+            )),
+        }
+    }
+
+    /// Changes `config` and its file at `path`, and returns the text for the user, which includes the Caddyfile. If the
+    /// domain is already announced, the operator's later changes are kept. Performs blocking I/O.
+    pub(super) fn apply(&self, config: &mut Config, path: &Path, env: &Env) -> Result<String, String> {
+        let name = &self.0;
+        if config.names.hosts.keys().any(|host| host.eq_ignore_ascii_case(name)) {
+            return Err(format!(
+                "--domain {name} is a site in ipfs_connector.names.hosts; choose another name"
+            ));
+        }
+        let gateway =
+            local_socket(&config.embedded.gateway_listen_multiaddress, &[], "gateway_listen_multiaddress")?;
+        let addrs = self.addresses();
+        let is_new = !addrs.iter().all(|addr| config.network.append_announce_multiaddress.contains(addr));
+        if is_new {
+            self.save(config, path)?;
+            // The environment wins over the file, as it will at the next start.
+            config.apply_env(env, true).map_err(|cause| cause.to_string())?;
+        }
+        add_websocket(&mut config.embedded.swarm_listen_multiaddress);
+        add_missing(&mut config.network.append_announce_multiaddress, addrs);
+        let websocket =
+            local_socket(&config.embedded.swarm_listen_multiaddress, &["ws"], "swarm_listen_multiaddress")?;
+        let changed = if is_new {
+            format!("Saved the settings for {name} in {}.\n", path.display())
+        } else {
+            String::new()
+        };
+        Ok(format!(
+            "{changed}To serve the public, point {name} at this machine, open ports 80, 443 and 4001, and put this into \
+             /etc/caddy/Caddyfile:\n\n\
+             {name} {{\n\
+             \t@websocket header_regexp Upgrade (?i)^websocket$\n\
+             \treverse_proxy @websocket {websocket}\n\
+             \treverse_proxy {gateway}\n\
+             }}\n\n"
+        ))
+    }
+
+    fn addresses(&self) -> [Multiaddr; 2] {
+        let port = Multiaddr::from(Protocol::Dns4(self.0.as_str().into())).with(Protocol::Tcp(443));
+        [port.clone().with(Protocol::Https), port.with(Protocol::Tls).with(Protocol::Ws("/".into()))]
+    }
+
+    fn save(&self, config: &mut Config, path: &Path) -> Result<(), String> {
+        add_websocket(&mut config.embedded.swarm_listen_multiaddress);
+        config.network.present = true;
+        let network = &mut config.network.value;
+        (network.cluster_only_gateway, network.routing_api) = (true, true);
+        network.gateway_allowed_origins = vec!["*".to_owned()];
+        add_missing(&mut network.denylists, [DENYLISTS.to_owned()]);
+        add_missing(&mut network.address_filters, ["server".to_owned()]);
+        add_missing(&mut network.append_announce_multiaddress, self.addresses());
+        if !network.gateway_allowed_hosts.is_empty() {
+            add_missing(&mut network.gateway_allowed_hosts, [self.0.clone()]);
+        }
+        let texts = |addrs: &[Multiaddr]| addrs.iter().map(ToString::to_string).collect::<Value>();
+        let values = [
+            ("embedded", "swarm_listen_multiaddress", texts(&config.embedded.swarm_listen_multiaddress)),
+            ("network", "append_announce_multiaddress", texts(&network.append_announce_multiaddress)),
+            ("network", "cluster_only_gateway", json!(true)),
+            ("network", "routing_api", json!(true)),
+            ("network", "gateway_allowed_origins", json!(network.gateway_allowed_origins)),
+            ("network", "gateway_allowed_hosts", json!(network.gateway_allowed_hosts)),
+            ("network", "denylists", json!(network.denylists)),
+            ("network", "address_filters", json!(network.address_filters)),
+        ];
+        let changed = values.iter().try_fold(read_text(path)?, |text, (component, key, value)| {
+            with_connector_value(&text, component, key, &value.to_string())
+        });
+        let changed = changed.ok_or_else(|| {
+            let source = config.source.as_deref().unwrap_or("another file");
+            format!(
+                "--domain cannot change the configuration, because it comes from {source}; change it there"
+            )
+        })?;
+        let lists = config.folder.join(DENYLISTS);
+        std::fs::create_dir_all(&lists)
+            .map_err(|cause| format!("cannot create {}: {cause}", lists.display()))?;
+        write_private(path, &changed)
+    }
+}
+
+fn add_missing<T: PartialEq>(list: &mut Vec<T>, items: impl IntoIterator<Item = T>) {
+    for item in items {
+        if !list.contains(&item) {
+            list.push(item);
+        }
+    }
+}
+
+/// Adds a WebSocket listener on the loopback interface, unless the proxy can use an existing one.
+fn add_websocket(listeners: &mut Vec<Multiaddr>) {
+    if listeners.iter().all(|addr| socket_of(addr, &["ws"]).is_none()) {
+        let port = Multiaddr::from(Ipv4Addr::LOCALHOST).with(Protocol::Tcp(WEBSOCKET_PORT));
+        let wanted = vec![port.with(Protocol::Ws("/".into()))];
+        listeners.extend(net::ports::moved(&wanted).unwrap_or(wanted));
+    }
+}
+
+/// Returns where a proxy reaches a listener that has a fixed TCP port, followed by exactly the protocols `suffix`.
+fn socket_of(addr: &Multiaddr, suffix: &[&str]) -> Option<SocketAddr> {
+    let mut parts = addr.iter();
+    let ip: IpAddr = match parts.next()? {
+        Protocol::Ip4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        Protocol::Ip6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        Protocol::Ip4(ip) => ip.into(),
+        Protocol::Ip6(ip) => ip.into(),
+        _ => return None,
+    };
+    let Protocol::Tcp(port @ 1..) = parts.next()? else { return None };
+    parts.map(|part| part.tag()).eq(suffix.iter().copied()).then(|| SocketAddr::new(ip, port))
+}
+
+/// Returns the first suitable listener. Fails if its port is in use, because the node would move to another port, and
+/// the proxy would expose the other program.
+fn local_socket(listeners: &[Multiaddr], suffix: &[&str], key: &str) -> Result<SocketAddr, String> {
+    let found = listeners.iter().find_map(|addr| Some((addr, socket_of(addr, suffix)?)));
+    let (addr, socket) =
+        found.ok_or_else(|| format!("--domain needs a fixed TCP port in ipfs_connector.embedded.{key}"))?;
+    match net::ports::check_free(addr) {
+        Ok(()) => Ok(socket),
+        Err(cause) => Err(format!(
+            "--domain needs {addr}: {cause}; choose a free port in ipfs_connector.embedded.{key}"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_compat::config::{Consensus, Engine};
+
+    use super::*;
+
+    #[test]
+    fn settings_are_saved_once_and_the_caddyfile_names_no_api() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, env) = (dir.path().join("service.json"), Env::default());
+        let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, dir.path());
+        super::super::init::embed(&mut config);
+        let gateway = test_support::free_port();
+        config.embedded.gateway_listen_multiaddress =
+            vec![format!("/ip4/0.0.0.0/tcp/{gateway}").parse().unwrap()];
+        std::fs::write(&path, config.to_json()).unwrap();
+        let domain = Domain::parse("IPFS.example.org").unwrap();
+        let printed = domain.apply(&mut config, &path, &env).unwrap();
+        assert!(
+            printed.contains("\nipfs.example.org {\n")
+                && printed.contains(&format!("proxy 127.0.0.1:{gateway}\n")),
+            "{printed}"
+        );
+        assert_eq!(printed.matches("reverse_proxy").count(), 2);
+
+        let text = read_text(&path).unwrap();
+        let mut saved = Config::parse(&text, dir.path(), &env).unwrap();
+        assert!(saved.network.cluster_only_gateway && dir.path().join(DENYLISTS).is_dir());
+        assert_eq!(saved.network.value, config.network.value);
+        assert_eq!(saved.embedded.swarm_listen_multiaddress, config.embedded.swarm_listen_multiaddress);
+        saved.network.address_filters.clear();
+        domain.apply(&mut saved, &path, &env).unwrap();
+        assert!(saved.network.address_filters.is_empty() && read_text(&path).unwrap() == text);
+        assert!(Domain::parse("a.example {").is_err());
+    }
+}

@@ -1,0 +1,175 @@
+//! The memory budget of the gateway's responses, on top of [`admission`].
+//!
+//! - A response reserves its memory before it reads content, but after the root of the content has been found. Requests
+//!   for absent content therefore hold none.
+//! - Short responses have a pool of their own, so that pages never queue behind long downloads.
+//! - A share lasts until the last byte of its response has left the process. A request that waits for one closes the
+//!   connections of stalled readers.
+
+use std::net::{IpAddr, Ipv6Addr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster_compat::config::Limits;
+use cluster_compat::http::admission::{self, Admission, Pool, Share};
+use cluster_compat::http::conn::{Handler, PeerAddr, Request};
+use cluster_compat::http::respond::{Body, Response};
+use futures::stream;
+use http::StatusCode;
+use http::header::CONTENT_LENGTH;
+use hyper::body::Body as _;
+
+use super::response::{GatewayError, text_response};
+
+/// The budget if `memory_limit` is not set.
+const DEFAULT_BYTES: u64 = 256 << 20;
+/// Otherwise the budget is `memory_limit` divided by this number.
+const LIMIT_DIVISOR: u64 = 2;
+/// Short responses get the budget divided by this number.
+const SHORT_DIVISOR: u64 = 4;
+
+/// A response up to this size needs no share, because the socket's buffer takes it at once.
+const FREE_BYTES: u64 = 32 << 10;
+/// The largest short response, which is also the largest block.
+pub(super) const SHORT_BYTES: u64 = 2 << 20;
+/// Number of blocks that a long response holds: those that are read ahead, and those that are being sent.
+const HELD_BLOCKS: u64 = 10;
+/// The share of a long response until the size of its blocks is known.
+pub(super) const LONG_BYTES: u64 = HELD_BLOCKS << 20;
+/// The smallest block size that is assumed. It is the default chunk size of files.
+const MIN_BLOCK_BYTES: u64 = 256 << 10;
+
+/// How long a request waits for memory. It is below the timeout of the request, whose message blames the content.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The memory that the responses of all gateway listeners share.
+pub(crate) struct Budget {
+    short: Pool,
+    long: Pool,
+}
+
+/// The memory of one response.
+pub(super) struct Reservation {
+    share: Share,
+    /// Whether the share is an estimate, which follows the size of the blocks that are sent.
+    is_estimate: bool,
+}
+
+/// Bytes of a response, which keep its share until the connection has sent or dropped them.
+struct Piece {
+    data: Bytes,
+    _reservation: Arc<Reservation>,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+impl Budget {
+    /// Creates the budget of a peer with the given `memory_limit`, which is 0 if there is none.
+    pub(crate) fn new(memory_limit: u64) -> Self {
+        let n_bytes = if memory_limit == 0 { DEFAULT_BYTES } else { memory_limit / LIMIT_DIVISOR };
+        let (resource, n_short) = ("the gateway's memory", n_bytes / SHORT_DIVISOR);
+        Self { short: Pool::new(resource, n_short), long: Pool::new(resource, n_bytes - n_short) }
+    }
+
+    /// Waits for the memory of a response that reads up to `n_bytes`. Returns `None` if it needs none.
+    pub(super) async fn reserve(&self, n_bytes: u64) -> Result<Option<Reservation>, GatewayError> {
+        if n_bytes <= FREE_BYTES {
+            return Ok(None);
+        }
+        let pool = if n_bytes <= SHORT_BYTES { &self.short } else { &self.long };
+        match tokio::time::timeout(WAIT_TIMEOUT, pool.take(n_bytes.min(LONG_BYTES))).await {
+            Ok(share) => Ok(Some(Reservation { share, is_estimate: n_bytes > SHORT_BYTES })),
+            Err(_) => {
+                let message = "the gateway has too many downloads; try again later";
+                Err(GatewayError::new(StatusCode::SERVICE_UNAVAILABLE, message))
+            }
+        }
+    }
+}
+
+impl Reservation {
+    /// Makes a response keep this reservation until it has been sent.
+    pub(super) fn attach(self, response: Response) -> Response {
+        let (mut head, mut body) = response.into_parts();
+        if let Some(length) = body.size_hint().exact() {
+            head.headers.entry(CONTENT_LENGTH).or_insert(length.into());
+        }
+        let (reservation, mut n_sent, mut largest, mut charged) = (Arc::new(self), 0, MIN_BLOCK_BYTES, 0);
+        let frames = stream::poll_fn(move |cx| {
+            let frame = std::task::ready!(Pin::new(&mut body).poll_frame(cx));
+            let keep = |data: Bytes| {
+                // The first pieces may be headers or parts of blocks, so they say little about the rest.
+                largest = largest.max(data.len() as u64);
+                if reservation.is_estimate && n_sent >= SHORT_BYTES && largest != charged {
+                    charged = largest;
+                    reservation.share.resize(HELD_BLOCKS * largest);
+                }
+                n_sent += data.len() as u64;
+                Bytes::from_owner(Piece { data, _reservation: Arc::clone(&reservation) })
+            };
+            Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(keep))))
+        });
+        Response::from_parts(head, Body::frames(frames))
+    }
+}
+
+/// Wraps a handler so that the pools know the client of each request.
+pub(super) fn layer(handler: Handler) -> Handler {
+    let handler =
+        admission::layer(handler, Some(Arc::new(Admission::new(None, Limits::default()))), text_response);
+    Arc::new(move |request: Request, peer: PeerAddr| {
+        let client = client_of(&request, peer);
+        handler(request, client)
+    })
+}
+
+/// Returns the address by which memory is shared. A reverse proxy on this machine appends its client to
+/// `X-Forwarded-For`. An IPv6 client has a whole /64 network.
+fn client_of(request: &Request, peer: PeerAddr) -> PeerAddr {
+    let PeerAddr::Ip(direct) = peer else { return peer };
+    let header = request.headers().get_all("x-forwarded-for").into_iter().next_back();
+    let forwarded: Option<IpAddr> =
+        header.and_then(|value| value.to_str().ok()?.rsplit(',').next()?.trim().parse().ok());
+    PeerAddr::Ip(
+        match forwarded.filter(|_| direct.to_canonical().is_loopback()).unwrap_or(direct).to_canonical() {
+            IpAddr::V6(ip) if !ip.is_loopback() => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+            ip => ip,
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt as _;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn unsent_bytes_keep_their_share_and_do_not_delay_short_responses() {
+        let budget = Budget::new(32 << 20);
+        let reservation = budget.reserve(u64::MAX).await.unwrap().unwrap();
+        let mut response = reservation.attach(Response::new(Body::whole(vec![7; 100])));
+        assert_eq!(response.headers()[CONTENT_LENGTH], "100");
+        let unsent = response.body_mut().frame().await.unwrap().unwrap();
+        drop(response);
+        assert_eq!(budget.reserve(u64::MAX).await.err().unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
+        assert!(budget.reserve(SHORT_BYTES).await.unwrap().is_some());
+        drop(unsent);
+        assert!(budget.reserve(u64::MAX).await.is_ok());
+    }
+
+    #[test]
+    fn only_a_local_proxy_names_the_client() {
+        let request = http::Request::get("/").header("x-forwarded-for", "11.0.0.1, 2001:db8::5");
+        let request: Request = request.body(Bytes::new().into()).unwrap();
+        let of = |peer: &str| client_of(&request, PeerAddr::Ip(peer.parse().unwrap())).to_string();
+        assert_eq!([of("127.0.0.1"), of("11.0.0.2")], ["2001:db8::", "11.0.0.2"]);
+    }
+}
