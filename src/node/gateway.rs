@@ -23,6 +23,7 @@ mod budget;
 mod canonical;
 mod car;
 mod cluster_only;
+mod conditional;
 mod denied;
 mod file;
 mod format;
@@ -49,7 +50,6 @@ use cluster_compat::go::query::Query;
 use cluster_compat::http::conn::{Handler, PeerAddr, Request};
 use cluster_compat::http::mux;
 use cluster_compat::http::respond::{self, Body, Response};
-use cluster_compat::rpc::encoder::Encoder;
 use futures::FutureExt as _;
 use http::header::{
     ALLOW, CACHE_CONTROL, CONTENT_LOCATION, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, LOCATION,
@@ -67,6 +67,7 @@ use self::access::Access;
 pub(crate) use self::budget::Budget;
 use self::budget::Reservation;
 use self::canonical::{canonical_redirect, protocol_handler_path};
+use self::conditional::{etags, not_modified};
 use self::format::{Format, accepts_html};
 use self::host::{Hosts, Origin, Route};
 use self::response::{GatewayError, TIMEOUT, redirect, text_response, without_body};
@@ -492,49 +493,6 @@ async fn respond(
         headers.insert(X_IPFS_ROOTS, roots);
     }
     Ok(response)
-}
-
-/// Returns the possible `ETag` values of the response. The first is the default, and the second, if any, applies to a
-/// directory listing.
-fn etags(
-    resolved: &Resolved,
-    native_format: Option<Format>,
-    path_blocks: &[super::Cid],
-    request: &ContentRequest<'_>,
-) -> Result<Vec<String>, GatewayError> {
-    let cid = &resolved.cid;
-    Ok(match request.format {
-        Some(Format::Car) => {
-            vec![request.car.etag(&resolved.to_path(Encoder::default()), path_blocks, resolved.cid)]
-        }
-        Some(Format::Raw | Format::Tar) => vec![headers::etag(cid, request.format)],
-        Some(Format::DagJson | Format::DagCbor) => {
-            vec![headers::etag(cid, Some(block::document_format(native_format, request)?))]
-        }
-        _ if native_format.is_none() => vec![headers::etag(cid, None), listing::etag(cid)],
-        _ if block::is_previewed(native_format, request) => vec![preview::etag(cid)],
-        _ => vec![headers::etag(cid, Some(block::document_format(native_format, request)?))],
-    })
-}
-
-/// Builds the 304 Not Modified response, with its `ETag` and `Cache-Control` headers.
-fn not_modified(etag: &str, resolved: &Resolved, request: &ContentRequest<'_>) -> Response {
-    let mut response = respond::empty(StatusCode::NOT_MODIFIED);
-    let headers = response.headers_mut();
-    let cache_policy = match () {
-        () if etag == listing::etag(&resolved.cid) || etag == preview::etag(&resolved.cid) => {
-            listing::cache_policy(resolved, request)
-        }
-        () if request.is_mutable() => headers::cache_control(resolved.max_age, None),
-        () => Some(IMMUTABLE),
-    };
-    if let Some(cache_policy) = cache_policy {
-        headers.insert(CACHE_CONTROL, cache_policy);
-    }
-    if let Ok(etag) = HeaderValue::from_str(etag) {
-        headers.insert(ETAG, etag);
-    }
-    response
 }
 
 /// Serves a UnixFS file, directory or symbolic link.
