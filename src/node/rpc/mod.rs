@@ -80,7 +80,8 @@ impl Access {
 pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
     let guard = Guard::default().with_secrets(Secret::of_api_token(&access.token));
     // The WebUI is of use only on a listener that a browser may call.
-    let gateway = (!access.origins.is_empty()).then(|| super::gateway::handler(Arc::clone(&core)));
+    let gateway = (!access.origins.is_empty())
+        .then(|| super::gateway::handler(Arc::clone(&core), super::gateway::Audience::Everything));
     let access = Arc::new(access);
     let handler: Handler = Arc::new(move |request: Request, peer: PeerAddr| {
         if let Some(gateway) = gateway.as_ref().filter(|_| webui::is_requested(&request)) {
