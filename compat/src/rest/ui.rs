@@ -159,7 +159,8 @@ mod tests {
         for asset in &ASSETS {
             for (n, line) in asset.content.lines().enumerate() {
                 let is_name = line.contains("http://www.w3.org/2000/svg")
-                    || line.contains("`http://${name}:${port}/ipfs/");
+                    || line.contains("`http://${name}:${port}/ipfs/")
+                    || line.contains("`https://${host}/");
                 let location = format!("{}:{}: {line}", asset.name, n + 1);
                 assert!(is_name || !(line.contains("http://") || line.contains("https://")), "{location}");
                 for word in [

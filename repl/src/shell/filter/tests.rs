@@ -100,7 +100,7 @@ fn filter_reports_the_data_it_needs() {
 fn invalid_expressions_have_specific_errors() {
     for (text, expected) in [
         ("", "nothing follows where: try where status=error"),
-        ("nmae=x", "there is no field \"nmae\"; choose from name, cid, status"),
+        ("nmae=x", "there is no field \"nmae\"; choose from name, size, cid, status"),
         ("name", "name needs an operator and a value; try name=… or name~…"),
         ("name=", "name needs a value after the operator"),
         ("name=x name=y", "\"name\" is not expected here; join conditions with and or with or"),
