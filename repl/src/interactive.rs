@@ -72,7 +72,7 @@ pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBu
         let outcome = runtime.block_on(async {
             // Discard earlier Ctrl-C presses, so that they do not cancel the command that is about to run.
             while interrupts.recv().now_or_never().is_some() {}
-            session.run_until(&text, interrupts.recv().map(drop)).await
+            session.run_until(&text, async || interrupts.recv().map(drop).await).await
         });
         session.screen.clear_progress();
         session.screen.restore_echo();

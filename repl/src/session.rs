@@ -16,6 +16,7 @@ use cluster_compat::go::time::Time;
 use tokio::task::JoinSet;
 
 use crate::cli::complete;
+use crate::cli::ctl::until_interrupted;
 use crate::cli::table::{App, Run};
 use crate::render::view::{View, excerpt};
 use crate::shell::catalog::{self, Action};
@@ -127,20 +128,12 @@ impl Session {
 
     /// Like [`Session::run`], but cancels the running command and returns `None` if `stop` completes first. The effects
     /// of the commands that already finished are kept.
-    pub(crate) async fn run_until(
-        &mut self,
-        text: &str,
-        stop: impl Future<Output = ()>,
-    ) -> Option<Option<u8>> {
+    pub(crate) async fn run_until(&mut self, text: &str, stop: impl AsyncFnMut()) -> Option<Option<u8>> {
         // Save the session state that `watch`, `each` and `source` change temporarily, because they cannot restore it
         // if they are cancelled.
         let before = (self.screen.clone(), self.confirm_policy, self.script_depth);
         let arguments = self.arguments();
-        let outcome = tokio::select! {
-            biased;
-            () = stop => None,
-            code = self.run(text) => Some(code),
-        };
+        let outcome = until_interrupted(Box::pin(self.run(text)), stop).await;
         if outcome.is_none() {
             (self.screen, self.confirm_policy, self.script_depth) = before;
             self.current = self.checkpoint_host;

@@ -1,7 +1,8 @@
 //! `archive create`: adds a run.
 
 use std::cell::RefCell;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use cluster_compat::client::RestClient;
 use cluster_compat::types::{Cid, Pin, PinType};
@@ -19,7 +20,7 @@ use crate::source::{Source, record};
 use crate::storage::{Archive, CAR};
 use crate::table::Table;
 use crate::walk::{Walk, find_gap, is_recursive};
-use crate::{Error, Result, heal, pack, writer};
+use crate::{Error, PruneOptions, Result, heal, pack, prune, writer};
 
 /// The options of [`create`].
 #[derive(Debug, Clone, Copy)]
@@ -28,8 +29,10 @@ pub struct CreateOptions {
     pub parallel: usize,
     /// Whether an empty pinset may follow a run with pins.
     pub allows_empty: bool,
-    /// Whether to fail instead of beginning a new archive.
+    /// Whether to fail if the archive has no finished run.
     pub requires_existing: bool,
+    /// If the storage is full, the runs that are older than this are pruned, and the run is tried once more.
+    pub prune_if_full: Option<Duration>,
 }
 
 /// Archives the pins of a cluster. A pin that cannot be read is reported, and counted in the result.
@@ -42,16 +45,43 @@ pub(crate) async fn create_from(
     source: &impl Source,
     options: CreateOptions,
 ) -> Result<Run> {
+    let progress = context.progress;
     match manifest::ids(context.archive).await {
         Err(Error::NoArchive(location)) if !options.requires_existing => {
-            context
-                .progress
-                .warn(&format!("beginning a new archive in {location}, because there is none yet"));
+            progress.warn(&format!("beginning a new archive in {location}, because there is none yet"));
         }
-        Ok(_) | Err(Error::Unfinished(_)) => {}
-        Err(error) => return Err(error),
+        Err(Error::Unfinished(location)) if !options.requires_existing => {
+            progress
+                .warn(&format!("beginning a new archive in {location}, with the files of an unfinished run"));
+        }
+        // A run whose disk was unmounted leaves such files below the mount point.
+        Err(Error::Unfinished(location)) => return Err(Error::NoArchive(location)),
+        ids => drop(ids?),
     }
-    context.locked(Access::Add, async |lock| run(context, lock, source, options).await).await
+    let attempt =
+        async || context.locked(Access::Add, async |lock| run(context, lock, source, options).await).await;
+    match attempt().await {
+        Err(full) if options.prune_if_full.is_some() && full.is_full_storage() => {
+            progress.warn(&format!("pruning, because the storage is full: {full}"));
+            let old = PruneOptions {
+                keep_within: options.prune_if_full,
+                counts_from_now: true,
+                ..PruneOptions::default()
+            };
+            match prune(context, &old).await {
+                Ok(pruned) => {
+                    pruned.removed_runs.iter().for_each(|id| progress.warn(&format!("removed run {id}")))
+                }
+                Err(Error::Interrupted) => return Err(Error::Interrupted),
+                Err(cause) => {
+                    progress.warn(&format!("cannot prune: {cause}"));
+                    return Err(full);
+                }
+            }
+            attempt().await
+        }
+        run => run,
+    }
 }
 
 async fn run(
@@ -68,20 +98,22 @@ async fn run(
         progress.warn(&format!("run {newest} is dated in the future, so this run is too; check the clock"));
     }
     let id = manifest::new_id(&newest);
-    let (mut backup, state) = (read_pinset(source).await?, source.state().await?);
+    // In the other order, a peer that catches up in between would vouch for runs whose pins the backup lacks.
+    let state = source.state().await?;
+    let mut backup = read_pinset(source).await?;
     if state.is_none() && backup.header.warning.is_empty() && !source.has_majority().await? {
         backup.header.warning = "the peer reaches no majority of the members, so it may lack pins".into();
     }
     if !backup.header.warning.is_empty() {
         progress.warn(&backup.header.warning);
     }
-    let place = lines.place(context, source, state.as_ref(), &backup).await?;
+    let place = lines.place(context, state.as_ref(), &backup).await?;
     if backup.n_pins == 0 && !options.allows_empty && !newest.is_empty() {
         refuse_after_pins(archive, &lines, place.parent.as_ref().unwrap_or(&newest)).await?;
     }
     if place.parent.is_none() && !newest.is_empty() {
         progress.warn(&format!(
-            "this run begins the new line {}, because this cluster has neither made nor completely restored run {newest}; \
+            "this run begins the new line {}, because this peer is not known to have had all pins of run {newest}; \
              \"archive restore --run {newest}\" brings the rest",
             place.line
         ));
@@ -125,6 +157,7 @@ async fn run(
     })
     .await?;
 
+    let never_stored = lines.never_saved(archive, excusable(&catalog, &backup, &never_stored).await?).await?;
     // Only this check decides whether a pin is complete, whatever the transfers have reported.
     let (mut lines, failures) = (Scratch::new(MAX_MEMORY_BYTES), failures.into_inner());
     let (id, unconfirmed) = (in_line(&id, &place.line), !backup.header.warning.is_empty());
@@ -135,7 +168,7 @@ async fn run(
         let named = file_names.get(&pin.cid)?.map(|text| manifest::parse(text.as_bytes()));
         let mut notes: Notes = named.transpose()?.unwrap_or_default();
         if let Some(gap) = find_gap(&catalog, &pin).await? {
-            notes.never_stored = never_stored.contains(&pin.cid) && !has_lost_block(&catalog, &pin).await?;
+            notes.never_stored = never_stored.contains(&pin.cid);
             if notes.never_stored {
                 notes.archive_error = "the cluster has never had its content".into();
                 run.never_stored_pins += 1;
@@ -160,6 +193,27 @@ async fn run(
         record(source, progress, &run.id, true).await;
     }
     Ok(run)
+}
+
+/// Returns the pins that the cluster reports as never stored, and of which the archive's blocks do not say otherwise.
+/// Each comes with whether it is recursive.
+async fn excusable(
+    catalog: &Catalog,
+    backup: &Manifest,
+    reported: &HashSet<Cid>,
+) -> Result<HashMap<Cid, bool>> {
+    let mut pins = HashMap::new();
+    for pin in backup.pins().take_while(|_| !reported.is_empty()) {
+        let (pin, _) = pin?;
+        if reported.contains(&pin.cid)
+            && find_gap(catalog, &pin).await?.is_some()
+            && !has_lost_block(catalog, &pin).await?
+        {
+            pins.insert(pin.cid, is_recursive(&pin));
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(pins)
 }
 
 /// Returns whether the archive once had all blocks of a pin, and has lost some.

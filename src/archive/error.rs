@@ -38,3 +38,16 @@ pub enum Error {
     #[error("cannot use a temporary file: {0}; set TMPDIR to a directory with free space")]
     Scratch(#[from] std::io::Error),
 }
+
+/// How file systems and S3 servers say that they are full, in lower case and without spaces.
+const FULL: [&str; 6] =
+    ["nospaceleft", "quotaexceeded", "quotaisreached", "capexceeded", "storagefull", "insufficientstorage"];
+
+impl Error {
+    /// Returns whether the storage has refused a write for lack of space.
+    pub(crate) fn is_full_storage(&self) -> bool {
+        let (Self::Storage(cause) | Self::Outage(cause)) = self else { return false };
+        let cause = cause.to_lowercase().replace(' ', "");
+        FULL.iter().any(|sign| cause.contains(sign))
+    }
+}

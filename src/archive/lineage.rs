@@ -4,14 +4,13 @@
 //! line only if it made the last run or has restored all of it, and otherwise begins a new one. The line is a part of
 //! the run's ID, so it is known even if the manifest cannot be read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{ArchiveState, PartyKind, Pin};
+use cluster_compat::types::{ArchiveState, Cid, Claim, PartyKind, Pin};
 
 use crate::lock::Context;
 use crate::manifest::{self, Header, MAX_MEMORY_BYTES, Manifest};
-use crate::source::Source;
 use crate::storage::Archive;
 use crate::table::Table;
 use crate::walk::is_recursive;
@@ -112,11 +111,41 @@ impl Lines {
         )))
     }
 
-    /// Chooses the line for a run with the pins of `backup`. `state` is `None` if the peer keeps no record of runs.
+    /// Returns those of `pins` that no run has saved. Each comes with whether it is recursive.
+    pub(crate) async fn never_saved(
+        &self,
+        archive: &Archive,
+        mut pins: HashMap<Cid, bool>,
+    ) -> Result<HashSet<Cid>> {
+        let mut never_saved = HashSet::new();
+        for id in self.runs.keys().rev() {
+            if pins.is_empty() {
+                break;
+            }
+            let run = match Manifest::read(archive, id).await {
+                Err(Error::Invalid(_)) => continue,
+                run => run?,
+            };
+            for pin in run.pins() {
+                let (pin, notes) = pin?;
+                let is_as_deep = pins.get(&pin.cid).is_some_and(|needs| is_recursive(&pin) >= *needs);
+                // A run that has excused a pin has asked the runs before it.
+                if is_as_deep && (notes.never_stored || notes.archive_error.is_empty()) {
+                    pins.remove(&pin.cid);
+                    never_saved.extend(notes.never_stored.then_some(pin.cid));
+                }
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+        never_saved.extend(pins.into_keys());
+        Ok(never_saved)
+    }
+
+    /// Chooses the line for a run with the pins of `backup`. `state` must have been read before them, and is `None` if
+    /// the peer keeps no record of runs.
     pub(crate) async fn place(
         &self,
         context: &Context<'_>,
-        source: &impl Source,
         state: Option<&ArchiveState>,
         backup: &Manifest,
     ) -> Result<Place> {
@@ -130,7 +159,7 @@ impl Lines {
                 Err(Error::Invalid(_)) => continue,
                 last => last?,
             };
-            if has_made_unrecorded(source, state, &last.header, &backup.header).await? {
+            if has_made_unrecorded(state, &last.header, &backup.header) {
                 made.push(id.clone());
             } else if has_all_pins(backup, &mut pinset, &last).await? {
                 restored.push(id.clone());
@@ -152,31 +181,59 @@ impl Lines {
     }
 }
 
-/// Returns whether the cluster has made a run that it could not record, as with an older peer or a read-only token. A
-/// peer that has lost its state may still have the same identity, so its state must also be older than the run.
-async fn has_made_unrecorded(
-    source: &impl Source,
-    state: Option<&ArchiveState>,
-    run: &Header,
-    now: &Header,
-) -> Result<bool> {
+/// Returns whether this very peer has made a run that it could not record, as with an older release or a read-only
+/// token. Another member may never have received the run's pins. A peer that has lost its state may still have the
+/// same identity, so its state must also be older than the run.
+fn has_made_unrecorded(state: Option<&ArchiveState>, run: &Header, now: &Header) -> bool {
     let made_at = Time::parse_rfc3339(&run.created_at).ok();
     let is_older = |state: &ArchiveState| state.state_created_at.is_some_and(|at| Some(at) <= made_at);
-    Ok(!run.recorded
-        && state.is_none_or(is_older)
-        && (run.peer == now.peer || source.is_member(&run.peer).await?))
+    !run.recorded && run.peer == now.peer && state.is_none_or(is_older)
+}
+
+/// How much of a pin's content is kept, and for how long.
+#[derive(Clone, Copy)]
+pub(crate) struct Extent {
+    is_recursive: bool,
+    /// Unix time in seconds. The claims of uploads and successors do not count, because they may end at any moment.
+    kept_until: i64,
+}
+
+impl Extent {
+    pub(crate) fn of(pin: &Pin) -> Self {
+        let lasts = |claim: &Claim| !matches!(claim.party.kind(), PartyKind::Successor | PartyKind::Upload);
+        let ends = pin.claims().into_iter().filter(lasts).map(|claim| claim.options.expire_at.unix());
+        let kept_until = ends.map(|end| if end > 0 { end } else { i64::MAX }).max().unwrap_or(0);
+        Self { is_recursive: is_recursive(pin), kept_until }
+    }
+
+    /// Returns whether a cluster's pin is at least as deep and as long-lived as the archived one.
+    pub(crate) fn covers(self, archived: &Pin) -> bool {
+        let archived = Self::of(archived);
+        self.is_recursive >= archived.is_recursive
+            && (self.kept_until >= archived.kept_until || archived.kept_until < Time::now().unix())
+    }
+
+    fn encode(self) -> [u8; 9] {
+        let mut bytes = [u8::from(self.is_recursive); 9];
+        bytes[1..].copy_from_slice(&self.kept_until.to_be_bytes());
+        bytes
+    }
+
+    const fn decode([is_recursive, kept_until @ ..]: [u8; 9]) -> Self {
+        Self { is_recursive: is_recursive != 0, kept_until: i64::from_be_bytes(kept_until) }
+    }
 }
 
 /// Returns whether the cluster has every pin that a restore of a run would bring, however it has got them. `pinset`
-/// caches whether each of the cluster's pins is recursive.
-async fn has_all_pins(backup: &Manifest, pinset: &mut Option<Table<1>>, run: &Manifest) -> Result<bool> {
+/// caches the [`Extent`] of each of the cluster's pins.
+async fn has_all_pins(backup: &Manifest, pinset: &mut Option<Table<9>>, run: &Manifest) -> Result<bool> {
     let pinset = match pinset {
         Some(pinset) => pinset,
         None => {
             let mut table = Table::new(MAX_MEMORY_BYTES);
             for pin in backup.pins() {
                 let (pin, _) = pin?;
-                table.insert(&pin.cid, [u8::from(is_recursive(&pin))])?;
+                table.insert(&pin.cid, Extent::of(&pin).encode())?;
                 tokio::task::coop::consume_budget().await;
             }
             pinset.insert(table)
@@ -186,7 +243,7 @@ async fn has_all_pins(backup: &Manifest, pinset: &mut Option<Table<1>>, run: &Ma
     let (now, mut has_any) = (Time::now(), false);
     for pin in run.pins() {
         let (pin, _) = pin?;
-        if pinset.get(&pin.cid)? >= Some([u8::from(is_recursive(&pin))]) {
+        if pinset.get(&pin.cid)?.is_some_and(|own| Extent::decode(own).covers(&pin)) {
             has_any = true;
         } else if !pin.is_expired_at(now) && !is_upload(&pin) {
             return Ok(false);

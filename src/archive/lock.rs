@@ -183,7 +183,13 @@ impl Lock<'_> {
                 continue;
             }
             let heartbeat = files.get(&format!("{name}{HEARTBEAT}")).unwrap_or(file);
-            if now - heartbeat.modified_at.max(file.modified_at) < STALE_AFTER_SECONDS {
+            // A date far in the future stems from a clock that was wrong, and a live owner's next heartbeat corrects it.
+            // A prune without a lock does not know the storage's clock, so it cannot tell.
+            let is_recent = |at: i64| {
+                now - at < STALE_AFTER_SECONDS
+                    && (at - now < STALE_AFTER_SECONDS || is_exclusive && !self.is_held.get())
+            };
+            if is_recent(heartbeat.modified_at) || is_recent(file.modified_at) {
                 let owner = match self.archive.get(LOCK, name, MAX_LOCK_BYTES).await? {
                     Found::Missing => continue,
                     found => found.present().and_then(|json| serde_json::from_slice::<Owner>(&json).ok()),
@@ -191,8 +197,9 @@ impl Lock<'_> {
                 if !owner.as_ref().is_some_and(Owner::has_exited) {
                     let owner = owner.map(|owner| format!("process {} on {}", owner.pid, owner.host));
                     return Ok(Some(format!(
-                        "{}, whose lock ends {} minutes after it stops",
-                        owner.unwrap_or_else(|| LOCK.file(name)),
+                        "{}, whose lock {} ends {} minutes after it stops",
+                        owner.as_deref().unwrap_or("another command"),
+                        LOCK.file(name),
                         STALE_AFTER_SECONDS / 60
                     )));
                 }

@@ -33,6 +33,8 @@ pub struct PruneOptions {
     pub keep_last: usize,
     /// Keeps the runs that are at most this much older than the newest, so that none ages while no new ones are made.
     pub keep_within: Option<Duration>,
+    /// Whether `keep_within` counts from now instead, because full storage accepts no newer run.
+    pub counts_from_now: bool,
     /// The name of a line whose runs are all removed.
     pub dropped_line: Option<String>,
     /// Whether to change nothing.
@@ -68,7 +70,8 @@ fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
     }
     let millis = |id: &&String| manifest::time_of(id).map_or(0, |time| time.as_millisecond());
     // A run that a wrong clock has dated in the future must not make all others old.
-    let newest = ids.last().map_or(0, millis).min(jiff::Timestamp::now().as_millisecond());
+    let now = jiff::Timestamp::now().as_millisecond();
+    let newest = if options.counts_from_now { now } else { ids.last().map_or(0, millis).min(now) };
     let is_old = |id: &&&String| {
         let age = u128::try_from(newest - millis(id)).unwrap_or(0);
         options.keep_within.is_none_or(|span| age > span.as_millis())

@@ -12,7 +12,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::fetch::{BATCH_BLOCKS, in_time, wait_for_peer};
-use crate::lineage::Lines;
+use crate::lineage::{Extent, Lines};
 use crate::load::{Purpose, load};
 use crate::lock::{Access, Context};
 use crate::manifest::{self, Manifest, Notes};
@@ -56,6 +56,8 @@ pub struct Restored {
     pub never_stored_pins: u64,
     /// Pins that are allocated to fewer peers than their minimum.
     pub under_replicated_pins: u64,
+    /// Pins that the cluster keeps for a shorter time or less deeply than the run.
+    pub shorter_pins: u64,
     /// The ID of the run.
     pub run: String,
     /// See [`Run::unconfirmed`](crate::Run::unconfirmed).
@@ -127,7 +129,9 @@ async fn read_run(archive: &Archive, run: &str) -> Result<Manifest> {
 async fn run(context: &Context<'_>, target: &impl Target, options: &RestoreOptions) -> Result<Restored> {
     let Context { archive, progress, .. } = *context;
     let manifest = read_run(archive, &options.run).await?;
-    let (header, own) = (&manifest.header, target.state().await?.map(|state| state.settings));
+    let (header, state) = (&manifest.header, target.state().await?);
+    let is_recorded = state.as_ref().is_some_and(|state| state.runs.contains(&header.run.id));
+    let own = state.map(|state| state.settings);
     if !options.allows_public {
         let [old, new] = [&header.settings, &own].map(|settings| settings.as_ref()?.private);
         settings::check_privacy(old, new, progress)?;
@@ -159,7 +163,13 @@ async fn run(context: &Context<'_>, target: &impl Target, options: &RestoreOptio
     let mut restored = restorer.counts.take();
     if options.pins.is_empty() {
         restored.unconfirmed = header.run.unconfirmed;
-        if restored.failed_pins == 0 && !restored.unconfirmed && own.is_some() {
+        if restored.shorter_pins > 0 && !is_recorded {
+            progress.warn(&format!(
+                "run {} is not recorded as restored, because this cluster keeps some pins less than it does; \"archive \
+                 prune\" keeps its line until you drop it",
+                restored.run
+            ));
+        } else if restored.failed_pins == 0 && !restored.unconfirmed && own.is_some() {
             record(target, progress, &restored.run, false).await;
         }
     }
@@ -407,12 +417,14 @@ impl<T: Target> Restorer<'_, T> {
                 .progress
                 .warn(&format!("{} had expired, and now has no expiry time", pin.cid));
         }
-        let (archived, kept) = (pin.options.expire_at.unix(), written.options.expire_at);
-        if existed && !pin.is_internal() && kept.unix() > 0 && (archived <= 0 || archived > kept.unix()) {
-            self.reader.context.progress.warn(&format!(
-                "{} expires at {kept}, earlier than in the archive; \"pin edit --expire-in never\" keeps it",
-                pin.cid
-            ));
+        if !Extent::of(written).covers(pin) {
+            self.counts.borrow_mut().shorter_pins += 1;
+            let (cid, end) = (pin.cid, written.options.expire_at);
+            self.reader.context.progress.warn(&if end.unix() > 0 {
+                format!("{cid} expires at {end}, earlier than in the archive; \"pin edit --expire-in never\" keeps it")
+            } else {
+                format!("{cid} is pinned less deeply or for a shorter time than in the archive; pin it again")
+            });
         }
         let n_peers = written.allocations.as_ref().map_or(0, Vec::len) as i64;
         if written.pin_type != PinType::Meta && n_peers < written.options.replication_factor_min {

@@ -13,8 +13,11 @@ pub(crate) fn check_privacy(old: Option<bool>, new: Option<bool>, progress: &dyn
         (Some(true), None) => {
             "may be public, because Kubo and older peers do not tell whether they have a swarm key"
         }
-        (None, Some(false)) => {
-            progress.warn("this cluster is public, and the run does not say whether its content was private");
+        (None, Some(false) | None) => {
+            let verb = if new.is_some() { "is" } else { "may be" };
+            progress.warn(&format!(
+                "this cluster {verb} public, and the run does not say whether its content was private"
+            ));
             return Ok(());
         }
         _ => return Ok(()),

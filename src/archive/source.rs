@@ -25,8 +25,6 @@ pub(crate) trait Source {
     async fn state(&self) -> Result<Option<ArchiveState>>;
     /// Adds a run to that record.
     async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()>;
-    /// Returns whether a peer ID is that of a member, even an offline one.
-    async fn is_member(&self, peer: &str) -> Result<bool>;
     /// Returns whether a majority of the members is online, which an older CRDT peer does not check for its backups.
     async fn has_majority(&self) -> Result<bool>;
 }
@@ -62,11 +60,6 @@ impl Source for RestClient {
 
     async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()> {
         self.record_archive_run(id, is_good).await
-    }
-
-    async fn is_member(&self, peer: &str) -> Result<bool> {
-        let health = self.health_summary().await.map_err(cluster_error)?;
-        Ok(health.peers.iter().any(|member| member.id.to_string() == peer))
     }
 
     async fn has_majority(&self) -> Result<bool> {

@@ -26,7 +26,8 @@ use crate::{
     Run,
 };
 
-const OPTIONS: CreateOptions = CreateOptions { parallel: 4, allows_empty: false, requires_existing: false };
+const OPTIONS: CreateOptions =
+    CreateOptions { parallel: 4, allows_empty: false, requires_existing: false, prune_if_full: None };
 
 fn block(codec: u64, data: &[u8]) -> Block {
     Block::new(&Cid::new_v1(codec, ipld::hash::digest(0x12, 32, data).unwrap()), data).unwrap()
@@ -51,6 +52,8 @@ struct World {
     bucket: Option<Bucket>,
     /// `None` for a peer of an earlier release.
     state: RefCell<Option<ArchiveState>>,
+    /// The number of the peer that responds. A successor has peer 0 again, as if the identities were kept.
+    peer: Cell<usize>,
     /// The warning in its backups.
     warning: RefCell<String>,
     blocks: RefCell<HashMap<Cid, Bytes>>,
@@ -100,6 +103,7 @@ impl World {
             dir,
             bucket,
             state: RefCell::new(Some(ArchiveState::default())),
+            peer: Cell::default(),
             warning: RefCell::default(),
             blocks: RefCell::default(),
             pins: RefCell::default(),

@@ -165,6 +165,7 @@ archive_is_off_until_it_has_one_location() {
         'activeDeadlineSeconds: 82800' 'serviceAccountName: "ipfs-cluster-archive"'; do
         has CronJob-ipfs-cluster-archive "$text"
     done
+    has CronJob-ipfs-cluster-archive '1h --prune-if-full'
     has ServiceAccount-ipfs-cluster-archive 'annotations: {}'
     render archive.enabled=true,archive.existingClaim=cold,archive.begin=true,archive.existingServiceAccount=own
     has CronJob-ipfs-cluster-archive 'create --retry-lock'

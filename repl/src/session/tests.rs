@@ -17,7 +17,7 @@ const PIN: &str = concat!(
 );
 
 /// Serves a fake REST API. A request that starts with one of `silent` gets no response and is signalled on `requested`.
-async fn peer(listener: TcpListener, silent: [&'static str; 2], requested: tokio::sync::mpsc::Sender<()>) {
+async fn peer(listener: TcpListener, silent: [&'static str; 3], requested: tokio::sync::mpsc::Sender<()>) {
     let mut open = Vec::new();
     while let Ok((stream, _)) = listener.accept().await {
         let mut stream = BufReader::new(stream);
@@ -43,7 +43,7 @@ async fn session() -> (Session, Arc<Mutex<Vec<u8>>>, tokio::sync::mpsc::Receiver
     let at = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
     let (tx, requested) = tokio::sync::mpsc::channel(1);
     let mut serving = JoinSet::new();
-    serving.spawn(peer(listener, ["GET /version", "GET /pins/"], tx));
+    serving.spawn(peer(listener, ["GET /version", "GET /pins/", "GET /archive"], tx));
     let (screen, memory) = Screen::memory(Some(80));
     let session = Session::new(SessionArgs {
         client: RestClient::new(Options { hosts: vec![at.parse().unwrap()], ..Options::default() })
@@ -67,14 +67,14 @@ async fn cancelled_line_restores_session_state() {
     session.hosts.push(Host::new("other".into(), String::new(), session.host().client.clone()));
     assert_eq!(session.run("use other").await, Some(0));
     let line = format!("@main source {} one two", script.display());
-    let stopped = session.run_until(&line, async { requested.recv().await.unwrap() }).await;
+    let stopped = session.run_until(&line, async || requested.recv().await.unwrap()).await;
     assert_eq!(stopped, None, "{}", contents(&memory));
     assert_eq!((session.current, session.script_depth), (1, 0));
     assert_eq!(session.variables.get("1"), None);
     session.run("set seen yes; set").await;
     assert!(contents(&memory).contains("seen"), "{}", contents(&memory));
     // The effect of a `use` command that finished before the cancellation is kept.
-    let stopped = session.run_until("use main; version", async { requested.recv().await.unwrap() }).await;
+    let stopped = session.run_until("use main; version", async || requested.recv().await.unwrap()).await;
     assert_eq!((stopped, session.current), (None, 0));
 }
 
@@ -82,7 +82,7 @@ async fn cancelled_line_restores_session_state() {
 async fn cancelled_each_restores_the_confirmation_policy() {
     let (mut session, memory, mut requested, _serving) = session().await;
     let stopped = session
-        .run_until("pins where status=error | each status", async { requested.recv().await.unwrap() })
+        .run_until("pins where status=error | each status", async || requested.recv().await.unwrap())
         .await;
     assert_eq!(
         (stopped, session.confirm_policy),
@@ -90,6 +90,17 @@ async fn cancelled_each_restores_the_confirmation_policy() {
         "{}",
         contents(&memory)
     );
+}
+
+#[tokio::test]
+async fn cancelled_archive_command_releases_its_lock_and_ends_the_line() {
+    let (mut session, memory, mut requested, _serving) = session().await;
+    let directory = tempfile::tempdir().unwrap();
+    let line = format!("archive create {}; set seen yes", directory.path().display());
+    session.keep_going = true;
+    let stopped = session.run_until(&line, async || requested.recv().await.unwrap()).await;
+    assert_eq!((stopped, session.variables.get("seen")), (None, None), "{}", contents(&memory));
+    assert_eq!(std::fs::read_dir(directory.path().join("locks")).unwrap().count(), 0);
 }
 
 fn fake_session(cluster: &FakeCluster) -> (Session, Arc<Mutex<Vec<u8>>>) {

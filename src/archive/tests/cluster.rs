@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cluster_compat::backup::{Encoder, Line};
 use cluster_compat::client::{self, Items};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{ArchiveState, Cid, ContentFormat, FileInfo, Pin, PublishedName, parse_peer_id};
+use cluster_compat::types::{ArchiveState, Cid, ContentFormat, FileInfo, PeerId, Pin, PublishedName};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -14,13 +14,11 @@ use crate::block::{Block, car_header, next_section, open_car};
 use crate::source::Source;
 use crate::target::Target;
 
-/// Every cluster has this peer, as after a disaster in which the identities were kept.
-const PEER: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
-
 impl Source for World {
     fn pinset(&self) -> BoxStream<'_, Result<Line>> {
-        let (mut encoder, header) =
-            Encoder::begin(parse_peer_id(PEER).unwrap(), Time::now(), self.warning.borrow().clone()).unwrap();
+        let digest = ipld::hash::digest(0x12, 32, &self.peer.get().to_le_bytes()).unwrap();
+        let peer = PeerId::from_bytes(&digest.to_bytes()).unwrap();
+        let (mut encoder, header) = Encoder::begin(peer, Time::now(), self.warning.borrow().clone()).unwrap();
         let mut lines = vec![header];
         lines.extend(self.pins.borrow().iter().map(|pin| encoder.pin(pin).unwrap()));
         lines.push(encoder.finish().unwrap());
@@ -68,10 +66,6 @@ impl Source for World {
         Ok(())
     }
 
-    async fn is_member(&self, peer: &str) -> Result<bool> {
-        Ok(peer == PEER)
-    }
-
     async fn has_majority(&self) -> Result<bool> {
         Ok(true)
     }
@@ -94,9 +88,14 @@ impl Target for World {
                 self.store(Block::verify(section).unwrap());
             }
         }
+        // An existing pin keeps its expiry time.
+        let mut pin = pin.clone();
+        if let Some(own) = self.existing_pin(pin.cid).await? {
+            pin.options.expire_at = own.options.expire_at;
+        }
         self.pins.borrow_mut().retain(|other| other.cid != pin.cid);
         self.pins.borrow_mut().push(pin.clone());
-        Ok(pin.clone())
+        Ok(pin)
     }
 
     async fn name_file(&self, _cid: Cid, names: &[&str], _is_new: bool) -> client::Result<()> {

@@ -136,6 +136,43 @@ async fn prune_needs_no_free_byte() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn run_on_full_storage_prunes_by_the_present_time_and_tries_again() {
+    let (bucket, world) = archived().await;
+    world.set_pins(&[world.file(8)]);
+    world.n_transferred().await;
+    world.set_pins(&[world.file(9)]);
+    let (n_bytes, archive) = (bucket.state().n_bytes(), world.archive());
+    bucket.state().quota = Some(n_bytes + 1000);
+    let create = async |span| {
+        let options = CreateOptions { prune_if_full: Some(span), ..OPTIONS };
+        create_from(&world.context(&archive), &world, options).await
+    };
+    assert!(create(Duration::from_secs(3600)).await.unwrap_err().is_full_storage());
+    assert_eq!(bucket.keys("runs").len(), 9);
+    // No run is this much older than the newest, but all will be this old. Their IDs have the real time.
+    let first = crate::manifest::time_of(&crate::manifest::ids(&archive).await.unwrap()[0]).unwrap();
+    let span = jiff::Timestamp::now().duration_since(first).unsigned_abs();
+    std::thread::sleep(span + Duration::from_millis(20));
+    assert!(create(span).await.unwrap().is_good());
+    assert_eq!((bucket.keys("runs").len(), world.verify().await), (2, (0, 0)));
+}
+
+#[tokio::test]
+async fn lock_that_is_dated_in_the_future_blocks_only_with_a_heartbeat() {
+    let world = World::new();
+    world.set_pins(&[world.file(0)]);
+    world.n_transferred().await;
+    let lock = world.dir.path().join("locks/other.exclusive");
+    fs::File::create(&lock).unwrap().set_modified(SystemTime::now() + Duration::from_secs(86400)).unwrap();
+    let heartbeat = lock.with_extension("exclusive.alive");
+    fs::write(&heartbeat, "").unwrap();
+    let refusal = world.restore("latest", &[]).await.unwrap_err().to_string();
+    assert!(refusal.contains("locks/other.exclusive"), "{refusal}");
+    fs::remove_file(heartbeat).unwrap();
+    assert_eq!(world.restore("latest", &[]).await.unwrap().present_pins, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn key_that_cannot_delete_keeps_adding_runs_to_a_locked_bucket() {
     let (bucket, world) = archived().await;
     bucket.state().is_append_only = true;

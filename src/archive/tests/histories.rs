@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_compat::go::time::Time;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
@@ -70,7 +71,11 @@ impl History {
             9..12 => self.prune().await,
             12 => self.verify_and_heal().await,
             13 | 14 => self.restore().await,
-            15 => self.lose_cluster().await,
+            15 => match self.rng.random_range(0..4) {
+                0 => self.leave_a_stale_member().await,
+                1 => self.restore_over_an_expiring_pin().await,
+                _ => self.lose_cluster().await,
+            },
             16 | 17 => self.damage(),
             _ => self.change_storage(),
         }
@@ -226,6 +231,32 @@ impl History {
                 assert!(restored.unwrap().failed_pins > 0 || is_whole, "the latest run has left out a pin");
             }
         }
+    }
+
+    /// Makes a run that is not recorded, and then loses all peers but one that has missed a new pin.
+    async fn leave_a_stale_member(&mut self) {
+        let survivor = self.world.successor();
+        survivor.peer.set(self.rng.random_range(1..usize::MAX));
+        survivor.set_pins(&self.world.cids());
+        survivor.blocks.replace(self.world.blocks.borrow().clone());
+        survivor.state.replace(self.world.state.take());
+        survivor.state.borrow_mut().as_mut().unwrap().state_created_at = Some(Time::from_unix(1, 0));
+        self.change_pins();
+        self.create().await;
+        self.world = survivor;
+        self.create().await;
+    }
+
+    /// Replaces the cluster, whose user adds an archived pin with an expiry time before the restore. It then expires.
+    async fn restore_over_an_expiring_pin(&mut self) {
+        self.world = self.world.successor();
+        let Some((id, pins)) = self.saved.last_key_value() else { return };
+        let Some(pin) = pins.first() else { return };
+        self.world.set_pins(&[*pin]);
+        self.world.pins.borrow_mut()[0].options.expire_at = Time::from_unix(Time::now().unix() + 3600, 0);
+        self.world.restore(id, &[]).await.unwrap();
+        self.world.pins.borrow_mut().retain(|other| other.cid != *pin);
+        self.create().await;
     }
 
     /// Restores a run to an empty cluster, checks that it has `pins`, and returns it.

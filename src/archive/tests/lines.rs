@@ -62,6 +62,40 @@ async fn unrecorded_run_is_continued_only_by_a_peer_whose_state_is_older() {
 }
 
 #[tokio::test]
+async fn member_that_has_missed_the_pins_of_an_unrecorded_run_begins_a_new_line() {
+    let old = World::new();
+    old.state.take();
+    old.set_pins(&[old.file(0), old.file(1)]);
+    let (first, survivor) = (old.create().await.unwrap().id, old.successor());
+    survivor.peer.set(1);
+    survivor.state.borrow_mut().as_mut().unwrap().state_created_at = Some(Time::from_unix(1, 0));
+    survivor.set_pins(&[survivor.file(0)]);
+    for warning in ["no majority", ""] {
+        survivor.warning.replace(warning.into());
+        assert_ne!(line_of(&survivor.create().await.unwrap().id), line_of(&first));
+    }
+    assert!(survivor.prune(false).await.unwrap().kept_runs.contains(&first));
+}
+
+#[tokio::test]
+async fn run_is_not_restored_while_a_pin_expires_earlier_than_in_it() {
+    let in_hours =
+        |n: i64| if n == 0 { Time::ZERO } else { Time::from_unix(Time::now().unix() + n * 3600, 0) };
+    for (archived, own, is_covered) in [(0, 1, false), (2, 1, false), (1, 2, true), (1, 0, true)] {
+        let old = World::new();
+        let new = old.successor();
+        for (world, hours) in [(&old, archived), (&new, own)] {
+            world.set_pins(&[world.file(0), world.file(1)]);
+            world.pins.borrow_mut()[0].options.expire_at = in_hours(hours);
+        }
+        let first = old.create().await.unwrap().id;
+        assert_eq!(new.restore("latest", &[]).await.unwrap().shorter_pins, u64::from(!is_covered));
+        assert_eq!(new.reports.take().contains("not recorded as restored"), !is_covered);
+        assert_eq!(line_of(&new.create().await.unwrap().id) == line_of(&first), is_covered);
+    }
+}
+
+#[tokio::test]
 async fn unconfirmed_run_says_so_and_replaces_no_confirmed_one() {
     let (world, first) = archived().await;
     let archived_at = world.state.borrow_mut().as_mut().unwrap().archived_at.take();
@@ -83,6 +117,47 @@ async fn new_archive_is_announced_or_refused() {
     assert!(world.reports.take().contains("beginning a new archive"));
     create_from(&world.context(&archive), &world, options).await.unwrap();
     assert!(!world.reports.take().contains("new archive"));
+}
+
+#[tokio::test]
+async fn files_of_an_unfinished_run_are_no_archive() {
+    let (world, _) = archived().await;
+    [world.files("runs"), world.files("copies")]
+        .concat()
+        .iter()
+        .for_each(|file| fs::remove_file(file).unwrap());
+    let (archive, options) = (world.archive(), CreateOptions { requires_existing: true, ..OPTIONS });
+    assert!(matches!(create_from(&world.context(&archive), &world, options).await, Err(Error::NoArchive(_))));
+    world.reports.take();
+    assert_eq!(world.n_transferred().await, 0);
+    assert!(world.reports.take().contains("beginning a new archive"));
+}
+
+#[tokio::test]
+async fn pin_that_a_run_has_saved_is_never_excused() {
+    let (world, _) = archived().await;
+    [world.files("cars"), world.files("index")]
+        .concat()
+        .iter()
+        .for_each(|file| fs::remove_file(file).unwrap());
+    world.blocks.take();
+    world.pins.borrow_mut().push(Pin::new(raw(b"nowhere").cid));
+    world.state.borrow_mut().as_mut().unwrap().never_stored = world.cids();
+    for _ in 0..2 {
+        let run = world.create().await.unwrap();
+        assert_eq!((run.failed_pins, run.never_stored_pins), (3, 1));
+    }
+}
+
+#[tokio::test]
+async fn content_of_unknown_privacy_causes_a_warning_unless_the_cluster_is_private() {
+    let (world, _) = archived().await;
+    for private in [None, Some(false), Some(true)] {
+        let new = world.successor();
+        new.state.borrow_mut().as_mut().unwrap().settings.private = private;
+        new.restore("latest", &[]).await.unwrap();
+        assert_eq!(new.reports.take().contains("content was private"), private != Some(true));
+    }
 }
 
 #[tokio::test]

@@ -37,8 +37,8 @@ spec:
           containers:
             - name: archive
               image: {{ include "cluster.image" . | quote }}
-              # A run that lacks some pins fails the Job, and removes no older run. After exit code 1 the storage may be
-              # full, so the prune still runs. With -g, tini passes a signal on to ctl.
+              # A run that fails or lacks some pins fails the Job, and is followed by no prune, so the next one can resume
+              # it. Only full storage makes it prune. With -g, tini passes a signal on to ctl.
               command:
                 - tini
                 - -g
@@ -47,10 +47,8 @@ spec:
                 - -ec
                 - |
                   trap 'exit 130' TERM
-                  code=0
-                  ipfs-cluster-ctl --host "$API" --force-http archive create {{ if not $archive.begin }}--require-existing {{ end }}--retry-lock 1h "$ARCHIVE" || code=$?
-                  [ -z "$KEEP_WITHIN" ] || [ $code -gt 1 ] || ipfs-cluster-ctl archive prune --retry-lock 1h --keep-within "$KEEP_WITHIN" "$ARCHIVE"
-                  exit $code
+                  ipfs-cluster-ctl --host "$API" --force-http archive create {{ if not $archive.begin }}--require-existing {{ end }}--retry-lock 1h --prune-if-full "${KEEP_WITHIN:-0s}" "$ARCHIVE"
+                  [ -z "$KEEP_WITHIN" ] || ipfs-cluster-ctl archive prune --retry-lock 1h --keep-within "$KEEP_WITHIN" "$ARCHIVE"
               env:
                 - {name: API, value: /dns4/{{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}/tcp/9094}
                 - {name: ARCHIVE, value: {{ $archive.location | default "/archive/cluster" | quote }}}

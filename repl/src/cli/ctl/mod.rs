@@ -57,10 +57,10 @@ use std::time::Duration;
 use cluster_compat::client::{ApiUrl, Dialer, Host, Options, RestClient};
 use cluster_compat::http::tls;
 use cluster_compat::types::{Multiaddr, multiaddr_peer, parse_multiaddr};
-use tokio_util::sync::CancellationToken;
 
 pub use self::app::app;
 pub(crate) use self::app::script_flags;
+pub(crate) use self::archive::interrupt::until_interrupted;
 pub use self::archive::run::run_archive;
 use self::output::{Failure, Output};
 use self::request::Request;
@@ -124,9 +124,13 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["token", "ls"] => tokens::ls(&request, output).await,
         ["token", "revoke"] => tokens::revoke(&request, output).await,
         ["backup"] => backup::backup(&request, output).await,
+        // A listing holds no lock, so it can be dropped at any point.
+        ["archive", "ls"] => {
+            Box::pin(archive::run::execute(Some(&request.client), run, Default::default(), output)).await
+        }
         ["archive", _] => {
-            let never = CancellationToken::new();
-            Box::pin(archive::run::execute(Some(&request.client), run, never, output)).await
+            let command = async |stop| archive::run::execute(Some(&request.client), run, stop, output).await;
+            Box::pin(archive::interrupt::stoppable(command)).await
         }
         ["events"] => events::events(&request, output).await,
         ["why"] => why::why(&request, output).await,

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use base::task::spawn_blocking;
 use cluster_compat::api::Result;
-use cluster_compat::types::{ClusterSettings, PeerId};
+use cluster_compat::types::{ClusterSettings, PeerId, parse_cid};
 use futures::{StreamExt as _, stream};
 use net::rpc::{self, Call};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use state::consensus::Consensus;
 use store::{Storage, archive_runs, kv};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
@@ -29,7 +30,9 @@ use crate::placement::Placement;
 
 /// How long the IPFS daemon may take to list its keys.
 const KEYS_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a member may take to respond. It includes [`KEYS_TIMEOUT`].
+/// How long this peer waits for the pins that another member's runs stem from.
+const MERGE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a member may take to respond. It includes [`KEYS_TIMEOUT`] and [`MERGE_TIMEOUT`].
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of members that are asked concurrently.
 const MAX_CONCURRENT: usize = 32;
@@ -42,6 +45,8 @@ const REFRESH_TIMEOUT: Duration = Duration::from_millis(400);
 #[serde(default)]
 struct Message {
     record: Record,
+    /// The heads of the sender's pinset in CRDT mode. They are read after the record, so they cover its runs.
+    heads: Vec<String>,
     /// In an argument, its presence asks for the server's settings.
     settings: Option<ClusterSettings>,
 }
@@ -51,6 +56,7 @@ pub(super) struct Archives {
     peer: PeerId,
     is_follower: bool,
     db: Arc<dyn Storage>,
+    consensus: Arc<dyn Consensus>,
     rpc: rpc::Client,
     ipfs: kubo::Client,
     placement: Placement,
@@ -66,6 +72,7 @@ impl Archives {
             peer: handles.peer,
             is_follower: handles.config.follower_mode,
             db,
+            consensus: Arc::clone(&handles.consensus),
             rpc: handles.rpc.clone(),
             ipfs: handles.ipfs.clone(),
             placement: handles.placement.clone(),
@@ -76,12 +83,35 @@ impl Archives {
 
     /// Serves `Cluster.Archive`. A follower does not reveal the settings of its owner.
     pub(super) async fn serve(&self, argument: &[u8]) -> Result<Vec<u8>> {
-        let Message { record, settings } = decode(argument)?;
-        let settings = match settings {
+        let message = decode(argument)?;
+        self.receive(&message).await?;
+        let settings = match message.settings {
             Some(_) if !self.is_follower => Some(self.own_settings().await),
             _ => None,
         };
-        encode(&Message { record: self.merge(record).await?, settings })
+        self.message(settings).await
+    }
+
+    /// Encodes a message with the stored record.
+    async fn message(&self, settings: Option<ClusterSettings>) -> Result<Vec<u8>> {
+        let record = self.merge(Record::default()).await?;
+        let heads = self.consensus.dag_heads().iter().flatten().map(ToString::to_string).collect();
+        encode(&Message { record, heads, settings })
+    }
+
+    /// Merges a trusted member's record. Its runs are taken only once this peer has that member's pins, or else a peer
+    /// that lags behind and then survives alone would continue their lines without them.
+    async fn receive(&self, Message { record, heads, .. }: &Message) -> Result<()> {
+        let known = self.merge(Record { archived_at: record.archived_at, ..Record::default() }).await?;
+        if record.runs.is_subset(&known.runs) {
+            return Ok(());
+        }
+        let heads: Result<Vec<_>> =
+            heads.iter().map(|head| parse_cid(head).map_err(internal_error)).collect();
+        if timeout(MERGE_TIMEOUT, self.consensus.merge_heads(None, &heads?)).await.is_ok() {
+            self.merge(record.clone()).await?;
+        }
+        Ok(())
     }
 
     /// Merges a record into the stored one, and returns the result.
@@ -92,23 +122,24 @@ impl Archives {
 
     /// Exchanges records with the other members. If `settings` are given, theirs are added.
     async fn exchange(&self, mut settings: Option<&mut ClusterSettings>) -> Result<()> {
-        let record = self.merge(Record::default()).await?;
-        let argument = encode(&Message { record, settings: settings.is_some().then(Default::default) })?;
+        let argument = self.message(settings.is_some().then(Default::default)).await?;
         let (membership, argument) = (self.placement.membership(), &argument);
         let mut others = membership.members();
         others.retain(|peer| *peer != self.peer && !self.is_follower);
         let replies = stream::iter(others).map(|peer| async move {
             if membership.is_missing(&peer) {
-                return None;
+                return Ok(Message::default());
             }
             let reply = self.rpc.call(peer, Call::Archive, argument.clone(), Some(CALL_TIMEOUT)).await;
             let reply = reply.map_err(internal_error).and_then(|reply| decode(&reply));
-            reply.inspect_err(|cause| debug!(target: "cluster", "asking {peer} about archives: {cause}")).ok()
+            let reply = reply
+                .inspect_err(|cause| debug!(target: "cluster", "asking {peer} about archives: {cause}"))
+                .unwrap_or_default();
+            self.receive(&reply).await.map(|()| reply)
         });
         let mut replies = replies.buffer_unordered(MAX_CONCURRENT);
         while let Some(reply) = replies.next().await {
-            let reply = reply.unwrap_or_default();
-            self.merge(reply.record).await?;
+            let reply = reply?;
             let Some(all) = settings.as_deref_mut() else { continue };
             all.partial |= reply.settings.as_ref().is_none_or(|other| other.partial);
             let mut other = reply.settings.unwrap_or_default();

@@ -195,7 +195,8 @@ fn cause(facts: &Facts, affected: &Affected) -> String {
 }
 
 fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
-    let Replicas { unavailable, under_replicated, in_one_zone, fetching, never_stored, .. } = replicas;
+    let Replicas { unavailable, under_replicated, in_one_zone, fetching, never_stored, maybe_lost, .. } =
+        replicas;
     let mut problems = Vec::new();
     let mut of_pins = |kind, severity, affected: &Affected, what: String, command: &str| {
         if affected.n_pins > 0 {
@@ -216,6 +217,8 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
     of_pins(ProblemKind::PinsUnavailable, Severity::Critical, &broken, what, "audit");
     let what = "never been stored, because no peer could fetch the content".to_owned();
     of_pins(ProblemKind::PinsFetching, Severity::Warning, never_stored, what, &explain(never_stored));
+    let what = "no replica, because the content was lost or has never arrived".to_owned();
+    of_pins(ProblemKind::PinsFetching, Severity::Warning, maybe_lost, what, &explain(maybe_lost));
     let what = format!("too few replicas because {}", cause(facts, under_replicated));
     of_pins(ProblemKind::PinsUnderReplicated, Severity::Warning, under_replicated, what, "audit");
     let what = "replicas in the same failure domain, although another domain could hold one".to_owned();

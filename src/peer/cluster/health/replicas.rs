@@ -59,7 +59,9 @@ pub(super) struct Replicas {
     pub(super) fetching: Affected,
     /// The pins whose first download has failed.
     pub(super) never_stored: Affected,
-    /// The CIDs of `fetching` and `never_stored`.
+    /// The pins for every peer that one peer has never had, that another may have lost, and whose download has failed.
+    pub(super) maybe_lost: Affected,
+    /// The CIDs of `fetching` and `never_stored`, except those that a peer may once have had.
     pub(super) first_downloads: Vec<Cid>,
     /// Number of pins without a confirmed replica that are older than their peers' records, and are being fetched.
     pub(super) n_unconfirmed: u64,
@@ -77,10 +79,16 @@ enum Verdict {
     Sufficient,
     Fetching,
     NeverStored,
+    MaybeLost,
     Unconfirmed,
     Untrusted,
     UnderReplicated,
     Unavailable,
+}
+
+/// Returns whether a peer cannot tell if it once had the content.
+fn may_have_had(holders: &[(PeerId, Holder)]) -> bool {
+    holders.iter().any(|(_, holder)| holder.replica == Replica::Missing)
 }
 
 fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
@@ -96,12 +104,12 @@ fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
         // A peer that has never had the content may be the replacement of one that has lost all its disks. But a pin for
         // every peer is not reallocated, and each member that joins later cannot tell whether anybody had it.
         let is_new = count(|holder| holder.replica == Replica::Pending) > 0
-            && (*allocation == Allocation::Everywhere
-                || count(|holder| holder.replica == Replica::Missing) == 0);
+            && (*allocation == Allocation::Everywhere || !may_have_had(holders));
         return match (is_new, has_failed) {
             _ if holders.is_empty() || count(|holder| holder.replica == Replica::Lost) > 0 => {
                 Verdict::Unavailable
             }
+            (true, true) if may_have_had(holders) => Verdict::MaybeLost,
             (true, true) => Verdict::NeverStored,
             (true, false) if has_enough_peers => Verdict::Fetching,
             (true, false) => Verdict::UnderReplicated,
@@ -165,7 +173,9 @@ impl Replicas {
                     (holder.replica, holder.has_failed) = (*replica, *has_failed);
                 }
             }
-            if matches!(judge(allocation, &holders), Verdict::Fetching | Verdict::NeverStored) {
+            if matches!(judge(allocation, &holders), Verdict::Fetching | Verdict::NeverStored)
+                && !may_have_had(&holders)
+            {
                 replicas.first_downloads.push(*cid);
             }
             replicas.record(allocation, &holders, 1, &[*cid]);
@@ -206,6 +216,7 @@ impl Replicas {
             Verdict::Untrusted => return self.n_untrusted += n_pins,
             Verdict::Fetching => &mut self.fetching,
             Verdict::NeverStored => &mut self.never_stored,
+            Verdict::MaybeLost => &mut self.maybe_lost,
             Verdict::UnderReplicated => &mut self.under_replicated,
             Verdict::Unavailable => &mut self.unavailable,
         };

@@ -11,6 +11,7 @@ use wire::health::{Report, StoreReport, Unconfirmed};
 
 use super::assess::{Facts, Member, assess};
 use super::census::{Allocation, Census};
+use super::replicas::Replicas;
 use super::reports::MemberReport;
 
 fn pin(n: u32, replicas: i64, peers: &[PeerId]) -> Pin {
@@ -112,6 +113,25 @@ fn pin_without_a_replica_is_judged_by_its_history() {
         lack(&mut facts.members[0], &pins[0], replica, has_failed);
         assert_eq!((summary(&facts).state, &kinds(&facts)[..]), (state, expected), "{replica:?}");
         assert!(summary(&facts).problems.iter().all(|problem| problem.pins == Some(1)));
+    }
+}
+
+#[test]
+fn pin_for_every_peer_is_never_stored_only_if_no_peer_may_have_had_it() {
+    let pins = [pin(0, -1, &[])];
+    for (other, has_failed) in
+        [Replica::Pending, Replica::Missing].into_iter().flat_map(|other| [(other, false), (other, true)])
+    {
+        let (mut facts, is_new) =
+            (facts(&[PeerId::random(), PeerId::random()], &pins), other == Replica::Pending);
+        lack(&mut facts.members[0], &pins[0], Replica::Pending, has_failed);
+        lack(&mut facts.members[1], &pins[0], other, has_failed);
+        assert_eq!(Replicas::of(&facts, &|_| false).first_downloads.len(), usize::from(is_new));
+        let says = |text| summary(&facts).problems.iter().any(|problem| problem.message.contains(text));
+        assert_eq!(
+            (says("never been stored"), says("was lost")),
+            (has_failed && is_new, has_failed && !is_new)
+        );
     }
 }
 

@@ -1,5 +1,6 @@
 //! The `archive` commands. This file declares them.
 
+pub(super) mod interrupt;
 mod reporter;
 pub(super) mod run;
 
@@ -36,7 +37,12 @@ no majority of the peers has confirmed the pinset), 10 (there is no archive, wit
 ",
             vec![
                 Flag::bool("allow-empty", "add a run even if the pinset has become empty"),
-                Flag::bool("require-existing", "fail instead of beginning a new archive"),
+                Flag::bool("require-existing", "fail if the archive has no finished run"),
+                Flag::duration(
+                    "prune-if-full",
+                    "if the storage is full, prune runs older than this and try again",
+                    Duration::ZERO,
+                ),
                 parallel(),
                 retry_lock(),
             ],

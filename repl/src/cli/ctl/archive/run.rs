@@ -171,6 +171,7 @@ impl<'a> Command<'a, '_> {
             parallel: parallel(flags)?,
             allows_empty: flags.bool("allow-empty"),
             requires_existing,
+            prune_if_full: Some(duration(flags, "prune-if-full")?).filter(|span| !span.is_zero()),
         };
         let archive = self.open(!requires_existing)?;
         let run = archive::create(&self.context(&archive)?, client, options).await.map_err(failure)?;
@@ -291,8 +292,13 @@ impl<'a> Command<'a, '_> {
                 "say which runs to keep, for example --keep-last 7 or --keep-within 30d",
             ));
         }
-        let options =
-            PruneOptions { keep_last, keep_within, dropped_line, is_dry_run: flags.bool("dry-run") };
+        let options = PruneOptions {
+            keep_last,
+            keep_within,
+            counts_from_now: false,
+            dropped_line,
+            is_dry_run: flags.bool("dry-run"),
+        };
         let archive = self.open(false)?;
         let pruned = archive::prune(&self.context(&archive)?, &options).await.map_err(failure)?;
         let (remove, free, keep) =
