@@ -94,6 +94,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     // add.
     let mut awaited: Vec<Cid> = Vec::new();
     let mut result = Ok(());
+    let tally = std::sync::Arc::clone(&files.tally);
     let upload: Box<dyn Upload> = match is_car && request.args.len() > 1 {
         true => car_files::join(request.args, bar.clone()).await.map_err(|error| Failure::new("", error))?,
         false => Box::new(files),
@@ -127,6 +128,9 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         bar.finish_and_clear();
     }
     result?;
+    if let Some(note) = tally.lock().hidden_note() {
+        output.note(&note);
+    }
     if let Some(root) = buffered.last().filter(|_| !params.shard && !params.local) {
         let wanted = params.options.user_allocations.as_deref();
         super::peer_names::warn_unallocated(wanted, &root.output.allocations, output);
