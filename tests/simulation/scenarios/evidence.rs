@@ -144,3 +144,22 @@ fn peer_with_a_full_database_is_not_healthy() {
         }
     });
 }
+
+#[test]
+fn returning_peer_learns_of_an_archive_run_only_with_its_pins() {
+    simulate(0, async {
+        let mut sim = Sim::started(2).await;
+        sim.kill_peer(1).await;
+        let contents = sim.store(0, 0..300, on(&[0])).await;
+        sim.peer(0).archive().unwrap().record_run("run", true).await.unwrap();
+        sim.start_all(&[1]).await;
+        let knows_run = async || {
+            // Whichever peer begins the exchange, the run must not overtake its pins.
+            sim.peer(0).archive().unwrap().state().await.unwrap();
+            sim.peer(1).archive().unwrap().state().await.unwrap().runs.contains("run")
+        };
+        sim.until("the peer knows the run", mins(5), knows_run).await;
+        let pinset = sim.disk(1).pinset();
+        assert!(contents.iter().all(|content| pinset.get(&content.cid).unwrap().is_some()));
+    });
+}
