@@ -60,7 +60,7 @@ pub(crate) async fn put(members: &Members, codec: &str, block: &[u8]) -> Cid {
     parse_cid(serde_json::from_str::<Value>(&reply).unwrap()["Key"].as_str().unwrap()).unwrap()
 }
 
-async fn put_directory(members: &Members, entries: &[(&str, Cid)]) -> Cid {
+pub(crate) async fn put_directory(members: &Members, entries: &[(&str, Cid)]) -> Cid {
     let link = |(name, cid): &(&str, Cid)| {
         PbLink::decode(&ipld::pb::RawLink { hash: &cid.to_bytes(), name: Some(name.as_bytes()), tsize: None })
             .unwrap()

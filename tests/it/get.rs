@@ -14,7 +14,7 @@ use test_support::Members;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::content::{assert_refused, ctl, ctl_at, names_in, put, stdout};
+use crate::content::{assert_refused, ctl, ctl_at, names_in, put, put_directory, stdout};
 use crate::node_cluster::{content, start_with};
 
 /// What the relay does to a request for a tree.
@@ -169,4 +169,27 @@ async fn directories_and_files_get_their_stored_modes_and_times() {
         let found = temp.path().join(path).metadata().unwrap();
         assert_eq!((found.mode() & 0o777, found.mtime()), (mode, seconds), "{path}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn symbolic_link_gets_its_stored_time() {
+    let (members, temp) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
+    let data = UnixFs::with_meta(&[8, 4, 18, 1, b'x'], None, Some((1000, 0))).ok();
+    let link = put(&members, "dag-pb", &Node { links: Vec::new(), data }.encode()).await;
+    let root = put_directory(&members, &[("link", link)]).await.to_string();
+    stdout(ctl(&members, temp.path(), &["get", &root, "copy"]));
+    assert_eq!(temp.path().join("copy/link").symlink_metadata().unwrap().mtime(), 1000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn error_in_the_middle_of_a_tree_names_its_entry_and_cause() {
+    let (members, temp) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
+    let file = put(&members, "raw", b"x").await;
+    let names = Vec::from_iter((0..50).map(|n| format!("a{n:02}")));
+    let mut entries = Vec::from_iter(names.iter().map(|name| (name.as_str(), file)));
+    entries.push(("bad", put(&members, "dag-cbor", &[0xa0]).await));
+    let output =
+        ctl(&members, temp.path(), &["get", &put_directory(&members, &entries).await.to_string(), "copy"]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("copy/bad") && error.contains("is not UnixFS"), "{error}");
 }

@@ -97,12 +97,6 @@ impl Tree {
     pub async fn next(&mut self) -> Result<Option<Step>, Error> {
         let Some((link, place)) = self.walk.next().await? else { return Ok(None) };
         let (level, depth) = (usize::from(place.level), usize::from(place.depth));
-        if depth > MAX_DEPTH || level > MAX_LEVELS {
-            return Err(Error::Message(format!(
-                "{} is nested too deep: the limit is {MAX_DEPTH} directories and {MAX_LEVELS} blocks",
-                link.cid
-            )));
-        }
         if level > 0 {
             self.position.truncate(level - 1);
             self.position.push(place.number);
@@ -113,6 +107,12 @@ impl Tree {
             self.path.extend((depth > 1).then_some(b'/'));
             self.path.extend_from_slice(&link.name);
             self.path_lengths.push(self.path.len());
+        }
+        if depth > MAX_DEPTH || level > MAX_LEVELS {
+            return Err(Error::Message(format!(
+                "{} is nested too deep: the limit is {MAX_DEPTH} directories and {MAX_LEVELS} blocks",
+                link.cid
+            )));
         }
         if !matches!(link.cid.codec(), RAW | DAG_PB) {
             return Err(Error::Message(format!(

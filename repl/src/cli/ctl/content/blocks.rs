@@ -78,12 +78,19 @@ impl BlockStream {
     pub(super) async fn next(&mut self, cid: Cid, position: &[u32]) -> client::Result<Bytes> {
         let mut retries = Retries::default();
         loop {
-            match self.read(cid, position).await {
-                Ok(block) => return verified(&cid, block),
-                Err(error) => {
-                    self.response = None;
-                    retries.wait(error).await?;
+            let is_new_request = self.response.is_none();
+            let mut read = self.read(cid, position).await;
+            if let Err(error) = &read {
+                self.response = None;
+                // A peer breaks a response at an entry that it cannot send, and the blocks just before that one are
+                // lost with it. Single requests get past them, so that the entry's own request shows the cause.
+                if error.code == 0 && is_new_request && !self.is_peer_old {
+                    read = self.peer.request(cid).await;
                 }
+            }
+            match read {
+                Ok(block) => return verified(&cid, block),
+                Err(error) => retries.wait(error).await?,
             }
         }
     }

@@ -72,19 +72,25 @@ pub(in crate::cli::ctl) async fn get(request: &Request<'_>, output: &mut Output<
     let result = download.run(output).await;
     bar.finish_and_clear();
     let has_progress = staging.is_resumed || bar.position() > 0;
+    let advice = format!("; run the command again to resume, or remove {}", staging.directory.display());
     match result {
         Ok(()) => {}
-        Err(Failure::Call(error)) if has_progress && !matches!(error.code, 400 | 410) => {
-            let advice =
-                format!("; run the command again to resume, or remove {}", staging.directory.display());
+        Err(Stop::Failed(Failure::Call(error))) if has_progress && !matches!(error.code, 400 | 410) => {
             return Err(local_failure(&download.doing(), &error, &advice));
         }
-        Err(failure) => {
+        Err(Stop::Unwritable(cause)) if has_progress && is_full(&cause) => {
+            let (path, cause) = (download.shown_path(), error_text(&cause));
+            return Err(Failure::new(ERROR_CONTEXT, format!("writing {}: {cause}{advice}", path.display())));
+        }
+        Err(stop) => {
             // The first error is the one to report.
             let _ = staging.remove();
-            return Err(match failure {
-                Failure::Call(error) => local_failure(&download.doing(), &error, "; nothing was saved"),
-                other => other,
+            return Err(match stop {
+                Stop::Failed(Failure::Call(error)) => {
+                    local_failure(&download.doing(), &error, "; nothing was saved")
+                }
+                Stop::Failed(other) => other,
+                Stop::Unwritable(cause) => unwritable(&download.shown_path())(cause),
             });
         }
     }
@@ -127,6 +133,23 @@ fn check_free(target: &Path, may_replace: bool) -> Result<(), Failure> {
     }
 }
 
+/// Why a download has ended early.
+enum Stop {
+    /// The current entry could not be written.
+    Unwritable(io::Error),
+    Failed(Failure),
+}
+
+impl From<io::Error> for Stop {
+    fn from(cause: io::Error) -> Self {
+        Self::Unwritable(cause)
+    }
+}
+
+fn is_full(cause: &io::Error) -> bool {
+    matches!(cause.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 struct Download<'a> {
     tree: Tree,
     blocks: BlockStream,
@@ -140,7 +163,7 @@ struct Download<'a> {
 }
 
 impl Download<'_> {
-    async fn run(&mut self, output: &mut Output<'_>) -> Result<(), Failure> {
+    async fn run(&mut self, output: &mut Output<'_>) -> Result<(), Stop> {
         while let Some(step) = self.tree.next().await.map_err(|cause| self.refusal(&cause))? {
             let was_peer_old = self.blocks.is_peer_old;
             self.save(step).await?;
@@ -148,10 +171,18 @@ impl Download<'_> {
                 output.note(OLD_PEER);
             }
         }
-        self.saver.close(0).map_err(unwritable(self.target))
+        self.close(0)
     }
 
-    async fn save(&mut self, step: Step) -> Result<(), Failure> {
+    /// Finishes earlier entries, whose errors must not name the current one.
+    fn close(&mut self, depth: usize) -> Result<(), Stop> {
+        self.saver.close(depth).map_err(|cause| match is_full(&cause) {
+            true => Stop::Unwritable(cause),
+            false => Stop::Failed(unwritable(self.target)(cause)),
+        })
+    }
+
+    async fn save(&mut self, step: Step) -> Result<(), Stop> {
         if let Some((depth, name)) = &step.entry {
             self.n_entries += 1;
             if *depth > 0 && !tree::is_plain(name) {
@@ -161,34 +192,35 @@ impl Download<'_> {
                     self.refusal(&"it exceeds the limit of two million entries, so get the subdirectories")
                 );
             }
-            self.saver.close(*depth).map_err(unwritable(self.target))?;
+            self.close(*depth)?;
             self.saver.select(name);
         }
         let mut replayed = None;
         if self.saver.is_replaying && step.inlined.is_none() {
             replayed = self.journal.replay(&step.cid, |buffer| self.saver.read_leftover(buffer));
             if replayed.is_none() {
-                self.journal
-                    .end_replay()
-                    .and_then(|()| self.saver.end_replay())
-                    .map_err(unwritable(self.target))?;
+                self.journal.end_replay()?;
+                self.saver.end_replay()?;
             }
         }
         let is_saved = replayed.is_some();
         let block = match replayed.or_else(|| step.inlined.clone()) {
             Some(block) => block,
-            None => self.blocks.next(step.cid, self.tree.position()).await?,
+            None => self
+                .blocks
+                .next(step.cid, self.tree.position())
+                .await
+                .map_err(|error| Stop::Failed(error.into()))?,
         };
         let part = self.tree.accept(&step, block).await.map_err(|cause| self.refusal(&cause))?;
-        let mut write = || {
-            if let Some(entry) = &part.entry {
-                self.saver.create(entry)?;
-                self.n_files += usize::from(entry.kind == EntryKind::File);
-            }
-            self.saver.append(&part.content, is_saved)?;
-            if is_saved || step.inlined.is_some() { Ok(()) } else { self.journal.append(&part) }
-        };
-        write().map_err(|cause| unwritable(&self.shown_path())(cause))?;
+        if let Some(entry) = &part.entry {
+            self.saver.create(entry)?;
+            self.n_files += usize::from(entry.kind == EntryKind::File);
+        }
+        self.saver.append(&part.content, is_saved)?;
+        if !is_saved && step.inlined.is_none() {
+            self.journal.append(&part)?;
+        }
         self.bar.inc(part.content.len() as u64);
         Ok(())
     }
@@ -205,8 +237,8 @@ impl Download<'_> {
         format!("{ERROR_CONTEXT} {:?}", self.shown_path())
     }
 
-    fn refusal(&self, fault: &dyn std::fmt::Display) -> Failure {
-        Failure::new(&self.doing(), format!("{fault}; nothing was saved"))
+    fn refusal(&self, fault: &dyn std::fmt::Display) -> Stop {
+        Stop::Failed(Failure::new(&self.doing(), format!("{fault}; nothing was saved")))
     }
 }
 

@@ -128,7 +128,8 @@ impl Saver {
                     if is_kept { Ok(()) } else { DirBuilder::new().mode(mode(0o777, 0o700)).create(&path) };
                 created.map(|()| self.directories.push(Directory { path, mtime, names: HashSet::new() }))
             }
-            EntryKind::Symlink(target) => std::os::unix::fs::symlink(OsStr::from_bytes(target), path),
+            EntryKind::Symlink(target) => std::os::unix::fs::symlink(OsStr::from_bytes(target), &path)
+                .and_then(|()| entry.mtime.map_or(Ok(()), |mtime| set_link_time(&path, mtime))),
         };
         created.map_err(|cause| if cause.kind() == ErrorKind::AlreadyExists { occurs_twice() } else { cause })
     }
@@ -193,6 +194,16 @@ fn remove(path: &Path) -> io::Result<()> {
         Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(()),
         Err(cause) => Err(cause),
     }
+}
+
+/// Sets the modification time of a symbolic link itself.
+fn set_link_time(path: &Path, (seconds, nanos): (i64, u32)) -> io::Result<()> {
+    use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
+    let times = Timestamps {
+        last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
+        last_modification: Timespec { tv_sec: seconds, tv_nsec: nanos.min(999_999_999).into() },
+    };
+    Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 fn occurs_twice() -> io::Error {
