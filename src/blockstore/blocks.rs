@@ -3,7 +3,7 @@
 //! Invariants:
 //! - A block matches its multihash when it is indexed, and each read verifies the checksum that was taken then. A block
 //!   that fails is dropped and counts as missing.
-//! - A block is indexed only after its pack has been synced, and the index can be recomputed from the packs.
+//! - A block is indexed only after its pack has been synced or marked as damaged. The index can be recomputed from the packs.
 //! - Data is destroyed only after the index that no longer points to it is durable, or by cutting a pack short, which
 //!   makes the entries beyond its end invalid.
 //!
@@ -145,6 +145,11 @@ impl Blocks {
         self.index.pack(LEGACY_PACK).map_or(0, |pack| pack.live.n_bytes)
     }
 
+    /// Describes the failed write of the index, unless one has succeeded since.
+    pub(crate) fn index_fault(&self) -> Option<String> {
+        self.index.checkpoint_fault.get().or_else(|| self.index.merge_fault.get())
+    }
+
     /// Describes the directories that are out of use, cannot be emptied or have read errors.
     pub fn faults(&self) -> Vec<String> {
         let mut faults = Vec::from_iter(self.disks.iter().filter_map(Disk::fault));
@@ -160,12 +165,10 @@ impl Blocks {
         let packs = self.index.packs();
         faults.extend(packs.by_id.values().find_map(|pack| pack.open_fault.clone()));
         if let Some(pack) =
-            packs.by_id.values().find(|pack| pack.is_partly_indexed || !pack.unreadable.is_empty())
+            packs.by_id.values().find(|pack| pack.unindexed.is_some() || !pack.unreadable.is_empty())
         {
             let dir = self.disks[pack.disk].dir.display();
-            faults.push(format!(
-                "The disk of {dir} reports read errors. Check or replace it, and restart the peer."
-            ));
+            faults.push(format!("The disk of {dir} reports read errors. Check or replace it."));
         }
         faults
     }
@@ -267,6 +270,24 @@ impl Blocks {
         self.jobs.submit(job, &self.writer, |writer, jobs| writer.commit(self, &jobs))
     }
 
+    /// Records in the index that blocks are leaves, without storing them. Those that it lacks count as lost.
+    pub(crate) fn record_leaves(&self, leaves: &[Block]) -> Result<(), Error> {
+        let mut writer = self.writer.lock();
+        if self.health.coverage() < Coverage::Complete {
+            return Err(index_incomplete());
+        }
+        for Block { cid, data, .. } in leaves {
+            let (key, stamp, leaf_flags) =
+                (key(cid), self.leases.next_stamp(), leaf_flags(cid.codec(), data));
+            let location = Location { pack: NO_PACK, offset: 0, n_bytes: data.len() as u32 };
+            let lost = Entry { location, created: stamp, touched: stamp, leaf_flags, checksum: None };
+            let old = self.entry(&key)?;
+            writer.set(self, &key, old, Some(old.map_or(lost, |old| Entry { leaf_flags, ..old })));
+        }
+        writer.checkpoint_if_due(self);
+        Ok(())
+    }
+
     /// Returns a page of the entries after a multihash, including those of lost blocks.
     pub(crate) fn entries_after(&self, after: &[u8]) -> Result<Vec<(Vec<u8>, Entry)>, Error> {
         self.wait_for(Coverage::Complete)?;
@@ -326,6 +347,8 @@ impl Blocks {
         let file = File::open(self.pack_path(location.pack))?;
         let mut data = Vec::with_capacity(location.n_bytes as usize);
         while data.len() < location.n_bytes as usize {
+            #[cfg(test)]
+            crate::tests::faults::injected(crate::tests::faults::Call::Read)?;
             let offset = location.offset + data.len() as u64;
             match rustix::io::pread(&file, rustix::buffer::spare_capacity(&mut data), offset) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -371,7 +394,7 @@ impl Blocks {
                     self.record_failed_open(location.pack, &cause);
                     return Ok(true);
                 }
-                self.index.edit_pack(location.pack, |pack| pack.unreadable.push(location.offset));
+                self.index.edit_pack(location.pack, |pack| pack.unreadable.push(location));
             }
             // The file or its whole disk is missing. Its entries stay, because it may come back.
             Some(cause) if cause.kind() == io::ErrorKind::NotFound => {
@@ -402,6 +425,13 @@ fn index_incomplete() -> Error {
 fn is_intact(key: &[u8], data: &[u8]) -> bool {
     let verify = |hash| !matches!(ipld::hash::verify(&Cid::new_v1(ipld::RAW, hash), data), Err(Some(_)));
     Multihash::from_bytes(key).is_ok_and(verify)
+}
+
+/// Returns whether a block has no links, and only its content or its index entry shows that.
+pub(crate) fn is_encoded_leaf(Block { cid, data, .. }: &Block) -> bool {
+    LEAF_CODECS.contains(&cid.codec())
+        && ipld::inline_block(cid).is_none()
+        && leaf_flags(cid.codec(), data) != 0
 }
 
 /// Computes the flags of a block's record. Blocks are also linked under other codecs than they are stored with, so a

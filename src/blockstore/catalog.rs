@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, RwLock};
 use tracing::{error, warn};
 
-use super::files::{self, Ballast};
+use super::files::{self, Ballast, WriteFault};
 use super::group_commit::GroupCommit;
 use super::lsm::{Change, Lsm, Row, paged};
 use super::record::{Header, Scanner, checksum};
@@ -32,6 +32,9 @@ const START: u8 = 2;
 /// A row that exists if records were lost from both copies.
 pub(crate) const LOSS_KEY: &[u8] = b"lost";
 
+/// A row that never exists. Deleting it tests whether the journal accepts writes.
+const PROBE_KEY: &[u8] = b"probe";
+
 /// Size below which the journal is not compacted.
 const MIN_COMPACTED_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 4 << 20 };
 
@@ -47,6 +50,7 @@ pub(crate) struct Catalog {
     /// Whether the row [`LOSS_KEY`] exists.
     has_loss: AtomicBool,
     ballast: Ballast,
+    pub(crate) fault: WriteFault,
 }
 
 struct Journal {
@@ -90,15 +94,17 @@ impl Catalog {
             rows.set_and_spill(LOSS_KEY.to_vec(), Some(Vec::new()));
         }
         // A node on a full disk must still start. The rewrite is then tried again before the first change.
+        let fault = WriteFault::default();
         if journal.needs_rewrite
             && let Err(cause) = ballast.spend(|| journal.rewrite(&rows))
         {
             warn!(target: "node", "the catalog in {} cannot be rewritten: {cause}", dir.display());
+            fault.record("catalog", dir, Some(&cause));
         }
         let has_loss = AtomicBool::new(rows.get(LOSS_KEY)?.is_some());
         let (rows, journal, jobs) = (RwLock::new(Arc::new(rows)), Mutex::new(journal), GroupCommit::new());
         let (dir, needs_reload) = (dir.to_owned(), AtomicBool::new(false));
-        Ok((Self { dir, rows, journal, jobs, needs_reload, has_loss, ballast }, is_new))
+        Ok((Self { dir, rows, journal, jobs, needs_reload, has_loss, ballast, fault }, is_new))
     }
 
     /// Returns whether records were lost from both copies. It does not block.
@@ -152,6 +158,7 @@ impl Catalog {
             }
             journal.append(&changes)
         });
+        self.fault.record("catalog", &self.dir, appended.as_ref().map_or_else(Some, Option::as_ref));
         appended.map_err(|cause| {
             Error::Write(format!("writing the catalog in {}: {cause}", self.dir.display()))
         })?;
@@ -176,12 +183,22 @@ impl Catalog {
             (*self.rows.write(), *journal) = (Arc::new(rows), loaded);
             self.needs_reload.store(false, Ordering::Relaxed);
         }
+        let written = self.write_what_is_due(&mut journal);
+        self.fault.record("catalog", &self.dir, written.as_ref().err());
+        written
+    }
+
+    /// After a fault, it succeeds only if both copies have been written.
+    fn write_what_is_due(&self, journal: &mut Journal) -> io::Result<()> {
         let is_intact = !journal.needs_rewrite && journal.has_its_length(0) && journal.has_its_length(1);
         if !is_intact || journal.ends[0] > journal.compact_at_bytes {
             journal.rewrite(&self.rows())?;
+        } else if self.fault.get().is_some() {
+            journal.append(&[(PROBE_KEY.to_vec(), None)])?.map_or(Ok(()), Err)?;
         }
         if !journal.is_mirror_synced {
-            files::sync(&File::open(&journal.paths[1])?)?;
+            // A second sync would succeed without writing what the first has lost.
+            files::sync(&File::open(&journal.paths[1])?).inspect_err(|_| journal.needs_rewrite = true)?;
             journal.is_mirror_synced = true;
         }
         Ok(())
@@ -193,6 +210,7 @@ impl Catalog {
         for path in journal.paths.clone() {
             let mut copy = Copy::open(&path)?;
             while copy.next().is_some() {}
+            copy.finish()?;
             journal.needs_rewrite |= copy.is_damaged;
         }
         Ok(())
@@ -215,7 +233,7 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
     let mut heads = [copies[0].next(), copies[1].next()];
     // An empty catalog must not replace a copy that may become readable again.
     if heads.iter().all(Option::is_none)
-        && let Some(cause) = copies.iter_mut().find_map(|copy| copy.open_error.take())
+        && let Some(cause) = copies.iter_mut().find_map(Copy::read_error)
     {
         return Err(cause);
     }
@@ -245,6 +263,7 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
             }
         }
     }
+    copies.iter_mut().try_for_each(Copy::finish)?;
     let journal = Journal {
         ends: [copies[0].end, copies[1].end],
         paths,
@@ -281,6 +300,17 @@ impl Copy {
         Ok(Self { is_damaged: scanner.is_none(), scanner, open_error, end: 0 })
     }
 
+    /// Fails if a shortage has hidden records, which must not count as lost.
+    fn finish(&mut self) -> io::Result<()> {
+        self.scanner.as_mut().map_or(Ok(()), Scanner::finish)
+    }
+
+    /// Returns why the copy, or a part of it, cannot be read.
+    fn read_error(&mut self) -> Option<io::Error> {
+        let unreadable = self.scanner.as_ref().and_then(|scanner| scanner.unreadable.as_ref());
+        self.open_error.take().or_else(|| unreadable.map(|_| io::Error::other("the catalog cannot be read")))
+    }
+
     fn next(&mut self) -> Option<(Header, Vec<u8>)> {
         let scanner = self.scanner.as_mut()?;
         while let Some((header, offset)) = scanner.next_header() {
@@ -312,13 +342,15 @@ impl Journal {
         self.paths[copy].metadata().is_ok_and(|file| file.len() == self.ends[copy])
     }
 
-    fn append(&mut self, changes: &[Change]) -> io::Result<()> {
+    /// Fails if the first copy does. Returns the error of the second, without which the changes are durable too.
+    fn append(&mut self, changes: &[Change]) -> io::Result<Option<io::Error>> {
         assert!(!self.needs_rewrite && self.next_number > 0, "records follow an intact journal");
         self.append_to(0, changes)?;
-        self.needs_rewrite |= self.append_to(1, changes).is_err();
+        let of_mirror = self.append_to(1, changes).err();
+        self.needs_rewrite |= of_mirror.is_some();
         self.next_number += changes.len() as u64;
         self.is_mirror_synced = false;
-        Ok(())
+        Ok(of_mirror)
     }
 
     fn append_to(&mut self, copy: usize, changes: &[Change]) -> io::Result<()> {

@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::io::Errno;
 
 /// Size of the file that is deleted to let unpins and collections write on a full disk.
@@ -44,6 +45,8 @@ pub(crate) fn lock(dir: &Path) -> io::Result<File> {
 pub(crate) fn sync(file: &File) -> io::Result<()> {
     #[cfg(test)]
     super::tests::power_cut::on_sync(file);
+    #[cfg(test)]
+    super::tests::faults::injected(super::tests::faults::Call::Sync)?;
     file.sync_data()
 }
 
@@ -125,6 +128,24 @@ pub(crate) fn evict(file: &File, offset: u64, n_bytes: u64) {
 /// Does nothing, because this system has no such call.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn evict(_file: &File, _offset: u64, _n_bytes: u64) {}
+
+/// The message for the operator about a failed write of the catalog or the index, until such a write succeeds.
+#[derive(Default)]
+pub(crate) struct WriteFault(Mutex<Option<String>>);
+
+impl WriteFault {
+    /// Records the result of a write of `what` in `dir`. `cause` is `None` if it has succeeded.
+    pub(crate) fn record(&self, what: &str, dir: &Path, cause: Option<&io::Error>) {
+        *self.0.lock() = cause.map(|cause| {
+            let dir = dir.display();
+            format!("Writing the {what} in {dir} failed: {cause}. The node offers no space. Check its file system.")
+        });
+    }
+
+    pub(crate) fn get(&self) -> Option<String> {
+        self.0.lock().clone()
+    }
+}
 
 /// A file that only occupies space. Freeing space needs a few writes, so it is deleted when one of them fails.
 #[derive(Clone)]

@@ -8,6 +8,7 @@
 
 mod auto;
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -34,6 +35,9 @@ const WASTE_DIVISOR: u64 = 4;
 /// The stamp until which a pinned block is kept.
 const FOREVER: u64 = u64::MAX;
 
+/// Maximum number of pins that a message names.
+const MAX_NAMED_PINS: usize = 20;
+
 /// The settings and counters of garbage collection.
 pub struct Collector {
     policy: Option<auto::Policy>,
@@ -41,6 +45,8 @@ pub struct Collector {
     running: Mutex<Option<auto::Attempt>>,
     is_requested: AtomicBool,
     has_kept_garbage: AtomicBool,
+    /// How often missing blocks have turned out to be leaves, which restrict no collection.
+    n_leaf_records: AtomicU64,
     pub n_collections: AtomicU64,
     pub collected_bytes: AtomicU64,
 }
@@ -52,14 +58,19 @@ impl Collector {
             running: Mutex::default(),
             is_requested: AtomicBool::new(false),
             has_kept_garbage: AtomicBool::new(false),
+            n_leaf_records: AtomicU64::new(0),
             n_collections: AtomicU64::new(0),
             collected_bytes: AtomicU64::new(0),
         }
     }
 
     /// Returns whether the last collection has met a missing DAG node.
-    pub(crate) fn has_kept_garbage(&self) -> bool {
+    pub fn has_kept_garbage(&self) -> bool {
         self.has_kept_garbage.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_recorded_leaves(&self) {
+        self.n_leaf_records.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn is_automatic(&self) -> bool {
@@ -104,6 +115,19 @@ pub fn raw_cid(key: &[u8]) -> Option<Cid> {
     Multihash::from_bytes(key).ok().map(|hash| Cid::new_v1(ipld::RAW, hash))
 }
 
+/// Names the pins that lack DAG nodes, and tells the operator what to do. Returns `None` if there are none.
+pub fn describe_obstacles(pins: impl IntoIterator<Item = Cid>) -> Option<String> {
+    let mut pins = pins.into_iter();
+    let named = Vec::from_iter(pins.by_ref().take(MAX_NAMED_PINS).map(|pin| pin.to_string())).join(", ");
+    let others = if pins.next().is_some() { " and others" } else { "" };
+    (!named.is_empty()).then(|| {
+        format!(
+            "Older garbage cannot be collected while these pins lack DAG nodes: {named}{others}. If no other node has \
+             them, add their content again or unpin them, and then run \"ipfs-cluster-ctl ipfs gc\"."
+        )
+    })
+}
+
 /// Compacts packs. A failure is not fatal, because the blocks are removed anyway.
 fn compact_packs(repo: &Repo, waste_divisor: u64) {
     match compact(repo.blocks(), Some(waste_divisor)) {
@@ -140,7 +164,8 @@ impl<'a> Collection<'a> {
         repo.blocks().wait_for(Coverage::Complete)?;
         let start = repo.leases().start_collection().ok_or(Error::Collecting)?;
         repo.collector().n_collections.fetch_add(1, Ordering::Relaxed);
-        let (marks, mut gap) = (Lsm::temporary(&repo.scratch_dir()), None::<(u64, Error)>);
+        let (marks, mut gap) = (Lsm::temporary(&repo.scratch_dir()), None::<(u64, String)>);
+        let mut obstacles = BTreeSet::new();
         let mark = |cid: &Cid, until: u64| {
             marks.set_and_spill([&key(cid)[..], &until.to_be_bytes()].concat(), Some(Vec::new()))
         };
@@ -148,7 +173,10 @@ impl<'a> Collection<'a> {
             mark(cid, if let Root::Unpinned(stamp) = **root { stamp } else { FOREVER });
             let Found::Missing { was_stored, may_have_links: true } = found else { return };
             let (stamp, what) = match **root {
-                Root::Pin(pin, stamp) => (stamp, format!("{pin}, which is pinned")),
+                Root::Pin(pin, stamp) => {
+                    obstacles.extend((obstacles.len() <= MAX_NAMED_PINS).then_some(pin));
+                    (stamp, format!("{pin}, which is pinned"))
+                }
                 Root::Mfs(mfs, stamp) if was_stored || mfs == *cid => {
                     (stamp, format!("{mfs}, which is the MFS root"))
                 }
@@ -159,7 +187,7 @@ impl<'a> Collection<'a> {
                     "could not walk {what}: ipld: could not find {cid}; garbage that is older than it was kept, so add \
                      the content again or remove it"
                 );
-                gap = Some((stamp, Error::message(message)));
+                gap = Some((stamp, message));
             }
         });
         for pin in repo.pins().stamped() {
@@ -185,7 +213,9 @@ impl<'a> Collection<'a> {
         }
         walk.finish()?;
         drop(walk);
-        let gap = gap.map(|(stamp, error)| (stamp.max(repo.blocks().health.repaired_until()), error));
+        let pins = describe_obstacles(obstacles).map(|text| format!(". {text}")).unwrap_or_default();
+        let repaired_until = repo.blocks().health.repaired_until();
+        let gap = gap.map(|(stamp, message)| (stamp.max(repaired_until), Error::message(message + &pins)));
         Ok(Self { repo, start, marks, gap })
     }
 

@@ -237,9 +237,17 @@ impl Repo {
     }
 
     /// Like [`Repo::put`], for lost DAG nodes. They may use reserved space, because no older garbage can be collected
-    /// until they are back.
+    /// until they are back. A block that turns out to be a leaf may not. If it does not fit, it stays missing, and the index
+    /// only records that it has no links.
     pub fn put_from_reserve(&self, blocks: &[Block]) -> Result<(), Error> {
-        self.put_within(blocks, true)
+        let (leaves, nodes): (Vec<Block>, Vec<Block>) =
+            blocks.iter().cloned().partition(blocks::is_encoded_leaf);
+        self.put_within(&nodes, true)?;
+        if self.blocks().put(&leaves, false)?.is_some() {
+            self.blocks().record_leaves(&leaves)?;
+            self.collector().count_recorded_leaves();
+        }
+        Ok(())
     }
 
     fn put_within(&self, blocks: &[Block], uses_reserve: bool) -> Result<(), Error> {
@@ -320,6 +328,11 @@ impl Repo {
             .set(vec![([LIFETIMES, name].concat(), Some(lifetime)), ([NAMES, name].concat(), Some(record))])
     }
 
+    /// Describes the failed write of the catalog or the index, unless one has succeeded since. It does not block.
+    pub fn write_fault(&self) -> Option<String> {
+        self.inner.catalog.fault.get().or_else(|| self.blocks().index_fault())
+    }
+
     /// Returns whether pins may be missing, because the catalog was damaged beyond repair.
     pub fn has_lost_pins(&self) -> bool {
         self.inner.catalog.has_loss()
@@ -371,10 +384,12 @@ impl Inner {
         let mut other_dirs =
             args.blockstore.directories.iter().map(|other| args.config_dir.join(&other.path));
         other_dirs.clone().try_for_each(|other| disk::claim(&other, &args.owner)).map_err(Error::Start)?;
-        let has_packs = disk::has_packs(&dir) || other_dirs.any(|other| disk::has_packs(&other));
+        // A directory that cannot be created is reported as offline. If it is damaged, it may hide packs.
+        let may_hide_packs = disk::initialize(&dir).is_err_and(|cause| files::is_disk_error(&cause));
+        let has_packs =
+            may_hide_packs || disk::has_packs(&dir) || other_dirs.any(|other| disk::has_packs(&other));
         let (catalog, is_first_start) = Catalog::open(&dir, has_packs, ballast.clone()).map_err(failed)?;
         let catalog = Arc::new(catalog);
-        disk::initialize(&dir).map_err(failed)?;
         let others = args.blockstore.directories.iter().map(|other| prepare(args, other, &catalog));
         let others = others.collect::<Result<_, _>>()?;
         legacy::import(reader.as_ref(), &catalog, lease::stamp_before(Duration::ZERO))?;

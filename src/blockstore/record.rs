@@ -10,7 +10,10 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+
+use crate::files;
 
 const MAGIC: &[u8; 4] = b"IPK1";
 /// Size of a header without its key.
@@ -89,8 +92,10 @@ pub(crate) struct Scanner {
     buffer_at: u64,
     /// Whether bytes were skipped because they are not a record.
     pub(crate) has_gaps: bool,
-    /// Whether a part of the file could not be read. It was treated as zeros.
-    pub(crate) has_read_errors: bool,
+    /// The first part of the file that could not be read. Such parts are treated as zeros.
+    pub(crate) unreadable: Option<Range<u64>>,
+    /// An error that says nothing about the file. It ends the scan.
+    shortage: Option<io::Error>,
 }
 
 impl Scanner {
@@ -103,7 +108,7 @@ impl Scanner {
         read_ahead_bytes: usize,
     ) -> io::Result<Self> {
         let end = end.min(file.metadata()?.len());
-        let (buffer, buffer_at, has_gaps, has_read_errors) = (Vec::new(), 0, false, false);
+        let (buffer, buffer_at, has_gaps, unreadable, shortage) = (Vec::new(), 0, false, None, None);
         Ok(Self {
             file,
             salt,
@@ -113,8 +118,14 @@ impl Scanner {
             buffer,
             buffer_at,
             has_gaps,
-            has_read_errors,
+            unreadable,
+            shortage,
         })
+    }
+
+    /// Fails if the scan has met a shortage. What it has found must then be discarded.
+    pub(crate) fn finish(&mut self) -> io::Result<()> {
+        self.shortage.take().map_or(Ok(()), Err)
     }
 
     /// Returns the offset at which the scan continues.
@@ -128,7 +139,7 @@ impl Scanner {
 
     /// Returns the next header and the offset of its data.
     pub(crate) fn next_header(&mut self) -> Option<(Header, u64)> {
-        while self.at < self.end {
+        while self.at < self.end && self.shortage.is_none() {
             let (salt, at) = (self.salt, self.at);
             if let Some(header) = Header::decode(salt, at, self.read(at, FIXED_BYTES + usize::from(u8::MAX)))
             {
@@ -153,17 +164,25 @@ impl Scanner {
         if !is_buffered {
             self.buffer_at = offset;
             // A bad sector in the part that is read ahead must not cost this record.
-            if !self.fill(n_bytes.max(self.read_ahead_bytes).min(n_left)) && !self.fill(n_bytes) {
+            if let Err(cause) =
+                self.fill(n_bytes.max(self.read_ahead_bytes).min(n_left)).or_else(|_| self.fill(n_bytes))
+            {
                 self.buffer.fill(0);
-                self.has_read_errors = true;
+                if files::is_shortage(&cause) {
+                    self.shortage = Some(cause);
+                } else {
+                    self.unreadable.get_or_insert(offset..offset + n_bytes as u64);
+                }
             }
         }
         &self.buffer[(offset - self.buffer_at) as usize..][..n_bytes]
     }
 
-    fn fill(&mut self, n_bytes: usize) -> bool {
+    fn fill(&mut self, n_bytes: usize) -> io::Result<()> {
         self.buffer.resize(n_bytes, 0);
-        self.file.read_exact_at(&mut self.buffer, self.buffer_at).is_ok()
+        #[cfg(test)]
+        crate::tests::faults::injected(crate::tests::faults::Call::Read)?;
+        self.file.read_exact_at(&mut self.buffer, self.buffer_at)
     }
 }
 

@@ -3,7 +3,7 @@
 mod conversion;
 mod damage;
 mod disks;
-mod faults;
+pub(crate) mod faults;
 pub(crate) mod power_cut;
 
 use std::sync::atomic::Ordering::Relaxed;

@@ -115,7 +115,7 @@ fn is_empty(id: u64, pack: &Pack) -> bool {
 }
 
 fn is_indexed(pack: &Pack) -> bool {
-    !pack.is_partly_indexed && pack.indexed_bytes >= pack.file_bytes
+    pack.unindexed.is_none() && pack.indexed_bytes >= pack.file_bytes
 }
 
 /// Deletes a pack that has no live blocks.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::health::Doubt;
+use crate::files::WriteFault;
 use crate::lsm::{Lsm, run_path};
 use crate::record::checksum;
 use crate::{Stat, files};
@@ -93,20 +94,21 @@ pub(super) struct Pack {
     pub(super) indexed_bytes: u64,
     /// The blocks whose entries point into the indexed part.
     pub(super) live: Stat,
-    /// Whether the file has lost records, so that its remaining blocks should be moved.
+    /// Whether the file has lost records or has failed a sync, so that its blocks should be moved.
     pub(super) is_damaged: bool,
-    /// The offsets at which the disk has reported an error since the start. The blocks count as missing, but their
+    /// The places at which the disk has reported an error. The blocks count as missing, but their
     /// entries stay, because the error may be temporary.
-    pub(super) unreadable: Vec<u64>,
-    /// Whether indexing met a disk error. The pack is then not compacted, and is indexed again at the next start.
-    pub(super) is_partly_indexed: bool,
+    pub(super) unreadable: Vec<Location>,
+    /// The first place at which indexing met a disk error. The pack is then not compacted, and is indexed again once
+    /// that place can be read, or at the next start.
+    pub(super) unindexed: Option<Location>,
     /// The fault, while the file cannot be opened. All of its blocks count as missing, but their entries stay.
     pub(super) open_fault: Option<String>,
 }
 
 impl Pack {
     pub(super) fn has_read_errors(&self) -> bool {
-        self.is_partly_indexed || self.open_fault.is_some() || !self.unreadable.is_empty()
+        self.unindexed.is_some() || self.open_fault.is_some() || !self.unreadable.is_empty()
     }
 }
 
@@ -131,38 +133,41 @@ pub(super) struct Index {
     pub(super) dir: PathBuf,
     pub(super) rows: Lsm,
     packs: RwLock<Packs>,
+    pub(super) checkpoint_fault: WriteFault,
+    pub(super) merge_fault: WriteFault,
 }
 
 impl Index {
     /// Opens the index, or returns an empty one without a summary if it is missing or damaged. The packs of the manifest
     /// are on disk 0 until they are found.
     pub(super) fn open(dir: &Path) -> io::Result<(Self, Option<Summary>)> {
-        files::create_dir(dir)?;
         let (rows, summary, packs) = match read_manifest(dir) {
             Ok((rows, summary, packs)) => (rows, Some(summary), packs),
             Err(cause) if files::is_damage(&cause) => (Lsm::open(dir, &[])?, None, BTreeMap::new()),
             Err(cause) => return Err(cause),
         };
-        let index = Self { dir: dir.to_owned(), rows, packs: RwLock::default() };
+        let (checkpoint_fault, merge_fault) = Default::default();
+        let index =
+            Self { dir: dir.to_owned(), rows, packs: RwLock::default(), checkpoint_fault, merge_fault };
         index.edit_packs(|all| *all = packs);
-        index.remove_unused_files(summary.is_some())?;
+        index.remove_unused_files(summary.is_some());
         Ok((index, summary))
     }
 
     /// Forgets all entries and packs, and deletes the files of the index.
-    pub(super) fn clear(&self) -> io::Result<()> {
+    pub(super) fn clear(&self) {
         self.edit_packs(BTreeMap::clear);
         self.rows.clear();
-        files::create_dir(&self.dir)?;
-        self.remove_unused_files(false)
+        self.remove_unused_files(false);
     }
 
-    fn remove_unused_files(&self, keeps_manifest: bool) -> io::Result<()> {
+    /// A directory that cannot be listed is left to the next checkpoint, which creates it or reports the fault.
+    fn remove_unused_files(&self, keeps_manifest: bool) {
         let mut used: Vec<PathBuf> =
             self.rows.run_ids().into_iter().map(|id| run_path(&self.dir, id)).collect();
         used.extend(keeps_manifest.then(|| self.dir.join(MANIFEST)));
-        for file in fs::read_dir(&self.dir)? {
-            let path = file?.path();
+        for file in fs::read_dir(&self.dir).into_iter().flatten().map_while(Result::ok) {
+            let path = file.path();
             // A damaged file may also refuse to be deleted. It is then only in the way of its own name.
             if path.is_file()
                 && !used.contains(&path)
@@ -171,13 +176,11 @@ impl Index {
                 tracing::warn!(target: "node", "{} cannot be deleted: {cause}", path.display());
             }
         }
-        Ok(())
     }
 
     /// Returns whether the runs still have their names. Open files would hide their deletion.
     pub(super) fn has_its_files(&self) -> bool {
-        let runs = self.rows.run_ids().into_iter().map(|id| run_path(&self.dir, id));
-        runs.chain([self.dir.clone()]).all(|path| path.try_exists().unwrap_or(true))
+        self.rows.run_ids().into_iter().all(|id| run_path(&self.dir, id).try_exists().unwrap_or(true))
     }
 
     pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<Entry>> {
@@ -193,9 +196,15 @@ impl Index {
         self.packs.read().by_id.get(&location.pack).is_some_and(|pack| {
             let is_readable = pack.open_fault.is_none()
                 && pack.unreadable.len() < MAX_UNREADABLE
-                && !pack.unreadable.contains(&location.offset);
+                && !pack.unreadable.contains(&location);
             is_readable && location.end() <= pack.indexed_bytes.min(pack.file_bytes)
         })
+    }
+
+    /// Returns whether a location exists in a pack that can be relied on, so that its block need not be written again.
+    pub(super) fn is_durable(&self, location: Location) -> bool {
+        self.exists(location)
+            && self.packs.read().by_id.get(&location.pack).is_some_and(|pack| !pack.is_damaged)
     }
 
     /// Replaces the entry of a block, which must be `old` now. Returns whether a checkpoint is due.
@@ -242,6 +251,7 @@ impl Index {
 
     /// Makes the index durable.
     pub(super) fn checkpoint(&self, summary: Summary) -> io::Result<()> {
+        files::create_dir(&self.dir)?;
         self.rows.flush()?;
         let runs = self.rows.run_ids();
         let Summary { stamp, needs_pin_check, is_legacy_indexed, doubt } = summary;
@@ -249,7 +259,7 @@ impl Index {
         numbers.extend([doubt.is_open, needs_pin_check, is_legacy_indexed].map(u64::from));
         numbers.push(runs.len() as u64);
         numbers.extend(runs);
-        for (id, pack) in self.packs().by_id.iter().filter(|(_, pack)| !pack.is_partly_indexed) {
+        for (id, pack) in self.packs().by_id.iter().filter(|(_, pack)| pack.unindexed.is_none()) {
             let Pack { file_bytes, indexed_bytes, live, is_damaged, .. } = *pack;
             numbers.extend([*id, file_bytes, indexed_bytes, live.n_objects, live.n_bytes, is_damaged.into()]);
         }

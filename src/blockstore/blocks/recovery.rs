@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use cluster_compat::go::size;
@@ -106,7 +107,8 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
         let _reclaiming = store.reclaiming.lock();
         let mut writer = store.writer.lock();
         *writer = Writer::default();
-        store.index.clear().and_then(|()| update_packs(store, &mut writer)).map_err(failed)?;
+        store.index.clear();
+        update_packs(store, &mut writer).map_err(failed)?;
         info!(target: "node", "rebuilding the block index from the pack files");
         store.health.start_rebuild();
     }
@@ -132,32 +134,55 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
 /// Puts the directories and packs back into use whose faults have ended.
 fn probe_faults(store: &Blocks) {
     store.disks.iter().for_each(Disk::probe);
-    let is_faulty = |(id, pack): (&u64, &Pack)| pack.open_fault.is_some().then_some(*id);
-    let faulty: Vec<u64> = store.index.packs().by_id.iter().filter_map(is_faulty).collect();
-    for id in faulty.into_iter().filter(|id| File::open(store.pack_path(*id)).is_ok()) {
-        store.index.edit_pack(id, |pack| pack.open_fault = None);
+    let is_faulty = |(id, pack): (&u64, &Pack)| pack.has_read_errors().then(|| (*id, pack.clone()));
+    let faulty: Vec<(u64, Pack)> = store.index.packs().by_id.iter().filter_map(is_faulty).collect();
+    for (id, pack) in faulty.into_iter().filter(|(id, _)| File::open(store.pack_path(*id)).is_ok()) {
+        // A bad sector takes long to fail, so the first one ends the probe, and is tried last in the next.
+        let n_readable = pack.unreadable.iter().take_while(|at| store.read(**at).is_ok()).count();
+        let tried = |at: &Location| pack.unreadable[..n_readable].contains(at);
+        store.index.edit_pack(id, |pack| {
+            pack.open_fault = None;
+            pack.unreadable.retain(|at| !tried(at));
+            let n_failed = pack.unreadable.len().min(1);
+            pack.unreadable.rotate_left(n_failed);
+        });
+        if pack.unindexed.is_some_and(|at| store.read(at).is_ok()) {
+            index_again(store, id);
+        }
     }
+}
+
+/// Schedules a scan of a whole pack, as if it had just returned.
+fn index_again(store: &Blocks, id: u64) {
+    let _reclaiming = store.reclaiming.lock();
+    let mut writer = store.writer.lock();
+    store.health.set_coverage(Coverage::Partial);
+    store.index.edit_packs(|packs| {
+        if let Some(pack) = packs.get_mut(&id) {
+            (pack.indexed_bytes, pack.live, pack.unindexed) = (0, Stat::default(), None);
+        }
+    });
+    writer.count_bytes(0);
 }
 
 /// Merges runs of the index if that is due. Only the maintenance thread calls this.
 pub(super) fn merge_runs(store: &Blocks) -> Result<(), Error> {
-    let coverage = store.health.coverage();
+    let (coverage, dir) = (store.health.coverage(), &store.index.dir);
     let is_stopped = || store.health.is_stopping() || store.health.coverage() < coverage;
     let replaced = match store.index.rows.merge(&is_stopped) {
         Err(cause) if cause.kind() == ErrorKind::Interrupted => return Ok(()),
         // The directory refuses the new run, which says nothing about the old ones.
-        Err(cause) if cause.kind() == ErrorKind::PermissionDenied => {
-            return Err(Error::Write(format!(
-                "merging the block index in {}: {cause}",
-                store.index.dir.display()
-            )));
+        Err(cause) if cause.kind() == ErrorKind::PermissionDenied || !files::is_damage(&cause) => {
+            store.index.merge_fault.record("block index", dir, Some(&cause));
+            return Err(Error::Write(format!("merging the block index in {}: {cause}", dir.display())));
         }
         merged => merged.map_err(|cause| store.index_failed(&cause))?,
     };
+    store.index.merge_fault.record("block index", dir, None);
     if !replaced.is_empty() {
         store.writer.lock().count_bytes(0);
         checkpoint(store)?;
-        replaced.into_iter().for_each(|id| drop(fs::remove_file(run_path(&store.index.dir, id))));
+        replaced.into_iter().for_each(|id| drop(fs::remove_file(run_path(dir, id))));
     }
     Ok(())
 }
@@ -204,13 +229,20 @@ fn index_packs(store: &Blocks) -> Result<(), Error> {
 
 /// Makes a pack durable before more of it is indexed. After a crash of the program, its last records may be only in the
 /// page cache, and a new write of their blocks would be acknowledged without a sync.
-fn sync_tail(file: File) -> io::Result<File> {
-    match files::sync(&file) {
+///
+/// If the sync fails, the records can still be read, but no later sync would save them. The pack then counts as damaged,
+/// so its blocks are moved, and a new write of one is not skipped.
+fn sync_tail(store: &Blocks, id: u64, pack: &Pack, file: &File) {
+    match files::sync(file) {
         // A file system that accepts no writes has none to sync.
-        Err(cause) if matches!(cause.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::InvalidInput) => {
-            Ok(file)
+        Err(cause)
+            if !pack.is_damaged
+                && !matches!(cause.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::InvalidInput) =>
+        {
+            error!(target: "node", "{} cannot be synced, so its blocks are moved: {cause}", store.pack_path(id).display());
+            store.index.edit_pack(id, |pack| pack.is_damaged = true);
         }
-        synced => synced.map(|()| file),
+        _ => {}
     }
 }
 
@@ -218,9 +250,10 @@ fn sync_tail(file: File) -> io::Result<File> {
 fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
     let (path, start) = (store.pack_path(id), pack.indexed_bytes);
     let opened = File::open(&path)
-        .and_then(sync_tail)
+        .inspect(|file| sync_tail(store, id, pack, file))
         .and_then(|file| Scanner::new(file, id, start, pack.file_bytes, STEP_BYTES as usize / 4));
-    let (mut found, mut end, mut has_read_errors, mut has_gaps) = (Vec::new(), pack.file_bytes, true, true);
+    let (mut found, mut end, mut unreadable, mut has_gaps) =
+        (Vec::new(), pack.file_bytes, Some(start..start), true);
     match opened {
         Ok(mut scanner) => {
             while scanner.position() < start + STEP_BYTES
@@ -230,7 +263,10 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
                 let checksum = is_intact(&header.key, data).then(|| crc32fast::hash(data));
                 found.push((header, offset, checksum));
             }
-            (has_read_errors, has_gaps) = (scanner.has_read_errors, scanner.has_gaps);
+            scanner
+                .finish()
+                .map_err(|cause| Error::message(format!("reading {}: {cause}", path.display())))?;
+            (unreadable, has_gaps) = (scanner.unreadable.clone(), scanner.has_gaps);
             end = Some(scanner.position()).filter(|end| *end > start).unwrap_or(end);
         }
         Err(cause) if files::is_damage(&cause) => {
@@ -262,7 +298,9 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
     }
     store.index.edit_pack(id, |pack| {
         pack.indexed_bytes = end;
-        pack.is_partly_indexed |= has_read_errors;
+        let place =
+            |at: Range<u64>| Location { pack: id, offset: at.start, n_bytes: (at.end - at.start) as u32 };
+        pack.unindexed = pack.unindexed.or_else(|| unreadable.map(place));
     });
     writer.count_bytes(end - start);
     writer.checkpoint_if_due(store);

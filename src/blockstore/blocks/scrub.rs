@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::sync::atomic::Ordering;
 
+use super::compaction::live_by_index;
 use super::index::{LEGACY_PACK, Location};
 use super::{Blocks, Coverage, is_intact};
 use crate::record::Scanner;
@@ -58,10 +59,27 @@ pub(crate) fn step(store: &Blocks, cursor: Cursor) -> Result<Option<(Cursor, u64
     }
     // The scrub must not displace what clients read from the page cache.
     files::evict(scanner.file(), start, STEP_BYTES);
-    if scanner.has_gaps {
-        store.index.edit_pack(id, |pack| pack.is_damaged = true);
+    scanner.finish().map_err(|cause| Error::message(format!("reading {}: {cause}", path.display())))?;
+    let is_damaged = scanner.has_gaps || scanner.unreadable.is_some();
+    if is_damaged {
+        store.index.edit_pack(id, |pack| pack.is_damaged |= scanner.has_gaps);
+        n_verified = verify_by_index(store, id, start)?;
     }
     store.health.scrubbed_bytes.fetch_add(n_verified, Ordering::Relaxed);
     let offset = scanner.position();
-    Ok(Some((if offset < start + STEP_BYTES { next_pack } else { Cursor { pack: id, offset } }, n_verified)))
+    let is_done = is_damaged || offset < start + STEP_BYTES;
+    Ok(Some((if is_done { next_pack } else { Cursor { pack: id, offset } }, n_verified)))
+}
+
+/// Verifies the rest of a pack in which a scan misses records, and returns the number of bytes that were verified.
+fn verify_by_index(store: &Blocks, id: u64, start: u64) -> Result<u64, Error> {
+    if store.index.pack(id).is_none_or(|pack| pack.live.n_objects == 0) {
+        return Ok(0);
+    }
+    let mut n_verified = 0;
+    for (key, _) in live_by_index(store, id)?.into_iter().filter(|(_, at)| at.offset >= start) {
+        store.check_running()?;
+        n_verified += store.get_hashed(&key)?.map_or(0, |data| data.len() as u64);
+    }
+    Ok(n_verified)
 }

@@ -140,7 +140,7 @@ impl Writer {
             let old = store.entry(&block.key)?;
             match (old, block.moved_from) {
                 (_, Some(from)) if old.is_none_or(|old| old.location != from) => {}
-                (Some(entry), None) if store.is_present(&entry) => {
+                (Some(entry), None) if store.index.is_durable(entry.location) => {
                     self.set(store, &block.key, old, Some(Entry { touched: stamp, ..entry }));
                 }
                 _ => new.push((block, old)),
@@ -244,10 +244,12 @@ impl Writer {
     pub(super) fn checkpoint(&mut self, store: &Blocks) -> Result<(), Error> {
         let (needs_pin_check, is_legacy_indexed) = (store.health.needs_pin_check(), self.is_legacy_indexed);
         let summary = Summary { stamp: 0, needs_pin_check, is_legacy_indexed, doubt: store.health.doubt() };
-        if self.has_unsaved_changes || self.saved != Some(summary) {
+        let fault = &store.index.checkpoint_fault;
+        if self.has_unsaved_changes || self.saved != Some(summary) || fault.get().is_some() {
             let saved = store
                 .ballast
                 .spend(|| store.index.checkpoint(Summary { stamp: store.leases.stamp(), ..summary }));
+            fault.record("block index", &store.index.dir, saved.as_ref().err());
             saved.map_err(|cause| {
                 Error::Write(format!("saving the block index in {}: {cause}", store.index.dir.display()))
             })?;

@@ -3,6 +3,7 @@
 //! Above the watermark, garbage older than the grace period is removed. If a write does not fit or the repository counts
 //! as full, the period is shortened step by step until there is enough space, so the oldest garbage goes first.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use cluster_compat::config::Blockstore;
@@ -50,6 +51,7 @@ pub(super) struct Attempt {
 struct Causes {
     n_unpins: u64,
     used_bytes: u64,
+    n_leaf_records: u64,
     oldest_lease: Option<u64>,
 }
 
@@ -58,6 +60,7 @@ impl Causes {
         Self {
             n_unpins: repo.pins().n_unpins(),
             used_bytes: repo.stat().n_bytes,
+            n_leaf_records: repo.collector().n_leaf_records.load(Ordering::Relaxed),
             oldest_lease: repo.leases().oldest(),
         }
     }
@@ -101,10 +104,12 @@ impl Usage {
 }
 
 /// Returns the storage limit that the node reports, from which a cluster computes its free space. It is capped by the
-/// free disk space, and leaves nothing free once the repository counts as full. Performs blocking I/O.
+/// free disk space, and leaves nothing free once the repository counts as full, or cannot write its catalog or index.
+/// Performs blocking I/O.
 pub fn reported_limit(repo: &Repo) -> u64 {
     let usage = Usage::of(repo);
-    let limit = if usage.free < usage.headroom() { usage.used } else { usage.capacity() };
+    let is_closed = usage.free < usage.headroom() || repo.write_fault().is_some();
+    let limit = if is_closed { usage.used } else { usage.capacity() };
     limit.min(repo.blocks().max_bytes())
 }
 

@@ -151,6 +151,36 @@ fn lost_node_returns_from_the_reserve_of_a_store_that_is_full_of_older_garbage()
 }
 
 #[test]
+fn forgotten_leaves_leave_the_reserve_to_dag_nodes() {
+    let dir = tempfile::tempdir().unwrap();
+    let repo = open(&args(dir.path(), 1000));
+    let leaves = [1, 2].map(|n| block_with_codec(ipld::DAG_PB, &[&[0x0a, 100][..], &[n; 100]].concat()));
+    let root = node(&[leaves[0].cid, leaves[1].cid]);
+    repo.put(&[noise(1, 970)]).unwrap();
+    repo.pins().set(root.cid, recursive()).unwrap();
+    repo.put_from_reserve(std::slice::from_ref(&root)).unwrap();
+    assert!(collect(&repo, |_| {}).is_err());
+    repo.put_from_reserve(&leaves).unwrap();
+    assert_eq!((n_stored(&repo, &leaves), removed(&repo).len()), (0, 1));
+    repo.put_from_reserve(&leaves).unwrap();
+    assert_eq!((n_stored(&repo, &leaves), repo.stat().n_objects), (2, 3));
+}
+
+#[test]
+fn error_names_every_pin_that_lacks_a_dag_node() {
+    let (_dir, repo) = repo();
+    let files = [1, 2, 3].map(|seed| file(&repo, seed, 1));
+    files.iter().for_each(|file| pin(&repo, file));
+    repo.remove(&[files[0][1].cid, files[1][1].cid, files[2][0].cid]).unwrap();
+    let refused = collect(&repo, |_| {}).unwrap_err().to_string();
+    assert_eq!(
+        files.map(|file| refused.contains(&file[1].cid.to_string())),
+        [true, true, false],
+        "{refused}"
+    );
+}
+
+#[test]
 fn corrupt_mfs_directory_keeps_its_files() {
     let (dir, repo) = repo();
     let inner = file(&repo, 1, 3);

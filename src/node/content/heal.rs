@@ -100,14 +100,17 @@ fn has_mfs_blocks(repairs: &[Repair]) -> bool {
     repairs.iter().any(|repair| repair.mfs_root.is_some())
 }
 
-fn damaged_pins(repairs: &[Repair]) -> Arc<[Cid]> {
-    let is_damaged = |repair: &&Repair| repair.mfs_root.is_none() && repair.lacks != Lack::Nothing;
-    repairs.iter().filter(is_damaged).map(|repair| repair.cid).collect()
+/// Publishes the pins that are still damaged, and returns the earlier list.
+fn publish_pins(damage: &Damage, repairs: &[Repair]) -> Arc<[Cid]> {
+    let pins = repairs.iter().filter(|repair| repair.mfs_root.is_none() && repair.lacks != Lack::Nothing);
+    *damage.obstacles.lock() =
+        pins.clone().filter(|pin| pin.lacks == Lack::Nodes).map(|pin| pin.cid).collect();
+    damage.pins.send_replace(pins.map(|pin| pin.cid).collect())
 }
 
 fn publish(damage: &Damage, survey: &Survey) {
-    let pins = damaged_pins(&survey.repairs);
-    let before = damage.pins.send_replace(Arc::clone(&pins));
+    let before = publish_pins(damage, &survey.repairs);
+    let pins = Arc::clone(&damage.pins.borrow());
     damage.n_unlisted_pins.store(survey.n_unlisted, Ordering::Relaxed);
     damage.is_mfs_damaged.store(has_mfs_blocks(&survey.repairs), Ordering::Relaxed);
     if let Some(first) = pins.first().filter(|_| before != pins) {
@@ -203,24 +206,23 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// Runs the repairs that are `due`, each given with its index in `repairs`, and publishes those that end.
+    /// Runs the repairs that are `due`, each given with its index in `repairs`, and publishes their results.
     async fn run(&self, due: Vec<(usize, Repair)>, repairs: &mut [Repair]) {
         let attempts = stream::iter(due).map(|(i, repair)| async move { (i, self.attempt(repair).await) });
         let (mut ended, mut n_unpublished) =
             (attempts.buffer_unordered(MAX_ATTEMPTS).ready_chunks(MAX_ATTEMPTS), 0);
         while let Some(results) = ended.next().await {
             for (i, lacks) in results {
-                repairs[i].lacks = lacks;
-                n_unpublished += usize::from(lacks == Lack::Nothing);
+                n_unpublished += usize::from(std::mem::replace(&mut repairs[i].lacks, lacks) != lacks);
             }
             // Each publication copies the list, so a long one is published less often.
             if n_unpublished > repairs.len() / 1000 {
-                self.damage.pins.send_replace(damaged_pins(repairs));
+                publish_pins(self.damage, repairs);
                 n_unpublished = 0;
             }
         }
         if n_unpublished > 0 {
-            self.damage.pins.send_replace(damaged_pins(repairs));
+            publish_pins(self.damage, repairs);
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use blockstore::blocks::Coverage;
-use blockstore::{Repo, RepoArgs, WeakRepo};
+use blockstore::{Repo, RepoArgs, WeakRepo, gc};
 use cluster_compat::config::{Blockstore, Embedded};
 use cluster_compat::types::Cid;
 use tokio::sync::watch;
@@ -41,6 +41,8 @@ pub struct StoreStatus {
 #[derive(Default)]
 pub(crate) struct Damage {
     pub(crate) pins: watch::Sender<Arc<[Cid]>>,
+    /// The damaged pins that lack DAG nodes.
+    pub(crate) obstacles: parking_lot::Mutex<Vec<Cid>>,
     /// Number of damaged pins beyond those that are listed.
     pub(crate) n_unlisted_pins: AtomicU64,
     pub(crate) n_repaired_pins: AtomicU64,
@@ -77,6 +79,10 @@ impl StoreMonitor {
             ),
         ];
         let mut faults = blocks.faults();
+        faults.extend(repo.write_fault());
+        if repo.collector().has_kept_garbage() {
+            faults.extend(gc::describe_obstacles(damage.obstacles.lock().iter().copied()));
+        }
         faults.extend(conditions.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned()));
         StoreStatus {
             n_corrupt_blocks: health.n_corrupt_blocks.load(Relaxed),
