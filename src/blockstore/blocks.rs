@@ -299,6 +299,11 @@ impl Blocks {
         self.index.exists(entry.location)
     }
 
+    /// Returns whether a block can be acknowledged without being written again.
+    pub fn is_durable(&self, entry: &Entry) -> bool {
+        self.index.is_durable(entry.location)
+    }
+
     /// Fails unless the index has a coverage, or reaches it soon.
     pub fn wait_for(&self, coverage: Coverage) -> Result<(), Error> {
         if self.health.wait_for(coverage) {

@@ -140,7 +140,7 @@ impl Writer {
             let old = store.entry(&block.key)?;
             match (old, block.moved_from) {
                 (_, Some(from)) if old.is_none_or(|old| old.location != from) => {}
-                (Some(entry), None) if store.index.is_durable(entry.location) => {
+                (Some(entry), None) if store.is_durable(&entry) => {
                     self.set(store, &block.key, old, Some(Entry { touched: stamp, ..entry }));
                 }
                 _ => new.push((block, old)),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use blockstore::lease::stamp_before;
 use blockstore::{Lookup, Pin, PinKind, Repo, gc};
-use cluster_compat::types::Cid;
+use cluster_compat::types::{Block, Cid};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -152,14 +152,17 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
         repo.leases().mark(&cids);
         let trusted_from =
             if leaves == Leaves::Verify { stamp_before(TRUST_LEAVES_FOR).max(repo.opened_at()) } else { 0 };
-        let (mut blocks, mut n_bytes) = (Vec::with_capacity(cids.len()), 0);
+        let (mut blocks, mut unsafe_copies, mut n_bytes) = (Vec::with_capacity(cids.len()), Vec::new(), 0);
         for cid in cids {
             let entry = match repo.lookup(&cid)? {
                 Lookup::Present(entry) => Some(entry),
                 Lookup::Lost(entry) if leaves == Leaves::Skip => Some(entry),
                 Lookup::Lost(_) | Lookup::Absent => None,
             };
-            let leaf = entry.filter(|entry| entry.is_leaf(cid.codec()));
+            // A new pin must not rely on a pack that may not have reached the disk.
+            let needs_write =
+                leaves == Leaves::Verify && entry.is_some_and(|entry| !repo.blocks().is_durable(&entry));
+            let leaf = entry.filter(|entry| entry.is_leaf(cid.codec()) && !needs_write);
             let found = if leaves == Leaves::Skip && cid.codec() == ipld::RAW {
                 BlockLookup::Block(0, LinkList::new())
             } else if let Some(leaf) = leaf.filter(|leaf| leaf.touched >= trusted_from) {
@@ -168,11 +171,19 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
                 BlockLookup::Postponed
             } else if let Some(block) = repo.get(&cid)? {
                 n_bytes += block.len();
+                unsafe_copies.extend(needs_write.then(|| Block {
+                    cid,
+                    data: block.clone(),
+                    is_spare: false,
+                }));
                 BlockLookup::decode(&cid, &block)?
             } else {
                 BlockLookup::Missing
             };
             blocks.push((cid, found));
+        }
+        if !unsafe_copies.is_empty() {
+            repo.put(&unsafe_copies)?;
         }
         Ok(Step { blocks, was_local: true })
     })
