@@ -224,13 +224,17 @@ async fn doctor_reports_an_invalid_line() {
 #[tokio::test]
 async fn path_rule_of_a_subdirectory_holds_in_an_archive_of_its_parent() {
     let node = isolated().await;
-    let root = node.add_directory(&[("sub/open", b"1"), ("sub/shut", b"secret")]).await;
+    let files: [(&str, &[u8]); 4] =
+        [("sub/deep/shut", b"2"), ("sub/open", b"1"), ("sub/shut", b"secret"), ("web/shut", b"3")];
+    let root = node.add_directory(&files).await;
     let sub = cid_at(&node, &format!("{root}/sub")).await;
     let node = restart(node, &format!("/ipfs/{sub}/shut"), &[]).await;
-    let url = format!("http://127.0.0.1:{}/ipfs/{root}?format=tar", node.gateway_port());
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    let archive = async { client.get(url).send().await?.error_for_status()?.bytes().await };
-    assert!(within("the archive", archive).await.is_err(), "an archive contains a denied path");
+    for format in ["car", "tar"] {
+        for (path, expected) in [("", 410), ("/sub", 410), ("/sub/deep", 200), ("/web", 200)] {
+            assert_status(&node, "127.0.0.1", &format!("/ipfs/{root}{path}?format={format}"), expected).await;
+        }
+    }
+    assert_status(&node, "127.0.0.1", &format!("/ipfs/{sub}?format=car&dag-scope=entity"), 200).await;
     assert!(node.rpc.call_raw("cat", &[("arg", &format!("{root}/sub/shut"))]).await.is_err());
     assert_eq!(node.rpc.call_raw("cat", &[("arg", &format!("{root}/sub/open"))]).await.unwrap(), b"1");
 }

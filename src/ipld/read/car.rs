@@ -3,13 +3,14 @@
 use std::ops::Range;
 
 use crate::car::{MAX_LENGTH_BYTES, header, put_section};
-use crate::pb;
+use crate::pb::{self, PbLink};
 use crate::unixfs::{Kind, UnixFs};
 use bytes::{Bytes, BytesMut};
 use cluster_compat::types::Cid;
 use futures::{Stream, StreamExt as _, stream};
 use sha2::{Digest as _, Sha256};
 
+use super::path::MAX_PATH_BYTES;
 use super::walk::{Fingerprint, LinkList, Visited, Walk};
 use super::{Error, Source};
 
@@ -53,6 +54,10 @@ pub struct Export {
     /// The blocks whose links have already been followed. A block has one entry for each byte range that was exported
     /// from it.
     followed: Visited,
+    /// The path of the latest directory entry below the root. It is tracked only if the source has a filter.
+    path: Vec<u8>,
+    /// For each entry on that path, the number of pending links that are not below it, and the length of its own path.
+    entries: Vec<(usize, usize)>,
     spec: ExportSpec,
 }
 
@@ -62,7 +67,7 @@ impl Export {
             std::mem::take(&mut spec.path_blocks).into_iter().map(|cid| (cid, ExportScope::Block));
         let starts = path_blocks.chain(spec.rest.take()).collect::<Vec<_>>().into_iter();
         let [seen, followed] = [(); 2].map(|()| Visited::with_limit(spec.max_blocks));
-        Self { walk: Walk::new(source), starts, seen, followed, spec }
+        Self { walk: Walk::new(source), starts, seen, followed, path: Vec::new(), entries: Vec::new(), spec }
     }
 
     /// Returns the next block to write, or `None` at the end of the export.
@@ -126,7 +131,11 @@ impl Export {
     /// written.
     async fn pop(&mut self) -> Result<Option<(Cid, ExportScope, bool)>, Error> {
         loop {
-            let next = self.walk.next().await?.map(|(link, scope)| (link.cid, scope));
+            let next = self.walk.next().await?;
+            if let Some((link, ExportScope::All)) = &next {
+                self.check_path(link)?;
+            }
+            let next = next.map(|(link, scope)| (link.cid, scope));
             let Some((cid, scope)) = next.or_else(|| self.starts.next()) else { return Ok(None) };
             let is_new = self.spec.allows_duplicates || self.seen.insert(Fingerprint::of(&cid), ())?;
             if is_new {
@@ -145,10 +154,31 @@ impl Export {
         }
     }
 
+    /// Fails if the link that was just popped is a directory entry whose path the source's filter denies.
+    fn check_path(&mut self, link: &PbLink) -> Result<(), Error> {
+        let Some(filter) = self.walk.source.filter() else { return Ok(()) };
+        let n_pending = self.walk.pending.n_links();
+        while self.entries.last().is_some_and(|(n_others, _)| *n_others > n_pending) {
+            self.entries.pop();
+        }
+        let parent_len = self.entries.last().map_or(0, |(_, len)| *len);
+        // No request can name anything below a longer path.
+        if link.name.is_empty() || parent_len > MAX_PATH_BYTES {
+            return Ok(());
+        }
+        self.path.truncate(parent_len);
+        self.path.extend((parent_len > 0).then_some(b'/'));
+        self.path.extend_from_slice(&link.name);
+        self.entries.push((n_pending, self.path.len()));
+        filter.check_entry(&self.path, &link.cid)
+    }
+
     /// Pushes the links of a block that are in scope onto the traversal stack.
     async fn follow(&mut self, cid: Cid, block: Bytes, scope: ExportScope) -> Result<(), Error> {
+        let has_filter = self.walk.source.filter().is_some();
         let open = move |block: Bytes| match scope {
             ExportScope::Block => Ok(LinkList::new()),
+            ExportScope::All if has_filter => with_entry_names(cid, &block),
             ExportScope::All => LinkList::of_block(&cid, &block, ExportScope::All),
             ExportScope::Entity(range) => entity(cid, &block, &range).map_err(Error::message),
         };
@@ -165,6 +195,23 @@ fn fingerprint(cid: &Cid, scope: &ExportScope) -> Fingerprint {
         hasher.update(range.end.to_be_bytes());
     }
     Fingerprint::from_hasher(hasher)
+}
+
+/// Returns all links of a block. Only those that are entries of a UnixFS directory have a name.
+fn with_entry_names(cid: Cid, block: &[u8]) -> Result<LinkList<ExportScope>, Error> {
+    let data = if cid.codec() == crate::DAG_PB { pb::read(block, |_| Ok(())).ok().flatten() } else { None };
+    let prefix_len = match data.map(UnixFs::decode_apart) {
+        Some(Ok((unixfs, _))) if unixfs.kind == Kind::Directory => 0,
+        Some(Ok((unixfs, _))) if unixfs.kind == Kind::Hamt => crate::hamt::prefix_len(unixfs.fanout),
+        _ => return LinkList::of_block(&cid, block, ExportScope::All),
+    };
+    let mut links = LinkList::new();
+    let visited = pb::each_link(block, |mut link| {
+        link.name = link.name.get(prefix_len..).unwrap_or_default().to_vec();
+        links.push(&link, ExportScope::All)
+    });
+    visited.map_err(Error::message)?;
+    Ok(links)
 }
 
 /// Returns the links of a block that lead to other parts of the same UnixFS file or directory. A block that is not
