@@ -101,13 +101,15 @@ impl Reservation {
         if let Some(length) = body.size_hint().exact() {
             head.headers.entry(CONTENT_LENGTH).or_insert(length.into());
         }
+        // The first pieces of an archive may be headers, so they say little about the rest. A file has a length, and only
+        // its first piece can be less than a block.
+        let sample_bytes = if head.headers.contains_key(CONTENT_LENGTH) { 1 } else { SHORT_BYTES };
         let (reservation, mut n_sent, mut largest, mut charged) = (Arc::new(self), 0, MIN_BLOCK_BYTES, 0);
         let frames = stream::poll_fn(move |cx| {
             let frame = std::task::ready!(Pin::new(&mut body).poll_frame(cx));
             let keep = |data: Bytes| {
-                // The first pieces may be headers or parts of blocks, so they say little about the rest.
                 largest = largest.max(data.len() as u64);
-                if reservation.is_estimate && n_sent >= SHORT_BYTES && largest != charged {
+                if reservation.is_estimate && n_sent >= sample_bytes && largest != charged {
                     charged = largest;
                     reservation.share.resize(HELD_BLOCKS * largest);
                 }
@@ -163,6 +165,20 @@ mod tests {
         assert!(budget.reserve(SHORT_BYTES).await.unwrap().is_some());
         drop(unsent);
         assert!(budget.reserve(u64::MAX).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn file_of_small_blocks_makes_room_with_its_second_block() {
+        let budget = Budget::new(64 << 20);
+        let reservation = budget.reserve(u64::MAX).await.unwrap().unwrap();
+        let blocks = [(); 2].map(|()| Ok(hyper::body::Frame::data(Bytes::from(vec![7; 256 << 10]))));
+        let mut response = Response::new(Body::frames(stream::iter(blocks)));
+        response.headers_mut().insert(CONTENT_LENGTH, u64::MAX.into());
+        let mut response = reservation.attach(response);
+        for has_room in [false, true] {
+            response.body_mut().frame().await.unwrap().unwrap();
+            assert_eq!(budget.reserve(u64::MAX).await.is_ok(), has_room);
+        }
     }
 
     #[test]
