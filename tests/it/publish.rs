@@ -208,3 +208,25 @@ async fn broken_build_is_refused_and_skipped_files_are_named() {
     }
     assert_refused(peer, &format!("publish docs /ipfs/{cid}/index.html"), "has a path");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn front_page_that_is_a_link_and_tree_without_content_are_refused() {
+    let mut members =
+        Members::init(1, |_, daemon| Peer::init(daemon, crate::proxy_cluster::use_embedded_node)).await;
+    members.start_and_wait_for_metrics(&[0]).await;
+    let peer = &members.peers[0];
+    let by_cid = || format!("publish docs /ipfs/{}", run(peer, "add -r -Q site"));
+    fs::create_dir_all(peer.path("site/a b")).unwrap();
+    fs::write(peer.path("site/a b/page.html"), "").unwrap();
+    assert_refused(peer, &by_cid(), "the build is empty");
+    fs::write(peer.path("site/a b/page.html"), "text").unwrap();
+    run(peer, &by_cid());
+
+    std::os::unix::fs::symlink("a b/page.html", peer.path("site/index.html")).unwrap();
+    assert_refused(peer, "publish docs site", "index.html is not a regular file");
+    assert_refused(peer, &by_cid(), "index.html is not a regular file");
+    fs::rename(peer.path("site/index.html"), peer.path("site/other.html")).unwrap();
+    let Output { status, stderr, .. } = ctl(peer, "publish docs site");
+    let stderr = String::from_utf8(stderr).unwrap();
+    assert!(status.success() && stderr.contains("symbolic links, and the build has 1."), "{stderr}");
+}

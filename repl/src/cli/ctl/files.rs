@@ -59,6 +59,7 @@ pub(super) struct Stdin {
 pub(super) struct Tally {
     pub(super) n_files: u64,
     pub(super) n_bytes: u64,
+    pub(super) n_links: u64,
     n_hidden: usize,
     /// The first [`MAX_NAMED`] skipped paths. Those of `.well-known` come first, because sites need it.
     hidden: Vec<String>,
@@ -197,6 +198,7 @@ impl Files {
         let file_metadata = file_metadata(&path).map_err(api::Error::internal)?;
         let kind = if file_metadata.is_symlink() {
             let target = std::fs::read_link(&path).map_err(|error| io_error("readlink", &path, &error))?;
+            self.tally.lock().n_links += 1;
             EntryKind::Symlink(target.as_os_str().as_bytes().to_vec())
         } else if file_metadata.is_dir() {
             let mut names = list(&path, true).map_err(|error| io_error("open", &path, &error))?;

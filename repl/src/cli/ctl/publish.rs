@@ -200,6 +200,12 @@ async fn publish_files(
     if let Some(note) = tally.hidden_note() {
         output.note(&note);
     }
+    if tally.n_links > 0 {
+        output.note(&format!(
+            "Warning: the gateway does not follow symbolic links, and the build has {}. `cp -rL` makes a copy without them.",
+            tally.n_links
+        ));
+    }
     let (n_files, size) = (tally.n_files, size::bytes(tally.n_bytes));
     let summary = match n_files {
         _ if request.flags.string("format") == "car" => format!("Published a CAR file of {size}, unchecked."),

@@ -6,31 +6,38 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster_compat::client::{self, RestClient};
-use cluster_compat::types::{Cid, ContentFormat, ContentPath, FileKind};
+use cluster_compat::types::{Cid, ContentEntry, ContentFormat, ContentPath, FileKind};
 use futures::TryStreamExt as _;
 use ipld::read::redirects;
 
 use super::super::files::Files;
 
 const REDIRECTS: &str = "_redirects";
+const INDEX: &str = "index.html";
 const EMPTY: &str = "the build is empty: it has no file with content, apart from any skipped hidden files";
-const NOT_A_FILE: &str = "_redirects is not a regular file, so the gateway cannot use it";
 
 /// Timeout for reading the top of content that is published by its CID.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns what is wrong with an upload, if anything. Performs blocking I/O.
 pub(super) fn upload(files: &Files, is_wrapped: bool) -> Option<String> {
+    let at_top = |wanted: &str| {
+        let path = files.local_roots().find_map(|(path, name)| match is_wrapped {
+            true => (name == wanted.as_bytes()).then(|| path.to_owned()),
+            false => Some(path.join(wanted)),
+        })?;
+        let is_file = path.symlink_metadata().ok()?.is_file();
+        Some((path, is_file))
+    };
+    for name in [INDEX, REDIRECTS] {
+        if matches!(at_top(name), Some((_, false))) {
+            return Some(not_a_file(name));
+        }
+    }
     if files.local_bytes() == Some(0) {
         return Some(EMPTY.to_owned());
     }
-    let path = files.local_roots().find_map(|(path, name)| match is_wrapped {
-        true => (name == REDIRECTS.as_bytes()).then(|| path.to_owned()),
-        false => Some(path.join(REDIRECTS)),
-    })?;
-    if !path.symlink_metadata().ok()?.is_file() {
-        return Some(NOT_A_FILE.to_owned());
-    }
+    let (path, _) = at_top(REDIRECTS)?;
     match read_start(&path) {
         Ok(bytes) => rules(&bytes),
         Err(cause) => Some(format!("cannot read {}: {cause}", path.display())),
@@ -50,21 +57,55 @@ async fn read_stored(client: &RestClient, root: &ContentPath) -> client::Result<
         let is_empty = entry.size == 0 || entry.kind == FileKind::Symlink;
         return Ok((entry.size, is_empty.then(|| EMPTY.to_owned())));
     }
-    if client.content_list(root).await?.try_next().await?.is_none() {
+    if stat(client, &root.join(INDEX.as_bytes())).await?.is_some_and(|index| index.kind != FileKind::File) {
+        return Ok((entry.size, Some(not_a_file(INDEX))));
+    }
+    if !has_content(client, root).await? {
         return Ok((0, Some(EMPTY.to_owned())));
     }
     let path = root.join(REDIRECTS.as_bytes());
-    let fault = match client.content_stat(&path).await {
-        Err(error) if error.code == 404 && error.message.contains("no link named") => None,
-        Err(error) => return Err(error),
-        Ok(file) if file.kind != FileKind::File => Some(NOT_A_FILE.to_owned()),
-        Ok(file) => {
+    let fault = match stat(client, &path).await? {
+        None => None,
+        Some(file) if file.kind != FileKind::File => Some(not_a_file(REDIRECTS)),
+        Some(file) => {
             let length = Some(file.size.min(redirects::MAX_BYTES as u64 + 1));
             let pieces = client.content_read(&path, ContentFormat::File { offset: 0, length }).await?;
             rules(&pieces.try_collect::<Vec<_>>().await?.concat())
         }
     };
     Ok((entry.size, fault))
+}
+
+/// Describes the entry at a path. Returns `None` if its directory has no such entry.
+async fn stat(client: &RestClient, path: &ContentPath) -> client::Result<Option<ContentEntry>> {
+    match client.content_stat(path).await {
+        Err(error) if error.code == 404 && error.message.contains("no link named") => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Returns whether a directory may have a file with content at any depth. [`READ_TIMEOUT`] bounds the search.
+async fn has_content(client: &RestClient, root: &ContentPath) -> client::Result<bool> {
+    let mut pending = vec![root.clone()];
+    while let Some(directory) = pending.pop() {
+        let mut entries = client.content_list(&directory).await?;
+        while let Some(entry) = entries.try_next().await? {
+            match entry.kind {
+                FileKind::Directory => {
+                    let name: Vec<u8> = percent_encoding::percent_decode_str(&entry.segment).collect();
+                    pending.push(directory.join(&name));
+                }
+                FileKind::Symlink => {}
+                FileKind::File if entry.size == 0 => {}
+                _ => return Ok(true),
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn not_a_file(name: &str) -> String {
+    format!("{name} is not a regular file, so the gateway cannot use it")
 }
 
 /// Reads one byte more than the gateway accepts, so that the parser detects an oversized file.
