@@ -104,6 +104,19 @@ async fn a_node_that_is_cut_off_says_so_once_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn doctor_tries_the_configured_addresses_without_a_dht() {
+    let Some(lab) = lab_with_lan() else { return };
+    let mut peers = [peer_on(&public_host(&lab, 2), DEAD)];
+    peers[0].reconfigure(|config| {
+        config["ipfs_connector"]["embedded"]["announce_multiaddress"] = json!(["/ip4/11.2.0.1/tcp/4001"]);
+    });
+    peers[0].start().await;
+    let cid = add(&peers[0], "", b"meant for the public").await;
+    let verdict = "IPFS nodes can fetch the block, but cannot find it yet";
+    assert!(!doctor_says(&peers[0], &["--cid", &cid], verdict).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn doctor_tells_success_from_a_missing_record_and_a_firewall() {
     let Some(lab) = kubo::program_on_request().and_then(|_| lab_with_lan()) else { return };
     let (_server, addr) = server(&lab, 1, &[]).await;

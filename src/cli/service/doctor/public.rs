@@ -4,7 +4,7 @@ use cluster_compat::config::{Config, Embedded};
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use futures::future::join_all;
 use libp2p::multiaddr::Protocol;
-use node::{ConnectivityStatus, DhtState, Visitor};
+use node::{ConnectivityStatus, DhtState, Sighting, Visitor};
 
 use super::{Finding, Level, Report, browsers, dht, local};
 
@@ -33,12 +33,65 @@ pub(super) async fn check(config: &Config, cid: Cid, report: &mut Report) {
 async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Finding> {
     let (peer, status) = examine_node(config, &cid).await?;
     report.add([Finding::ok("block", format!("the IPFS node {peer} stores {cid}")), dht::state(&status)]);
-    let no_dht =
-        |cause| Finding::failure("dht", format!("cannot use the public DHT: {cause}"), CHECK_THE_NETWORK);
+    let no_dht = |cause: String| {
+        Finding::failure("dht", format!("cannot use the public DHT: {cause}"), CHECK_THE_NETWORK)
+    };
+    let announced =
+        [&config.embedded.announce_multiaddress[..], &config.network.append_announce_multiaddress[..]]
+            .concat();
+    let (visitor, Sighting { n_naming, mut addrs, .. }) =
+        match search(config, cid, peer, &status, report).await {
+            Ok(found) => found,
+            Err(cause) if announced.is_empty() => return Err(no_dht(cause)),
+            // The configured addresses can be tried without the DHT.
+            Err(cause) => {
+                report.add([no_dht(cause)]);
+                let filtered = config.network.filtered_ranges().map_err(no_dht)?;
+                (Visitor::alone(filtered).await.map_err(no_dht)?, Sighting::default())
+            }
+        };
+    for mut addr in announced {
+        if matches!(addr.iter().last(), Some(Protocol::P2p(_))) {
+            addr.pop();
+        }
+        if !addrs.contains(&addr) {
+            addrs.push(addr);
+        }
+    }
+    let successes = fetch_at_each(&visitor, cid, peer, &addrs, report).await;
+    let allows_pages = browsers::allows_strangers(&config.network.gateway_allowed_origins);
+    let verdicts = [for_nodes(&successes), for_browsers(&addrs, &successes, allows_pages)];
+    report.add(verdicts.map(|verdict| match verdict.level {
+        Level::Ok if n_naming == 0 => {
+            Finding::warning(verdict.subject, format!("{}, but cannot find it yet", verdict.text), "")
+        }
+        _ => verdict,
+    }));
+    if let Some(Success { n_bytes, .. }) = successes.first() {
+        report.add([
+            Finding::ok("fetch", format!("the node sent the block ({n_bytes} bytes), and it matches the CID")),
+            Finding::warning(
+                "limits",
+                "only this one block was fetched, and from the node's own machine, which may bypass a firewall or a NAT",
+                format!("To be sure, run `ipfs dag stat {cid}` on a machine in another network."),
+            ),
+        ]);
+    }
+    Ok(())
+}
+
+/// Asks the DHT and the routers for the block. Returns the node that has asked, and what the DHT says about `peer`.
+async fn search(
+    config: &Config,
+    cid: Cid,
+    peer: PeerId,
+    status: &ConnectivityStatus,
+    report: &mut Report,
+) -> Result<(Visitor, Sighting), String> {
     let entries = [&status.bootstrap[..], &status.saved[..]].concat();
-    let filtered = config.network.filtered_ranges().map_err(no_dht)?;
-    let visitor = Visitor::join(&entries, peer, filtered).await.map_err(no_dht)?;
-    let record = visitor.find_record(&cid, peer).await.map_err(no_dht)?;
+    let filtered = config.network.filtered_ranges()?;
+    let visitor = Visitor::join(&entries, peer, filtered).await?;
+    let mut record = visitor.find_record(&cid, peer).await?;
     report.add([Finding::ok("dht", "a node with a new identity has joined the public DHT")]);
     let text = format!(
         "{} of the {} closest DHT servers name the node as a provider",
@@ -70,44 +123,10 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
             ),
         }]);
     }
-    let mut addrs = record.addrs;
-    if addrs.is_empty() {
-        addrs = visitor.find_peer(peer).await.map_err(no_dht)?.addrs;
+    if record.addrs.is_empty() {
+        record.addrs = visitor.find_peer(peer).await?.addrs;
     }
-    for mut addr in config
-        .embedded
-        .announce_multiaddress
-        .iter()
-        .chain(&config.network.append_announce_multiaddress)
-        .cloned()
-    {
-        if matches!(addr.iter().last(), Some(Protocol::P2p(_))) {
-            addr.pop();
-        }
-        if !addrs.contains(&addr) {
-            addrs.push(addr);
-        }
-    }
-    let successes = fetch_at_each(&visitor, cid, peer, &addrs, report).await;
-    let allows_pages = browsers::allows_strangers(&config.network.gateway_allowed_origins);
-    let verdicts = [for_nodes(&successes), for_browsers(&addrs, &successes, allows_pages)];
-    report.add(verdicts.map(|verdict| match verdict.level {
-        Level::Ok if record.n_naming == 0 => {
-            Finding::warning(verdict.subject, format!("{}, but cannot find it yet", verdict.text), "")
-        }
-        _ => verdict,
-    }));
-    if let Some(Success { n_bytes, .. }) = successes.first() {
-        report.add([
-            Finding::ok("fetch", format!("the node sent the block ({n_bytes} bytes), and it matches the CID")),
-            Finding::warning(
-                "limits",
-                "only this one block was fetched, and from the node's own machine, which may bypass a firewall or a NAT",
-                format!("To be sure, run `ipfs dag stat {cid}` on a machine in another network."),
-            ),
-        ]);
-    }
-    Ok(())
+    Ok((visitor, record))
 }
 
 /// Returns the peer ID and the status of the node, if it runs, is public and stores the block.

@@ -108,6 +108,11 @@ impl Visitor {
         Ok(Self { network, filter, tasks })
     }
 
+    /// Starts a visitor that stays out of the DHT. It dials no address in the `filtered` ranges.
+    pub async fn alone(filtered: Vec<Multiaddr>) -> Result<Self, String> {
+        Self::start(Vec::new(), AddressFilter::new(filtered)).await
+    }
+
     /// Joins the public DHT through `entries`. The node `examined` does not count as a server. Apart from the
     /// entries, no address in the `filtered` ranges is dialled.
     pub async fn join(
