@@ -165,7 +165,9 @@ fn existing_peer_is_switched_and_damage_is_reported_and_kept() {
     assert!(service(lab.peer.path(), &["init"]).output().unwrap().status.success());
     let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "ab".repeat(32));
     fs::write(lab.repo().join("swarm.key"), &key).unwrap();
-    fs::create_dir(lab.repo().join("denylists")).unwrap();
+    fs::create_dir_all(lab.repo().join("denylists/court")).unwrap();
+    fs::write(lab.repo().join("denylists/court/bad.deny"), "/ipns/example.com\n").unwrap();
+    lab.ipfs(&["config", "Provide.Strategy", "roots"]);
     fs::write(lab.repo().join("denylists/bad.deny"), "/ipns/example.org\n").unwrap();
     let corrupt = block_files(&lab).remove(0);
     fs::write(&corrupt, "rot").unwrap();
@@ -176,10 +178,12 @@ fn existing_peer_is_switched_and_damage_is_reported_and_kept() {
     for part in ["does not match its hash", "/outside: ", "lacks at least the block", "kubo-pins.json"] {
         assert!(printed.contains(part), "{part}: {printed}");
     }
+    assert!(printed.contains("Provide.Strategy"), "{printed}");
     assert_eq!(block_files(&lab), [corrupt]);
     let read = |name: &str| fs::read_to_string(lab.peer.path().join(name)).unwrap();
     let config: Value = serde_json::from_str(&read("service.json")).unwrap();
     assert_eq!(config["ipfs_connector"]["embedded"]["bootstrap"], serde_json::json!([]));
     assert_eq!(config["ipfs_connector"]["network"]["denylists"][0], "kubo-denylists");
+    assert_eq!(read("kubo-denylists/2-repository-court%2Fbad.deny"), "/ipns/example.com\n");
     assert!(read("swarm.key") == key && !read("service.json.kubo").contains("embedded"));
 }

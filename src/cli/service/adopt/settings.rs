@@ -25,14 +25,19 @@ const DENYLISTS: &str = "kubo-denylists";
 const BACKUP: &str = "service.json.kubo";
 
 /// Settings of Kubo that are named in the report if they are set.
-const NOT_CARRIED: [&str; 8] = [
+const NOT_CARRIED: [&str; 13] = [
     "/API/Authorizations",
     "/Addresses/API",
     "/Addresses/AppendAnnounce",
     "/Addresses/Gateway",
+    "/Addresses/NoAnnounce",
     "/Gateway/PublicGateways",
     "/Peering/Peers",
     "/Pinning/RemoteServices",
+    "/Provide/Enabled",
+    "/Provide/Strategy",
+    "/Reprovider/Strategy",
+    "/Routing/Type",
     "/Swarm/AddrFilters",
 ];
 
@@ -59,21 +64,7 @@ pub(super) async fn copy_denylists(kubo: &Repository, folder: &Path) -> Result<b
         [("system", "/etc/ipfs".into()), ("user", user.join("ipfs")), ("repository", kubo.dir.clone())];
     let mut lists = Vec::new();
     for (n, (origin, dir)) in dirs.iter().enumerate() {
-        let dir = dir.join("denylists");
-        as_caller(|| {
-            let files = match fs::read_dir(&dir) {
-                Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(()),
-                files => files.map_err(in_file(&dir))?,
-            };
-            for file in files {
-                let file = file.map_err(in_file(&dir))?;
-                let name = file.file_name().to_string_lossy().into_owned();
-                if name.ends_with(".deny") {
-                    lists.push((format!("{n}-{origin}-{name}"), read_text(&file.path())?));
-                }
-            }
-            Ok(())
-        })?;
+        as_caller(|| read_denylists(&dir.join("denylists"), &format!("{n}-{origin}-"), &mut lists))?;
     }
     if lists.is_empty() {
         return Ok(false);
@@ -82,6 +73,24 @@ pub(super) async fn copy_denylists(kubo: &Repository, folder: &Path) -> Result<b
     lists.iter().try_for_each(|(name, text)| write_private(&folder.join(DENYLISTS).join(name), text))?;
     let checked = ::node::check_denylists(folder, &[DENYLISTS.to_owned()]).await;
     checked.map(|()| true).map_err(|cause| format!("{cause}; correct Kubo's list"))
+}
+
+/// Collects the name of the copy and the text of each list below `dir`. Like Kubo, it follows no links to directories.
+fn read_denylists(dir: &Path, prefix: &str, lists: &mut Vec<(String, String)>) -> Result<(), String> {
+    let files = match fs::read_dir(dir) {
+        Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(()),
+        files => files.map_err(in_file(dir))?,
+    };
+    for file in files {
+        let file = file.map_err(in_file(dir))?;
+        let (name, path) = (format!("{prefix}{}", file.file_name().to_string_lossy()), file.path());
+        if file.file_type().map_err(in_file(&path))?.is_dir() {
+            read_denylists(&path, &format!("{name}%2F"), lists)?;
+        } else if name.ends_with(".deny") {
+            lists.push((name, read_text(&path)?));
+        }
+    }
+    Ok(())
 }
 
 /// Edits the configuration. A value that the user has changed is kept, except for a
