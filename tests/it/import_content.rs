@@ -87,6 +87,10 @@ async fn car_files_are_imported_only_if_they_are_complete() {
         assert!(code == Some(4) && printed.contains(reason), "{printed}");
     }
     assert!(peer.pins().await.is_empty());
+    // Of hidden files, only CAR files are read.
+    std::fs::create_dir(dir.path().join(".more")).unwrap();
+    std::fs::rename(&files[0], dir.path().join(".more/shard0.car")).unwrap();
+    std::fs::write(dir.path().join("._shard1.car"), "attributes").unwrap();
     let (code, printed, error) = ctl(peer, &["pin", "import", "--wt", "60s", dir.path().to_str().unwrap()]);
     assert_eq!(code, Some(0), "{printed}{error}");
     assert_stored(&members).await;

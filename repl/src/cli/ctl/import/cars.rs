@@ -40,29 +40,35 @@ struct Place {
 
 /// Returns whether a path is a directory or a CAR file. Performs blocking I/O.
 pub(super) fn is_source(path: &Path) -> bool {
-    let has_header = || {
-        let mut start = Vec::new();
-        let read = File::open(path).and_then(|file| file.take(16).read_to_end(&mut start));
-        // The header is a CBOR map, and its first key follows the length.
-        let follows_map =
-            |key: &[u8]| start.windows(key.len() + 1).any(|at| at[0] >> 4 == 0xa && at[1..] == *key);
-        read.is_ok() && (follows_map(b"eroots") || follows_map(b"gversion"))
-    };
-    path.is_dir() || path.is_file() && (path.extension().is_some_and(|end| end == "car") || has_header())
+    path.is_dir() || path.is_file() && (path.extension().is_some_and(|end| end == "car") || has_header(path))
 }
 
-/// Lists the files at or below `path`, except hidden ones. Performs blocking I/O.
-fn list(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> Result<(), String> {
+/// Returns whether a regular file begins like a CAR file. Performs blocking I/O.
+fn has_header(path: &Path) -> bool {
+    let mut start = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(16).read_to_end(&mut start));
+    // The header is a CBOR map, and its first key follows the length.
+    let follows_map =
+        |key: &[u8]| start.windows(key.len() + 1).any(|at| at[0] >> 4 == 0xa && at[1..] == *key);
+    read.is_ok() && (follows_map(b"eroots") || follows_map(b"gversion"))
+}
+
+/// Lists the files at or below `path`. Hidden ones, such as `.DS_Store`, count only if they are CAR files. Performs
+/// blocking I/O.
+fn list(path: &Path, depth: usize, is_hidden: bool, files: &mut Vec<PathBuf>) -> Result<(), String> {
     if !path.is_dir() || depth == MAX_DEPTH {
-        files.push(path.to_owned());
+        if !is_hidden || path.is_file() && has_header(path) {
+            files.push(path.to_owned());
+        }
         return Ok(());
     }
     let names = path.read_dir().and_then(|names| names.map(|name| Ok(name?.file_name())).collect());
     let mut names: Vec<OsString> =
         names.map_err(|cause: io::Error| format!("{}: {cause}", path.display()))?;
-    names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));
     names.sort();
-    names.iter().try_for_each(|name| list(&path.join(name), depth + 1, files))
+    names.iter().try_for_each(|name| {
+        list(&path.join(name), depth + 1, is_hidden || name.as_encoded_bytes().starts_with(b"."), files)
+    })
 }
 
 /// Verifies and indexes the files, and returns their roots. What cannot be imported is rejected in `listing`.
@@ -72,7 +78,7 @@ pub(super) async fn read(
     progress: &mut Progress<'_, '_>,
 ) -> Result<(Index, Vec<Entry>), String> {
     let (mut index, mut roots, mut linked) = (Index::default(), Vec::new(), HashSet::new());
-    sources.iter().try_for_each(|source| list(source.as_ref(), 0, &mut index.paths))?;
+    sources.iter().try_for_each(|source| list(source.as_ref(), 0, false, &mut index.paths))?;
     if index.paths.is_empty() {
         return Err("the directory has no files".to_owned());
     }

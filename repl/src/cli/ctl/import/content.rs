@@ -37,7 +37,7 @@ impl Content {
         options: PinOptions,
         pins: bool,
     ) -> client::Result<Vec<PeerId>> {
-        if entry.cid.codec() == ipld::RAW && ipld::inline_block(&entry.cid).is_some() {
+        if contains_its_dag(&entry.cid) {
             return Ok(Vec::new());
         }
         let query =
@@ -68,10 +68,26 @@ impl Content {
     }
 }
 
+/// Returns whether all blocks of a DAG are inlined in its CID. A gateway sends no block for it.
+fn contains_its_dag(cid: &Cid) -> bool {
+    let Some(block) = ipld::inline_block(cid) else { return false };
+    let mut has_all = true;
+    // Each link is shorter than `cid`, which limits the recursion.
+    let visited = ipld::each_link(cid, &block, &mut |link| {
+        has_all &= contains_its_dag(&link.cid);
+        Ok(())
+    });
+    visited.is_ok() && has_all
+}
+
 /// Requests the blocks of an entry from a trustless gateway. See <https://specs.ipfs.tech/http-gateways/trustless-gateway/>.
 async fn download(gateway: &Remote, entry: &Entry) -> Result<SectionStream, String> {
     let (root, is_whole) = (entry.cid, entry.mode == PinMode::Recursive);
     let mut url = gateway.url("/ipfs", &format!("/{root}"));
+    // Kubo redirects from this name to `CID.ipfs.localhost`, which many systems cannot resolve.
+    if url.scheme() == "http" && url.host_str() == Some("localhost") {
+        url.set_host(Some("127.0.0.1")).map_err(|cause| cause.to_string())?;
+    }
     url.set_query(Some(if is_whole { "format=car&dag-scope=all" } else { "format=car&dag-scope=block" }));
     let response = gateway.get(&url, "application/vnd.ipld.car").await.map_err(|error| error.message)?;
     let pieces = response.bytes_stream().map_err(|cause| api::Error::internal(describe(cause)));

@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 use super::labels::{CID_HEADINGS, Labels, NAME_HEADINGS, heading, not_a_cid};
 use super::listing::Listing;
 use super::scan;
+use crate::render::view::excerpt;
 
 /// What the enclosing objects say about a value.
 #[derive(Clone, Copy, Default)]
@@ -23,8 +24,8 @@ pub(super) fn is_json(text: &str) -> bool {
     )
 }
 
-/// Labels the CIDs of a text. Records whose CID is invalid are rejected in `listing`.
-pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
+/// Labels the CIDs of a text. Records whose CID is invalid, and signs that the list is partial, are rejected in `listing`.
+pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing, note: &mut dyn FnMut(&str)) {
     // The parser limits the depth, and so the recursion of `visit`.
     for document in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
         match document {
@@ -34,6 +35,33 @@ pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
                 return;
             }
         }
+    }
+    let (n_counted, n_paged) = (labels.n_counted, labels.n_paged);
+    if n_paged < n_counted {
+        let reason = format!(
+            "the list counts {n_counted} records, but has {n_paged}; put all of its pages into one file"
+        );
+        listing.reject("the other pages", reason);
+    } else if labels.has_next_page {
+        note("Warning: the list ends with a next_page_token; check that the service has no further page");
+    }
+}
+
+/// Records what an object says about the completeness of the list.
+fn check_extent(object: &Map<String, Value>, labels: &mut Labels, listing: &mut Listing) {
+    let page = ["rows", "results"].into_iter().find_map(|key| object.get(key)?.as_array());
+    if let Some((page, count)) = page.zip(object.get("count").and_then(Value::as_u64)) {
+        labels.n_counted = labels.n_counted.max(count);
+        labels.n_paged += page.len() as u64;
+    }
+    if let Some(token) = object.get("next_page_token") {
+        labels.has_next_page = token.as_str().is_some_and(|token| !token.is_empty());
+    }
+    // Kubo ends a stream that fails with such an object.
+    if object.get("Type").and_then(Value::as_str) == Some("error")
+        && let Some(message) = object.get("Message").and_then(Value::as_str)
+    {
+        listing.reject("the rest of the list", format!("the export failed: {:?}", excerpt(message, 120)));
     }
 }
 
@@ -53,9 +81,11 @@ fn describe<'a>(object: &'a Map<String, Value>, outer: Record<'a>) -> Record<'a>
     let mut nested = ["metadata", "pinataMetadata", "meta"].into_iter();
     let name = field(object, &NAME_HEADINGS)
         .or_else(|| nested.find_map(|key| field(object.get(key)?.as_object()?, &NAME_HEADINGS)));
+    // In other schemas, the type "direct" does not mean that only the root block is wanted.
+    let is_kubo_pin = object.keys().all(|key| matches!(heading(key).as_str(), "cid" | "name" | "type"));
     Record {
         name: name.unwrap_or(if has_subject { "" } else { outer.name }),
-        kind: field(object, &["status", "type"]).unwrap_or(outer.kind),
+        kind: field(object, &[if is_kubo_pin { "type" } else { "status" }]).unwrap_or(outer.kind),
         has_subject: has_subject || outer.has_subject,
     }
 }
@@ -83,6 +113,7 @@ fn visit<'a>(value: &'a Value, key: &str, record: Record<'a>, labels: &mut Label
         }
         Value::Array(items) => items.iter().for_each(|item| visit(item, key, record, labels, listing)),
         Value::Object(object) => {
+            check_extent(object, labels, listing);
             let record = describe(object, record);
             for (inner_key, inner) in object {
                 // In Kubo's `pin/ls`, the CIDs are the keys.

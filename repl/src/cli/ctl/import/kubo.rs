@@ -10,6 +10,7 @@ use serde::Deserialize;
 use super::listing::{Entry, Listing, origins};
 use super::progress::Progress;
 use super::remote::Remote;
+use crate::render::view::excerpt;
 
 const API: &str = "/api/v0";
 
@@ -29,6 +30,9 @@ struct Identity {
 #[serde(rename_all = "PascalCase")]
 struct Pins {
     keys: Option<BTreeMap<String, Key>>,
+    /// An empty list has no fields at all, so these tell it from an error or another format.
+    #[serde(flatten)]
+    others: BTreeMap<String, serde_json::Value>,
 }
 
 #[derive(Deserialize)]
@@ -81,7 +85,12 @@ pub(super) async fn read(
     for kind in ["recursive", "direct"] {
         let mut url = remote.url(API, "/pin/ls");
         url.set_query(Some(&format!("type={kind}&names=true")));
-        for (text, key) in remote.json::<Pins>(Method::POST, url, progress).await?.keys.unwrap_or_default() {
+        let Pins { keys, others } = remote.json::<Pins>(Method::POST, url, progress).await?;
+        if keys.is_none() && !others.is_empty() {
+            let fields = excerpt(&format!("{:?}", others.keys()), 120);
+            return Err(format!("the response to pin/ls is not a list of pins; it has the fields {fields}"));
+        }
+        for (text, key) in keys.unwrap_or_default() {
             let (name, mode) = (key.name.unwrap_or_default(), PinMode::parse(&key.r#type));
             match parse_cid(&text) {
                 Ok(cid) => {

@@ -37,6 +37,11 @@ pub(super) struct Labels {
     pub(super) excuses: HashMap<Cid, &'static str>,
     /// What is wrong with lines, by their numbers.
     pub(super) bad_lines: BTreeMap<usize, String>,
+    /// The highest total that a page of a service's list states, and the number of records on all pages.
+    pub(super) n_counted: u64,
+    pub(super) n_paged: u64,
+    /// Whether the last page names a next one, which may be empty.
+    pub(super) has_next_page: bool,
 }
 
 impl Labels {

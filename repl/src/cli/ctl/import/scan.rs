@@ -29,7 +29,7 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
             let (before, rest) = text.split_at(start);
             let run = &rest[..rest.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(rest.len())];
             at = start + run.len();
-            if before.ends_with("/p2p/") {
+            if precedes_peer_id(before) {
                 continue;
             }
             // A run begins with the end of an escape sequence such as `%2F`, `%252F`, `\n` or `\u002f`.
@@ -42,7 +42,8 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
             let found = runs()
                 .chain(base64_run(rest).map(|run| (start, run)))
                 .find_map(|(start, run)| Some((start, run, Some(parse(run)?))))
-                .or_else(|| runs().find(|(_, run)| is_damaged(run)).map(|(start, run)| (start, run, None)));
+                .or_else(|| runs().find(|(_, run)| is_damaged(run)).map(|(start, run)| (start, run, None)))
+                .or_else(|| is_linked(before, run).then_some((start, run, None)));
             if let Some((start, run, cid)) = found {
                 at = at.max(start + run.len());
                 return Some(Token { before: &text[..start], text: run, cid });
@@ -54,6 +55,18 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
 /// Returns the valid CIDs of a text.
 pub(super) fn cids(text: &str) -> impl Iterator<Item = Cid> {
     tokens(text).filter_map(|token| token.cid)
+}
+
+/// Returns whether a text ends where a multiaddress has its peer ID. Older programs write `/ipfs/` for `/p2p/`.
+fn precedes_peer_id(before: &str) -> bool {
+    let protocol = before.strip_suffix("/ipfs/").and_then(|address| address.rsplit('/').nth(1));
+    before.ends_with("/p2p/") || matches!(protocol, Some("tcp" | "udp" | "dnsaddr"))
+}
+
+/// Returns whether a run stands where a link has its CID. Ordinary URLs have short words after `/ipfs/`.
+fn is_linked(before: &str, run: &str) -> bool {
+    let is_cid_sized = run.len() >= MIN_LEN && !run.starts_with("12D3Koo");
+    before.ends_with("ipfs://") && run != "ipfs" || before.ends_with("/ipfs/") && is_cid_sized
 }
 
 fn parse(run: &str) -> Option<Cid> {
@@ -75,13 +88,20 @@ fn base64_run(text: &str) -> Option<&str> {
 
 /// Returns whether a run that is no CID begins like one, or has one inside, as if a separator was lost.
 fn is_damaged(run: &str) -> bool {
+    // Spreadsheets and databases change the case of letters.
+    let begins = |start: &str| run.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start));
+    if ["bafybei", "bafkrei", "bafyrei", "baguqee"].into_iter().any(begins) {
+        return true;
+    }
     if run.len() < 20 || run.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return false;
     }
     let is_base32 = |text: &str| text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7'));
     let has_v0 = |(at, _): (usize, &str)| run.get(at..at + V0_LEN).and_then(parse).is_some();
     let has_v1 = |(at, _): (usize, &str)| run.get(at..at + V0_LEN).is_some_and(is_base32);
-    ["Qm", "bafy", "bafk"].iter().any(|start| run.starts_with(start))
+    run.starts_with("Qm")
+        || run.len() == V0_LEN && begins("qm")
+        || ["bafy", "bafk"].into_iter().any(begins)
         || run.match_indices("Qm").any(has_v0)
         || run.match_indices("baf").chain(run.match_indices("bag")).any(has_v1)
 }

@@ -215,6 +215,34 @@ async fn kubo_pins_keep_their_names_and_modes_and_the_mfs_is_pinned() {
 }
 
 #[tokio::test]
+async fn response_in_another_format_is_not_an_empty_list_of_pins() {
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+    for (body, expected) in [("{}", 0), (r#"{"Message": "busy", "Type": "error"}"#, 1)] {
+        let url = source(move |_, _| ("200 OK", body.to_owned())).await;
+        let (code, printed) = ctl(&host, &["pin", "import", "--kubo", "--no-mfs", &url]).await;
+        assert_eq!(code, expected, "{printed}");
+    }
+}
+
+#[tokio::test]
+async fn gateway_on_localhost_is_asked_by_address_and_not_for_inlined_content() {
+    let gateway = source(|_, head| match head.contains("localhost") {
+        true => ("400 Bad Request", "asked by name".to_owned()),
+        false => ("404 Not Found", "asked by address".to_owned()),
+    });
+    let gateway = gateway.await.replace("127.0.0.1", "localhost");
+    let list = tempfile::NamedTempFile::new().unwrap();
+    let inlined_file = "bafyaaeqkcaeaeeqkbj753qrog7vpaw3udafa";
+    std::fs::write(&list, format!("{inlined_file}\nQmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN")).unwrap();
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+    let path = list.path().to_str().unwrap();
+    let (code, printed) = ctl(&host, &["pin", "import", "--no-wait", "--gateway", &gateway, path]).await;
+    assert!(code == 4 && printed.contains("Added: 1") && printed.contains("asked by address"), "{printed}");
+}
+
+#[tokio::test]
 async fn url_that_is_no_pinning_service_suggests_the_kubo_flag() {
     let url = source(|_, _| ("404 Not Found", "404 page not found".to_owned())).await;
     let (mut listing, mut printed) = (Listing::default(), Vec::new());

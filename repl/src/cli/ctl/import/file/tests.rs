@@ -82,6 +82,41 @@ fn unreadable_lines_are_rejected_by_number() {
 }
 
 #[test]
+fn damaged_cid_beside_a_valid_one_is_rejected() {
+    for damaged in [
+        ONE.to_lowercase(),
+        ONE.to_uppercase(),
+        TWO[..50].to_uppercase(),
+        format!("{}…{}", &TWO[..12], &TWO[55..]),
+        format!("{}\u{200b}{}", &TWO[..12], &TWO[12..]),
+        format!("https://example.org/ipfs/{}", &ONE[1..]),
+        "ipfs://undefined/1.png".to_owned(),
+    ] {
+        check(&format!("name,cid,more\na,@1,{damaged}"), &["@1=a", "line 2"]);
+        check(&format!(r#"["@1", "{damaged}"]"#), &["@1=", "line 1"]);
+    }
+    check(r#"["ipfs://ipfs/@1", "https://example.org/ipfs/kubo"]"#, &["@1="]);
+    check(r#"["@2", "/ip4/192.0.2.1/tcp/4001/ipfs/@1"]"#, &["@2="]);
+}
+
+#[test]
+fn partial_export_is_rejected() {
+    let page = |cid: &str| format!(r#"{{"count": 2, "rows": [{{"ipfs_pin_hash": "{cid}"}}]}}"#);
+    check(&page(ONE), &["@1=", "the other pages"]);
+    check(&(page(ONE) + &page(TWO)), &["@1=", "@2="]);
+    check(r#"{"Cid": "@1"} {"Message": "canceled", "Type": "error"}"#, &["@1=", "the rest of the list"]);
+    let (text, mut notes) = (fill(r#"{"files": ["@1"], "next_page_token": "a"}"#), String::new());
+    parse(text.into_bytes(), &mut Listing::default(), &mut |note| notes.push_str(note)).unwrap();
+    assert!(notes.contains("further page"), "{notes}");
+}
+
+#[test]
+fn only_a_record_of_kubo_makes_a_direct_pin() {
+    check(r#"{"Cid": "@1", "Name": "a", "Type": "direct"}"#, &["@1=a (direct)"]);
+    check(r#"{"cid": "@1", "name": "a", "type": "direct", "price": 5}"#, &["@1=a"]);
+}
+
+#[test]
 fn every_cid_of_a_row_is_pinned() {
     for text in ["@1 @2 a", "@1,@2,a", "name,image,metadata\na,ipfs://@1/1.png,https://@2.ipfs.example.org/"]
     {
