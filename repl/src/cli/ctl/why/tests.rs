@@ -169,3 +169,11 @@ fn advice_depends_on_the_peer_status() {
         "b still has to unpin it; recover $_ retries now"
     );
 }
+
+#[test]
+fn pin_without_space_gets_the_advice_itself() {
+    let error = "pin: maximum storage limit exceeded";
+    let advice =
+        next(true, &format!(r#""allocated":true,"member":true,"status":"pin_error","error":"{error}""#));
+    assert!(advice.contains("\"ipfs gc\"") && advice.contains("\"up --storage\""), "{advice}");
+}
