@@ -84,6 +84,24 @@ async fn folder_is_known_by_its_name_in_lists_filters_prompts_and_completion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn lists_by_pin_name_say_that_they_leave_out_file_names() {
+    let desk = Desk::new().await;
+    desk.add_photo("beach.txt").await;
+    for (line, hint) in [
+        ("pin ls --name photos", "--text also finds"),
+        ("status --name photos", "--text also finds"),
+        ("pin ls --sort name", "only a file name"),
+        ("status --sort -name", "only a file name"),
+    ] {
+        let shown = desk.shell(line);
+        assert!(String::from_utf8_lossy(&shown.stderr).contains(hint), "{line}: {shown:?}");
+        let piped = desk.ctl(&line.split(' ').collect::<Vec<_>>());
+        assert!(piped.status.success() && piped.stderr.is_empty(), "{line}: {piped:?}");
+    }
+    assert!(stdout(desk.shell("pin ls --text photos")).contains("photos"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn ties_list_their_candidates_and_published_names_win() {
     let desk = Desk::new().await;
     let first = desk.add_photo("beach.txt").await;
@@ -93,6 +111,7 @@ async fn ties_list_their_candidates_and_published_names_win() {
 
     let second = desk.add_photo("wedding.txt").await;
     for refusal in [desk.ctl(&["ls", "photos"]), desk.ctl(&["status", "photos"]), desk.shell("why photos")] {
+        assert_refused(&refusal, "last pinned or restored");
         for part in
             [first.as_str(), second.as_str(), " B | photos | for the cluster's users", "give the CID of one"]
         {

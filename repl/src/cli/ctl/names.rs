@@ -244,7 +244,9 @@ async fn first_matches(cids: impl futures::Stream<Item = client::Result<Cid>>) -
     cids.take(MAX_CANDIDATES).try_collect().await
 }
 
-/// Lists the pins that an argument matches, the newest first, and returns the error that says how to choose one.
+/// Lists the pins that an argument matches, and returns the error that says how to choose one.
+///
+/// A restore renews the time of a pin, so the first in the list need not be the newest version.
 pub(super) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output<'_>) -> Failure {
     found.sort_by_key(|found| std::cmp::Reverse(found.pin.timestamp.unix_nanos()));
     for found in found.iter().take(MAX_LISTED) {
@@ -257,7 +259,9 @@ pub(super) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output
         true => format!("{MAX_LISTED} of which are listed above"),
         false => "listed above".to_owned(),
     };
-    let cause =
-        format!("{text:?} {AMBIGUOUS}, {listed}, the newest first; give the CID of one in place of its name");
+    let cause = format!(
+        "{text:?} {AMBIGUOUS}, {listed} with the time when each was last pinned or restored; give the CID of one \
+         in place of its name"
+    );
     Failure::new(ERROR_CONTEXT, cause)
 }

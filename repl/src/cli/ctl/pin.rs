@@ -85,7 +85,11 @@ pub(super) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Re
 /// Runs the `pin ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.arg(0).as_str() {
-        "" => list(request, output).await,
+        "" => {
+            list(request, output).await?;
+            query::warn_of_file_names(request.flags, output);
+            Ok(())
+        }
         text => {
             let cid = cid(text)?;
             query::warn_ignored(request.flags, output);

@@ -16,7 +16,7 @@ const VERBATIM_FLAGS: [&str; 8] = ["name", "match", "text", "peer", "after", "be
 /// Declares the query flags.
 pub(super) fn flags() -> Vec<Flag> {
     vec![
-        Flag::string("name, n", "only pins with this name", ""),
+        Flag::string("name, n", "only pins with this pin name; --text also finds file names", ""),
         Flag::string(
             "match",
             "how --name is compared: exact, prefix or partial; iexact, iprefix and ipartial ignore case",
@@ -73,6 +73,20 @@ pub(super) fn warn_ignored(given: &Values, output: &mut Output<'_>) {
     let ignored: Vec<String> = names.map(|name| format!("--{name}")).collect();
     if !ignored.is_empty() {
         output.note(&format!("ignored because a CID is given: {}", ignored.join(", ")));
+    }
+}
+
+/// Tells a person that `--name` and `--sort name` pass over the pins that a list shows under their file names.
+pub(super) fn warn_of_file_names(flags: &Values, output: &mut Output<'_>) {
+    if output.is_verbatim() {
+        return;
+    }
+    if !flags.string("name").is_empty() {
+        if !output.has_items() {
+            output.note("--name compares only pin names; --text also finds the names of added files");
+        }
+    } else if matches!(flags.string("sort"), "name" | "-name") {
+        output.note("--sort name leaves out pins that have only a file name; \"ls\" lists everything");
     }
 }
 

@@ -29,6 +29,7 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
                 Some(query) => request.stream(client.every_status(&query, &filter, is_local), output).await?,
                 None => request.stream(client.status_all(&filter, is_local), output).await?,
             }
+            query::warn_of_file_names(request.flags, output);
             if !text.is_empty() && !is_local {
                 summary::hint_at_unavailable_pins(request, output).await;
             }

@@ -40,6 +40,7 @@ CID, kind, size, date and names. With one, it lists the entries of that director
 
 The name can be a published name, the name of a pin, or the name of the file or
 directory that was added. If several versions have the same name, give the CID.
+The date is when a version was last pinned or restored.
 ",
         vec![Flag::bool("recursive, r", "list subdirectories too")],
     )
