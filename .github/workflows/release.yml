@@ -19,34 +19,46 @@ jobs:
         if: github.ref_type == 'tag'
         run: packaging/release/version "$GITHUB_REF_NAME"
 
-  programs:
+  linux:
     needs: version
     strategy:
       fail-fast: false
       matrix:
-        include:
-          # The programs need the glibc of the build system, so they are built on Debian 12 instead of the runner's Ubuntu.
-          - { runner: ubuntu-24.04, container: "rust:1.95.0-bookworm" }
-          - { runner: ubuntu-24.04-arm, container: "rust:1.95.0-bookworm" }
-          - { runner: macos-15, container: "" }
-          - { runner: macos-15-intel, container: "" }
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    container: ${{ matrix.container }}
+    # The programs need the glibc of the build system, so they are built on Debian 12 instead of the runner's Ubuntu.
+    container: rust:1.95.0-bookworm
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - name: Install Rust
-        if: runner.os == 'macOS'
-        run: |
-          rustup toolchain install 1.95.0 --profile minimal
-          rustup default 1.95.0
       # In a container, git refuses the checkout of another user, so the build cannot look up the commit itself.
       - name: Build
         shell: bash
         run: IPFS_CLUSTER_COMMIT="${GITHUB_SHA:0:8}" cargo build --release --locked
       - run: packaging/release/archive target/release target/dist
-      - if: runner.os == 'Linux'
-        run: packaging/debian/build target/release target/dist
+      - run: packaging/debian/build target/release target/dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: part-programs-${{ matrix.runner }}
+          path: target/dist/
+          if-no-files-found: error
+
+  macos:
+    needs: version
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, macos-15-intel]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - name: Install Rust
+        run: |
+          rustup toolchain install 1.95.0 --profile minimal
+          rustup default 1.95.0
+      - run: cargo build --release --locked
+      - run: packaging/release/archive target/release target/dist
       - uses: actions/upload-artifact@v4
         with:
           name: part-programs-${{ matrix.runner }}
@@ -71,7 +83,9 @@ jobs:
           if-no-files-found: error
 
   release:
-    needs: [programs, image]
+    needs: [linux, macos, image]
+    # If a macOS build fails, the release is made without its archive.
+    if: ${{ !cancelled() && needs.linux.result == 'success' && needs.image.result == 'success' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -92,4 +106,7 @@ jobs:
         if: github.event_name == 'push'
         env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes target/dist/*
+        # On the page of a release, links to the manual must be absolute.
+        run: |
+          sed "s|](docs/|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/docs/|g" RELEASE_NOTES.md >"$RUNNER_TEMP/notes.md"
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file "$RUNNER_TEMP/notes.md" target/dist/*

@@ -2,7 +2,7 @@
 # `helm upgrade --reuse-values` ignores this file, so the templates repeat the default of each key that chart 0.1.0 lacks.
 
 image:
-  # Required: the repository to which you pushed the image of packaging/Dockerfile.
+  # Required, because no image is published to a registry. Build packaging/Dockerfile, push it, and name its repository here.
   repository: ""
   tag: latest
 imagePullSecrets: []

@@ -14,7 +14,14 @@
 {{- end -}}
 
 {{- define "cluster.image" -}}
-{{ required "Set image.repository to the repository that has your image." .Values.image.repository }}:{{ include "cluster.text" .Values.image.tag }}
+{{- $advice := `image.repository is empty, because this project publishes no image to a registry. Build one in a clone, and push it:
+
+  docker build -f packaging/Dockerfile -t REPOSITORY:TAG .
+  docker push REPOSITORY:TAG
+
+Then repeat this command with --set image.repository=REPOSITORY --set image.tag=TAG.
+Do not use ipfs/ipfs-cluster: it has the Go implementation, which lacks the commands that this chart runs.` -}}
+{{ required $advice .Values.image.repository }}:{{ include "cluster.text" .Values.image.tag }}
 {{- end -}}
 
 {{- define "cluster.selector" -}}

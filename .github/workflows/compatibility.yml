@@ -1,0 +1,89 @@
+# Runs the tests that need the Go implementation, Kubo, Helia or the last release, and compares the interfaces with that
+# release. A skipped test is a failure here.
+name: Compatibility
+
+on:
+  schedule:
+    - cron: "43 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  LAST_RELEASE: f7b2827a7b18144deebf292b517af5ea6c3e8283
+  GO_IMAGE: ipfs/ipfs-cluster:v1.1.6
+  KUBO_IMAGE: ipfs/kubo:v0.42.0
+
+jobs:
+  compatibility:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: tests/interop/go.mod
+          cache-dependency-path: tests/interop/go.sum
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      # .ci/run installs SeaweedFS with it.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install Rust
+        run: |
+          rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
+          rustup default 1.95.0
+      - name: Install the tools and shells of the tests
+        run: |
+          sudo apt-get update -qq
+          sudo apt-get install -qq -y --no-install-recommends iproute2 nftables zsh fish
+      - name: Copy the Go programs and Kubo from their images
+        run: |
+          mkdir "$RUNNER_TEMP/go"
+          container=$(docker create "$GO_IMAGE")
+          for program in service ctl follow; do
+            docker cp "$container:/usr/local/bin/ipfs-cluster-$program" "$RUNNER_TEMP/go/"
+          done
+          docker cp "$(docker create "$KUBO_IMAGE"):/usr/local/bin/ipfs" "$RUNNER_TEMP/go/"
+          "$RUNNER_TEMP/go/ipfs-cluster-service" --version
+          "$RUNNER_TEMP/go/ipfs" --version
+      - name: Install Helia
+        run: |
+          mkdir "$RUNNER_TEMP/helia"
+          cp tests/helia/package.json "$RUNNER_TEMP/helia/"
+          npm install --ignore-scripts --prefix "$RUNNER_TEMP/helia"
+      - uses: actions/cache/restore@v4
+        id: release
+        with:
+          path: ${{ runner.temp }}/release
+          key: release-${{ env.LAST_RELEASE }}
+      - name: Build the last release
+        if: steps.release.outputs.cache-hit != 'true'
+        run: |
+          git fetch --depth 1 origin "$LAST_RELEASE"
+          git worktree add --detach "$RUNNER_TEMP/source" "$LAST_RELEASE"
+          cargo install --locked --path "$RUNNER_TEMP/source" --root "$RUNNER_TEMP/release"
+          git worktree remove --force "$RUNNER_TEMP/source"
+      - uses: actions/cache/save@v4
+        if: steps.release.outputs.cache-hit != 'true'
+        with:
+          path: ${{ runner.temp }}/release
+          key: release-${{ env.LAST_RELEASE }}
+      # Namespaces and mounts need root. Cargo runs as root too, because the list of skipped tests covers only test
+      # programs with the same parent process.
+      - name: Run all tests
+        id: tests
+        run: |
+          sudo -E env "PATH=$PATH" "HOME=$HOME" KUBO_TESTS=all ORACLE=1 \
+            "IPFS_CLUSTER_GO=$RUNNER_TEMP/go/ipfs-cluster-service" "KUBO_BIN=$RUNNER_TEMP/go/ipfs" \
+            "IPFS_CLUSTER_RELEASED=$RUNNER_TEMP/release/bin/ipfs-cluster-service" "HELIA=$RUNNER_TEMP/helia" \
+            "PRIVATE_IP=$(hostname -I | cut -d ' ' -f 1)" .ci/run
+      - name: Fail if a test was skipped
+        if: ${{ !cancelled() && steps.tests.outcome != 'skipped' }}
+        run: .github/check-skips target/tests.log
+      - name: Replay the transcript
+        if: ${{ !cancelled() && steps.tests.outcome != 'skipped' }}
+        run: sudo tests/transcript/replay "$RUNNER_TEMP/release/bin" target/debug
