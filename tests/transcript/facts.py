@@ -60,6 +60,10 @@ def of_response(text: str) -> list[str]:
     """Takes the output of `curl --include`."""
     head, _, body = text.partition("\r\n\r\n")
     status, *lines = head.split("\r\n")
+    # curl prints the trailers of a stream after its body.
+    if trailers := re.search(r"(X-Stream-Error:[^\n]*\r\n)\Z", body):
+        lines.append(trailers[1].strip().replace("X-Stream-Error:", "trailer X-Stream-Error: "))
+        body = body[: trailers.start()]
     headers = []
     for name, _, value in (line.partition(": ") for line in lines):
         if name.lower() not in FRAMING_HEADERS:
@@ -98,8 +102,8 @@ def of_help(text: str) -> tuple[list[str], list[str]]:
     commands: list[str] = []
     facts: list[str] = []
     section = ""
-    # The description of a flag can continue on a line without indentation.
-    for line in re.sub(r"\n(?=[a-z])", " ", text).splitlines():
+    # The description of a flag continues on a line with a deep indentation, or with none.
+    for line in re.sub(r"\n( {10,}|(?=[a-z]))", " ", text).splitlines():
         if re.fullmatch(r"[A-Z ]+:", line) and not line.startswith(" "):
             section = line
             continue
