@@ -181,6 +181,16 @@ impl ContentRequest<'_> {
         Ok(())
     }
 
+    /// Like [`Self::reserve`] for a file. Returns how many of its blocks may be read at a time.
+    async fn reserve_file(&self, n_bytes: u64) -> Result<usize, GatewayError> {
+        let (reservation, prefetch) =
+            self.budget.reserve_file(if self.is_head { 0 } else { n_bytes }).await?;
+        if let Some(reservation) = reservation {
+            let _ = self.reservation.set(reservation);
+        }
+        Ok(prefetch)
+    }
+
     fn is_mutable(&self) -> bool {
         matches!(self.path, Path::Mutable { .. })
     }

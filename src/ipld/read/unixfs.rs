@@ -15,7 +15,7 @@ use super::walk::{LinkList, Walk};
 use super::{Error, Source};
 
 /// Number of blocks of a file that are fetched ahead of the reader.
-const PREFETCH: usize = 8;
+pub const PREFETCH: usize = 8;
 /// Maximum depth of the DAG of a file.
 const MAX_DEPTH: usize = 128;
 
@@ -121,8 +121,19 @@ pub fn bytes(
     cid: Cid,
     range: Range<u64>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
+    bytes_with_prefetch(source, cid, range, PREFETCH)
+}
+
+/// Like [`bytes`], but it reads at most `prefetch` blocks at a time, and at least one.
+pub fn bytes_with_prefetch(
+    source: Source,
+    cid: Cid,
+    range: Range<u64>,
+    prefetch: usize,
+) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
     let mut reader = FileReader {
         walk: Walk::new(source),
+        prefetch: prefetch.max(1),
         n_bytes_left: range.end.saturating_sub(range.start),
         range,
         ahead: VecDeque::new(),
@@ -146,6 +157,7 @@ struct FileReader {
     walk: Walk<Position>,
     range: Range<u64>,
     n_bytes_left: u64,
+    prefetch: usize,
     /// DAG nodes being prefetched, in the same order as `blocks`. They precede the links of `walk`.
     ahead: VecDeque<(Cid, Position)>,
     blocks: FuturesOrdered<BoxFuture<'static, Result<Bytes, Error>>>,
@@ -157,7 +169,7 @@ impl FileReader {
             return Ok(None);
         }
         loop {
-            while self.ahead.len() < PREFETCH
+            while self.ahead.len() < self.prefetch
                 && let Some((link, position)) = self.walk.next().await?
             {
                 self.request(link.cid, position);

@@ -3,6 +3,7 @@
 //! - A response reserves its memory before it reads content, but after the root of the content has been found. Requests
 //!   for absent content therefore hold none.
 //! - Short responses have a pool of their own, so that pages never queue behind long downloads.
+//! - Only a few downloads of files read far ahead, so that many slow ones fit.
 //! - A share lasts until the last byte of its response has left the process. A request that waits for one closes the
 //!   connections of stalled readers.
 
@@ -21,6 +22,8 @@ use futures::stream;
 use http::StatusCode;
 use http::header::CONTENT_LENGTH;
 use hyper::body::Body as _;
+use ipld::read::unixfs::PREFETCH;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::response::{GatewayError, text_response};
 
@@ -39,6 +42,11 @@ pub(super) const SHORT_BYTES: u64 = 2 << 20;
 const HELD_BLOCKS: u64 = 10;
 /// The share of a long response until the size of its blocks is known.
 pub(super) const LONG_BYTES: u64 = HELD_BLOCKS << 20;
+/// The files that are read far ahead may take the pool of long responses divided by this number.
+const FAR_AHEAD_DIVISOR: u64 = 4;
+/// Number of blocks that any further download of a file reads at a time, and that it holds.
+const NARROW_PREFETCH: usize = 2;
+const NARROW_HELD_BLOCKS: u64 = 3;
 /// The smallest block size that is assumed. It is the default chunk size of files.
 const MIN_BLOCK_BYTES: u64 = 256 << 10;
 
@@ -49,13 +57,16 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct Budget {
     short: Pool,
     long: Pool,
+    /// Limits the downloads of files that read far ahead.
+    far_ahead: Arc<Semaphore>,
 }
 
 /// The memory of one response.
 pub(super) struct Reservation {
     share: Share,
-    /// Whether the share is an estimate, which follows the size of the blocks that are sent.
-    is_estimate: bool,
+    /// The number of blocks that the share is for, if it is an estimate that follows the size of the blocks that are sent.
+    n_blocks: Option<u64>,
+    _far_ahead: Option<OwnedSemaphorePermit>,
 }
 
 /// Bytes of a response, which keep its share until the connection has sent or dropped them.
@@ -75,17 +86,48 @@ impl Budget {
     pub(crate) fn new(memory_limit: u64) -> Self {
         let n_bytes = if memory_limit == 0 { DEFAULT_BYTES } else { memory_limit / LIMIT_DIVISOR };
         let (resource, n_short) = ("the gateway's memory", n_bytes / SHORT_DIVISOR);
-        Self { short: Pool::new(resource, n_short), long: Pool::new(resource, n_bytes - n_short) }
+        let n_far_ahead = ((n_bytes - n_short) / FAR_AHEAD_DIVISOR / LONG_BYTES).clamp(1, u32::MAX.into());
+        Self {
+            short: Pool::new(resource, n_short),
+            long: Pool::new(resource, n_bytes - n_short),
+            far_ahead: Arc::new(Semaphore::new(n_far_ahead as usize)),
+        }
     }
 
     /// Waits for the memory of a response that reads up to `n_bytes`. Returns `None` if it needs none.
     pub(super) async fn reserve(&self, n_bytes: u64) -> Result<Option<Reservation>, GatewayError> {
+        self.take(n_bytes, HELD_BLOCKS, None).await
+    }
+
+    /// Like [`Self::reserve`] for a file. Also returns how many of its blocks may be read at a time.
+    pub(super) async fn reserve_file(
+        &self,
+        n_bytes: u64,
+    ) -> Result<(Option<Reservation>, usize), GatewayError> {
+        if n_bytes <= SHORT_BYTES {
+            return Ok((self.reserve(n_bytes).await?, PREFETCH));
+        }
+        Ok(match Arc::clone(&self.far_ahead).try_acquire_owned() {
+            Ok(permit) => (self.take(n_bytes, HELD_BLOCKS, Some(permit)).await?, PREFETCH),
+            Err(_) => (self.take(n_bytes, NARROW_HELD_BLOCKS, None).await?, NARROW_PREFETCH),
+        })
+    }
+
+    async fn take(
+        &self,
+        n_bytes: u64,
+        n_blocks: u64,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<Option<Reservation>, GatewayError> {
         if n_bytes <= FREE_BYTES {
             return Ok(None);
         }
-        let pool = if n_bytes <= SHORT_BYTES { &self.short } else { &self.long };
-        match tokio::time::timeout(WAIT_TIMEOUT, pool.take(n_bytes.min(LONG_BYTES))).await {
-            Ok(share) => Ok(Some(Reservation { share, is_estimate: n_bytes > SHORT_BYTES })),
+        let is_long = n_bytes > SHORT_BYTES;
+        let pool = if is_long { &self.long } else { &self.short };
+        match tokio::time::timeout(WAIT_TIMEOUT, pool.take(n_bytes.min(n_blocks << 20))).await {
+            Ok(share) => {
+                Ok(Some(Reservation { share, n_blocks: is_long.then_some(n_blocks), _far_ahead: permit }))
+            }
             Err(_) => {
                 let message = "the gateway has too many downloads; try again later";
                 Err(GatewayError::new(StatusCode::SERVICE_UNAVAILABLE, message))
@@ -109,9 +151,12 @@ impl Reservation {
             let frame = std::task::ready!(Pin::new(&mut body).poll_frame(cx));
             let keep = |data: Bytes| {
                 largest = largest.max(data.len() as u64);
-                if reservation.is_estimate && n_sent >= sample_bytes && largest != charged {
+                if let Some(n_blocks) = reservation.n_blocks
+                    && n_sent >= sample_bytes
+                    && largest != charged
+                {
                     charged = largest;
-                    reservation.share.resize(HELD_BLOCKS * largest);
+                    reservation.share.resize(n_blocks * largest);
                 }
                 n_sent += data.len() as u64;
                 Bytes::from_owner(Piece { data, _reservation: Arc::clone(&reservation) })
@@ -179,6 +224,16 @@ mod tests {
             response.body_mut().frame().await.unwrap().unwrap();
             assert_eq!(budget.reserve(u64::MAX).await.is_ok(), has_room);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn few_files_are_read_far_ahead_so_that_many_fit() {
+        let (budget, mut downloads) = (Budget::new(0), Vec::new());
+        while let Ok(download) = budget.reserve_file(u64::MAX).await {
+            downloads.push(download);
+        }
+        let n_far_ahead = downloads.iter().filter(|(_, prefetch)| *prefetch == PREFETCH).count();
+        assert_eq!((n_far_ahead, downloads.len()), (4, 54));
     }
 
     #[test]

@@ -28,7 +28,8 @@ pub(super) async fn serve(
     let filename = filename.as_str();
     let name = if filename.is_empty() || request.is_site { name } else { filename };
     // The blocks at both ends of a range are read whole.
-    request.reserve((part.range.end - part.range.start).saturating_add(SHORT_BYTES).min(entry.size)).await?;
+    let n_bytes = (part.range.end - part.range.start).saturating_add(SHORT_BYTES).min(entry.size);
+    let prefetch = request.reserve_file(n_bytes).await?;
     let kind = match media_type::by_name(name) {
         Some(kind) => Some(kind),
         // The start of the file is not fetched just to sniff its type, because it may be unavailable on the network.
@@ -37,7 +38,11 @@ pub(super) async fn serve(
     };
     let body = match request.is_head {
         true => Body::empty(),
-        false => prefetched_body(unixfs::bytes(source.reader(), entry.cid, part.range.clone()), 1).await?,
+        false => {
+            let pieces =
+                unixfs::bytes_with_prefetch(source.reader(), entry.cid, part.range.clone(), prefetch);
+            prefetched_body(pieces, 1).await?
+        }
     };
     let mut response = part.into_response(body);
     let headers = response.headers_mut();

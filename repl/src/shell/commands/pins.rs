@@ -136,7 +136,7 @@ async fn print_by_status(
 ) -> CommandResult {
     let wanted = status_filter(filter.statuses());
     let needs_pin = filter.needs_pin() || filter.needs_file();
-    let shows_pins = !filter.tests_peer_status() && matches!(pipe.format(), Format::Table | Format::Csv);
+    let shows_pins = !filter.tests_peer_status() && matches!(pipe.format(), Format::Table);
     let items = match filter.query(now) {
         Some(query) => client.every_status(&query, &wanted, false),
         // Ask the server to filter by status instead of by peer: most statuses apply to few pins, whereas one peer may
@@ -197,7 +197,7 @@ async fn next<S: Stream + Unpin>(items: &mut S, pipe: &mut Pipe) -> Result<Optio
     }
 }
 
-/// Returns whether the format shows file names in place of blank names. The others are those of the API and of Go.
+/// Returns whether the format shows file names in place of blank names. The others are read by programs.
 fn shows_labels(pipe: &Pipe) -> bool {
     matches!(pipe.format(), Format::Table | Format::Csv)
 }
