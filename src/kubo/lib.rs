@@ -76,11 +76,19 @@ const READY_PAUSE: Duration = Duration::from_secs(1);
 /// Number of failed attempts between two warnings while waiting for the daemon to start.
 const TRIES_PER_WARNING: u64 = 10;
 
+/// Formats a daemon's error as Go does, except that a lack of space is not shown beside the status of success.
+fn daemon_error_text(path: &str, status: u16, message: &str) -> String {
+    match status == 200 && cluster_compat::api::is_no_space(message) {
+        true => format!("IPFS error ({path}). Message: {message}"),
+        false => format!("IPFS error ({path}). Code: {status}. Message: {message}"),
+    }
+}
+
 /// The error of a call to the daemon. The messages match the Go implementation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The daemon returned a JSON error, or reported a failure after its first output (with status 200).
-    #[error("IPFS error ({path}). Code: {status}. Message: {message}")]
+    #[error("{}", daemon_error_text(path, *status, message))]
     Daemon {
         /// The request path and query after `/api/v0/`.
         path: String,

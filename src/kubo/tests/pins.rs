@@ -550,3 +550,10 @@ async fn recorded_kubo_responses_are_parsed() {
     put(&client, &[(ALPHA, b"x")]).await.unwrap();
     put(&client, &[(ALPHA, b"x"), (ALPHA_RAW, b"alpha\n")]).await.unwrap();
 }
+
+#[test]
+fn lack_of_space_is_not_shown_with_the_status_of_success() {
+    let message = "no space left on device".to_owned();
+    let error = crate::Error::Daemon { path: "pin/add".into(), status: 200, message };
+    assert_eq!(error.to_string(), "IPFS error (pin/add). Message: no space left on device");
+}
