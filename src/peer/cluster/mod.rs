@@ -31,7 +31,7 @@
 //! ```
 //!
 //! Invariants:
-//! - No lock is held across an await.
+//! - No blocking lock is held across an await. The asynchronous lock of a CID is held for a whole write.
 //! - A slow, offline or malicious member affects only its own row of a response. The data collected from other members
 //!   is bounded, and a response does not wait for a member whose pings have stopped.
 //! - Error messages that a client can see match those of the Go implementation.

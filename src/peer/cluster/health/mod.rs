@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `census`, `replicas` and `assess` are pure. Nothing is counted or requested until somebody asks for the summary.
-//! `docs/reference/health.md` and `docs/design/tracker.md` describe the rules.
+//! `docs/reference/health.md` and `docs/design/placement.md` describe the rules.
 
 mod assess;
 mod census;
