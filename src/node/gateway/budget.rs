@@ -233,7 +233,8 @@ mod tests {
             downloads.push(download);
         }
         let n_far_ahead = downloads.iter().filter(|(_, prefetch)| *prefetch == PREFETCH).count();
-        assert_eq!((n_far_ahead, downloads.len()), (4, 54));
+        // One client gets three quarters of the pool.
+        assert_eq!((n_far_ahead, downloads.len()), (4, 38));
     }
 
     #[test]
