@@ -17,7 +17,9 @@ pub enum Error {
     #[error("the archive is locked by {0}; wait for it, for example with --retry-lock 15m")]
     Locked(String),
     /// Another command has taken this one for dead, and removed its lock.
-    #[error("this command made no progress for too long and has lost its lock; run it again")]
+    #[error(
+        "this command has lost its lock, because it stalled or the storage was unmounted; check the storage and run it again"
+    )]
     LockLost,
     /// The user has asked the command to stop.
     #[error("interrupted; run the command again to continue")]

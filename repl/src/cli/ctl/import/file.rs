@@ -54,7 +54,7 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
     }
     let (mut labels, is_json) = (Labels::default(), json::is_json(&text));
     match is_json {
-        true => json::read(&text, &mut labels, listing, note),
+        true => json::read(&text, &mut labels, listing),
         false => lines::read(&text, &mut labels, note),
     }
     labels.check_indirect_pins();

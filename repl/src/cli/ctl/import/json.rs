@@ -25,7 +25,7 @@ pub(super) fn is_json(text: &str) -> bool {
 }
 
 /// Labels the CIDs of a text. Records whose CID is invalid, and signs that the list is partial, are rejected in `listing`.
-pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing, note: &mut dyn FnMut(&str)) {
+pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
     // The parser limits the depth, and so the recursion of `visit`.
     for document in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
         match document {
@@ -43,7 +43,9 @@ pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing, note:
         );
         listing.reject("the other pages", reason);
     } else if labels.has_next_page {
-        note("Warning: the list ends with a next_page_token; check that the service has no further page");
+        let reason =
+            "the list ends with a next_page_token; append the further pages, up to one without a token";
+        listing.reject("the other pages", reason.to_owned());
     }
 }
 

@@ -105,9 +105,9 @@ fn partial_export_is_rejected() {
     check(&page(ONE), &["@1=", "the other pages"]);
     check(&(page(ONE) + &page(TWO)), &["@1=", "@2="]);
     check(r#"{"Cid": "@1"} {"Message": "canceled", "Type": "error"}"#, &["@1=", "the rest of the list"]);
-    let (text, mut notes) = (fill(r#"{"files": ["@1"], "next_page_token": "a"}"#), String::new());
-    parse(text.into_bytes(), &mut Listing::default(), &mut |note| notes.push_str(note)).unwrap();
-    assert!(notes.contains("further page"), "{notes}");
+    let first = r#"{"files": ["@1"], "next_page_token": "a"}"#;
+    check(first, &["@1=", "the other pages"]);
+    check(&format!(r#"{first} {{"files": [], "next_page_token": null}}"#), &["@1="]);
 }
 
 #[test]
