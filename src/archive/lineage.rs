@@ -105,7 +105,7 @@ impl Lines {
         }
         let listed: Vec<String> = candidates.into_iter().map(|(_, text)| text).collect();
         Err(Error::Invalid(format!(
-            "\"latest\" is ambiguous, because different clusters have made the lines that end with these runs: {}; \
+            "\"latest\" is ambiguous, because the archive has several lines, which end with these runs: {}; \
              choose one with --run",
             listed.join(", ")
         )))
