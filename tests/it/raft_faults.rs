@@ -230,7 +230,7 @@ async fn leader_with_a_full_disk_is_replaced_and_rejoins_when_space_is_freed() {
     assert!(acknowledged.len() > 150, "{} are acknowledged\n{}", acknowledged.len(), log());
     let error_lines = errors(&three.peers[full]);
     // Other parts of the peer log an error too if they happen to write while the disk is full.
-    assert!(error_lines.iter().all(|line| line.contains("the disk may be full")), "{error_lines:?}");
+    assert!(error_lines.iter().all(|line| line.contains(": database: ")), "{error_lines:?}");
     let n_from_raft = error_lines.iter().filter(|line| line.contains("takes no part")).count();
     assert!((1..4).contains(&n_from_raft), "{error_lines:?}");
 
