@@ -124,7 +124,7 @@ pub fn bytes(
     bytes_with_prefetch(source, cid, range, PREFETCH)
 }
 
-/// Like [`bytes`], but it reads at most `prefetch` blocks at a time, and at least one.
+/// Like [`bytes()`], but it reads at most `prefetch` blocks at a time, and at least one.
 pub fn bytes_with_prefetch(
     source: Source,
     cid: Cid,
