@@ -12,7 +12,7 @@ pub enum Error {
     #[error("{0}")]
     Start(String),
     /// The node is stopping.
-    #[error("the node is stopping")]
+    #[error("{}", blockstore::Error::Stopped)]
     Stopped,
     /// The database cannot be read.
     #[error("{0}")]
@@ -24,19 +24,19 @@ pub enum Error {
     #[error("{}", blockstore::Error::FULL)]
     Full,
     /// The CID to unpin has no pin of its own. Go: boxo `pinning/pinner`.
-    #[error("not pinned or pinned indirectly")]
+    #[error("{}", blockstore::Error::NotPinned)]
     NotPinned,
     /// A direct pin was requested for a CID that is pinned recursively.
-    #[error("{0} already pinned recursively")]
+    #[error("{}", blockstore::Error::PinnedRecursively(*_0))]
     PinnedRecursively(Cid),
     /// A non-recursive unpin was requested for a CID that is pinned recursively.
-    #[error("{0} is pinned recursively")]
+    #[error("{}", blockstore::Error::IsPinnedRecursively(*_0))]
     IsPinnedRecursively(Cid),
     /// The source of a pin update is not pinned recursively.
-    #[error("'from' cid was not recursively pinned already")]
+    #[error("{}", blockstore::Error::UpdateFrom)]
     UpdateFrom,
     /// The target of a pin update is already pinned recursively.
-    #[error("'to' cid was already recursively pinned")]
+    #[error("{}", blockstore::Error::UpdateTo)]
     UpdateTo,
     /// A block is not stored locally, and fetching is disabled.
     #[error("block was not found locally (offline): ipld: could not find {0}")]
@@ -48,7 +48,7 @@ pub enum Error {
     #[error("{0}")]
     NoPath(String),
     /// A garbage collection was requested while another was running.
-    #[error("garbage collection is already running")]
+    #[error("{}", blockstore::Error::Collecting)]
     Collecting,
     /// Any other error, with its message.
     #[error("{0}")]
