@@ -1,6 +1,8 @@
 //! The log of removed pins, from which they can be restored. The transaction that changes a pin also writes the log.
 //!
 //! A pin is recorded if it loses a claim of the users, a token or a secret, or the version of a published name.
+//! The claim of a token or a secret is not recorded if another client's claim stays, because its party has then
+//! given it up or let it expire.
 //! The pin of an upper cluster is recorded if it is removed and has no record yet.
 //! The removal of a token's or a secret's claim never displaces what other parties can restore.
 //! Pins that only the cluster itself needs are not recorded.
@@ -52,10 +54,20 @@ pub(super) fn on_change(
     }
     let claims =
         |value: &[u8]| pin_pb::decode_as(Cid::default(), value).map(|pin| pin.claims()).unwrap_or_default();
-    let (mut lost, left) = (claims(before), now.map(claims).unwrap_or_default());
+    let (had, left) = (claims(before), now.map(claims).unwrap_or_default());
+    let mut lost = had.clone();
     lost.retain(|claim: &Claim| {
         !claim.party.is_internal() && left.iter().all(|other| other.party != claim.party)
     });
+    // An unpin by the users ends the claims of all clients. So if one stays, the others were given up or have expired.
+    let stays =
+        |claim: &Claim| claim.party.is_client() && left.iter().any(|other| other.party == claim.party);
+    let is_given_up = |claim: &Claim| {
+        claim.party.is_restricted() && had.iter().all(|other| !other.supersedes.contains(&claim.party))
+    };
+    if !lost.is_empty() && had.iter().any(stays) && lost.iter().all(is_given_up) {
+        return forget_claims(t, key, &lost);
+    }
     let row = [REMOVED_PIN_PREFIX, key].concat();
     // An activation or a rollback replaces the claim of a version, which loses nothing.
     let version = |claim: &Claim| VersionClaim::of(&claim.party, &key::to_cid(key)?);
@@ -74,6 +86,21 @@ pub(super) fn on_change(
         t.put(Table::Meta, &row, &[&time, merged.as_deref().unwrap_or(before)].concat())?;
         t.put(Table::Meta, &[REMOVED_TIME_PREFIX, &time, key].concat(), b"")?;
     }
+    Ok(())
+}
+
+/// Removes the parties of the `ended` claims from the record of a CID that is still pinned. The record keeps its time.
+fn forget_claims(t: &mut dyn KvWrite, key: &[u8], ended: &[Claim]) -> Result<(), Error> {
+    let Some(cid) = key::to_cid(key) else { return Ok(()) };
+    let Some(RemovedPin { mut pin, removed_at, .. }) = get(t, &cid)? else { return Ok(()) };
+    let mut claims = pin.claims();
+    claims.retain(|claim| ended.iter().all(|other| other.party != claim.party));
+    if claims.is_empty() {
+        return forget_key(t, key);
+    }
+    pin.set_claims(claims);
+    let (time, encoded) = (removed_at.unix_nanos().to_be_bytes(), pin_pb::encode(&pin));
+    t.put(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat(), &[&time[..], &encoded[..]].concat())?;
     Ok(())
 }
 

@@ -77,3 +77,25 @@ async fn pinning_service_shows_and_removes_only_the_claims_of_the_token() {
     assert_eq!(call("pinsvc", "GET", &format!("/pins/{shared}"), Value::Null).await.0, 404);
     assert_eq!(members.pins(0).await.len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_does_not_revive_a_claim_that_a_token_gave_up_on_a_shared_pin() {
+    let members = start().await;
+    let peer = &members.peers[0];
+    let guest = format!("--token {}", run(peer, "token create --name guest --scope own"));
+    let other = format!("--token {}", run(peer, "token create --name other --scope own"));
+    let cid = run(peer, &format!("{other} add -Q --name kept shared"));
+    run(peer, &format!("{guest} add -Q shared"));
+    run(peer, &format!("{guest} pin rm {cid}"));
+    assert_refused(peer, &format!("pin restore {cid}"), "nothing to restore");
+
+    // The token also gives up a claim that an earlier removal has recorded.
+    run(peer, &format!("{guest} add -Q shared"));
+    run(peer, &format!("pin rm {cid}"));
+    run(peer, "add -Q shared");
+    run(peer, &format!("{guest} add -Q shared"));
+    run(peer, &format!("{guest} pin rm {cid}"));
+    assert_eq!(peer.rest("POST", &format!("/removed/{cid}/restore")).await.status, 200);
+    assert_eq!(run(peer, &format!("{guest} pin ls")), "");
+    assert!(run(peer, &format!("{other} pin ls")).contains("kept"));
+}
