@@ -99,3 +99,19 @@ async fn restore_does_not_revive_a_claim_that_a_token_gave_up_on_a_shared_pin() 
     assert_eq!(run(peer, &format!("{guest} pin ls")), "");
     assert!(run(peer, &format!("{other} pin ls")).contains("kept"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edit_does_not_change_the_name_or_metadata_of_the_token() {
+    let members = start().await;
+    let peer = &members.peers[0];
+    let guest = format!("--token {}", run(peer, "token create --name guest --scope own"));
+    let cid = run(peer, &format!("{guest} add -Q --name mine shared"));
+    for change in ["--name secret", "--metadata secret=yes"] {
+        assert_refused(peer, &format!("pin edit {change} {cid}"), "scope own");
+    }
+    run(peer, &format!("pin edit --expire-in 1h {cid}"));
+    run(peer, &format!("pin add --no-status {cid}"));
+    run(peer, &format!("pin edit --name secret {cid}"));
+    let listed = run(peer, &format!("{guest} --enc json pin ls"));
+    assert!(listed.contains("mine") && !listed.contains("secret"), "{listed}");
+}

@@ -384,6 +384,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
+        self.refuse_edit_of_own_claim(cid, &edit).await?;
         self.write(Request::new(cid, self.party.clone(), Change::Edit(edit))).await
     }
 

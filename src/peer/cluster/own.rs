@@ -10,8 +10,8 @@ use cluster_compat::api::{ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Re
 use cluster_compat::types::{
     About, AddParams, AddedOutput, Alert, Bandwidths, Capacity, Cid, ConnectGraph, FetchPercentage, FilePin,
     FileQuery, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat, MAX_COUNTED_PINS,
-    Metric, Page, PeerId, Pin, PinInfoShort, PinOptions, PinTypes, Purpose, ReplicaCount, Shortlist,
-    TrackerStatus, Version,
+    Metric, Page, Party, PeerId, Pin, PinEdit, PinInfoShort, PinOptions, PinTypes, Purpose, ReplicaCount,
+    Shortlist, TrackerStatus, Version,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -29,6 +29,32 @@ fn refused<T>() -> Result<T> {
 
 fn refused_items<T: Send + 'static>() -> Items<T> {
     stream::iter([refused()]).boxed()
+}
+
+impl Cluster {
+    /// Refuses an edit that would change the name, metadata or origins that a token with the scope `own` has given its
+    /// claim. The token would lose its values, and would read those of the editor.
+    pub(super) async fn refuse_edit_of_own_claim(&self, cid: Cid, edit: &PinEdit) -> Result<()> {
+        if edit.name.is_none() && edit.metadata.is_empty() && edit.origins.is_none() {
+            return Ok(());
+        }
+        // A peer without a token registry has no such tokens.
+        let mut tokens = self.listed_tokens().await.unwrap_or_default();
+        tokens.retain(|token| token.own);
+        if tokens.is_empty() {
+            return Ok(());
+        }
+        let claims = self.allocation_for_write(cid).await?.claims();
+        let Some(lead) = claims.first() else { return Ok(()) };
+        if tokens.iter().all(|token| Party::of_token(&token.details) != lead.party) {
+            return Ok(());
+        }
+        Err(Error::bad_request(format!(
+            "the name, metadata and origins of {cid} belong to {}, which has the scope own; to set yours, pin it \
+             with `pin add`",
+            lead.describe()
+        )))
+    }
 }
 
 impl OwnView {
