@@ -114,7 +114,9 @@ impl Request {
     /// it has read from the `existing` pin and posts back are ignored.
     pub(super) fn authorise(&mut self, existing: Option<&Pin>) -> Result<()> {
         let party = &self.party;
-        let shown = |key: &str| existing?.options.metadata.as_ref()?.get(key).map(String::as_str);
+        // A token with the scope `own` reads no marks. Accepting a correct guess would tell it who else has the pin.
+        let visible = existing.filter(|_| !self.may_remove);
+        let shown = |key: &str| visible?.options.metadata.as_ref()?.get(key).map(String::as_str);
         match &mut self.change {
             Change::Claim(pin, _) | Change::ClaimPart(pin, _) => {
                 let own = format!("{CLAIM_PREFIX}{party}");

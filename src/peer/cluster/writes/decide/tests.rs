@@ -324,3 +324,13 @@ fn restore_activates_a_pending_version_that_the_archive_has_as_active() {
     record.apply(Party::users(), Change::Restore(Box::new(archived))).unwrap();
     assert_eq!(record.parties(), [party(true)]);
 }
+
+#[test]
+fn token_with_the_scope_own_cannot_test_for_the_mark_of_another_party() {
+    let existing = held_by(Party::secret("other"), pin(""));
+    for existing in [None, Some(&existing)] {
+        let guess = Request::claim(ci(), pin("meta-pinned-for:secret/other=true"), Options::Replace);
+        let mut request = Request { may_remove: true, ..guess };
+        assert_eq!(request.authorise(existing).unwrap_err().status(), 403);
+    }
+}
