@@ -3,6 +3,7 @@
 //! Only [`scan`] decides which CIDs a file has. The parsers in [`json`] and [`lines`] add names and modes, and the
 //! reasons why a CID needs no pin. Each CID becomes an entry, or is skipped or rejected with a reason.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 
 use cluster_compat::text::to_utf8;
@@ -21,6 +22,9 @@ const MAX_FILE_BYTES: u64 = 1 << 30;
 /// The codecs of a CAR file and of a Filecoin piece, and the hash functions of pieces. No IPFS node has such blocks.
 const CONTAINER_CODECS: [u64; 2] = [0x0202, 0xf101];
 const PIECE_HASHES: [u64; 2] = [0x1011, 0x1012];
+
+/// Why an IPNS name is not pinned.
+const IPNS_NAME: &str = "it is an IPNS name; list the CID that it points to";
 
 /// The characters of Windows-1252 from 0x80 to 0x9f. Its other bytes are their own code points.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
@@ -61,11 +65,19 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
     for (number, line) in (1_usize..).zip(text.lines()) {
         let fault = labels.bad_lines.remove(&number);
         let is_comment = !is_json && lines::is_comment(line);
+        let is_reported = |text: &str| is_comment || fault.as_ref().is_some_and(|fault| fault.contains(text));
+        let names: BTreeSet<&str> = scan::ipns_names(line).collect();
+        for name in names.iter().filter(|name| !is_reported(name) && scan::tokens(name).next().is_none()) {
+            listing.check_space()?;
+            listing.reject(&format!("line {number}"), format!("{:?}: {IPNS_NAME}", excerpt(name, 120)));
+        }
         for token in scan::tokens(line) {
             listing.check_space()?;
             match token.cid {
-                Some(cid) => account(cid, token.before, is_comment, &labels, listing)?,
-                None if is_comment || fault.as_ref().is_some_and(|fault| fault.contains(token.text)) => {}
+                Some(cid) => {
+                    account(cid, token.before, is_comment, names.contains(token.text), &labels, listing)?
+                }
+                None if is_reported(token.text) => {}
                 None => listing.reject(&format!("line {number}"), not_a_cid(token.text)),
             }
         }
@@ -79,7 +91,7 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
     let mut decoded = labels.subjects.keys().chain(labels.companions.keys());
     decoded.try_for_each(|cid| match listing.knows(cid) {
         true => Ok(()),
-        false => account(*cid, "", false, &labels, listing),
+        false => account(*cid, "", false, false, &labels, listing),
     })
 }
 
@@ -88,6 +100,7 @@ fn account(
     cid: Cid,
     before: &str,
     is_comment: bool,
+    is_ipns_link: bool,
     labels: &Labels,
     listing: &mut Listing,
 ) -> Result<(), String> {
@@ -96,8 +109,7 @@ fn account(
         subject.cloned().unwrap_or((companion.cloned().unwrap_or_default(), PinMode::Recursive));
     let entry = Entry { cid, name, mode, ..Entry::default() };
     let is_container = CONTAINER_CODECS.contains(&cid.codec()) || PIECE_HASHES.contains(&cid.hash().code());
-    let is_name =
-        cid.codec() == ipld::LIBP2P_KEY || before.ends_with("/ipns/") || before.ends_with("ipns://");
+    let is_name = is_ipns_link || cid.codec() == ipld::LIBP2P_KEY;
     match labels.excuses.get(&cid).filter(|_| subject.is_none()) {
         _ if is_comment && before.trim_matches(['#', ' ', '\t']).is_empty() => {
             listing.skip(&entry, "it is commented out");
@@ -112,7 +124,7 @@ fn account(
         None if is_container => {
             listing.refuse(&entry, "it names a CAR file or a Filecoin piece; download and import that file");
         }
-        None if is_name => listing.refuse(&entry, "it is an IPNS name; list the CID that it points to"),
+        None if is_name => listing.refuse(&entry, IPNS_NAME),
         None => listing.add(entry)?,
     }
     Ok(())

@@ -11,6 +11,9 @@ const MIN_LEN: usize = 32;
 /// A longer run is not parsed, because base 58 takes quadratic time.
 const MAX_LEN: usize = 600;
 
+/// A slash, also as JSON and URLs escape it.
+const SLASHES: [&str; 4] = ["/", "\\/", "%2F", "%2f"];
+
 /// A CID, or a run that looks like a mistyped or cut one.
 #[derive(Debug, PartialEq)]
 pub(super) struct Token<'a> {
@@ -55,6 +58,29 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
 /// Returns the valid CIDs of a text.
 pub(super) fn cids(text: &str) -> impl Iterator<Item = Cid> {
     tokens(text).filter_map(|token| token.cid)
+}
+
+/// Returns the names in the IPNS links of a text: `/ipns/NAME`, `ipns://NAME` and `https://NAME.ipns.HOST`.
+pub(super) fn ipns_names(text: &str) -> impl Iterator<Item = &str> {
+    let is_label = |c: char| c.is_ascii_alphanumeric() || c == '-';
+    text.match_indices("ipns").filter_map(move |(at, word)| {
+        let (before, after) = (&text[..at], &text[at + word.len()..]);
+        if after.starts_with('.') {
+            let (scheme, name) = before.strip_suffix('.')?.rsplit_once(|c: char| !is_label(c))?;
+            return (scheme.ends_with(['/', '\\']) && !name.is_empty()).then_some(name);
+        }
+        let url = after.strip_prefix(':').and_then(strip_slash).and_then(strip_slash);
+        let is_path = SLASHES.into_iter().any(|slash| before.ends_with(slash));
+        let rest = url.or_else(|| strip_slash(after).filter(|_| is_path))?;
+        let name = rest.split(|c: char| !is_label(c) && c != '.').next()?.trim_end_matches('.');
+        // Ordinary URLs have short words after `/ipns/`.
+        let is_name = url.is_some() || name.contains('.') || name.len() >= MIN_LEN;
+        (is_name && !name.is_empty()).then_some(name)
+    })
+}
+
+fn strip_slash(text: &str) -> Option<&str> {
+    SLASHES.into_iter().find_map(|slash| text.strip_prefix(slash))
 }
 
 /// Returns whether a text ends where a multiaddress has its peer ID. Older programs write `/ipfs/` for `/p2p/`.

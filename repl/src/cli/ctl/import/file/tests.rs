@@ -100,6 +100,23 @@ fn damaged_cid_beside_a_valid_one_is_rejected() {
 }
 
 #[test]
+fn ipns_link_beside_a_cid_is_rejected() {
+    for link in [
+        "/ipns/docs.example.org",
+        "ipns://example.org/a",
+        "ipns://12D3KooWCrBiagtZMzpZePCr1tfBbrZTh4BRQf7JurRqNMRi8YHF",
+        "https://docs-example-org.ipns.example.net/",
+        "https://example.net/?u=%2Fipns%2Fexample.org",
+    ] {
+        check(&format!("name,cid,site\na,@1,{link}"), &["@1=a", "line 2"]);
+        check(&format!("@1\n{link}\n# {link}"), &["@1=", "line 2"]);
+        check(&format!(r#"["@1", "{}"]"#, link.replace('/', r"\/")), &["@1=", "line 1"]);
+    }
+    check(r#"["@2", "\/ipns\/@1"]"#, &["@2=", ONE]);
+    check(r#"["@1", "https://example.org/ipns/overview", "my.ipns.txt"]"#, &["@1="]);
+}
+
+#[test]
 fn partial_export_is_rejected() {
     let page = |cid: &str| format!(r#"{{"count": 2, "rows": [{{"ipfs_pin_hash": "{cid}"}}]}}"#);
     check(&page(ONE), &["@1=", "the other pages"]);
