@@ -2,7 +2,9 @@
 
 use serde_json::{Map, Value};
 
-use super::labels::{CID_HEADINGS, Labels, NAME_HEADINGS, heading, not_a_cid};
+use super::labels::{
+    CID_HEADINGS, Labels, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers, not_a_cid,
+};
 use super::listing::Listing;
 use super::scan;
 use crate::render::view::excerpt;
@@ -13,6 +15,8 @@ struct Record<'a> {
     name: &'a str,
     kind: &'a str,
     has_subject: bool,
+    /// Whether the value is in the `peer_map` of a cluster's status, in which `ipfs` is the ID of a daemon.
+    is_in_peer_map: bool,
 }
 
 /// Returns whether a text begins like a JSON object or array.
@@ -89,22 +93,21 @@ fn describe<'a>(object: &'a Map<String, Value>, outer: Record<'a>) -> Record<'a>
         name: name.unwrap_or(if has_subject { "" } else { outer.name }),
         kind: field(object, &[if is_kubo_pin { "type" } else { "status" }]).unwrap_or(outer.kind),
         has_subject: has_subject || outer.has_subject,
+        is_in_peer_map: outer.is_in_peer_map,
     }
 }
 
 /// `key` is the heading under which `value` stands.
 fn visit<'a>(value: &'a Value, key: &str, record: Record<'a>, labels: &mut Labels, listing: &mut Listing) {
     match value {
+        Value::String(text) if names_peers(key) || record.is_in_peer_map && key == "ipfs" => {
+            labels.excuse(text, PEER_ID);
+        }
         Value::String(text) => {
             for cid in scan::cids(text) {
-                match key {
-                    "peerid" | "peer" | "peers" | "allocations" => {
-                        labels.excuses.insert(cid, "it is a peer ID");
-                    }
-                    _ if record.has_subject && !CID_HEADINGS.contains(&key) => {
-                        labels.companion(cid, record.name)
-                    }
-                    _ => labels.subject(cid, record.name, record.kind),
+                match record.has_subject && !CID_HEADINGS.contains(&key) {
+                    true => labels.companion(cid, record.name),
+                    false => labels.subject(cid, record.name, record.kind),
                 }
             }
             // Other headings, such as `hash`, are also used for other things. The scan reports damaged CIDs.
@@ -117,7 +120,15 @@ fn visit<'a>(value: &'a Value, key: &str, record: Record<'a>, labels: &mut Label
         Value::Object(object) => {
             check_extent(object, labels, listing);
             let record = describe(object, record);
+            // A cluster uses the CID as the request ID, so a record without another CID needs it.
+            let pin = object.get("pin").and_then(Value::as_object);
+            let has_cid = pin.map_or(record, |pin| describe(pin, record)).has_subject;
             for (inner_key, inner) in object {
+                if key == "peermap" {
+                    labels.excuse(inner_key, PEER_ID);
+                    visit(inner, "", Record { is_in_peer_map: true, ..record }, labels, listing);
+                    continue;
+                }
                 // In Kubo's `pin/ls`, the CIDs are the keys.
                 for cid in scan::cids(inner_key) {
                     let own = inner.as_object().map(|inner| describe(inner, Record::default()));
@@ -125,7 +136,10 @@ fn visit<'a>(value: &'a Value, key: &str, record: Record<'a>, labels: &mut Label
                     labels.subject(cid, own.name, own.kind);
                 }
                 let inner_key = if inner_key == "/" { key.to_owned() } else { heading(inner_key) };
-                visit(inner, &inner_key, record, labels, listing);
+                match inner.as_str().filter(|_| has_cid && inner_key == "requestid") {
+                    Some(id) => labels.excuse(id, REQUEST_ID),
+                    None => visit(inner, &inner_key, record, labels, listing),
+                }
             }
         }
         _ => {}

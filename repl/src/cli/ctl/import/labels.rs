@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use cluster_compat::types::{Cid, PinMode};
 
 use super::listing::FAILED;
+use super::scan;
 use crate::render::view::excerpt;
 
 /// Headings of the CID and of the name in a table or a JSON object, in order of preference, as [`heading`] returns them.
@@ -25,6 +26,8 @@ pub(super) const CID_HEADINGS: [&str; 12] = [
 pub(super) const NAME_HEADINGS: [&str; 8] =
     ["name", "pinname", "filename", "metadataname", "title", "label", "file", "path"];
 
+pub(super) const PEER_ID: &str = "it is a peer ID";
+pub(super) const REQUEST_ID: &str = "it is a request ID";
 const INDIRECT: &str = "it is a part of a recursive pin";
 
 #[derive(Default)]
@@ -64,6 +67,13 @@ impl Labels {
         self.companions.entry(cid).or_insert_with(|| name.to_owned());
     }
 
+    /// Records that the CIDs of a text identify something other than content.
+    pub(super) fn excuse(&mut self, text: &str, reason: &'static str) {
+        for cid in scan::cids(text) {
+            self.excuses.entry(cid).or_insert(reason);
+        }
+    }
+
     /// Withdraws the excuse of indirect pins if the file has no recursive pin that they could be a part of.
     pub(super) fn check_indirect_pins(&mut self) {
         if self.subjects.values().all(|(_, mode)| *mode == PinMode::Direct) {
@@ -74,6 +84,11 @@ impl Labels {
 
 pub(super) fn heading(field: &str) -> String {
     field.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
+}
+
+/// Returns whether peer IDs stand under a heading. Those of RSA keys are valid CIDs.
+pub(super) fn names_peers(heading: &str) -> bool {
+    matches!(heading, "peer" | "peers" | "allocations" | "userallocations") || heading.ends_with("peerid")
 }
 
 pub(super) fn not_a_cid(text: &str) -> String {

@@ -4,7 +4,9 @@
 
 use cluster_compat::types::Cid;
 
-use super::labels::{CID_HEADINGS, Labels, NAME_HEADINGS, heading, not_a_cid};
+use super::labels::{
+    CID_HEADINGS, Labels, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers, not_a_cid,
+};
 use super::scan;
 use crate::render::view::excerpt;
 
@@ -200,9 +202,26 @@ fn parse_table(text: &str, start: usize, has_header: bool, delimiter: char, labe
     let header = rows().next().filter(|_| has_header).map(|(_, fields)| fields).unwrap_or_default();
     let data = || rows().filter(|(_, fields)| *fields != header);
     let columns = Columns::find(&header, &data);
+    let headings: Vec<String> = header.iter().map(String::as_str).map(heading).collect();
     for (number, fields) in data() {
         if let Err(cause) = columns.label(&fields, delimiter, labels) {
             labels.bad_lines.insert(number, cause);
+        } else if fields.get(columns.cid).is_some_and(|field| has_cid(field)) {
+            excuse_ids(&headings, &fields, labels);
+        }
+    }
+}
+
+/// Records the peer IDs and request IDs of a row.
+fn excuse_ids(headings: &[String], fields: &[String], labels: &mut Labels) {
+    for (at, field) in fields.iter().enumerate() {
+        // Surplus fields may have shifted the columns.
+        let title = headings.get(at).filter(|_| fields.len() <= headings.len()).map_or("", String::as_str);
+        // The output of `ipfs-cluster-ctl pin ls` has no header.
+        if names_peers(title) || field.starts_with(" Allocations: [") {
+            labels.excuse(field, PEER_ID);
+        } else if title == "requestid" {
+            labels.excuse(field, REQUEST_ID);
         }
     }
 }

@@ -159,6 +159,23 @@ fn json_of_services_and_tools_keeps_its_names() {
 }
 
 #[test]
+fn peer_ids_and_request_ids_are_not_pinned() {
+    for text in [
+        "Request ID,cid,name\n@1,@2,a",
+        "requestid,cid,name\n@2,@2,a",
+        "cid,name,Peer ID\n@2,a,@1",
+        "@2 | a | PIN | Repl. Factor: 1--1 | Allocations: [@1] | Recursive",
+        r#"{"requestid": "@1", "status": "pinned", "pin": {"cid": "@2", "name": "a"}}"#,
+        r#"{"requestid": "@2", "status": "pinned", "pin": {"cid": "@2", "name": "a"}}"#,
+        r#"{"requestid": "@2", "name": "a"}"#,
+        r#"{"cid": "@2", "name": "a", "peer_map": {"@1": {"ipfs": "@1"}}}"#,
+        r#"{"cid": "@2", "name": "a", "pins": [{"ipfsPeerId": "@1"}]}"#,
+    ] {
+        check(text, &["@2=a"]);
+    }
+}
+
+#[test]
 fn car_shard_is_skipped_only_beside_its_root() {
     let shard = Cid::new_v1(0x0202, ipld::adder::digest(0x12, 32, b"shard").unwrap()).to_string();
     check(&format!(r#"{{"root": {{"/": "@1"}}, "shards": [{{"/": "{shard}"}}]}}"#), &["@1="]);
