@@ -76,6 +76,12 @@ async fn several_car_files_are_one_upload() {
         ctl(&members.peers[0], &["add", "--format", "car", &files[1], &files[0], &files[2]]);
     assert_eq!(code, Some(0), "{error}");
     assert_stored(&members).await;
+
+    let (other, path) = (block(ipld::RAW, vec![3]), dir.path().join("other.car"));
+    std::fs::write(&path, car(&[other.0], std::slice::from_ref(&other))).unwrap();
+    let arguments = ["add", "--format", "car", &files[0], &files[1], &files[2], path.to_str().unwrap()];
+    let (_, printed, error) = ctl(&members.peers[0], &arguments);
+    assert_eq!(printed, format!("added {} shard0.car\nadded {} other.car\n", dag()[0].0, other.0), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! The `add` command: uploads files to a peer and optionally waits until they are pinned.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use cluster_compat::api::Upload;
@@ -95,15 +96,18 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let mut awaited: Vec<Cid> = Vec::new();
     let mut result = Ok(());
     let tally = std::sync::Arc::clone(&files.tally);
-    let upload: Box<dyn Upload> = match is_car && request.args.len() > 1 {
+    let (upload, car_names) = match is_car && request.args.len() > 1 {
         true => car_files::join(request.args, bar.clone()).await.map_err(|error| Failure::new("", error))?,
-        false => Box::new(files),
+        false => (Box::new(files) as Box<dyn Upload>, HashMap::new()),
     };
     let mut outputs = request.client.add(&query, upload);
     while let Some(item) = outputs.next().await {
         match item {
             Ok(item) if item.cid.is_none() => {}
-            Ok(item) => {
+            Ok(mut item) => {
+                if let Some(name) = item.cid.and_then(|cid| car_names.get(&cid)) {
+                    item.name.clone_from(name);
+                }
                 let is_shard_metadata = params.shard && is_shard_metadata(&item, &params.options.name);
                 match item.cid {
                     Some(cid) if is_shard_metadata || (is_car && !params.shard) => awaited.push(cid),

@@ -1,6 +1,6 @@
 //! Reads local CAR files, and uploads blocks from any source as one CAR file.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, hash_map};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -69,19 +69,30 @@ pub(super) async fn open(path: &Path) -> Result<(Vec<Cid>, Sections<'static>), S
 }
 
 /// Joins CAR files into one upload that has the roots and the blocks of all. It is named after the first with a root.
-pub(super) async fn join(paths: &[OsString], bar: Option<ProgressBar>) -> Result<Box<dyn Upload>, String> {
+///
+/// Also returns the name of the file that lists each root.
+pub(super) async fn join(
+    paths: &[OsString],
+    bar: Option<ProgressBar>,
+) -> Result<(Box<dyn Upload>, HashMap<Cid, String>), String> {
     let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
-    let (mut roots, mut seen, mut name) = (Vec::new(), HashSet::new(), None);
+    let (mut roots, mut file_names, mut name) = (Vec::new(), HashMap::new(), None);
     for path in &paths {
         let (own, _) = open(path).await.map_err(|cause| format!("{}: {cause}", path.display()))?;
         name = name.or(path.file_name().filter(|_| !own.is_empty()));
-        roots.extend(own.into_iter().filter(|root| seen.insert(*root)));
+        for root in own {
+            if let hash_map::Entry::Vacant(slot) = file_names.entry(root) {
+                slot.insert(path.file_name().unwrap_or_default().to_string_lossy().into_owned());
+                roots.push(root);
+            }
+        }
     }
     let name = name.ok_or("none of the CAR files names a root; give all files of the upload")?.to_owned();
     let sections = stream::iter(paths).flat_map(sections_of).inspect_ok(move |section| {
         bar.iter().for_each(|bar| bar.inc(section.len() as u64));
     });
-    Ok(Box::new(CarUpload::new(name.as_encoded_bytes(), &roots, sections.boxed())))
+    let upload: Box<dyn Upload> = Box::new(CarUpload::new(name.as_encoded_bytes(), &roots, sections.boxed()));
+    Ok((upload, file_names))
 }
 
 fn sections_of(path: PathBuf) -> SectionStream {
