@@ -75,6 +75,14 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let stdin = Stdin { name, reader: Box::new(BufReader::new(tokio::io::stdin())) };
     let files = Files::new(request.args, options, stdin).await;
     let mut files = files.map_err(|error| Failure::new("", error))?;
+    let is_car = flags.string("format") == "car";
+    let joins_cars = is_car && request.args.len() > 1;
+    if !joins_cars {
+        files.check_names().map_err(|error| Failure::new("", error))?;
+        for warning in files.link_warnings().map_err(|error| Failure::new("", error))? {
+            output.note(&warning);
+        }
+    }
     let show_progress = match flags.is_set("progress") {
         true => flags.bool("progress"),
         false => output.wants_progress() && !flags.bool("quiet") && !flags.bool("quieter"),
@@ -88,7 +96,6 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let is_last_only = flags.bool("quieter");
     let quiet = flags.bool("quiet") || is_last_only;
     let is_buffered = flags.bool("no-stream");
-    let is_car = flags.string("format") == "car";
     // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that it is pinned.
     let mut buffered: Vec<Added> = Vec::new();
     // `--wait` waits for the last root, for all roots of a CAR file, or for all shards and the cluster DAG of a sharded
@@ -96,7 +103,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let mut awaited: Vec<Cid> = Vec::new();
     let mut result = Ok(());
     let tally = std::sync::Arc::clone(&files.tally);
-    let (upload, car_names) = match is_car && request.args.len() > 1 {
+    let (upload, car_names) = match joins_cars {
         true => car_files::join(request.args, bar.clone()).await.map_err(|error| Failure::new("", error))?,
         false => (Box::new(files) as Box<dyn Upload>, HashMap::new()),
     };

@@ -1,5 +1,6 @@
 //! The sources of an `add` upload: local files, directories and symbolic links, standard input, and URLs.
 
+use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::Metadata;
 use std::io;
@@ -23,6 +24,9 @@ const STDIN: &str = "-";
 
 /// File name given to standard input if `--stdin-name` is not set.
 const STDIN_NAME: &str = "stdin";
+
+/// The paths under which a process finds its open files.
+const DESCRIPTOR_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 
 /// Size of the buffer for reading a file.
 const READ_BYTES: usize = 256 * 1024;
@@ -138,6 +142,39 @@ impl Files {
         }
         pending.reverse();
         Ok(Self { options, pending, stdin, current: Content::None, progress: None, tally: Arc::default() })
+    }
+
+    /// Fails if different arguments have the same name, because the peer would keep only the last of them.
+    pub(super) fn check_names(&self) -> Result<(), String> {
+        let mut seen = HashMap::new();
+        for source in self.pending.iter().rev() {
+            let (name, argument) = match source {
+                Source::Local { path, name } => (name, path.as_os_str()),
+                Source::Web { url, name } => (name, OsStr::new(url)),
+                Source::Stdin { name } => (name, OsStr::new(STDIN)),
+            };
+            if let Some(first) = seen.insert(name, argument).filter(|first| *first != argument) {
+                return Err(format!(
+                    "{first:?} and {argument:?} would both be stored as {:?}; upload them separately, or upload a directory that contains both",
+                    String::from_utf8_lossy(name)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a warning for each argument that is a symbolic link. Fails for a link that stands for an open file, such
+    /// as the shell passes for `<(command)`.
+    pub(super) fn link_warnings(&self) -> Result<Vec<String>, String> {
+        let warn = |path: &Path| match DESCRIPTOR_PATHS.into_iter().any(|start| path.starts_with(start)) {
+            true => Err(format!(
+                "{path:?} is a link to an open file; pass the content on standard input, with the path -"
+            )),
+            false => Ok(format!(
+                "Warning: {path:?} is a symbolic link, so only the link is stored. To store the content, give the path that it points to."
+            )),
+        };
+        self.local_roots().map(|(path, _)| path).filter(|path| path.is_symlink()).map(warn).collect()
     }
 
     /// Replaces each argument that is a symbolic link by its target. Links inside directories stay links.
@@ -314,7 +351,10 @@ fn file_metadata(path: &Path) -> Result<Metadata, String> {
     if kind.is_file() || kind.is_dir() || kind.is_symlink() {
         Ok(file_metadata)
     } else {
-        Err(format!("unrecognized file type for {}: {kind:?}", path.display()))
+        Err(format!(
+            "unrecognized file type for {}: a socket, pipe or device cannot be stored; move it or leave it out",
+            path.display()
+        ))
     }
 }
 
@@ -469,6 +509,35 @@ mod tests {
         assert_eq!(text(&format!("{directory}/"), FileOptions::default()).await, expected);
         let options = FileOptions { no_copy: true, ..FileOptions::default() };
         assert_eq!(text(directory, options).await, "nocopy option is only valid for URLs");
+    }
+
+    async fn files_of(arguments: &[&str]) -> Files {
+        let arguments: Vec<OsString> = arguments.iter().map(Into::into).collect();
+        Files::new(&arguments, FileOptions::default(), stdin(Some("f"), "x")).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn different_arguments_with_one_name_are_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let [one, two] = ["1", "2"].map(|name| format!("{}/{name}/f", root.path().display()));
+        for path in [&one, &two] {
+            std::fs::create_dir(Path::new(path).parent().unwrap()).unwrap();
+            std::fs::write(path, path).unwrap();
+        }
+        for other in [two.as_str(), "http://example.org/f", "-"] {
+            let error = files_of(&[one.as_str(), other]).await.check_names().unwrap_err();
+            assert!(error.contains(&one) && error.contains(other), "{error}");
+        }
+        assert_eq!(files_of(&[one.as_str(), one.as_str()]).await.check_names(), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn link_as_an_argument_is_reported() {
+        let root = tempfile::tempdir().unwrap();
+        let link = format!("{}/photos/", root.path().display());
+        symlink(".", root.path().join("photos")).unwrap();
+        assert_eq!(files_of(&[link.as_str(), "-"]).await.link_warnings().unwrap().len(), 1);
+        assert!(files_of(&["/dev/stdin"]).await.link_warnings().is_err());
     }
 
     #[tokio::test]

@@ -184,6 +184,7 @@ async fn publish_files(
     let options = FileOptions { recursive: true, hidden: params.hidden, no_copy: false };
     let stdin = Stdin { name: None, reader: Box::new(BufReader::new(tokio::io::stdin())) };
     let mut files = Files::new(paths, options, stdin).await.map_err(|error| Failure::new("", error))?;
+    files.check_names().map_err(|error| Failure::new("", error))?;
     files.follow_links().map_err(|error| Failure::new("", error))?;
     refuse_unless_forced(request, output, check::upload(&files, params.wrap_with_directory).as_deref())?;
     let (tally, mut bar) = (Arc::clone(&files.tally), None);
