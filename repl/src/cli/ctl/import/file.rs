@@ -3,7 +3,7 @@
 //! Only [`scan`] decides which CIDs a file has. The parsers in [`json`] and [`lines`] add names and modes, and the
 //! reasons why a CID needs no pin. Each CID becomes an entry, or is skipped or rejected with a reason.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::ffi::OsStr;
 
 use cluster_compat::text::to_utf8;
@@ -71,12 +71,11 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
             listing.check_space()?;
             listing.reject(&format!("line {number}"), format!("{:?}: {IPNS_NAME}", excerpt(name, 120)));
         }
+        let keys: HashSet<Cid> = names.into_iter().flat_map(scan::cids).collect();
         for token in scan::tokens(line) {
             listing.check_space()?;
             match token.cid {
-                Some(cid) => {
-                    account(cid, token.before, is_comment, names.contains(token.text), &labels, listing)?
-                }
+                Some(cid) => account(cid, token.before, is_comment, keys.contains(&cid), &labels, listing)?,
                 None if is_reported(token.text) => {}
                 None => listing.reject(&format!("line {number}"), not_a_cid(token.text)),
             }
