@@ -146,18 +146,29 @@ impl Files {
 
     /// Fails if different arguments have the same name, because the peer would keep only the last of them.
     pub(super) fn check_names(&self) -> Result<(), String> {
-        let mut seen = HashMap::new();
+        let mut seen: HashMap<Vec<u8>, OsString> = HashMap::new();
         for source in self.pending.iter().rev() {
-            let (name, argument) = match source {
-                Source::Local { path, name } => (name, path.as_os_str()),
-                Source::Web { url, name } => (name, OsStr::new(url)),
-                Source::Stdin { name } => (name, OsStr::new(STDIN)),
+            let entries: Vec<(Vec<u8>, OsString)> = match source {
+                // The entries of a directory without a name, such as `..`, stand beside the other arguments.
+                Source::Local { path, .. } if path.file_name().is_none() => {
+                    let names = list(path, self.options.hidden)
+                        .map_err(|error| format!("open {}: {}", path.display(), error_text(&error)))?;
+                    let entry =
+                        |name: OsString| (name.as_bytes().to_vec(), clean(&path.join(name)).into_os_string());
+                    names.into_iter().map(entry).collect()
+                }
+                Source::Local { path, name } => vec![(name.clone(), path.into())],
+                Source::Web { url, name } => vec![(name.clone(), url.into())],
+                Source::Stdin { name } => vec![(name.clone(), STDIN.into())],
             };
-            if let Some(first) = seen.insert(name, argument).filter(|first| *first != argument) {
-                return Err(format!(
-                    "{first:?} and {argument:?} would both be stored as {:?}; upload them separately, or upload a directory that contains both",
-                    String::from_utf8_lossy(name)
-                ));
+            for (name, origin) in entries {
+                if let Some(first) = seen.get(&name).filter(|first| **first != origin) {
+                    return Err(format!(
+                        "{first:?} and {origin:?} would both be stored as {:?}; upload them separately, or upload a directory that contains both",
+                        String::from_utf8_lossy(&name)
+                    ));
+                }
+                seen.insert(name, origin);
             }
         }
         Ok(())
@@ -513,7 +524,8 @@ mod tests {
 
     async fn files_of(arguments: &[&str]) -> Files {
         let arguments: Vec<OsString> = arguments.iter().map(Into::into).collect();
-        Files::new(&arguments, FileOptions::default(), stdin(Some("f"), "x")).await.unwrap()
+        let options = FileOptions { recursive: true, ..FileOptions::default() };
+        Files::new(&arguments, options, stdin(Some("f"), "x")).await.unwrap()
     }
 
     #[tokio::test]
@@ -529,6 +541,8 @@ mod tests {
             assert!(error.contains(&one) && error.contains(other), "{error}");
         }
         assert_eq!(files_of(&[one.as_str(), one.as_str()]).await.check_names(), Ok(()));
+        // Tests run in the directory of their package.
+        assert!(files_of(&["./", "http://example.org/Cargo.toml"]).await.check_names().is_err());
     }
 
     #[tokio::test]
