@@ -150,6 +150,12 @@ impl Blocks {
         self.index.checkpoint_fault.get().or_else(|| self.index.merge_fault.get())
     }
 
+    /// Returns a fault if every directory that takes new blocks is out of use. Freeing space does not help then.
+    pub(crate) fn outage(&self) -> Option<String> {
+        let outages = self.disks.iter().filter(|disk| disk.max_bytes > 0).map(Disk::outage);
+        outages.collect::<Option<Vec<_>>>()?.into_iter().next()
+    }
+
     /// Describes the directories that are out of use, cannot be emptied or have read errors.
     pub fn faults(&self) -> Vec<String> {
         let mut faults = Vec::from_iter(self.disks.iter().filter_map(Disk::fault));

@@ -126,8 +126,13 @@ impl Disk {
 
     /// Returns the most serious fault.
     pub(super) fn fault(&self) -> Option<String> {
-        let Faults { offline, write, pack } = &*self.faults.lock();
-        offline.as_ref().or(write.as_ref()).or(pack.as_ref()).cloned()
+        self.outage().or_else(|| self.faults.lock().pack.clone())
+    }
+
+    /// Returns the fault that has taken the directory out of use, if any.
+    pub(super) fn outage(&self) -> Option<String> {
+        let Faults { offline, write, .. } = &*self.faults.lock();
+        offline.as_ref().or(write.as_ref()).cloned()
     }
 
     /// Takes the directory out of use until [`Self::probe`] succeeds.
@@ -152,8 +157,7 @@ impl Disk {
 
     /// Returns the free space of the file system, or zero if the directory is out of use.
     pub(super) fn free_bytes(&self) -> u64 {
-        let is_usable = matches!(*self.faults.lock(), Faults { offline: None, write: None, .. });
-        if is_usable { files::free_bytes(&self.dir) } else { 0 }
+        if self.outage().is_none() { files::free_bytes(&self.dir) } else { 0 }
     }
 }
 

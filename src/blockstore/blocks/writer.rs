@@ -284,9 +284,12 @@ fn size_of_all(blocks: &[Selected<'_>]) -> u64 {
     blocks.iter().map(|(block, _)| block.data.len() as u64).sum()
 }
 
-/// Explains a refusal. The message starts with Kubo's.
+/// Explains a refusal. Unless a fault is the reason, the message starts with Kubo's.
 fn no_space(store: &Blocks, job: &Job) -> NoSpace {
     let n_bytes: u64 = job.blocks.iter().map(|block| block.data.len() as u64).sum();
+    if let Some(fault) = store.outage() {
+        return NoSpace { n_bytes, error: Error::Write(fault) };
+    }
     let keys = match store.disks.len() {
         1 => "ipfs_connector.embedded.storage_max_bytes",
         _ => "ipfs_connector.embedded.storage_max_bytes or a limit in ipfs_connector.blockstore.directories",

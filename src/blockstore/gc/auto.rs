@@ -119,6 +119,10 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     let Some(policy) = &repo.collector().policy else { return };
     let mut last = repo.collector().running.lock();
     let usage = Usage::of(repo);
+    // A directory that is out of use has no free space, however much is deleted.
+    if repo.blocks().outage().is_some() {
+        return;
+    }
     let is_urgent = usage.free < usage.headroom().max(needed_bytes);
     let is_due = is_urgent || usage.is_above(policy.watermark_percent);
     if !is_due || last.as_ref().is_some_and(|last| !last.is_worth_repeating(repo, is_urgent)) {
@@ -168,7 +172,7 @@ fn collect(repo: &Repo, policy: &Policy, wanted_bytes: u64) -> Result<(), Error>
         if is_disk_short {
             compact_packs(repo, URGENT_WASTE_DIVISOR);
         }
-        if grace < MIN_GRACE || Usage::of(repo).free >= wanted_bytes {
+        if grace < MIN_GRACE || Usage::of(repo).free >= wanted_bytes || repo.blocks().outage().is_some() {
             break;
         }
         grace /= GRACE_DIVISOR;

@@ -133,6 +133,21 @@ fn write_fault_lasts_until_a_write_succeeds() {
 }
 
 #[test]
+fn write_fault_is_not_taken_for_a_lack_of_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut args = args(dir.path(), 1 << 30);
+    args.blockstore.auto_gc = true;
+    args.blockstore.gc_grace = cluster_compat::go::time::Duration::from_mins(60);
+    let (repo, garbage) = (open_paused(&args), [noise(1, 5000)]);
+    repo.put(&garbage).unwrap();
+    assert!(while_failing(Call::Sync, Errno::IO, || repo.put(&[noise(2, 5000)])).is_err());
+    let refusal = repo.put(&[noise(3, 5000)]).unwrap_err().to_string();
+    assert!(refusal.starts_with("Writing to the block directory"), "{refusal}");
+    gc::make_space(&repo, 0);
+    assert_eq!(n_readable(&repo, &garbage), 1, "the grace period still applies");
+}
+
+#[test]
 fn unwritable_catalog_or_index_is_reported_and_offers_no_space_until_a_write_succeeds() {
     for name in ["catalog.a", "catalog.b", "index/manifest"] {
         let dir = tempfile::tempdir().unwrap();
