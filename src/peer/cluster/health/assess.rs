@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::api::SpaceRemedy;
+use cluster_compat::api::{SpaceRemedy, is_no_space};
 use cluster_compat::go::size;
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{
@@ -90,12 +90,23 @@ impl Member {
         if self.name.is_empty() { self.id.to_string() } else { self.name.clone() }
     }
 
-    /// Returns the used bytes of the member's repository, and its limit if it has one.
+    /// Returns the used bytes of the member's repository, and its limit if it has one. Both are unknown while a fault
+    /// makes the node report that nothing is free.
     fn disk(&self) -> (Option<u64>, Option<u64>) {
-        let repo = self.report().filter(|report| report.daemon_error.is_empty()).map(|report| report.repo);
+        let is_known = |report: &&Report| report.daemon_error.is_empty() && !is_closed_by_fault(report);
+        let repo = self.report().filter(is_known).map(|report| report.repo);
         let limit = repo.map(|repo| repo.storage_max).filter(|limit| (1..u64::MAX).contains(limit));
         (repo.map(|repo| repo.repo_size), limit)
     }
+}
+
+/// Returns whether an embedded node offers no space because it cannot write, and not because it is full. Reports have
+/// the faults of the block store only as sentences.
+fn is_closed_by_fault(report: &Report) -> bool {
+    let stops_writes = |fault: &String| {
+        (fault.starts_with("Writing ") || fault.contains(" is offline: ")) && !is_no_space(fault)
+    };
+    report.repo.repo_size >= report.repo.storage_max && report.store.faults.iter().any(stops_writes)
 }
 
 /// Computes the health summary.

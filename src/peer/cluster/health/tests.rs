@@ -171,6 +171,27 @@ fn full_disks_and_skewed_clocks_count_only_on_peers_that_the_cluster_relies_on()
 }
 
 #[test]
+fn peer_that_cannot_write_is_not_called_full() {
+    for (fault, is_full) in [
+        ("Writing to the block directory /a failed: Input/output error.", false),
+        ("The block directory /a is offline: not found.", false),
+        ("Writing the catalog in /a failed: No space left on device.", true),
+        ("The MFS has lost blocks.", true),
+    ] {
+        let mut facts = facts(&[PeerId::random()], &[]);
+        let report = Report {
+            repo: IpfsRepoStat { repo_size: 5, storage_max: 5 },
+            store: StoreReport { faults: vec![fault.into()], ..StoreReport::default() },
+            ..Report::default()
+        };
+        facts.members[0].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
+        let HealthSummary { state, problems, total_bytes, .. } = summary(&facts);
+        assert_eq!((state, problems.len()), (HealthState::Degraded, 1 + usize::from(is_full)), "{fault}");
+        assert_eq!(total_bytes.is_some(), is_full, "{fault}");
+    }
+}
+
+#[test]
 fn damaged_pins_and_faults_degrade_the_cluster_but_repaired_damage_does_not() {
     let assessed = |store: StoreReport| {
         let mut facts = facts(&[PeerId::random()], &[]);
