@@ -10,9 +10,17 @@ use crate::types::{HealthPeer, HealthSummary};
 /// Prefix of the error of a request that has failed for lack of storage space.
 pub const NO_SPACE: &str = "the cluster has no space left";
 
+/// Replaces [`NO_SPACE`] if other peers may have space.
+const NO_SPACE_ON_PEER: &str = "a peer has no space left";
+
 /// How IPFS daemons and operating systems report a lack of space.
-const SIGNS: [&str; 4] =
-    [NO_SPACE, "maximum storage limit exceeded", "no space left on device", "disk quota exceeded"];
+const SIGNS: [&str; 5] = [
+    NO_SPACE,
+    NO_SPACE_ON_PEER,
+    "maximum storage limit exceeded",
+    "no space left on device",
+    "disk quota exceeded",
+];
 
 /// Prefix of the allocator's error. Go: `allocate.go`.
 const NOT_ENOUGH_PEERS: &str = "not enough peers to allocate CID";
@@ -42,8 +50,7 @@ impl SpaceRemedy {
     /// Returns the remedy for `peer`, which is one of `peers`, or `None` if it is not even nearly full.
     pub fn of(peer: &HealthPeer, peers: &[HealthPeer]) -> Option<Self> {
         let can_take = |other: &HealthPeer| {
-            let works = other.online && other.daemon_up != Some(false) && !other.drained;
-            works && !is_nearly_full(other) && other.pins.zip(peer.pins).is_some_and(|(its, own)| its < own)
+            has_room(other) && other.pins.zip(peer.pins).is_some_and(|(its, own)| its < own)
         };
         is_nearly_full(peer).then(|| match peer.pins {
             Some(0) => Self::Collect,
@@ -80,11 +87,25 @@ fn is_nearly_full(peer: &HealthPeer) -> bool {
     disk.is_some_and(|(used, total)| total.saturating_sub(used) <= total / NEARLY_FULL_DIVISOR)
 }
 
-/// Returns [`NO_SPACE`] with the advice for the cluster that `health` describes, if that is known.
+/// Returns whether a peer is known to have space for new pins.
+fn has_room(peer: &HealthPeer) -> bool {
+    peer.online && !peer.drained && peer.used_bytes.is_some() && !is_nearly_full(peer)
+}
+
+/// Says whether the cluster or only a peer lacks space, with the advice for the cluster that `health` describes.
 pub fn no_space_message(health: Option<&HealthSummary>) -> String {
     let peers = health.map_or(&[][..], |health| &health.peers[..]);
-    let remedy = peers.iter().find_map(|peer| SpaceRemedy::of(peer, peers));
-    format!("{NO_SPACE}. {}", remedy.unwrap_or(SpaceRemedy::Grow).advice())
+    let full = peers.iter().find_map(|peer| Some((peer, SpaceRemedy::of(peer, peers)?)));
+    let advice = full.map_or(SpaceRemedy::Grow, |(_, remedy)| remedy).advice();
+    let is_everywhere = peers.len() == 1 || peers.iter().all(|peer| peer.drained || is_nearly_full(peer));
+    match full {
+        _ if is_everywhere && !peers.is_empty() => format!("{NO_SPACE}. {advice}"),
+        Some((peer, _)) => {
+            let name = if peer.name.is_empty() { peer.id.to_string() } else { peer.name.clone() };
+            format!("{NO_SPACE_ON_PEER}: {name:?} is full or nearly full. {advice}")
+        }
+        None => format!("{NO_SPACE_ON_PEER}. {advice}"),
+    }
 }
 
 /// Returns whether the full peers would have been enough for an allocation that has failed with `message`.
@@ -103,7 +124,7 @@ pub(crate) async fn explain(api: &dyn ClusterApi, message: &mut String) {
     }
     let health = api.health_summary().await.ok();
     if is_certain || health.as_ref().is_some_and(|health| lacks_only_space(message, &health.peers)) {
-        tracing::warn!(target: "cluster", "{NO_SPACE}: {message}");
+        tracing::warn!(target: "cluster", "a write has failed for lack of space: {message}");
         *message = no_space_message(health.as_ref());
     }
 }
@@ -153,6 +174,19 @@ mod tests {
         for other in [peer(95, 1), peer(10, 3), HealthPeer { drained: true, ..peer(0, 0) }] {
             assert_eq!(remedy(&[peer(100, 3), other]), Some(SpaceRemedy::Grow));
         }
+    }
+
+    #[test]
+    fn one_full_peer_is_not_a_full_cluster() {
+        let message = |peers| no_space_message(Some(&HealthSummary { peers, ..HealthSummary::default() }));
+        let one_full = message(vec![peer(0, 1), HealthPeer { name: "b".into(), ..peer(100, 1) }]);
+        assert!(
+            one_full.starts_with("a peer has no space left: \"b\"") && is_no_space(&one_full),
+            "{one_full}"
+        );
+        assert!(message(vec![peer(95, 1), peer(100, 1)]).starts_with(NO_SPACE));
+        assert!(message(vec![peer(50, 1)]).starts_with(NO_SPACE));
+        assert!(no_space_message(None).starts_with(NO_SPACE_ON_PEER));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use cluster_compat::api::{ClusterApi, is_no_space, no_space_message};
+use cluster_compat::api::{ClusterApi, SpaceRemedy, is_no_space};
 use cluster_compat::client::RestClient;
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
@@ -409,7 +409,9 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
             format!("the IPFS daemon does not respond. Start it; {next}. To retry now, run recover {cid}")
         }
         // The health summary has no advice for a peer that has room, but too little for this pin.
-        _ if is_no_space(&peer.error) => format!("{} Afterwards, run recover {cid}", no_space_message(None)),
+        _ if is_no_space(&peer.error) => {
+            format!("it has no space left. {} Afterwards, run recover {cid}", SpaceRemedy::Grow.advice())
+        }
         _ if mentions(&["queue is full"]) => {
             format!("its pin queue is full; wait, or raise max_pin_queue_size; {next}")
         }
