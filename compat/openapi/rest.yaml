@@ -921,7 +921,8 @@ paths:
       summary: Adds a version to a name
       description: >-
         Needs the scope `write`, or a token for this name. An upload has the parameters of `/add` and one root. A pin name, an
-        expiry and shards are refused. The version is pending until it has its minimum of replicas.
+        expiry and shards are refused. The version is pending until it has its minimum of replicas. Unlike
+        `ipfs-cluster-ctl publish`, this route does not check for an empty build or an unusable `_redirects`.
       parameters:
         - { name: keep, in: query, description: "Versions to keep. By default as many as before, or 5", schema: { type: integer, minimum: 1, maximum: 100 } }
         - { name: cid, in: query, description: The content to publish in place of an upload, schema: { type: string } }
