@@ -64,7 +64,7 @@ pub use self::in_process::{InProcessBody, InProcessDaemon};
 pub use self::local::LocalContent;
 use self::local::LookupBreaker;
 pub use self::lower::UNOBSERVED;
-pub use self::pin::Progress;
+pub use self::pin::{PIN_UNCONFIRMED, Progress};
 use self::request::{Daemon, Limit};
 use self::temp_pin::TempPins;
 pub use self::temp_pin::{AwaitedPins, DueTempPin, TempPinGuard, temp_pin_rows};

@@ -10,6 +10,7 @@ use cluster_compat::rpc::{MAX_PIN_NAME_BYTES, NOT_PINNED};
 use cluster_compat::types::{Cid, Pin, PinMode};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt};
+use serde::de::IgnoredAny;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
@@ -22,11 +23,17 @@ use super::{Cause, Client, Error, LocalContent};
 /// Maximum number of a pin's origins that the daemon is asked to connect to.
 const MAX_ORIGINS: usize = 10;
 
+/// The error message if a response ends without the list of pins. Kubo reports a late failure only in a trailer, which
+/// a reverse proxy may drop.
+pub const PIN_UNCONFIRMED: &str =
+    "the response ended before the daemon confirmed the pin; see the daemon's log";
+
 json::object! {
     /// One line of a `pin/add` response.
     ProgressLine {
         progress: i64 = "Progress",
         bytes: u64 = "Bytes",
+        pins: Option<IgnoredAny> = "Pins",
         message: Text<'a> = "Message",
     }
 }
@@ -186,7 +193,7 @@ impl Client {
         let first = StallTimer { period: first_timeout, ..stall };
         let mut reply = self.inner.daemon.post(path, None, Outgoing::Empty, first.limit(first.start)).await?;
         let mut documents = Documents::default();
-        let mut highest = 0;
+        let (mut highest, mut is_confirmed) = (0, false);
         while let Some(chunk) = reply.chunk().await? {
             let mut has_progress = false;
             let mut failure = None;
@@ -196,6 +203,7 @@ impl Client {
                         failure = Some(line.message.0.into_owned());
                         break;
                     }
+                    is_confirmed |= line.pins.is_some();
                     if line.progress > highest {
                         highest = line.progress;
                         progress.n_blocks.store(highest.unsigned_abs(), Ordering::Relaxed);
@@ -216,7 +224,8 @@ impl Client {
                 reply.limit = stall.limit(Instant::now());
             }
         }
-        documents.finish().map_err(Error::Reply)
+        documents.finish().map_err(Error::Reply)?;
+        if is_confirmed { Ok(()) } else { Err(reply.failure(PIN_UNCONFIRMED.to_owned())) }
     }
 
     /// Unpins `cid` in the daemon. Idempotent: succeeds if the CID is not pinned.

@@ -97,7 +97,9 @@ async fn pin_add_responses_map_to_results() {
             None,
         ),
         (Rule::stream("pin/add", &["{\"Progress\":1}{\"Pins\":[]}"], None), None),
-        (Rule::reply("pin/add", "200 OK", ""), None),
+        (Rule::reply("pin/add", "200 OK", ""), Some(daemon(200, crate::PIN_UNCONFIRMED))),
+        // A reverse proxy has dropped the trailer with the error.
+        (Rule::stream("pin/add", &["{\"Progress\":1}\n"], None), Some(daemon(200, crate::PIN_UNCONFIRMED))),
         (Rule::stream("pin/add", &["{\"Progress\":1}\n"], Some("boom late")), Some(daemon(200, "boom late"))),
         (
             Rule::stream(
@@ -176,7 +178,7 @@ async fn pin_with_progress_outlasts_pin_timeout() {
     for n in 1..=30 {
         parts.extend([Part::Pause(stall / 12), chunk(&format!("{{\"Progress\":{n}}}\n"))]);
     }
-    parts.push(Part::Bytes(b"0\r\n\r\n".to_vec()));
+    parts.extend([chunk("{\"Pins\":[\"x\"]}\n"), Part::Bytes(b"0\r\n\r\n".to_vec())]);
     kubo.set_rules(vec![Rule::new("pin/add", parts)]);
     let start = Instant::now();
     client.pin(&pin(ALPHA, -1)).await.unwrap();
@@ -187,7 +189,12 @@ async fn pin_with_progress_outlasts_pin_timeout() {
 async fn zero_pin_timeout_disables_stall_detection() {
     let (kubo, client) = fake_with(|options| options.pin_timeout = Duration::ZERO).await;
     let end = Part::Bytes(b"0\r\n\r\n".to_vec());
-    let parts = vec![Part::Bytes(HEAD.to_vec()), Part::Pause(Duration::from_millis(50)), end];
+    let parts = vec![
+        Part::Bytes(HEAD.to_vec()),
+        Part::Pause(Duration::from_millis(50)),
+        chunk("{\"Pins\":[\"x\"]}\n"),
+        end,
+    ];
     kubo.set_rules(vec![Rule::new("pin/add", parts)]);
     client.pin(&pin(ALPHA, -1)).await.unwrap();
 }

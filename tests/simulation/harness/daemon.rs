@@ -324,7 +324,7 @@ impl InProcessDaemon for Api {
             },
             ("pin/add" | "dag/stat" | "block/stat", daemon) if daemon.is_lying => {
                 daemon.repo.pins.extend((name == "pin/add").then(|| (dag.into(), has("recursive=true"))));
-                body(200, "{}".into())
+                body(200, json!({ "Pins": [dag] }).to_string())
             }
             ("block/get", _) => match root_block {
                 Some(block) => Ok((200, stream::iter([Ok(block)]).boxed())),
@@ -401,7 +401,8 @@ impl Download {
                     daemon.repo.pins.insert(Arc::clone(&download.dag), download.is_recursive)
                 });
             }
-            let line = Bytes::from(format!("{{\"Progress\":{n}}}\n"));
+            let pins = is_last.then(|| [download.dag.to_string()]);
+            let line = Bytes::from(format!("{}\n", json!({ "Progress": n, "Pins": pins })));
             Some((Ok(line), ((!is_last).then_some(download), n + 1)))
         });
         lines.boxed()

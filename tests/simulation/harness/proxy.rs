@@ -65,7 +65,7 @@ impl Proxy {
             _ => return self.daemon.run(&command).await,
         };
         match done {
-            Ok(()) => body(200, "{}".into()),
+            Ok(()) => body(200, json!({ "Pins": [cids[0].to_string()] }).to_string()),
             Err(cause) if cause.status() == 404 => error(PIN_NOT_FOUND),
             Err(cause) => error(&cause.message),
         }

@@ -17,6 +17,7 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream}
 use kubo::IpfsPinStatus;
 use net::rpc::Call;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use state::consensus::operation;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -64,6 +65,7 @@ struct ProgressLine {
     progress: u64,
     #[serde(default)]
     bytes: u64,
+    pins: Option<IgnoredAny>,
 }
 
 impl PinFetcher {
@@ -175,12 +177,17 @@ impl PinFetcher {
             self.daemons.prepare_read();
             let output = self.ipfs.run(&format!("{command}&offline={is_offline}")).await?;
             let mut lines = documents::<ProgressLine>(output.body.map_err(daemon_error).boxed());
+            let mut is_confirmed = false;
             while let Some(line) =
                 lines.try_next().await.map_err(|cause| kubo::Error::Reply(cause.message))?
             {
+                is_confirmed |= line.pins.is_some();
                 if line.progress > 0 {
                     let _ = progress.try_send(FetchProgress { n_blocks: line.progress, n_bytes: line.bytes });
                 }
+            }
+            if !is_confirmed {
+                return Err(kubo::Error::Reply(kubo::PIN_UNCONFIRMED.to_owned()));
             }
         }
         // The proxy of a lower cluster may accept a pin before it has the content. That of a Go cluster never tells.
