@@ -82,12 +82,17 @@ pub(super) async fn read(
     let first = pager.first_page().await?;
     let mut total = first.count;
     pager.progress.start("Listed", total);
-    pager.later_pages(first).await?;
-    if pager.seen.len() < total {
+    let has_gap = pager.later_pages(first).await?;
+    let mut n_listed = pager.seen.len();
+    if n_listed < total {
         // The count is read again, because pins may have been removed meanwhile.
-        total = total.min(pager.list_at_once(&[]).await?);
+        let (count, is_complete) = pager.list_at_once(&[]).await?;
+        // Pins that were added or removed meanwhile must not make up for those that paging could not reach.
+        if is_complete || !has_gap {
+            (n_listed, total) = (pager.seen.len(), total.min(count));
+        }
     }
-    match pager.seen.len() {
+    match n_listed {
         n if n < total => Err(format!(
             "the service counts {total} pins, but its pages have only {n}; export the list from the service, and \
              import that file"
@@ -108,40 +113,47 @@ impl Pager<'_, '_, '_> {
         }
     }
 
-    async fn later_pages(&mut self, mut page: Extent) -> Result<(), String> {
+    /// Lists the pages after `page`. Returns whether they may have skipped pins.
+    async fn later_pages(&mut self, mut page: Extent) -> Result<bool, String> {
+        let mut has_gap = false;
         while let Some(oldest) = page.oldest {
             let earlier = oldest.add(Duration(-page.tick.0));
             let mut next = self.fetch(ALL_STATUSES, self.limit, &[("before", oldest)]).await?;
             if next.count != page.count.saturating_sub(page.n_results) {
-                self.list_at_once(&[("after", earlier), ("before", oldest.add(page.tick))]).await?;
+                let tied = [("after", earlier), ("before", oldest.add(page.tick))];
+                let (_, is_complete) = self.list_at_once(&tied).await?;
+                has_gap |= !is_complete;
             }
             // In some services `before` includes the time itself.
             if next.oldest >= Some(oldest) {
                 next = self.fetch(ALL_STATUSES, self.limit, &[("before", earlier)]).await?;
             }
             if next.oldest >= Some(oldest) {
-                break;
+                return Ok(true);
             }
             page = next;
         }
-        Ok(())
+        Ok(has_gap)
     }
 
-    /// Lists as many of the pins within `times` as the service returns without paging. Returns their count.
-    async fn list_at_once(&mut self, times: &[(&str, Time)]) -> Result<usize, String> {
+    /// Lists as many of the pins within `times` as the service returns without paging. Returns their count, and
+    /// whether it has returned all of them.
+    async fn list_at_once(&mut self, times: &[(&str, Time)]) -> Result<(usize, bool), String> {
         let page = self.fetch(ALL_STATUSES, self.limit, times).await?;
         if page.n_results >= page.count {
-            return Ok(page.count);
+            return Ok((page.count, true));
         }
         match self.fetch(ALL_STATUSES, page.count.saturating_add(self.limit), times).await {
-            Ok(all) if all.n_results >= all.count => return Ok(all.count),
+            Ok(all) if all.n_results >= all.count => return Ok((all.count, true)),
             Err(error) if !error.is_refusal() => return Err(error.into()),
             _ => {}
         }
+        let mut is_complete = true;
         for status in ALL_STATUSES.split(',') {
-            self.fetch(status, self.limit, times).await?;
+            let part = self.fetch(status, self.limit, times).await?;
+            is_complete &= part.n_results >= part.count;
         }
-        Ok(page.count)
+        Ok((page.count, is_complete))
     }
 
     /// Requests one page and adds its pins to the listing.

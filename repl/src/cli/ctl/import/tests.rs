@@ -114,6 +114,35 @@ async fn pins_that_paging_cannot_reach_are_an_error() {
 }
 
 #[tokio::test]
+async fn changes_at_the_source_do_not_hide_unreachable_pins() {
+    // Pins 0 to 10 have the same time and do not fit into one page. The five newest change after the first request.
+    for later in [0..11_usize, 0..21] {
+        let mut pins = 0..16_usize;
+        let url = source(move |query, _| {
+            let created = |n: usize| Time::from_unix(1_700_000_000 + n.max(10) as i64, 0);
+            let time = |name| Time::parse_rfc3339(query.get(name)).ok();
+            let (before, after) = (time("before"), time("after"));
+            let matches = |n: &usize| {
+                query.get("status").contains("pinned")
+                    && before.is_none_or(|at| created(*n) < at)
+                    && after.is_none_or(|at| created(*n) > at)
+            };
+            let found: Vec<usize> =
+                std::mem::replace(&mut pins, later.clone()).rev().filter(matches).collect();
+            let result =
+                |n: &usize| json!({"created": created(*n).to_string(), "pin": {"cid": cid(*n).to_string()}});
+            let results: Vec<Value> = found.iter().take(10).map(result).collect();
+            ("200 OK", json!({"count": found.len(), "results": results}).to_string())
+        });
+        let remote = Remote::new(&url.await, String::new()).unwrap();
+        let (mut listing, mut printed) = (Listing::default(), Vec::new());
+        let mut output = Output::new(false, &mut printed);
+        let result = super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await;
+        assert!(result.unwrap_err().starts_with("the service counts 16 pins, but its pages have only 15"));
+    }
+}
+
+#[tokio::test]
 async fn service_is_copied_after_its_rate_limit_and_the_token_stays_secret() {
     let delegate = format!("/ip4/127.0.0.1/tcp/1/p2p/{PEER}");
     let meta = json!({"app": "a&b", "size": 5, "pinned-for:mfs/x/1": "old", "pinned-review": "expiry"});
