@@ -6,14 +6,14 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use tracing::debug;
 
 use super::error::Failure;
-use super::lookup::Lookup;
+use super::lookup::{Lookup, visible};
 use super::types::{Pin, PinStatus};
 use super::{Answer, Call, Shared, convert, delegates};
 use crate::api::{self, ErrorKind, Requester};
 use crate::go::query::lossy;
 use crate::http::conn::{Request, body_error};
 use crate::http::respond::{self, Response};
-use crate::types::{self, Cid, PinType, parse_cid};
+use crate::types::{self, Cid, PinType, larger_factors, later_expiry, parse_cid};
 
 /// Maximum size of a pin request body, which holds only metadata and a few addresses.
 const MAX_BODY_BYTES: usize = 1 << 20;
@@ -30,7 +30,8 @@ pub(super) async fn add(call: Call) -> Answer {
 }
 
 /// Handles `POST /pins/{requestID}`. The new pin has the metadata and origins of the request, and inherits the old
-/// pin's replication factors and expiry time. If the CID is unchanged, the pin is overwritten in place.
+/// pin's replication factors and expiry time, unless the client already has a stronger claim on the new CID. If the CID
+/// is unchanged, the pin is overwritten in place.
 pub(super) async fn replace(call: Call) -> Answer {
     let id = call.params.get("requestID").to_owned();
     let (cid, wanted) = match body(call.request).await? {
@@ -54,6 +55,15 @@ pub(super) async fn replace(call: Call) -> Answer {
     }
     if !matches!(replaced.pin_type, PinType::Data | PinType::Meta) {
         return Err(api::Error::internal("this pin type cannot be updated").into());
+    }
+    // A token with the scope `own` reads its claim as a pin without marks.
+    let is_own = |pin: &types::Pin| {
+        !pin.options.has_marks() || pin.claims().iter().any(|claim| claim.party == call.lookup.party)
+    };
+    if let Some(existing) = visible(api.allocation_for_write(cid).await)?.filter(is_own) {
+        let own = call.lookup.shown(existing).options;
+        wanted.options.set_factors(larger_factors(wanted.options.factors(), own.factors()));
+        wanted.options.expire_at = later_expiry(wanted.options.expire_at, own.expire_at);
     }
     if wanted.options.name.is_empty() {
         wanted.options.name = replaced.options.name;

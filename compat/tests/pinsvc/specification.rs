@@ -62,6 +62,21 @@ async fn replacement_drops_meta_and_origins_and_keeps_replication() {
 }
 
 #[tokio::test]
+async fn replacement_does_not_weaken_an_existing_pin() {
+    let server = Served::pinsvc(&HttpApi::pinsvc()).await;
+    let mut old = pin(parse_cid(CID).unwrap(), "temporary", Time::from_unix(1, 0));
+    old.options.set_factors((1, 1));
+    old.options.expire_at = Time::from_unix(4_000_000_000, 0);
+    let mut existing = pin(parse_cid(OTHER).unwrap(), "permanent", Time::from_unix(1, 0));
+    existing.options.set_factors((2, 3));
+    server.fake.insert_pin(old);
+    server.fake.insert_pin(existing);
+    json_of(&server, "POST", &format!("/pins/{CID}"), Some(json!({"cid": OTHER}))).await;
+    let pins = server.fake.pins();
+    assert_eq!((pins.len(), pins[0].options.factors(), pins[0].options.expire_at), (1, (2, 3), Time::ZERO));
+}
+
+#[tokio::test]
 async fn local_daemon_is_the_delegate_if_no_address_is_announced() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let expected = json!([format!("/ip4/127.0.0.1/tcp/4001/p2p/{IPFS}")]);
