@@ -84,7 +84,7 @@ async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Fa
         Ok::<_, Failure>(found.and_then(|found| entry(cid, found, &options.filters, options.before)))
     });
     let mut statuses = statuses.buffered(MAX_CONCURRENT);
-    let (mut results, mut failures) = (Vec::new(), Vec::new());
+    let (mut results, mut failures) = (Vec::<PinStatus>::new(), Vec::new());
     while let Some(item) = statuses.next().await {
         match item {
             Ok(status) => results.extend(status),
@@ -92,6 +92,8 @@ async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Fa
         }
     }
     let page_size = usize::try_from(options.limit).unwrap_or(usize::MAX);
+    results.sort_by_key(|status| Reverse((status.created, status.request_id)));
+    results.dedup_by_key(|status| status.request_id);
     let count = (results.len() + failures.len()) as u64;
     // A request with `limit=0` wants only the count, so failed lookups do not fail it.
     if page_size > 0
@@ -99,7 +101,6 @@ async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Fa
     {
         return Err(failure);
     }
-    results.sort_by_key(|status| Reverse((status.created, status.request_id)));
     results.truncate(page_size);
     Ok(PinList { count, results })
 }

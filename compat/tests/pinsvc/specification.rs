@@ -77,6 +77,14 @@ async fn replacement_does_not_weaken_an_existing_pin() {
 }
 
 #[tokio::test]
+async fn repeated_cid_is_listed_once() {
+    let server = Served::pinsvc(&HttpApi::pinsvc()).await;
+    server.fake.insert_pin(pin(parse_cid(CID).unwrap(), "", Time::from_unix(1, 0)));
+    let (count, results) = page(&server, &format!("cid={CID},{CID}")).await;
+    assert_eq!((count, results.len()), (1, 1));
+}
+
+#[tokio::test]
 async fn local_daemon_is_the_delegate_if_no_address_is_announced() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let expected = json!([format!("/ip4/127.0.0.1/tcp/4001/p2p/{IPFS}")]);
