@@ -1,6 +1,10 @@
 //! Tests the gateway with content other than plain files: IPLD documents, IPNS records, archives, ranges and corrupt
 //! blocks.
 
+use std::fs;
+use std::io::{Seek as _, SeekFrom, Write as _};
+use std::path::Path;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use reqwest::Method;
@@ -192,4 +196,34 @@ async fn corrupt_block_does_not_crash_or_hang_the_gateway() {
     }
     assert_eq!(node.get("/ipfs/bafkqabtimvwgy3yk", &[]).await.text().await.unwrap(), "hello\n");
     within("the end", node.stop()).await;
+}
+
+/// Changes the first byte of `block` in the pack files below `dir`, and returns the number of changed files.
+fn corrupt_in_packs(dir: &Path, block: &[u8]) -> usize {
+    let mut n_changed = 0;
+    for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            n_changed += corrupt_in_packs(&path, block);
+        } else if path.extension().is_some_and(|extension| extension == "pack")
+            && let Some(at) = fs::read(&path).unwrap().windows(block.len()).position(|bytes| bytes == block)
+        {
+            let mut file = fs::OpenOptions::new().write(true).open(&path).unwrap();
+            file.seek(SeekFrom::Start(at as u64)).unwrap();
+            file.write_all(&[!block[0]]).unwrap();
+            n_changed += 1;
+        }
+    }
+    n_changed
+}
+
+/// A peer vouches for its replica of a direct pin if an offline `block/stat` succeeds.
+#[tokio::test(flavor = "multi_thread")]
+async fn block_stat_notices_a_corrupt_block() {
+    let node = LocalNode::start().await;
+    let block = b"the only block of a direct pin".repeat(30);
+    let rows = node.rpc.send("block/put", &[("cid-codec", "raw")], vec![block.clone()]).await;
+    let args = [("arg", rows[0]["Key"].as_str().unwrap()), ("offline", "true")];
+    assert_eq!(corrupt_in_packs(node.dir.path(), &block), 1);
+    assert!(node.rpc.call_raw("block/stat", &args).await.is_err());
+    node.stop().await;
 }

@@ -47,13 +47,14 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     Ok(Reply::Bytes("application/vnd.ipld.raw", length, stream::iter([Ok(block)]).boxed()))
 }
 
-/// Handles the `block/stat` endpoint.
+/// Handles the `block/stat` endpoint. Like Kubo, it reads the block, so a corrupt one is noticed. The cluster verifies
+/// direct pins with it.
 pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let cid = root_of(&source, &arg).await?;
-    let size = source.size(cid).await?;
+    let size = source.block(cid).await?.len() as u64;
     Ok(Reply::one(&Stat { key: encoder.text(&cid), size }))
 }
 
