@@ -4,7 +4,7 @@
 //! is in use while its [`TempPinGuard`] is alive. After that it is checked periodically, and removed once nothing
 //! depends on its blocks.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -269,6 +269,16 @@ impl Client {
     /// Returns whether `cid` is the root of a temporary pin.
     pub fn is_temp_pin(&self, cid: &Cid) -> bool {
         self.inner.temp_pins.lock().contains_key(cid)
+    }
+
+    /// Returns whether a temporary pin protects the content of the cluster pin `cid`.
+    pub fn is_awaited(&self, cid: &Cid) -> bool {
+        self.inner.temp_pins.lock().values().any(|temp_pin| temp_pin.pins.contains(cid))
+    }
+
+    /// Returns the CIDs that temporary pins wait for.
+    pub fn awaited_pins(&self) -> HashSet<Cid> {
+        self.inner.temp_pins.lock().values().flat_map(|temp_pin| temp_pin.pins.iter().copied()).collect()
     }
 
     /// Records that the content of `pin` is replicated, so that temporary pins stop waiting for it.

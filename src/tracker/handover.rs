@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster_compat::types::{Cid, PeerId, Pin, Retention};
+use cluster_compat::types::{Cid, PeerId, Pin, Retention, TrackerStatus};
 use tokio::time::Instant;
 
 use super::{Shared, Tracker};
@@ -120,10 +120,18 @@ impl Tracker {
         self.shared.lock().retained.get(cid)
     }
 
-    /// Returns how many local replicas await removal until other peers confirm that they have the content. Counts at
-    /// most 100,000.
+    /// Returns how many local replicas await removal until other peers confirm that they have the content. This
+    /// includes uploaded content that only a temporary pin holds, such as a shard. Of the others, at most 100,000 count.
     pub fn n_retained(&self) -> u64 {
-        self.shared.lock().retained.by_cid.len() as u64
+        let shared = &self.shared;
+        let mut uploaded = shared.ipfs.awaited_pins();
+        uploaded.retain(|cid| {
+            let pin = shared.pinset.get(cid).ok().flatten();
+            pin.and_then(|pin| shared.status_by_pin(&pin)) == Some(TrackerStatus::REMOTE)
+        });
+        let state = shared.lock();
+        uploaded.retain(|cid| !state.retained.by_cid.contains_key(cid));
+        (state.retained.by_cid.len() + uploaded.len()) as u64
     }
 }
 

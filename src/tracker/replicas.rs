@@ -263,8 +263,11 @@ impl Shared {
             }
             pin => {
                 let status = pin.and_then(|pin| self.status_by_pin(&pin)).unwrap_or(TrackerStatus::UNPINNED);
-                let question = if is_idle { Question::None } else { Question::Retained };
-                (question, Evidence::new(Replica::Unallocated, status))
+                // The daemon does not list uploaded content that only a temporary pin holds, such as a shard.
+                let is_uploaded = status == TrackerStatus::REMOTE && self.ipfs.is_awaited(&cid);
+                let replica = if is_uploaded { Replica::Retained } else { Replica::Unallocated };
+                let question = if is_idle || is_uploaded { Question::None } else { Question::Retained };
+                (question, Evidence::new(replica, status))
             }
         };
         // A pin that the daemon is dropping or that is damaged must not be confirmed, although the daemon may list it.

@@ -86,6 +86,21 @@ async fn local_content_of_a_remote_pin_is_pinned_once_without_a_download() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn peer_that_has_the_only_replica_of_an_uploaded_shard_is_not_safe_to_stop() {
+    let members = start_connected(2).await;
+    refuse_pins(&members.daemons[1]);
+    let query = format!("shard-size=6000&local=true&{}", on(&members, &[1]));
+    let events = crate::sharded::add(&members.peers[0], &query, "big", 12_000).await;
+    let shard = events.iter().find(|event| event["name"] == "shard-0").unwrap()["cid"].as_str().unwrap();
+
+    let target = format!("/peers/{}/safe-to-stop", members.ids[0]);
+    for peer in &members.peers {
+        let is_at_risk = async || peer.rest("GET", &target).await.text().contains(shard);
+        eventually("the shard is at risk", is_at_risk).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replica_on_an_untrusted_peer_counts_only_if_configured() {
     let mut members = init(2, true).await;
     members.exchange_addresses();
