@@ -125,3 +125,22 @@ fn peer_that_only_retains_the_content_is_not_safe_to_stop() {
         assert!(sim.peer(1).safe_to_stop("nobody".into()).next().await.unwrap().is_err());
     });
 }
+
+#[test]
+fn restored_pin_is_kept_on_a_drained_peer_until_another_has_it() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let contents = sim.store(1, 0..1, on(&[1])).await;
+        sim.peer(0).unpin(contents[0].cid).await.unwrap();
+        sim.until("the daemon unpins", mins(1), async || sim.ipfs.holders(&contents[0]).is_empty()).await;
+        sim.drain(0, 1).await.unwrap();
+        sim.ipfs.set_block_time(0, secs(100));
+
+        sim.peer(0).restore_pin(contents[0].cid).await.unwrap();
+        sleep(secs(30)).await;
+        sim.ipfs.collect_garbage(1);
+        assert_eq!(sim.ipfs.holders(&contents[0]), [1]);
+        assert_eq!(sim.at_risk(0, 1).await.unwrap().len(), 1);
+        sim.until_on(&contents, &[0], mins(20)).await;
+    });
+}

@@ -112,6 +112,11 @@ impl PinWriter {
             let (read, mut pin, action) = self.plan(&request).await?;
             let existing = read.as_ref().map(|read| &read.pin);
             self.allocate(&mut pin, existing, action).await?;
+            if let (Change::Restore(removed), None, Action::Allocate { .. }) =
+                (&request.change, existing, action)
+            {
+                self.keep_former_holders(&mut pin, removed);
+            }
             if let Some(guard) = &mut guard {
                 self.protector.protect(&pin, request.source, guard).await?;
             }
@@ -235,6 +240,18 @@ impl PinWriter {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Appends the members that had a removed pin to its new allocations, even if they are drained or full. They may have
+    /// the only replica, which must not stay garbage. The placement controller removes them once the others have it.
+    fn keep_former_holders(&self, pin: &mut Pin, removed: &Pin) {
+        let members = self.placement.membership().members();
+        let peers = pin.allocations.get_or_insert_default();
+        for peer in removed.allocations.iter().flatten() {
+            if members.contains(peer) && !peers.contains(peer) {
+                peers.push(*peer);
+            }
+        }
     }
 
     /// Writes or removes the pin. Returns `false` if it has changed since it was read.
