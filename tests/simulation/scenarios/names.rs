@@ -209,6 +209,24 @@ fn undo_restores_a_removed_name_and_gives_a_released_version_to_the_users() {
 }
 
 #[test]
+fn undo_of_a_removed_name_does_not_serve_an_older_version_first() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        for n in 0..2 {
+            switch(&sim, "docs", n).await;
+        }
+        sim.peer(0).remove("docs", None).await.unwrap();
+        sleep(secs(5)).await;
+        for n in 0..2 {
+            sim.peer(0).restore_pin(cid(n)).await.unwrap();
+            sleep(secs(1) / 4).await;
+        }
+        sleep(mins(1)).await;
+        assert_eq!(states(&sim, "docs").await, [(2, VersionState::Current), (1, VersionState::Superseded)]);
+    });
+}
+
+#[test]
 fn undo_restores_a_version_whose_content_another_name_has_kept() {
     simulate(0, async {
         let sim = Sim::started(2).await;

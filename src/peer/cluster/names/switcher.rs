@@ -3,6 +3,7 @@
 //! Both steps follow from the pinset and can be repeated, so any member takes them. The peer that received a request
 //! acts first, and the others follow in the order of their distance to the CID.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,14 +130,37 @@ impl Switcher {
         let Some(version) = versions.iter().find(|version| key_of(version).as_ref() == Some(key)) else {
             return Ok(());
         };
-        let NameVersion { name, version: number, cid, .. } = version;
         if *is_release {
+            let NameVersion { name, version: number, cid, .. } = version;
             info!(target: "cluster", "releasing version {number} of {name}, which is {cid}");
-            self.publisher.release(version, "").await
-        } else {
-            info!(target: "cluster", "switching {name} to version {number}, which is {cid}");
-            self.publisher.change(Request::new(*cid, party.clone(), Change::Activate)).await
+            return self.publisher.release(version, "").await;
         }
+        let later = self.latest_replicated_after(version, &versions).await?;
+        let (version, party) = later.unwrap_or_else(|| (version, party.clone()));
+        let NameVersion { name, version: number, cid, .. } = version;
+        info!(target: "cluster", "switching {name} to version {number}, which is {cid}");
+        self.publisher.change(Request::new(*cid, party, Change::Activate)).await
+    }
+
+    /// Returns the last version that was requested after `version` and has its replicas, with the party to activate.
+    /// A restore makes all versions of a name pending at once, and the older ones must not be served on the way.
+    async fn latest_replicated_after<'a>(
+        &self,
+        version: &NameVersion,
+        versions: &'a [NameVersion],
+    ) -> Result<Option<(&'a NameVersion, Party)>> {
+        let own = version.awaited().map_or(0, |claim| claim.stamp);
+        let mut later: Vec<(&NameVersion, &VersionClaim)> = versions
+            .iter()
+            .filter_map(|other| Some((other, other.awaited().filter(|claim| claim.stamp > own)?)))
+            .collect();
+        later.sort_unstable_by_key(|(_, claim)| Reverse(claim.stamp));
+        for (other, claim) in later {
+            if self.is_replicated(other).await? {
+                return Ok(Some((other, claim.party(&other.cid))));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns whether a version has its own minimum of replicas.
