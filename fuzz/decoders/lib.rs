@@ -71,6 +71,7 @@ const LISTED_CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 fn cid_scan(data: &[u8]) {
     let text = format!("{} {LISTED_CID}", String::from_utf8_lossy(data));
     assert!(scan::tokens(&text).all(|token| text[token.before.len()..].starts_with(token.text)));
+    assert!(scan::ipns_names(&text).all(|name| !name.is_empty() && text.contains(name)));
     assert_eq!(scan::cids(&text).last().map(|cid| cid.to_string()).as_deref(), Some(LISTED_CID));
 }
 

@@ -1,6 +1,5 @@
 //! The sources of an `add` upload: local files, directories and symbolic links, standard input, and URLs.
 
-use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::Metadata;
 use std::io;
@@ -18,6 +17,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use tokio::fs::File;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
+
+use super::name_clash::{self, NamedOrigin};
 
 /// The argument that selects standard input, provided that no file has this name.
 const STDIN: &str = "-";
@@ -144,34 +145,21 @@ impl Files {
         Ok(Self { options, pending, stdin, current: Content::None, progress: None, tally: Arc::default() })
     }
 
-    /// Fails if different arguments have the same name, because the peer would keep only the last of them.
+    /// Fails if different files would get the same name, because the peer would keep only the last of them.
     pub(super) fn check_names(&self) -> Result<(), String> {
-        let mut seen: HashMap<Vec<u8>, OsString> = HashMap::new();
+        let mut entries: Vec<NamedOrigin> = Vec::new();
         for source in self.pending.iter().rev() {
-            let entries: Vec<(Vec<u8>, OsString)> = match source {
+            match source {
                 // The entries of a directory without a name, such as `..`, stand beside the other arguments.
                 Source::Local { path, .. } if path.file_name().is_none() => {
-                    let names = list(path, self.options.hidden)
-                        .map_err(|error| format!("open {}: {}", path.display(), error_text(&error)))?;
-                    let entry =
-                        |name: OsString| (name.as_bytes().to_vec(), clean(&path.join(name)).into_os_string());
-                    names.into_iter().map(entry).collect()
+                    entries.extend(name_clash::entries_of(path, self.options.hidden)?);
                 }
-                Source::Local { path, name } => vec![(name.clone(), path.into())],
-                Source::Web { url, name } => vec![(name.clone(), url.into())],
-                Source::Stdin { name } => vec![(name.clone(), STDIN.into())],
-            };
-            for (name, origin) in entries {
-                if let Some(first) = seen.get(&name).filter(|first| **first != origin) {
-                    return Err(format!(
-                        "{first:?} and {origin:?} would both be stored as {:?}; upload them separately, or upload a directory that contains both",
-                        String::from_utf8_lossy(&name)
-                    ));
-                }
-                seen.insert(name, origin);
+                Source::Local { path, name } => entries.push((name.clone(), path.into())),
+                Source::Web { url, name } => entries.push((name.clone(), url.into())),
+                Source::Stdin { name } => entries.push((name.clone(), STDIN.into())),
             }
         }
-        Ok(())
+        name_clash::check(entries, self.options.hidden)
     }
 
     /// Returns a warning for each argument that is a symbolic link. Fails for a link that stands for an open file, such
@@ -370,7 +358,7 @@ fn file_metadata(path: &Path) -> Result<Metadata, String> {
 }
 
 /// Returns the entry names of a directory, including dot files only if `hidden` is set.
-fn list(directory: &Path, hidden: bool) -> io::Result<Vec<OsString>> {
+pub(super) fn list(directory: &Path, hidden: bool) -> io::Result<Vec<OsString>> {
     let names = std::fs::read_dir(directory)?.map(|entry| entry.map(|entry| entry.file_name()));
     let is_wanted = |name: &OsString| hidden || !is_hidden(name);
     names.filter(|name| name.as_ref().map_or(true, is_wanted)).collect()
@@ -381,7 +369,7 @@ fn is_hidden(name: &OsStr) -> bool {
 }
 
 /// Normalizes a path lexically, like Go's `filepath.Clean`.
-fn clean(path: &Path) -> PathBuf {
+pub(super) fn clean(path: &Path) -> PathBuf {
     let mut out = PathBuf::new();
     for part in path.components() {
         match part {
@@ -541,6 +529,15 @@ mod tests {
             assert!(error.contains(&one) && error.contains(other), "{error}");
         }
         assert_eq!(files_of(&[one.as_str(), one.as_str()]).await.check_names(), Ok(()));
+        // Directories with one name are merged, which is harmless unless their entries clash.
+        let [left, right] = ["1", "2"].map(|name| format!("{}/{name}/d", root.path().display()));
+        for (directory, name) in [(&left, "a"), (&right, "b")] {
+            std::fs::create_dir(directory).unwrap();
+            std::fs::write(format!("{directory}/{name}"), name).unwrap();
+        }
+        assert_eq!(files_of(&[left.as_str(), right.as_str()]).await.check_names(), Ok(()));
+        std::fs::write(format!("{right}/a"), "other").unwrap();
+        assert!(files_of(&[left.as_str(), right.as_str()]).await.check_names().is_err());
         // Tests run in the directory of their package.
         assert!(files_of(&["./", "http://example.org/Cargo.toml"]).await.check_names().is_err());
     }

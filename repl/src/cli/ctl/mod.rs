@@ -33,6 +33,7 @@ pub(crate) mod labels;
 mod maintenance;
 mod mfs;
 mod moves;
+mod name_clash;
 pub(crate) mod names;
 mod orphans;
 pub mod output;
