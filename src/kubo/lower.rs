@@ -3,6 +3,9 @@
 //! That proxy lists its pinset, whether or not any daemon has the content, and it does not know who needs a pin. So a
 //! listed pin counts as pinned only if the proxy's daemon has pinned it and its whole DAG has been read offline. This peer
 //! unpins only what it has recorded as its own.
+//!
+//! Two upper peers can use the same lower cluster, and then share its one pin for each CID. The proxy does not say which
+//! cluster it belongs to, so a peer pins a marker there before others rely on its replicas, and they look for that marker.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -10,7 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, parse_cid};
+use cluster_compat::types::{Cid, PeerId, Pin, parse_cid};
+use ipld::names::IDENTITY;
+use multihash::Multihash;
 use parking_lot::Mutex;
 use store::{Kv, KvWrite, Table, kv, meta};
 use tokio::time::Instant;
@@ -29,6 +34,8 @@ pub const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon
 const IDLE_FACTOR: u32 = 10;
 /// Maximum time for which the daemon may read one pin while it lists them.
 const LISTING_TIMEOUT: Duration = Duration::from_hours(24);
+/// Time that a new marker is given to reach the other peers of the lower cluster.
+const MARKER_DELAY: Duration = Duration::from_secs(10);
 
 json::object! {
     /// One line of a `pin/verify` response.
@@ -54,6 +61,8 @@ pub(super) struct GoCluster {
     observed: Mutex<HashSet<u64>>,
     /// The lock is never held across an await.
     daemon_pins: Mutex<Option<DaemonPins>>,
+    /// When this peer last found its marker missing. The lock is never held across an await.
+    unmarked_at: Mutex<Option<Instant>>,
 }
 
 impl std::fmt::Debug for GoCluster {
@@ -88,6 +97,13 @@ impl GoCluster {
 
 fn row_of(cid: &Cid) -> Vec<u8> {
     [meta::LOWER_PIN_PREFIX, &cid.to_bytes()].concat()
+}
+
+/// Returns the marker of an upper peer. The CID contains its own content, so no daemon has to fetch it.
+fn marker_of(peer: &PeerId) -> Result<Cid, Error> {
+    let hash = Multihash::wrap(IDENTITY, format!("upper {peer}").as_bytes())
+        .map_err(|cause| Error::Reply(format!("the marker of the peer {peer}: {cause}")))?;
+    Ok(Cid::new_v1(ipld::RAW, hash))
 }
 
 fn ledger_error(cause: impl std::fmt::Display) -> Error {
@@ -167,6 +183,36 @@ impl Client {
             self.adopt_pins(vec![*cid]).await?;
         }
         Ok(())
+    }
+
+    /// Pins the marker of this peer, `me`, in a lower Go cluster that lacks it. Returns whether other upper peers can tell by
+    /// now if they share this peer's pins, which is always so for other daemons.
+    pub async fn ensure_marker(&self, me: &PeerId) -> Result<bool, Error> {
+        if !self.is_go_cluster() {
+            return Ok(true);
+        }
+        let (marker, go_cluster) = (marker_of(me)?, &self.inner.go_cluster);
+        if self.pin_ls_cid(&marker, -1).await? == IpfsPinStatus::Unpinned {
+            *go_cluster.unmarked_at.lock() = Some(Instant::now());
+            self.inner.daemon.call(&format!("pin/add?arg={marker}"), self.request_limit()).await?;
+            return Ok(false);
+        }
+        let unmarked_at = *go_cluster.unmarked_at.lock();
+        Ok(unmarked_at.is_none_or(|at| at.elapsed() >= MARKER_DELAY))
+    }
+
+    /// Returns whether a pin is allocated to a peer that uses the same lower Go cluster. An unpin would remove its replica.
+    pub async fn is_shared_pin(&self, pin: &Pin) -> Result<bool, Error> {
+        if !self.is_go_cluster() {
+            return Ok(false);
+        }
+        for peer in pin.allocations.as_deref().unwrap_or_default() {
+            let marker = marker_of(peer)?;
+            if self.pin_ls_cid(&marker, -1).await? != IpfsPinStatus::Unpinned {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Records pins of a lower Go cluster as this peer's.

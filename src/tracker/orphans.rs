@@ -19,6 +19,8 @@ use super::{Error, Shared, Tracker};
 
 /// The error for a request to remove a daemon pin that the cluster did not create.
 const NOT_FROM_CLUSTER: &str = "the cluster did not pin it, so it stays: `ipfs pin rm` removes it";
+/// The error for a request to remove a pin of a lower Go cluster that is the replica of another peer.
+const SHARED: &str = "it is allocated to a peer that uses the same lower Go cluster, so it stays";
 
 impl Tracker {
     /// Lists orphans (daemon pins that the pinset does not allocate to this peer). With `wanted.removes`, unpins those
@@ -93,6 +95,13 @@ impl Shared {
         {
             let error = format!("the replica is retained: {}", retention.describe(ToString::to_string));
             return Ok(Orphan { error, ..orphan });
+        }
+        if let Some(pin) = &read {
+            match self.ipfs.is_shared_pin(pin).await {
+                Ok(false) => {}
+                Ok(true) => return Ok(Orphan { error: SHARED.into(), ..orphan }),
+                Err(cause) => return Ok(Orphan { error: cause.to_string(), ..orphan }),
+            }
         }
         let is_unwanted = |_: &_| {
             self.pinset.get(&cid).is_ok_and(|now| now.is_none() || read.is_some() && self.is_remote_pin(&cid))

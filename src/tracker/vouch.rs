@@ -12,6 +12,7 @@ use cluster_compat::types::{Cid, Replica};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
+use tracing::warn;
 
 use super::Tracker;
 
@@ -84,6 +85,14 @@ impl Tracker {
         }
         let checks = &self.shared.checks;
         let is_whole = async {
+            match self.shared.ipfs.ensure_marker(&self.shared.peer).await {
+                Ok(true) => {}
+                Ok(false) => return None,
+                Err(cause) => {
+                    warn!(target: "pintracker", "pinning this peer's marker in the lower cluster: {cause}");
+                    return None;
+                }
+            }
             let mut result = match checks.current(cid) {
                 Some(result) => result,
                 None => {

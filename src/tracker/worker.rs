@@ -201,7 +201,15 @@ impl Worker {
             shared.ipfs.on_unpinned(&pin.cid);
             return Ok(WorkResult::Done);
         }
-        Ok(shared.retention_of(pin).await.map_or(WorkResult::HandedOver, WorkResult::Retained))
+        if let Some(retention) = shared.retention_of(pin).await {
+            return Ok(WorkResult::Retained(retention));
+        }
+        // This comes after the confirmations, because a peer pins its marker before it confirms.
+        if shared.ipfs.is_shared_pin(pin).await? {
+            shared.ipfs.on_unpinned(&pin.cid);
+            return Ok(WorkResult::Done);
+        }
+        Ok(WorkResult::HandedOver)
     }
 
     /// Waits until the job's pin is stalled while another request waits for the GC lock. Kubo holds that lock during a

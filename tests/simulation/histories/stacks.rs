@@ -40,6 +40,33 @@ fn drain_onto_a_go_cluster_waits_for_the_content_and_names_the_override() {
 }
 
 #[test]
+fn drain_between_upper_peers_of_one_go_cluster_keeps_its_pin_until_the_unpin() {
+    simulate(0, async {
+        let mut sim = Sim::new(4);
+        for cluster in [[0, 1], [2, 3]] {
+            cluster.iter().for_each(|at| sim.tell(*at, &cluster));
+        }
+        sim.stack(0, 2, Lower::Go);
+        sim.stack(1, 3, Lower::Go);
+        sim.start_all(&[2, 3]).await;
+        sim.start_all(&[0, 1]).await;
+        let content = Content::new(0);
+        sim.ipfs.put(2, &content);
+        sim.pin(0, &content, on(&[0])).await.unwrap();
+        sleep(secs(30)).await;
+        sim.drain(0, 0).await.unwrap();
+        for _ in 0..120 {
+            sleep(secs(1)).await;
+            assert!(sim.peer(2).allocation(content.cid).await.is_ok(), "the lower cluster has lost the pin");
+        }
+        assert!(sim.is_drained(0, 0).await);
+        sim.peer(1).unpin(content.cid).await.unwrap();
+        let is_removed = async || sim.peer(2).allocation(content.cid).await.is_err();
+        sim.until("the lower cluster removes the pin", mins(1), is_removed).await;
+    });
+}
+
+#[test]
 fn loss_at_the_bottom_shows_at_the_top_and_is_repaired_into_another_lower_cluster() {
     simulate(0, async {
         let mut sim = stack(Lower::Rust).await;
