@@ -53,6 +53,9 @@ const BAN_DURATION: Duration = Duration::from_secs(10 * 60);
 /// Maximum number of banned peers. Further misbehaving peers are only disconnected.
 const MAX_BANNED: usize = 1024;
 
+/// The beginning of the agent version of every Rust peer.
+const RUST_AGENT: &str = "ipfs-cluster-rs/";
+
 /// Owns the libp2p swarm and runs its event loop.
 pub(super) struct Worker {
     swarm: Swarm<Behaviour>,
@@ -91,6 +94,8 @@ struct Remote {
     addr: Multiaddr,
     /// Whether this peer has opened the connection.
     is_dialled: bool,
+    /// Whether the other end is a Go peer that did not serve the cluster's RPC yet when it last identified itself.
+    is_starting: bool,
 }
 
 impl Worker {
@@ -264,7 +269,9 @@ impl Worker {
         self.connections.opened(connection, peer, now);
         self.reach.opened(connection, endpoint);
         self.probe_older_connections(peer, addr);
-        self.seen.insert(connection, Remote { peer, addr: addr.clone(), is_dialled: endpoint.is_dialer() });
+        let remote =
+            Remote { peer, addr: addr.clone(), is_dialled: endpoint.is_dialer(), is_starting: false };
+        self.seen.insert(connection, remote);
         self.shared.traffic.counts.connected(endpoint.is_dialer(), 1);
         self.unidentified.insert(connection, endpoint.is_dialer());
         if self.has_contacts {
@@ -339,6 +346,9 @@ impl Worker {
             self.on_observed(&info.observed_addr, is_dialled, now);
         }
         self.shared.contacts.identified(peer, &info);
+        if !self.has_contacts && is_dialled && !info.agent_version.starts_with(RUST_AGENT) {
+            self.redial_after_start(connection, &info.protocols);
+        }
         let claimed: Vec<Multiaddr> =
             info.listen_addrs.iter().filter_map(|addr| addrs::claimed_by(&peer, addr)).collect();
         self.on_routable(peer, &info.protocols, &claimed, &seen);

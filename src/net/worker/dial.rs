@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
 use cluster_compat::types::{Multiaddr, PeerId};
+use libp2p::StreamProtocol;
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{ConnectionId, DialError};
@@ -13,7 +14,7 @@ use tracing::{debug, warn};
 use super::Worker;
 use crate::bootstrap::{Round, TICKS_PER_PRIORITY_ROUND};
 use crate::peerstore::{RECENT_TTL, UNREACHABLE};
-use crate::{Error, addrs};
+use crate::{Error, addrs, rpc};
 
 /// Newly discovered peers are not dialled while this many dials are in progress.
 const MAX_DISCOVERED_DIALS: usize = 64;
@@ -153,6 +154,23 @@ impl Worker {
         match self.swarm.dial(options) {
             Ok(()) | Err(DialError::DialPeerConditionFalse(_)) => Ok(()),
             Err(e) => Err(reason(&e)),
+        }
+    }
+
+    /// Opens a second connection to a Go peer that has just finished starting, if the first was opened before that.
+    ///
+    /// A Go peer listens before it starts bitswap, which then overlooks the existing connections and never fetches CRDT
+    /// nodes over them. The RPC protocol is announced after bitswap has started.
+    pub(super) fn redial_after_start(&mut self, connection: ConnectionId, protocols: &[StreamProtocol]) {
+        let Some(remote) = self.seen.get_mut(&connection) else { return };
+        let is_starting = !protocols.contains(&StreamProtocol::new(rpc::PROTOCOL));
+        let was_starting = std::mem::replace(&mut remote.is_starting, is_starting);
+        if was_starting && !is_starting {
+            let (peer, addr) = (remote.peer, remote.addr.clone());
+            let options = DialOpts::peer_id(peer).condition(PeerCondition::Always).addresses(vec![addr]);
+            if let Err(e) = self.swarm.dial(options.allocate_new_port().build()) {
+                warn!(target: "pstoremgr", "cannot connect to {peer} again after its start: {}", reason(&e));
+            }
         }
     }
 

@@ -103,6 +103,25 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
 }
 
 #[tokio::test]
+async fn peer_that_was_dialled_during_its_start_is_dialled_again() {
+    let other = start(|_| {}).await;
+    let (peer, addr) = (other.network.local_peer(), full_addr(&other));
+    let dialler = start(|worker| {
+        let early = ConnectionId::new_unchecked(usize::MAX);
+        worker.seen.insert(early, Remote { peer, addr, is_dialled: true, is_starting: false });
+        let rpc = [libp2p::StreamProtocol::new(crate::rpc::PROTOCOL)];
+        worker.redial_after_start(early, &rpc);
+        worker.redial_after_start(early, &[]);
+        assert_eq!(worker.swarm.network_info().connection_counters().num_pending_outgoing(), 0);
+        worker.redial_after_start(early, &rpc);
+    })
+    .await;
+    eventually("a new connection is open", async || dialler.network.connected_peers().contains(&peer))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
 async fn unreachable_peer_does_not_relay() {
     let no_relay = start(|_| {}).await;
     let hidden = start(Worker::make_private).await;
