@@ -84,6 +84,7 @@ export function problemList(problems) {
 
 /** Renders a capacity bar. @param {{ used_bytes: number | null, total_bytes: number | null }} disk */
 export function capacity({ used_bytes: used, total_bytes: total }) {
+  if (total === 0) return 'no space';
   if (typeof used !== 'number' || !total) return 'unknown';
   const text = `${size(used)} of ${size(total)} (${number(Math.round((100 * used) / total))}%)`;
   return el('span', {}, el('meter', { value: used / total, low: 0.8, high: 0.9, optimum: 0, 'aria-label': 'Used space' }), ` ${text}`);

@@ -53,7 +53,7 @@ impl SpaceRemedy {
             has_room(other) && other.pins.zip(peer.pins).is_some_and(|(its, own)| its < own)
         };
         is_nearly_full(peer).then(|| match peer.pins {
-            Some(0) => Self::Collect,
+            Some(0) if peer.used_bytes != Some(0) => Self::Collect,
             _ if peers.iter().any(can_take) => Self::Rebalance,
             _ => Self::Grow,
         })
@@ -170,6 +170,7 @@ mod tests {
         let remedy = |peers: &[HealthPeer]| SpaceRemedy::of(&peers[0], peers);
         assert_eq!(remedy(&[peer(50, 3)]), None);
         assert_eq!(remedy(&[peer(100, 0), peer(0, 0)]), Some(SpaceRemedy::Collect));
+        assert_eq!(remedy(&[HealthPeer { total_bytes: Some(0), ..peer(0, 0) }]), Some(SpaceRemedy::Grow));
         assert_eq!(remedy(&[peer(100, 3), peer(10, 1)]), Some(SpaceRemedy::Rebalance));
         for other in [peer(95, 1), peer(10, 3), HealthPeer { drained: true, ..peer(0, 0) }] {
             assert_eq!(remedy(&[peer(100, 3), other]), Some(SpaceRemedy::Grow));

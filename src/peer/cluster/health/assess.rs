@@ -95,7 +95,9 @@ impl Member {
     fn disk(&self) -> (Option<u64>, Option<u64>) {
         let is_known = |report: &&Report| report.daemon_error.is_empty() && !is_closed_by_fault(report);
         let repo = self.report().filter(is_known).map(|report| report.repo);
-        let limit = repo.map(|repo| repo.storage_max).filter(|limit| (1..u64::MAX).contains(limit));
+        // A node without free space reports its size as its limit, so an empty one reports a limit of zero.
+        let limited = repo.filter(|repo| repo.storage_max > 0 || repo.repo_size == 0);
+        let limit = limited.map(|repo| repo.storage_max).filter(|limit| *limit < u64::MAX);
         (repo.map(|repo| repo.repo_size), limit)
     }
 }
@@ -326,13 +328,7 @@ fn member_problems(member: &Member, pins: Option<u64>, remedy: Option<SpaceRemed
     if let (Some(used), Some(total)) = member.disk()
         && let Some(remedy) = remedy
     {
-        let state = if used < total { "nearly full" } else { "full, so it gets no new pins" };
-        let (used, total) = (size::bytes(used), size::bytes(total));
-        let message = format!(
-            "The IPFS repository of {name} is {state}: {used} of {total} are used. {}",
-            remedy.advice()
-        );
-        problems.push(problem(ProblemKind::DiskFull, Severity::Warning, message, remedy.command()));
+        problems.push(space_problem(&name, used, total, remedy));
     }
     if member.report().is_some_and(|report| report.is_database_full) {
         let message = format!(
@@ -364,6 +360,21 @@ fn member_problems(member: &Member, pins: Option<u64>, remedy: Option<SpaceRemed
         problem.peer_name = Some(member.name.clone()).filter(|name| !name.is_empty());
     }
     problems
+}
+
+/// Describes the lack of space on the member `name`.
+fn space_problem(name: &str, used: u64, total: u64, remedy: SpaceRemedy) -> HealthProblem {
+    if total == 0 {
+        let message = format!(
+            "The IPFS repository of {name} is empty but has no space, so it gets no pins. Free space on its disk, or \
+             enlarge the disk."
+        );
+        return problem(ProblemKind::DiskFull, Severity::Warning, message, "peers ls");
+    }
+    let state = if used < total { "nearly full" } else { "full, so it gets no new pins" };
+    let (used, total, advice) = (size::bytes(used), size::bytes(total), remedy.advice());
+    let message = format!("The IPFS repository of {name} is {state}: {used} of {total} are used. {advice}");
+    problem(ProblemKind::DiskFull, Severity::Warning, message, remedy.command())
 }
 
 /// Returns the problems of the block store of the member `name`.

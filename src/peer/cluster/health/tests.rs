@@ -25,6 +25,10 @@ fn count(census: &mut Census, pins: &[Pin]) {
     pins.iter().for_each(|pin| census.set(pin.cid, Allocation::of(pin, Time::now())));
 }
 
+fn report_with_space() -> Report {
+    Report { repo: IpfsRepoStat { repo_size: 0, storage_max: 100 }, ..Report::default() }
+}
+
 fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
     let mut census = Census::default();
     count(&mut census, pins);
@@ -38,7 +42,7 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
         is_in_maintenance: false,
         drain: None,
         clock_skew: None,
-        report: Ok(Arc::default()),
+        report: Ok(Arc::new(MemberReport { report: report_with_space(), ..MemberReport::default() })),
     };
     let members = peers.iter().enumerate().map(member).collect();
     Facts { counts: census.counts(), members, has_waited_for_pings: true, ..Facts::default() }
@@ -46,7 +50,7 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
 
 fn lack(member: &mut Member, pin: &Pin, replica: Replica, has_failed: bool) {
     let allocation = Allocation::of(pin, Time::now()).unwrap();
-    let report = Report { n_failing: has_failed.into(), ..Report::default() };
+    let report = Report { n_failing: has_failed.into(), ..report_with_space() };
     let unconfirmed = vec![(Unconfirmed { cid: pin.cid, replica, has_failed }, allocation)];
     member.report = Ok(Arc::new(MemberReport { report, unconfirmed }));
 }
@@ -140,7 +144,7 @@ fn incomplete_or_old_facts_are_never_healthy() {
     let changes: [fn(&mut Facts); 7] = [
         |facts| facts.never_synced = Some("wait".into()),
         |facts| {
-            let report = Report { gap: "its list is cut".into(), ..Report::default() };
+            let report = Report { gap: "its list is cut".into(), ..report_with_space() };
             facts.members[0].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
         },
         |facts| facts.counts.covers_pinset = false,
@@ -160,7 +164,7 @@ fn incomplete_or_old_facts_are_never_healthy() {
 #[test]
 fn full_disks_and_skewed_clocks_count_only_on_peers_that_the_cluster_relies_on() {
     let mut facts = facts(&[PeerId::random(), PeerId::random()], &[pin(0, -1, &[])]);
-    let report = Report { repo: IpfsRepoStat { repo_size: 95, storage_max: 100 }, ..Report::default() };
+    let report = Report { repo: IpfsRepoStat { repo_size: 95, storage_max: 100 }, ..report_with_space() };
     facts.members[1].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
     facts.members[1].clock_skew = Some(time::Duration(-60_000_000_000));
     assert_eq!(kinds(&facts), [ProblemKind::DiskFull, ProblemKind::ClockSkew]);
@@ -168,6 +172,16 @@ fn full_disks_and_skewed_clocks_count_only_on_peers_that_the_cluster_relies_on()
     assert_eq!(summary(&facts).problems[0].command, "ipfs-cluster-ctl ipfs gc");
     facts.members[1].is_trusted = false;
     assert_eq!(summary(&facts).state, HealthState::Healthy);
+}
+
+#[test]
+fn empty_peer_without_space_degrades_the_cluster() {
+    let mut facts = facts(&[PeerId::random()], &[]);
+    let report = Report { repo: IpfsRepoStat { repo_size: 0, storage_max: 0 }, ..Report::default() };
+    facts.members[0].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
+    let HealthSummary { state, problems, .. } = summary(&facts);
+    assert_eq!((state, kinds(&facts)), (HealthState::Degraded, vec![ProblemKind::DiskFull]));
+    assert!(problems[0].message.contains("Free space on its disk"), "{}", problems[0].message);
 }
 
 #[test]
@@ -182,7 +196,7 @@ fn peer_that_cannot_write_is_not_called_full() {
         let report = Report {
             repo: IpfsRepoStat { repo_size: 5, storage_max: 5 },
             store: StoreReport { faults: vec![fault.into()], ..StoreReport::default() },
-            ..Report::default()
+            ..report_with_space()
         };
         facts.members[0].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
         let HealthSummary { state, problems, total_bytes, .. } = summary(&facts);
@@ -195,7 +209,7 @@ fn peer_that_cannot_write_is_not_called_full() {
 fn damaged_pins_and_faults_degrade_the_cluster_but_repaired_damage_does_not() {
     let assessed = |store: StoreReport| {
         let mut facts = facts(&[PeerId::random()], &[]);
-        let report = Report { store, ..Report::default() };
+        let report = Report { store, ..report_with_space() };
         facts.members[0].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
         let HealthSummary { state, mut problems, .. } = summary(&facts);
         assert_eq!((problems.len(), problems[0].peer), (1, Some(facts.members[0].id)));
@@ -221,7 +235,7 @@ fn damaged_pins_and_faults_degrade_the_cluster_but_repaired_damage_does_not() {
 #[test]
 fn a_node_that_is_cut_off_is_listed_and_leaves_the_cluster_healthy() {
     let mut facts = facts(&[PeerId::random()], &[]);
-    let report = Report { network_fault: "Check DNS.".into(), ..Report::default() };
+    let report = Report { network_fault: "Check DNS.".into(), ..report_with_space() };
     facts.members[0].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
     let HealthSummary { state, problems, .. } = summary(&facts);
     assert_eq!((state, problems.len()), (HealthState::Healthy, 1));
