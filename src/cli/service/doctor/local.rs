@@ -179,7 +179,7 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
             false => "embedded.storage_max_bytes or a max_bytes in blockstore.directories",
         };
         return match repository(&daemon_settings(config)).await {
-            Ok(stat) => storage("the embedded IPFS node", setting, &stat),
+            Ok(stat) => storage("the embedded IPFS node", &embedded_fix(config, setting, &stat), &stat),
             Err(cause) => {
                 let text = format!("the embedded IPFS node does not respond: {cause}");
                 vec![Finding::failure("daemon", text, "Read the peer's log, and restart the peer.")]
@@ -188,7 +188,7 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
     }
     let name = format!("the IPFS daemon at {}", config.ipfshttp.node_multiaddress);
     match repository(&config.ipfshttp).await {
-        Ok(stat) => storage(&name, "Kubo's Datastore.StorageMax", &stat),
+        Ok(stat) => storage(&name, &raise("Kubo's Datastore.StorageMax"), &stat),
         Err(cause) => vec![Finding::failure(
             "daemon",
             format!("{name} does not respond: {cause}"),
@@ -206,11 +206,30 @@ async fn repository(settings: &IpfsHttp) -> Result<IpfsRepoStat, String> {
     }
 }
 
-/// Reports that a daemon responds, and how full it is. `setting` is the name of its storage limit.
-fn storage(daemon: &str, setting: &str, stat: &IpfsRepoStat) -> Vec<Finding> {
+/// Returns the advice for a repository that is limited by `setting`.
+fn raise(setting: &str) -> String {
+    format!("Raise {setting}, or unpin content and run `ipfs-cluster-ctl ipfs gc`.")
+}
+
+/// Returns the advice for a full embedded node. It reports less than its configured limit if its disk is smaller, if it
+/// cannot write, or once it counts as full.
+fn embedded_fix(config: &Config, setting: &str, stat: &IpfsRepoStat) -> String {
+    let further = config.blockstore.directories.iter().map(|entry| entry.max_bytes);
+    let configured = further.fold(config.embedded.storage_max_bytes, u64::saturating_add);
+    if stat.storage_max >= configured / 10 * 9 {
+        return raise(setting);
+    }
+    format!(
+        "The configured limit of {} is not reached. Free space on the disk or enlarge it, and look for a write \
+         fault with `ipfs-cluster-ctl health summary`.",
+        size::bytes(configured)
+    )
+}
+
+/// Reports that a daemon responds, and how full it is. `fix` is the advice if it lacks space.
+fn storage(daemon: &str, fix: &str, stat: &IpfsRepoStat) -> Vec<Finding> {
     let (used, limit) = (stat.repo_size, stat.storage_max);
     let text = format!("{daemon} stores {} of at most {}", size::bytes(used), size::bytes(limit));
-    let fix = format!("Raise {setting}, or unpin content and run `ipfs-cluster-ctl ipfs gc`.");
     let usage = if used >= limit {
         Finding::failure("disk", text, fix)
     } else if used >= limit / 10 * 9 {
@@ -247,6 +266,19 @@ mod tests {
         let level =
             |repo_size: u64| storage("a", "b", &IpfsRepoStat { repo_size, storage_max: 100 })[1].level;
         assert_eq!([89, 90, 100].map(level), expected);
+    }
+
+    #[test]
+    fn higher_limit_is_advised_only_if_the_limit_is_the_cause() {
+        use cluster_compat::config::{Consensus, Engine};
+
+        let config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x"));
+        let advises_raising = |size: u64| {
+            let stat = IpfsRepoStat { repo_size: size, storage_max: size };
+            embedded_fix(&config, "limit", &stat).starts_with("Raise limit")
+        };
+        let limit = config.embedded.storage_max_bytes;
+        assert_eq!([0, limit / 2, limit].map(advises_raising), [false, false, true]);
     }
 
     #[test]
