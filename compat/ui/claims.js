@@ -44,6 +44,14 @@ function isVersion(claim) {
   return claim.kind === 'name';
 }
 
+/**
+ * Returns whether a pin is still there after an unpin, which does not end every claim. Returns null if the check fails.
+ * @param {string} cid
+ */
+export function isKept(cid) {
+  return claimsOf(cid).then((claims) => claims.length > 0, () => null);
+}
+
 /** Renders the section "Needed by". @param {Claim[]} claims */
 export function neededBy(claims) {
   if (!claims.length) return [];

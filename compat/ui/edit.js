@@ -2,7 +2,7 @@
 // Dialogs that change pins. Each resolves to a message for the user, or to nothing if it was cancelled.
 
 import { request } from './api.js';
-import { claimsOf, isInternalKey, otherClaims, removalWarning, visibleMetadata } from './claims.js';
+import { claimsOf, isInternalKey, isKept, otherClaims, removalWarning, visibleMetadata } from './claims.js';
 import { el, errorText, field, formDialog, number, peerSelect, sure } from './dom.js';
 import { offerUndo } from './restore.js';
 import { apiDuration } from './values.js';
@@ -84,7 +84,9 @@ export async function unpinAll(cids, rows, signal) {
   if (!(await sure('Unpin the selected pins?', text, 'Unpin'))) return;
   const done = new Set();
   const message = await forEach(cids, 'Unpinned', 'DELETE', '', (cid) => done.add(cid)).catch(errorText);
-  offerUndo(message, rows.filter((row) => done.has(row.cid)));
+  const nKept = (await Promise.all([...done].map(isKept))).filter(Boolean).length;
+  const kept = nKept ? ` Still pinned for a published name or the MFS: ${number(nKept)}.` : '';
+  offerUndo(message + kept, rows.filter((row) => done.has(row.cid)));
 }
 
 /**

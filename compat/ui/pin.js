@@ -3,7 +3,7 @@
 
 import { hasScope, may, mayUnpin } from './about.js';
 import { Refused, Unreachable, get, isAbort, request } from './api.js';
-import { claimsOf, neededBy, removalWarning, visibleMetadata } from './claims.js';
+import { claimsOf, isKept, neededBy, removalWarning, visibleMetadata } from './claims.js';
 import { content } from './content.js';
 import { action, badge, copy, el, errorText, fact, fill, isBad, named, note, peerLink, renewing, short, sure, table, time } from './dom.js';
 import { UNPIN_EFFECT, editPin, moveReplica } from './edit.js';
@@ -116,7 +116,9 @@ export function pin({ root, signal, argument: cid, onEvent }) {
     // A refresh clears the name as soon as the pin is removed.
     const removed = { cid, name };
     await request('DELETE', `/pins/${encodeURIComponent(cid)}`);
-    offerUndo(`${removed.name || short(cid)} was unpinned.`, [removed]);
+    const kept = await isKept(cid);
+    const outcome = kept ? 'stays pinned, because a published name or the MFS needs it' : kept === null ? 'was released, but the check whether it stays pinned failed' : 'was unpinned';
+    offerUndo(`${removed.name || short(cid)} ${outcome}.`, [removed]);
     location.hash = lastSearch();
   }
 }

@@ -211,7 +211,10 @@ async fn published_name_is_rolled_back_with_a_token_for_publishing() {
     browser.wait_for("Needed by");
     browser.press("Unpin");
     browser.wait_for("A published version stays pinned");
-    browser.press("Cancel");
+    // The unpin ends the users' claim, but not that of the version.
+    ctl(&demo, &["add", dir.path().join("index.html").to_str().unwrap()]);
+    browser.eval("document.getElementById('question-yes').click()");
+    browser.wait_for("stays pinned, because a published name");
 
     ctl(&demo, &["publish", "other", write(dir.path(), "index.html", "third").to_str().unwrap()]);
     let token = create_token(&mut browser, "publish", "docs");
