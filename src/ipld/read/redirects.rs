@@ -96,7 +96,9 @@ impl Rule {
     /// Substitutes the captured segments into the target in one pass, so that captured text is never expanded again.
     fn expand_target(&self, captured: &[(&str, &str)]) -> Result<String, String> {
         let is_url = (300..400).contains(&self.status);
-        let (mut out, mut rest) = (String::new(), self.to.as_str());
+        // A path has no query or fragment. They are removed first, because captured text may contain `?` or `#`.
+        let to = if is_url { self.to.as_str() } else { self.to.split(['?', '#']).next().unwrap_or_default() };
+        let (mut out, mut rest) = (String::new(), to);
         while out.len() <= MAX_TARGET_BYTES
             && let Some(at) = rest.find(':')
         {
@@ -147,6 +149,12 @@ mod tests {
             assert_eq!(find(path), (to.to_owned(), status), "{path}");
         }
         assert_eq!(rules[0].apply("/home/x"), None);
+    }
+
+    #[test]
+    fn rewrite_drops_its_own_query_and_keeps_captured_text() {
+        let rules = parse(b"/u/:id /users/:id/public.json?v=1#top 200").unwrap();
+        assert_eq!(rules[0].apply("/u/a?b#c"), Some(Ok("/users/a?b#c/public.json".to_owned())));
     }
 
     #[test]

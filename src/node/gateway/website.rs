@@ -85,7 +85,6 @@ async fn target(
 
 /// Converts a rule's target to a content path under the website's root.
 fn website_path(website: &Path, to: &str) -> Result<Path, Error> {
-    let to = to.split(['?', '#']).next().unwrap_or_default();
     path::check_limits(to)?;
     let mut path = website.clone();
     if let Path::Immutable { segments, .. } = &mut path {
