@@ -92,7 +92,9 @@ impl Reader {
                 let entry = describe(&source, cid, &name).await.map_err(api_error)?;
                 entry.require_file().map_err(api::Error::bad_request)?;
                 let end = length.map_or(entry.size, |length| offset.saturating_add(length).min(entry.size));
-                Ok(items(exactly(end.saturating_sub(offset), unixfs::bytes(source, cid, offset..end))))
+                // Asking for one byte beyond the declared size reveals a file that is longer.
+                let limit = end.saturating_add(u64::from(end == entry.size));
+                Ok(items(exactly(end.saturating_sub(offset), unixfs::bytes(source, cid, offset..limit))))
             }
             ContentFormat::Tar { name: root_name } => {
                 let entry = describe(&source, cid, &name).await.map_err(api_error)?;
@@ -194,16 +196,22 @@ async fn describe_link(source: Source, link: PbLink) -> Result<ContentEntry, Err
     }
 }
 
-/// Fails if a file ends before it has yielded `n_bytes`.
+/// Fails unless a file yields exactly `n_bytes`. An excess is reported in place of the last piece, because a client
+/// that has received all bytes reads no further.
 fn exactly(
     n_bytes: u64,
     pieces: impl Stream<Item = Result<Bytes, Error>> + Send + 'static,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    stream::try_unfold((pieces.boxed(), n_bytes), |(mut pieces, n_left)| async move {
+    stream::try_unfold((pieces.boxed().fuse(), n_bytes), |(mut pieces, n_left)| async move {
         match pieces.try_next().await? {
             Some(piece) => {
-                let n_left = n_left.saturating_sub(piece.len() as u64);
-                Ok(Some((piece, (pieces, n_left))))
+                let n_bytes = piece.len() as u64;
+                if n_bytes > n_left || (n_bytes == n_left && pieces.try_next().await?.is_some()) {
+                    return Err(Error::message(
+                        "the file has more bytes than it says; download it with format=car",
+                    ));
+                }
+                Ok(Some((piece, (pieces, n_left - n_bytes))))
             }
             None if n_left > 0 => {
                 Err(Error::message(format!("the file has {n_left} bytes less than it says")))

@@ -75,6 +75,18 @@ async fn file_shorter_than_declared_fails() {
 }
 
 #[tokio::test]
+async fn file_longer_than_declared_fails_before_its_last_byte() {
+    for size in 0..5 {
+        let node = [&b"\x0a\x0b\x08\x02\x12\x05hello\x18"[..], &[size]].concat();
+        let file = block_with_codec(ipld::DAG_PB, &node);
+        let whole = ContentFormat::File { offset: 0, length: None };
+        let mut pieces = request(&[&file], b"").read(whole).await.unwrap();
+        let refusal = pieces.try_next().await.unwrap_err();
+        assert!(refusal.message.contains("more bytes than it says"), "{size}: {}", refusal.message);
+    }
+}
+
+#[tokio::test]
 async fn car_has_each_block_once_or_the_listed_blocks() {
     let (one, two) = (block(b"one"), block(b"two"));
     let root = directory(&[(b"a", one.cid), (b"b", two.cid), (b"c", one.cid)]);
