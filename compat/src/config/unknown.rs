@@ -1,5 +1,7 @@
 //! Warnings about unknown configuration keys. The Go implementation ignores them, which hides typos. This module logs
-//! each one and suggests the key that was probably meant.
+//! each one and suggests the key that was probably meant. It also logs repeated keys, whose last value hides an edit.
+
+use std::collections::BTreeSet;
 
 use super::json::{Json, Kind};
 
@@ -48,18 +50,18 @@ pub(super) enum Shape {
     Components(Vec<(&'static str, Shape)>),
 }
 
-/// Logs a warning for each unknown key of a configuration file.
+/// Logs a warning for each unknown or repeated key of a configuration file.
 pub(super) fn warn(json: &Json<'_>, shape: &Shape, file: &str) {
     let found = find(json, shape);
     for line in found.iter().take(MAX_LOGGED) {
         tracing::warn!(target: "config", "{file}: {line}");
     }
     if found.len() > MAX_LOGGED {
-        tracing::warn!(target: "config", "{file}: {} more keys are not known", found.len() - MAX_LOGGED);
+        tracing::warn!(target: "config", "{file}: {} more keys are not known or are repeated", found.len() - MAX_LOGGED);
     }
 }
 
-/// Returns a warning message for each key of `json` that is not in `shape`.
+/// Returns a warning message for each key of `json` that is repeated or is not in `shape`.
 fn find(json: &Json<'_>, shape: &Shape) -> Vec<String> {
     let mut known = Vec::new();
     list(shape, "", &mut known);
@@ -92,11 +94,18 @@ fn collect_unknown(json: &Json<'_>, shape: &Shape, prefix: &str, known: &[String
         }
         _ => return,
     };
+    let mut seen = BTreeSet::new();
     for (name, value) in entries {
         let path = format!("{prefix}{name}");
         let is_it = |key: &str| if any_case { key.eq_ignore_ascii_case(name) } else { key == name };
         match keys.iter().find(|(key, _)| is_it(key)) {
-            Some((key, inner)) => collect_unknown(value, inner, &format!("{prefix}{key}."), known, lines),
+            Some((key, inner)) => {
+                if !seen.insert(*key) {
+                    lines
+                        .push(format!("{path} is repeated, which can undo its earlier value; keep only one"));
+                }
+                collect_unknown(value, inner, &format!("{prefix}{key}."), known, lines);
+            }
             // Keys that do not start with a letter or digit are treated as comments: "_comment", "//", "$schema".
             None if !name.starts_with(char::is_alphanumeric) => {}
             None if OBSOLETE_KEYS.iter().any(|former| former.eq_ignore_ascii_case(&path)) => {}
@@ -165,6 +174,14 @@ mod tests {
             let expected = expected.replace("…", "is not known and has no effect; did you mean");
             assert_eq!(found(text), [expected], "{text}");
         }
+    }
+
+    #[test]
+    fn repeated_key_causes_a_warning() {
+        let text = r#"{"//":1,"//":2,"api":{"restapi":{"basic_auth_credentials":{"a":"b"},"basic_auth_credentials":null}}}"#;
+        let expected =
+            "api.restapi.basic_auth_credentials is repeated, which can undo its earlier value; keep only one";
+        assert_eq!(found(text), [expected]);
     }
 
     #[test]
