@@ -135,8 +135,11 @@ fn denylist_rules(data: &[u8]) {
     let lines: Vec<&[u8]> = data.split(|byte| *byte == b'\n').collect();
     match (parse(data), parse(&lines.join(&b"\r\n"[..]))) {
         (Err((line, _)), _) => assert!((1..=lines.len()).contains(&line), "there is no line {line}"),
-        (Ok(rules), Ok(with_crlf)) => assert_eq!(rules, with_crlf),
-        (Ok(_), Err(_)) => {}
+        // A single inserted byte would shift the characters of a list in UTF-16.
+        (Ok(rules), Ok(with_crlf)) if !data.iter().take(2).any(|byte| matches!(*byte, 0 | 0xff)) => {
+            assert_eq!(rules, with_crlf);
+        }
+        (Ok(_), _) => {}
     }
 }
 

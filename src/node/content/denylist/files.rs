@@ -1,7 +1,7 @@
 //! Finds the files of the denylists, loads them, and loads them again when they change.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -76,8 +76,7 @@ pub(super) fn load(snapshot: &Snapshot) -> Result<(Rules, String), Error> {
             first_invalid.get_or_insert_with(|| format!("{}:{line}: {why}", path.display()));
         };
         let file = File::open(path).map_err(|cause| unreadable(path, &cause))?;
-        format::parse(BufReader::new(file), |rule| builder.add(rule), report)
-            .map_err(|cause| unreadable(path, &cause))?;
+        format::parse(file, |rule| builder.add(rule), report).map_err(|cause| unreadable(path, &cause))?;
     }
     let rules = builder.finish();
     info!(target: "node", "Denylist: {} rules from {} files", rules.n_rules(), snapshot.len());

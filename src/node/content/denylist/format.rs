@@ -2,8 +2,9 @@
 //!
 //! The fuzz targets include this file, so it must not use the rest of the crate.
 
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead as _, BufReader, Read};
 
+use cluster_compat::text::Utf8Reader;
 use cluster_compat::types::{PeerId, check_id_length, excerpt, parse_cid};
 use multibase::Base;
 use multihash::Multihash;
@@ -15,7 +16,6 @@ const MAX_HEADER_BYTES: u64 = 1 << 20;
 const MAX_LINE_BYTES: usize = 2 << 20;
 /// Minimum digest length of a double hash. A shorter digest would match unrelated content.
 const MIN_DIGEST_BYTES: u8 = 16;
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// What a content path starts with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,13 +66,13 @@ pub(crate) type LineError = (usize, String);
 /// Passes each rule of a list to `add`, in order, and each invalid line to `report`. If the header is invalid, its
 /// lines are read as rules too. Performs blocking I/O.
 pub(crate) fn parse(
-    mut list: impl BufRead,
+    list: impl Read,
     mut add: impl FnMut(Rule) -> Result<(), String>,
     mut report: impl FnMut(LineError),
 ) -> io::Result<()> {
-    let mut start = Vec::new();
+    let (mut list, mut start) = (BufReader::new(Utf8Reader::new(list)), Vec::new());
     list.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut start)?;
-    let start = start.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&start);
+    let start = start.as_slice();
     let (mut number, rest) = skip_header(start).unwrap_or_else(|error| {
         report(error);
         (0, start)
@@ -81,18 +81,22 @@ pub(crate) fn parse(
     loop {
         number += 1;
         line.clear();
-        let added = match list.by_ref().take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line)? {
+        match list.by_ref().take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line)? {
             0 => return Ok(()),
             len if len > MAX_LINE_BYTES => {
                 if !line.ends_with(b"\n") {
                     list.skip_until(b'\n')?;
                 }
-                Err(format!("the line has more than {MAX_LINE_BYTES} bytes"))
+                report((number, format!("the line has more than {MAX_LINE_BYTES} bytes")));
             }
-            _ => parse_line(&line, &mut add),
-        };
-        if let Err(message) = added {
-            report((number, message));
+            _ => {
+                // A carriage return alone also ends a rule or a comment.
+                for part in line.split(|byte| *byte == b'\r') {
+                    if let Err(message) = parse_line(part, &mut add) {
+                        report((number, message));
+                    }
+                }
+            }
         }
     }
 }
@@ -152,6 +156,9 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
     if text.contains('+') {
         add(Rule { pattern: parse(&text.replace('+', "%20"))?, allows })?;
     }
+    if let Some(why) = likely_mistake(text) {
+        return Err(format!("the rule {:?} applies literally: {why}", excerpt(item)));
+    }
     // A plain word after a path may belong to it, and the rule would then miss its target.
     match words.next().filter(|word| has_path && !word.iter().any(|byte| b"#:=".contains(byte))) {
         Some(word) => Err(format!(
@@ -159,6 +166,21 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
             excerpt(&String::from_utf8_lossy(word))
         )),
         None => Ok(()),
+    }
+}
+
+/// Explains why a valid rule probably misses its target.
+fn likely_mistake(text: &str) -> Option<&'static str> {
+    let first = text.split('/').nth(1).unwrap_or_default();
+    let is_miswritten = |namespace: &str| first != namespace && first.eq_ignore_ascii_case(namespace);
+    if text.contains(['?', '#']) {
+        Some("remove the query or fragment of a URL, or write ? as %3F and # as %23")
+    } else if text.strip_suffix('*').unwrap_or(text).contains('*') {
+        Some("only a final * is a wildcard; write one in a name as %2A")
+    } else if is_miswritten("ipfs") || is_miswritten("ipns") || parse_cid(first).is_ok() {
+        Some("it is a path below any root; start it with /ipfs/ or /ipns/ in lower case")
+    } else {
+        None
     }
 }
 

@@ -83,6 +83,11 @@ fn errors_name_their_line() {
         ("name: x\nauthor: a: b\n---\n", 2, "not valid YAML"),
         ("/ipns/a.example\n---\n", 2, "rules belong after"),
         ("/ipfs/bafkqaaa/my file", 1, "%20"),
+        ("/ipfs/bafkqaaa/a.pdf?download=true", 1, "query or fragment"),
+        ("/ipns/a.example/a.html#top", 1, "query or fragment"),
+        ("/ipns/a.example/*/a.html", 1, "only a final *"),
+        ("/IPFS/bafkqaaa", 1, "lower case"),
+        ("/QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN", 1, "below any root"),
         ("/ipfs/bafkqaaa/../a", 1, "segments"),
         ("/ipns/*.example", 1, "wildcards"),
         ("//abc", 1, "expected a multihash"),
@@ -107,6 +112,16 @@ fn rules_that_kubo_enforces_apply_beside_invalid_lines() {
     }
     for path in ["b.example/one", "b.example/two", "d.example", "d.example/open"] {
         assert!(!is_denied(&rules, &format!("/ipns/{path}")), "{path}");
+    }
+}
+
+#[test]
+fn lists_in_utf16_or_with_carriage_returns_apply() {
+    let list = "# reported\r\n/ipns/a.example\r\n/ipns/b.example\r\n";
+    let utf16: Vec<u8> = format!("\u{feff}{list}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [utf16, list.replace('\n', "").into_bytes()] {
+        let rules = load(bytes).unwrap();
+        assert!(is_denied(&rules, "/ipns/a.example") && is_denied(&rules, "/ipns/b.example"));
     }
 }
 
