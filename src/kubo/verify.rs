@@ -116,7 +116,14 @@ impl Client {
             // Kubo pins a shard (one part of a sharded pin) recursively, even if the cluster pin has a depth limit.
             _ => format!("dag/stat?arg={}&progress=false&offline=true", pin.cid),
         };
-        match self.inner.daemon.call(&path, Limit::after(VERIFY_TIMEOUT)).await {
+        let result = match self.inner.daemon.call(&path, Limit::after(VERIFY_TIMEOUT)).await {
+            // Kubo reports `NO_BYTES` only in the trailer of an empty response, and a reverse proxy may drop that.
+            Ok(body) if body.is_empty() && pin.max_depth != 0 => {
+                Err(Error::Daemon { path, status: 200, message: NO_BYTES.to_owned() })
+            }
+            result => result,
+        };
+        match result {
             Ok(_) => Ok(Verified::Whole),
             Err(failure @ Error::Daemon { .. }) if failure.to_string().ends_with(NO_BYTES) => {
                 match has_bytes(&pin.cid) {

@@ -37,3 +37,15 @@ async fn empty_file_is_not_damaged() {
     kubo.set_rules(vec![Rule::reply("dag/stat", "500 Internal Server Error", body)]);
     assert_eq!(client.verify(&pin(empty, -1)).await.unwrap(), Verified::Whole);
 }
+
+#[tokio::test]
+async fn emptied_block_is_noticed_without_the_trailer() {
+    let (kubo, client) = fake().await;
+    let empty = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
+    kubo.set_pinned(empty, "recursive");
+    kubo.set_pinned(ALPHA, "recursive");
+    kubo.set_rules(vec![Rule::reply("dag/stat", "200 OK", "")]);
+    assert!(matches!(client.verify(&pin(ALPHA, -1)).await, Ok(Verified::Damaged(_))));
+    kubo.set_rules(vec![Rule::reply("dag/stat", "200 OK", "")]);
+    assert_eq!(client.verify(&pin(empty, -1)).await.unwrap(), Verified::Whole);
+}
