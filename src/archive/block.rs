@@ -1,15 +1,11 @@
 //! Verified blocks, in the form of CAR sections.
 
 use bytes::Bytes;
-use cid::CidGeneric;
 use cluster_compat::api;
 use cluster_compat::client::Items;
 use cluster_compat::types::Cid;
 use futures::{StreamExt as _, TryStreamExt as _};
 use ipld::car::{self, Sections};
-
-/// Multihash code of CIDs that contain their block.
-const IDENTITY: u64 = 0;
 
 /// Maximum size of a section, without its length.
 pub(crate) const MAX_SECTION_BYTES: usize = car::MAX_SECTION_BYTES as usize;
@@ -41,8 +37,11 @@ impl Block {
             None => format!("block {cid} has an unknown hash function"),
         })?;
         let mut links = Vec::new();
-        put_links(&cid, data, &mut links)
-            .map_err(|cause| format!("block {cid} cannot be decoded: {cause}"))?;
+        ipld::each_nested_link(&cid, data, &mut |link| match link.is_inline() {
+            true => Ok(()),
+            false => link.cid.write_bytes(&mut links).map(drop).map_err(|cause| cause.to_string()),
+        })
+        .map_err(|cause| format!("block {cid} cannot be decoded: {cause}"))?;
         Ok(Self { cid, section, links: links.into() })
     }
 
@@ -64,23 +63,6 @@ impl Block {
         car::put_section(&mut section, &cid.to_bytes(), data);
         Self::verify(section.into())
     }
-}
-
-/// Returns the data of a block that is part of its CID.
-pub(crate) fn inlined(cid: &Cid) -> Option<&[u8]> {
-    (cid.hash().code() == IDENTITY).then(|| cid.hash().digest())
-}
-
-/// Appends the links of a block. The recursion ends soon, because an inlined block has at most 128 bytes.
-fn put_links(cid: &Cid, data: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
-    ipld::each_link(cid, data, &mut |link| match (&link.long_cid, inlined(&link.cid)) {
-        (Some(long), _) => {
-            let long = CidGeneric::<128>::try_from(&long[..]).map_err(|cause| cause.to_string())?;
-            put_links(&link.cid, long.hash().digest(), out)
-        }
-        (None, Some(data)) => put_links(&link.cid, data, out),
-        (None, None) => link.cid.write_bytes(&mut *out).map(drop).map_err(|cause| cause.to_string()),
-    })
 }
 
 /// Returns the header of a CAR file with one root, including its length.

@@ -79,7 +79,7 @@ impl<S: Source> Fetcher<'_, S> {
     async fn fetch_blocks(&self, pin: &Pin, via: Cid) -> Fetched {
         let root = pin.cid;
         if self.catalog.readable(&root)?.is_none() {
-            let fetched = match block::inlined(&root).map(|data| Block::new(&root, data)) {
+            let fetched = match ipld::inline_block(&root).map(|data| Block::new(&root, &data)) {
                 Some(Ok(block)) => Ok(self.writer.add(block).await?),
                 Some(Err(cause)) => Err(cause),
                 None => self.fetch_batch(via, vec![root]).await?.map(drop),

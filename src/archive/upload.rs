@@ -8,7 +8,7 @@ use cluster_compat::types::Cid;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 
-use crate::block::{self, Block, car_header};
+use crate::block::{Block, car_header};
 use crate::catalog::{Catalog, Entry, LOST};
 use crate::lock::Context;
 use crate::storage::{CAR, Found};
@@ -58,7 +58,7 @@ impl Reader<'_> {
                         }
                         // Every daemon has a block that is part of its CID.
                         Some((cid, Some(entry)))
-                            if block::inlined(&cid).is_some() && entry.links.is_empty() => {}
+                            if ipld::inline_block(&cid).is_some() && entry.links.is_empty() => {}
                         Some((cid, Some(entry))) => {
                             n_bytes += u64::from(entry.len);
                             batch.push((cid, entry));

@@ -9,6 +9,8 @@ use cluster_compat::types::{Block, Cid};
 use multihash_codetable::{Code, MultihashDigest as _};
 
 use super::names::IDENTITY;
+use super::pb::PbLink;
+use super::sink::LinkVisitor;
 use super::{RAW, each_link};
 
 /// Maximum size of the inline data in an identity CID.
@@ -22,6 +24,30 @@ pub type LongCid = Box<[u8]>;
 /// Returns the block that is inlined in an identity CID, or `None` for any other CID.
 pub fn inline_block(cid: &Cid) -> Option<Bytes> {
     (cid.hash().code() == IDENTITY).then(|| Bytes::copy_from_slice(cid.hash().digest()))
+}
+
+impl PbLink {
+    /// Returns whether the link contains its block, which therefore needs no storage.
+    pub fn is_inline(&self) -> bool {
+        self.long_cid.is_some() || self.cid.hash().code() == IDENTITY
+    }
+}
+
+/// Like [`each_link`], but also visits the links of inlined blocks, which may lead to stored blocks. The recursion ends
+/// soon, because an inlined block has at most 128 bytes.
+pub fn each_nested_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
+    each_link(cid, block, &mut |link| {
+        let target = link.cid;
+        let inner = match link.long_cid.as_deref() {
+            Some(long) => block_of_long(long).map(|inner| inner.data),
+            None => inline_block(&target),
+        };
+        visit(link)?;
+        match inner {
+            Some(inner) => each_nested_link(&target, &inner, &mut *visit),
+            None => Ok(()),
+        }
+    })
 }
 
 /// Decodes the CID of a link. For an identity CID that is too long for `Cid`, returns the SHA2-256 CID of its inline

@@ -49,7 +49,9 @@ pub(crate) const GIT_RAW: u64 = 0x78;
 const MAX_DEPTH: usize = 1024;
 
 pub use self::cbor::{decode as decode_cbor, encode as encode_cbor};
-pub use self::inline::{LongCid, inline_block, parse as parse_long_cid, stored_apart, take as take_cid};
+pub use self::inline::{
+    LongCid, each_nested_link, inline_block, parse as parse_long_cid, stored_apart, take as take_cid,
+};
 pub use self::json::{decode as decode_json, encode as encode_json};
 
 /// A value in the IPLD data model.

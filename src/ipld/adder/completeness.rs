@@ -27,9 +27,8 @@ impl Completeness {
         let fingerprint = self.fingerprint(cid);
         self.present.insert(fingerprint);
         self.missing.remove(&fingerprint);
-        let linked = crate::each_link(cid, block, &mut |link| {
-            // A link that is too long for `Cid` contains its block.
-            if link.long_cid.is_none() {
+        let linked = crate::each_nested_link(cid, block, &mut |link| {
+            if !link.is_inline() {
                 self.require(&link.cid).map_err(|cause| cause.to_string())?;
             }
             Ok(())
@@ -61,7 +60,29 @@ impl Completeness {
 mod tests {
     use super::super::shard_dag::Index;
     use super::*;
-    use crate::RAW;
+    use crate::{DAG_CBOR, RAW};
+
+    #[test]
+    fn blocks_below_an_inlined_block_are_required() {
+        // A DAG-CBOR list of one link, which is padded with nulls.
+        let list = |link: &[u8], n_nulls: u8| {
+            let head = [0x98, n_nulls + 1, 0xd8, 42, 0x58, link.len() as u8 + 1, 0];
+            [&head[..], link, &vec![0xf6; usize::from(n_nulls)][..]].concat()
+        };
+        let leaf = Index::default().into_nodes().1.remove(0);
+        // With 23 nulls the identity CID is too long for `Cid`.
+        let padded = list(&leaf.cid.to_bytes(), 23);
+        let plain = [&[0x81][..], &padded[2..padded.len() - 23]].concat();
+        for inner in [plain, padded] {
+            let link = [&[1, 0x71, 0, inner.len() as u8][..], &inner[..]].concat();
+            let root = Cid::new_v1(DAG_CBOR, cid::multihash::Multihash::wrap(0x12, &[1; 32]).unwrap());
+            let mut seen = Completeness::default();
+            seen.add(&root, &list(&link, 23)).unwrap();
+            assert!(seen.check(root).is_err(), "{} inlined bytes", inner.len());
+            seen.add(&leaf.cid, &leaf.data).unwrap();
+            assert!(seen.check(root).is_ok(), "{} inlined bytes", inner.len());
+        }
+    }
 
     #[test]
     fn dag_is_whole_only_with_its_root_and_every_linked_block() {

@@ -107,11 +107,32 @@ impl ShardedPins {
     /// Returns whether a shard of a sharded pin lists its root block. Go peers and older Rust peers do not check that an
     /// uploaded CAR file is complete, but their shards are pinned with everything below the blocks that they list.
     pub(crate) async fn contain_root(&self, meta: &Pin) -> Result<bool> {
-        let (shards, key) = (self.shards_of(meta).await?, (meta.reference.unwrap_or_default(), meta.cid));
+        if self.contain(meta, meta.cid).await? {
+            return Ok(true);
+        }
+        let Some(block) = ipld::inline_block(&meta.cid) else { return Ok(false) };
+        // An inlined root needs no shard, but the blocks that it links to do.
+        let mut tops = Vec::new();
+        ipld::each_nested_link(&meta.cid, &block, &mut |link| {
+            tops.extend((!link.is_inline()).then_some(link.cid));
+            Ok(())
+        })
+        .map_err(internal_error)?;
+        for top in tops {
+            if !self.contain(meta, top).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns whether a shard of a sharded pin lists the block `root`.
+    async fn contain(&self, meta: &Pin, root: Cid) -> Result<bool> {
+        let (shards, key) = (self.shards_of(meta).await?, (meta.reference.unwrap_or_default(), root));
         if let Some(has_root) = self.has_root.lock().get(&key) {
             return Ok(*has_root);
         }
-        let lists_root = |links: &[Cid]| links.iter().any(|link| link.hash() == meta.cid.hash());
+        let lists_root = |links: &[Cid]| links.iter().any(|link| link.hash() == root.hash());
         // The importer writes the root last, and a CAR file usually has it first.
         let mut order = shards.to_vec();
         order.rotate_right(shards.len().min(1));

@@ -132,7 +132,7 @@ impl Index {
                     block.cid.hash().to_bytes(),
                     Place { file, offset: end - n_bytes as u64, n_bytes },
                 );
-                ipld::each_link(&block.cid, &block.data, &mut |link| {
+                ipld::each_nested_link(&block.cid, &block.data, &mut |link| {
                     linked.insert(link.cid.hash().to_bytes());
                     Ok(())
                 })
@@ -152,9 +152,8 @@ impl Index {
                 let block = tokio::task::spawn_blocking(move || reader.block(&cid)).await;
                 let block = block.map_err(|cause| cause.to_string())??;
                 let n_before = stack.len();
-                ipld::each_link(&cid, &block, &mut |link| {
-                    // A link that is too long for `Cid` contains its block.
-                    if link.long_cid.is_none() && seen.insert(link.cid) {
+                ipld::each_nested_link(&cid, &block, &mut |link| {
+                    if !link.is_inline() && seen.insert(link.cid) {
                         stack.push(link.cid);
                     }
                     Ok(())

@@ -72,9 +72,8 @@ impl Content {
 fn contains_its_dag(cid: &Cid) -> bool {
     let Some(block) = ipld::inline_block(cid) else { return false };
     let mut has_all = true;
-    // Each link is shorter than `cid`, which limits the recursion.
-    let visited = ipld::each_link(cid, &block, &mut |link| {
-        has_all &= contains_its_dag(&link.cid);
+    let visited = ipld::each_nested_link(cid, &block, &mut |link| {
+        has_all &= link.is_inline();
         Ok(())
     });
     visited.is_ok() && has_all
