@@ -122,6 +122,19 @@ async fn directory_with_inlined_files_can_be_pinned_and_read() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn directory_with_a_long_cid_can_be_pinned_after_it_was_stored_as_a_raw_block() {
+    let node = LocalNode::start().await;
+    let inlined = [&[1, 0x55, 0, 100][..], &[7; 100][..]].concat();
+    let link = [vec![0x0a], section(&[], &inlined), b"\x12\x01a".to_vec()].concat();
+    let dir = [vec![0x12], section(&[], &link), b"\x0a\x02\x08\x01".to_vec()].concat();
+    let raw = block_with_cid(0x55, &dir);
+    import_and_pin(&node, car(&raw.0, std::slice::from_ref(&raw)), &raw.0).await;
+    let root = block_with_cid(0x70, &dir).0.to_string();
+    node.rpc.call_raw("pin/add", &[("arg", &root), ("offline", "true")]).await.unwrap();
+    node.stop().await;
+}
+
 /// Sends an RPC request whose query is already percent-encoded, and returns the body of the response.
 async fn post(node: &LocalNode, command: &str, form: String) -> Vec<u8> {
     let api = node.node.apis()[0].to_string();

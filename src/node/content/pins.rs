@@ -152,7 +152,7 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
         repo.leases().mark(&cids);
         let trusted_from =
             if leaves == Leaves::Verify { stamp_before(TRUST_LEAVES_FOR).max(repo.opened_at()) } else { 0 };
-        let (mut blocks, mut unsafe_copies, mut n_bytes) = (Vec::with_capacity(cids.len()), Vec::new(), 0);
+        let (mut blocks, mut to_write, mut n_bytes) = (Vec::with_capacity(cids.len()), Vec::new(), 0);
         for cid in cids {
             let entry = match repo.lookup(&cid)? {
                 Lookup::Present(entry) => Some(entry),
@@ -171,19 +171,22 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
                 BlockLookup::Postponed
             } else if let Some(block) = repo.get(&cid)? {
                 n_bytes += block.len();
-                unsafe_copies.extend(needs_write.then(|| Block {
-                    cid,
-                    data: block.clone(),
-                    is_spare: false,
-                }));
+                let stored = Block { cid, data: block.clone(), is_spare: false };
+                // A DAG node that was uploaded as a raw block came without the blocks that its long CIDs contain.
+                for inner in ipld::stored_apart(&stored) {
+                    if !matches!(repo.lookup(&inner.cid)?, Lookup::Present(_)) {
+                        to_write.push(inner);
+                    }
+                }
+                to_write.extend(needs_write.then_some(stored));
                 BlockLookup::decode(&cid, &block)?
             } else {
                 BlockLookup::Missing
             };
             blocks.push((cid, found));
         }
-        if !unsafe_copies.is_empty() {
-            repo.put(&unsafe_copies)?;
+        if !to_write.is_empty() {
+            repo.put(&to_write)?;
         }
         Ok(Step { blocks, was_local: true })
     })
