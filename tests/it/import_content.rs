@@ -103,6 +103,27 @@ async fn car_files_are_imported_only_if_they_are_complete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn blocks_below_an_inlined_root_are_imported_and_count_as_stored() {
+    let (members, dir) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
+    let (peer, path) = (&members.peers[0], dir.path().join("inlined.car"));
+    let list = |cid| ipld::encode_cbor(&ipld::Value::List(vec![ipld::Value::link(cid, None)]));
+    let leaf = block(ipld::RAW, vec![1; 500]);
+    let inlined = Cid::new_v1(ipld::DAG_CBOR, cid::multihash::Multihash::wrap(0, &list(leaf.0)).unwrap());
+    let outer = block(ipld::DAG_CBOR, list(inlined));
+
+    std::fs::write(&path, car(&[outer.0], &[outer.clone(), leaf.clone()])).unwrap();
+    let (code, printed, error) = ctl(peer, &["pin", "import", "--wt", "60s", path.to_str().unwrap()]);
+    assert_eq!(code, Some(0), "{printed}{error}");
+
+    std::fs::write(&path, car(&[inlined], &[leaf])).unwrap();
+    let (code, printed, error) = ctl(peer, &["add", "--format", "car", "--shard", path.to_str().unwrap()]);
+    assert_eq!(code, Some(0), "{printed}{error}");
+    eventually("the audit finds no missing replica", async || ctl(peer, &["audit"]).0 == Some(0))
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn gateway_supplies_verified_content_and_long_metadata_arrives() {
     let (members, blocks) = (start_with(|_, _| ()).await, dag());
     let (peer, root) = (&members.peers[0], blocks[0].0);
