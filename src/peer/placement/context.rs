@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use cluster_compat::config;
@@ -62,6 +63,8 @@ pub(super) struct Context {
     pub(super) leaving: Mutex<BTreeSet<PeerId>>,
     /// Notified when this peer should immediately publish its placement report (the progress of its drains and moves).
     pub(super) report_due: Notify,
+    /// Whether this peer keeps the root of its daemon's MFS pinned in the cluster.
+    pub(super) replicates_mfs: AtomicBool,
     pub(super) last_view: Mutex<Option<Arc<ClusterView>>>,
 }
 

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::{Error, Items};
-use cluster_compat::types::{Cid, PeerId, Pin, PinAtRisk, PinQuery, PinType, Replica, TrackerStatus};
+use cluster_compat::types::{
+    Cid, PartyKind, PeerId, Pin, PinAtRisk, PinOptions, PinQuery, PinType, Replica, TrackerStatus,
+};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 use tokio::time::Instant;
 use wire::replicas::{Evidence, MAX_ASKED};
 
 use super::context::Context;
-use super::failed;
+use super::{failed, mfs_root};
 
 /// Number of pages that are asked about concurrently.
 const MAX_CONCURRENT_PAGES: usize = 4;
@@ -51,8 +53,12 @@ pub(super) fn pins_at_risk(context: Arc<Context>, peer: PeerId) -> Items<PinAtRi
     let pages = async move {
         context.sync.catch_up().await?;
         context.consensus.refresh().await;
+        let root = unreplicated_mfs_root(&context, peer).await?;
+        let listed = root.as_ref().map(|root| root.pin.cid);
         let pages = context.consensus.pinset().pages();
-        Ok::<_, Error>(survey(context, peer, pages).map_err(failed))
+        let pins = survey(context, peer, pages)
+            .try_filter(move |other| future::ready(Some(other.pin.cid) != listed));
+        Ok::<_, Error>(stream::iter(root.map(Ok)).chain(pins).map_err(failed))
     };
     let at_risk = |Coverage { pin, others }| {
         let remaining = others.iter().filter(|(_, evidence)| evidence.replica.counts()).count() as u64;
@@ -65,6 +71,25 @@ pub(super) fn pins_at_risk(context: Arc<Context>, peer: PeerId) -> Items<PinAtRi
         }))
     };
     stream::once(pages).try_flatten().try_filter_map(at_risk).boxed()
+}
+
+/// Returns the current root of the MFS of `peer`, if no other member has it. The root may not be in the pinset yet, or be
+/// allocated to members that are still fetching it from `peer`.
+pub(super) async fn unreplicated_mfs_root(
+    context: &Context,
+    peer: PeerId,
+) -> Result<Option<Coverage>, Error> {
+    let Some(root) = mfs_root::of(context, peer).await? else { return Ok(None) };
+    let is_root = |pin: &Pin| pin.claims().iter().any(|claim| claim.party.kind() == PartyKind::Mfs);
+    let Some(pin) = context.consensus.pinset().get(&root).map_err(failed)?.filter(is_root) else {
+        let options = PinOptions {
+            name: format!("mfs/{}", context.membership.name_of(&peer)),
+            ..PinOptions::default()
+        };
+        return Ok(Some(Coverage { pin: Pin::with_options(root, options), others: Vec::new() }));
+    };
+    let coverage = without_peer(context, peer, vec![pin]).await.pop();
+    Ok(coverage.filter(|coverage| !coverage.others.iter().any(|(_, evidence)| evidence.replica.counts())))
 }
 
 /// Counts the pins for every peer that the drained `peer` may have and that a remaining member lacks. A member that is
@@ -176,7 +201,11 @@ async fn cover(context: &Context, peer: PeerId, pins: Vec<Pin>) -> Vec<Coverage>
         replica => !replica.is_lacking() && !pin.is_remote(&peer),
     };
     let held: Vec<Pin> = pins.into_iter().zip(own).filter(may_hold).map(|(pin, _)| pin).collect();
+    without_peer(context, peer, held).await
+}
 
+/// Asks for the replicas of the pins in `held` that would remain without `peer`.
+async fn without_peer(context: &Context, peer: PeerId, held: Vec<Pin>) -> Vec<Coverage> {
     // A peer that is drained or in maintenance may be stopped at any moment, so it vouches for nothing.
     let view = context.view();
     let vouches = |other: &PeerId| {

@@ -21,7 +21,7 @@ use wire::replicas::MAX_ASKED;
 use super::closest::rank;
 use super::context::Context;
 use super::controller::{Controller, Lane, NO_SOURCE_DELAY, WINDOW};
-use super::coverage::{Stranded, count_everywhere, stranded, verify_everywhere};
+use super::coverage::{Stranded, count_everywhere, stranded, unreplicated_mfs_root, verify_everywhere};
 use super::plan::{Replication, without};
 use super::reports::Share;
 
@@ -335,7 +335,18 @@ impl Drains {
             self.context.consensus.refresh().await;
             self.count_once(peer).await.map_err(|cause| cause.to_string())
         };
-        counted.await.unwrap_or_else(|reason| Progress { reason, ..Progress::default() })
+        let progress = counted.await.unwrap_or_else(|reason| Progress { reason, ..Progress::default() });
+        if progress.left != Some(0) {
+            return progress;
+        }
+        match unreplicated_mfs_root(&self.context, peer).await {
+            Ok(None) => progress,
+            Ok(Some(root)) => {
+                let reason = format!("no other peer has its MFS root {} yet", root.pin.cid);
+                Progress { left: Some(1), reason, ..progress }
+            }
+            Err(cause) => Progress { reason: cause.message, ..Progress::default() },
+        }
     }
 
     async fn count_once(&self, peer: PeerId) -> Result<Progress, state::Error> {

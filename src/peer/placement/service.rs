@@ -1,6 +1,7 @@
 //! The facade of placement: starts its components and is the interface for the rest of the peer.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::task::Tasks;
@@ -109,6 +110,7 @@ impl Placement {
             reports: Reports::new(peer, config.monitor_ping_interval.to_std(), monitor.clone()),
             moves: Moves::load(db),
             leaving: Mutex::default(),
+            replicates_mfs: AtomicBool::new(false),
             last_view: Mutex::default(),
             report_due: Notify::new(),
             config,
@@ -284,6 +286,16 @@ impl Placement {
     /// Returns the time on the slowest clock among the members. Only a pin that has expired by then may be neglected.
     pub(crate) fn slowest_clock(&self) -> Time {
         self.context.slowest_clock()
+    }
+
+    /// Records that this peer keeps the root of its daemon's MFS pinned, so that it is needed until others have that root.
+    pub(crate) fn protect_mfs(&self) {
+        self.context.replicates_mfs.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all.
+    pub(crate) async fn own_mfs_root(&self) -> cluster_compat::api::Result<Option<Cid>> {
+        super::mfs_root::own(&self.context).await
     }
 
     /// Lists the pins that would have fewer replicas than their minimum if `peer` stopped.

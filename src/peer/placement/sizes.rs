@@ -18,17 +18,20 @@ const HOLDER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum length of a daemon's response, which normally has about 200 bytes.
 const MAX_RESPONSE_BYTES: usize = 4096;
 
-/// The reason why a holder did not report a size.
-enum Failure {
+/// The reason why a query of a holder's daemon failed.
+pub(super) enum Failure {
     /// The holder does not offer the query to this peer. Its daemon may still send the block.
     Unsupported,
+    Unreachable(String),
     Other(String),
 }
 
 impl From<rpc::Error> for Failure {
     fn from(cause: rpc::Error) -> Self {
         match cause {
-            rpc::Error::Dial(_) | rpc::Error::Unknown | rpc::Error::Open(_) => Self::Other(cause.to_string()),
+            rpc::Error::Dial(_) | rpc::Error::Unknown | rpc::Error::Open(_) => {
+                Self::Unreachable(cause.to_string())
+            }
             // Older Rust peers refuse the command, and followers do not authorize it. A Go peer lacks the call, and may
             // close the stream before its error has arrived.
             _ => Self::Unsupported,
@@ -52,7 +55,9 @@ pub(super) async fn size_of(context: &Context, pin: &Pin, download_timeout: Dura
         match timeout(HOLDER_TIMEOUT, ask(context, holder, pin)).await {
             Ok(Ok(size)) => return Ok(size),
             Ok(Err(Failure::Unsupported)) => needs_download = true,
-            Ok(Err(Failure::Other(cause))) => reason = format!("peer {holder}: {cause}"),
+            Ok(Err(Failure::Unreachable(cause) | Failure::Other(cause))) => {
+                reason = format!("peer {holder}: {cause}");
+            }
             Err(_) => reason = format!("peer {holder} did not report its size within {HOLDER_TIMEOUT:?}"),
         }
     }
@@ -86,6 +91,16 @@ async fn ask(context: &Context, holder: PeerId, pin: &Pin) -> Result<u64, Failur
 
 /// Runs a command on the daemon of `holder`, and returns the number under `key` in its response.
 async fn query(context: &Context, holder: PeerId, command: &str, key: &str) -> Result<u64, Failure> {
+    let size = query_json(context, holder, command).await?.get(key).and_then(serde_json::Value::as_u64);
+    size.ok_or_else(|| Failure::Other(format!("the response to {command} has no {key}")))
+}
+
+/// Runs a command on the daemon of `holder`, and returns its short response.
+pub(super) async fn query_json(
+    context: &Context,
+    holder: PeerId,
+    command: &str,
+) -> Result<serde_json::Value, Failure> {
     let argument = wire::daemon::encode_bytes(command.as_bytes());
     let mut replies = context.rpc.stream(holder, Call::Query, stream::iter([argument.into()]).boxed());
     let head = replies.try_next().await?.ok_or(Failure::Unsupported)?;
@@ -96,7 +111,6 @@ async fn query(context: &Context, holder: PeerId, command: &str, key: &str) -> R
     {
         body.extend(wire::daemon::decode_bytes(&reply).map_err(rpc::Error::from)?);
     }
-    let size =
-        serde_json::from_slice::<serde_json::Value>(&body).ok().and_then(|json| json.get(key)?.as_u64());
-    size.ok_or_else(|| Failure::Other(format!("the response to {command} has no {key}")))
+    serde_json::from_slice(&body)
+        .map_err(|cause| Failure::Other(format!("cannot read the response to {command}: {cause}")))
 }

@@ -48,6 +48,31 @@ async fn mfs_root_is_replicated_without_disturbing_the_users_pins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn peer_is_not_safe_to_stop_until_another_has_its_mfs_root() {
+    let members = start("kubo", false).await;
+    let (peer, path) = (&members.peers[0], format!("/peers/{}", members.ids[0]));
+    let (drain, safe_to_stop) = (format!("{path}/drain"), format!("{path}/safe-to-stop"));
+    assert!(peer.rest("POST", &drain).await.status < 300);
+
+    // A write that bypasses the proxy is pinned only by the next periodic check.
+    let written = command(peer, "node-socket", "files/write?arg=/a&create=true", Some(b"first")).await;
+    assert_eq!(written.status, 200);
+    let root = succeed(peer, "files/stat?arg=/", None).await["Hash"].as_str().unwrap().to_owned();
+    for asked in &members.peers {
+        let is_at_risk = asked.rest("GET", &safe_to_stop).await.text().contains(&root);
+        assert!(is_at_risk || !asked.pins().await.is_empty(), "{}", members.logs());
+    }
+
+    let root = write(peer, "/b", b"second").await;
+    wait_for_pins(&members, 1, &[(&root, "mfs/peer0")]).await;
+    let is_safe = async || {
+        let reply = members.peers[1].rest("GET", &safe_to_stop).await;
+        reply.status < 300 && !reply.text().contains(&root)
+    };
+    eventually("another peer has the root", is_safe).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn mfs_is_restored_on_another_peer_and_after_the_loss_of_the_repository() {
     let mut members = start("kubo", false).await;
     let root = write(&members.peers[0], "/docs/a", b"precious").await;

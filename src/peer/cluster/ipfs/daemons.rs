@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::placement::Placement;
+use crate::placement::{MFS_ROOT_QUERY, Placement};
 use base::memory::{Memory, Share};
 use base::task::Tasks;
 use bytes::Bytes;
@@ -167,6 +167,18 @@ impl Daemons {
     }
 
     async fn query_own(&self, command: &str) -> Result<DaemonResponse> {
+        if command == MFS_ROOT_QUERY {
+            return Ok(match self.placement.own_mfs_root().await {
+                Ok(root) => {
+                    let json = serde_json::json!({ "Hash": root.as_ref().map(Cid::to_string) }).to_string();
+                    DaemonResponse::Output {
+                        headers: HeaderMap::new(),
+                        body: stream::iter([Ok(Bytes::from(json))]).boxed(),
+                    }
+                }
+                Err(cause) => DaemonResponse::Failure(cause.message),
+            });
+        }
         // This is the only form of `files/stat` that is allowed, because others could read the daemon's MFS.
         if let Some(cid) = wire::daemon::parse_size_query(command) {
             return match self.ipfs.stored_size_of(&cid).await {

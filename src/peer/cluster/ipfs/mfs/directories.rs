@@ -47,16 +47,7 @@ struct Listing {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Stat {
-    hash: String,
-    /// The number of links of the root block.
-    blocks: u64,
     r#type: String,
-}
-
-/// Returns the root of the daemon's MFS, or `None` if it is empty.
-pub(super) async fn root(ipfs: &kubo::Client) -> Result<Option<Cid>> {
-    let root: Stat = ipfs.call("files/stat?arg=/").await.map_err(internal_error)?;
-    (root.blocks > 0).then(|| parse_cid(&root.hash).map_err(Error::internal)).transpose()
 }
 
 async fn list(ipfs: &kubo::Client, directory: Cid, is_offline: bool) -> Result<Vec<Entry>, kubo::Error> {

@@ -31,6 +31,7 @@ use super::daemons::Daemons;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::writes::{Change, Options, PinWriter, Request, Source};
+use crate::placement::{Placement, read_mfs_root};
 
 /// The root is pinned once there has been no write for this long, but at the latest after [`MAX_DEBOUNCE`].
 const DEBOUNCE: Duration = Duration::from_secs(1);
@@ -58,6 +59,7 @@ pub(crate) struct MfsReplicator {
     config: Arc<config::Cluster>,
     db: Arc<dyn Kv>,
     ipfs: kubo::Client,
+    placement: Placement,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
     daemons: Arc<Daemons>,
@@ -100,6 +102,7 @@ impl MfsReplicator {
             config: Arc::clone(&handles.config),
             db,
             ipfs: handles.ipfs.clone(),
+            placement: handles.placement.clone(),
             tasks: handles.tasks.clone(),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             daemons: Arc::clone(daemons),
@@ -129,6 +132,7 @@ impl MfsReplicator {
         if self.config.follower_mode || self.is_started.swap(true, Ordering::Relaxed) {
             return;
         }
+        self.placement.protect_mfs();
         let this = Arc::clone(self);
         self.tasks.spawn_until_stopped("mfs replication", async move {
             ready.await;
@@ -179,7 +183,7 @@ impl MfsReplicator {
 
     /// Checks for a loss of data, which a write would hide, and records the write in case this peer crashes.
     async fn prepare_write(&self) -> Result<()> {
-        let root = directories::root(&self.ipfs).await?;
+        let root = read_mfs_root(&self.ipfs).await?;
         let mut history = self.history()?;
         if history.as_ref().is_none_or(|history| !history.is_current(root)) {
             self.sync().await?;
@@ -267,7 +271,7 @@ impl MfsReplicator {
         let (party, link_party) = self.parties().await?;
         // These links were made before the root is read, so the root includes them.
         let links = self.claimed_by(&link_party).await?;
-        let root = directories::root(&self.ipfs).await?;
+        let root = read_mfs_root(&self.ipfs).await?;
         let synced = async {
             let mut history = self.update_history(&party, root, has_writes, was_watching).await?;
             self.progress.lock().is_watching = true;
