@@ -116,9 +116,13 @@ impl Client {
             // Kubo pins a shard (one part of a sharded pin) recursively, even if the cluster pin has a depth limit.
             _ => format!("dag/stat?arg={}&progress=false&offline=true", pin.cid),
         };
-        let result = match self.inner.daemon.call(&path, Limit::after(VERIFY_TIMEOUT)).await {
+        let found_no_bytes = |body: &[u8]| match pin.max_depth {
+            0 => body.trim_ascii_end().ends_with(br#""Size":0}"#),
             // Kubo reports `NO_BYTES` only in the trailer of an empty response, and a reverse proxy may drop that.
-            Ok(body) if body.is_empty() && pin.max_depth != 0 => {
+            _ => body.is_empty(),
+        };
+        let result = match self.inner.daemon.call(&path, Limit::after(VERIFY_TIMEOUT)).await {
+            Ok(body) if found_no_bytes(&body) => {
                 Err(Error::Daemon { path, status: 200, message: NO_BYTES.to_owned() })
             }
             result => result,

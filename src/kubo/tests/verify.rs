@@ -36,6 +36,9 @@ async fn empty_file_is_not_damaged() {
     let body = "{\"Message\":\"json: unsupported value: NaN\",\"Code\":0,\"Type\":\"error\"}";
     kubo.set_rules(vec![Rule::reply("dag/stat", "500 Internal Server Error", body)]);
     assert_eq!(client.verify(&pin(empty, -1)).await.unwrap(), Verified::Whole);
+    kubo.set_pinned(ALPHA, "direct");
+    kubo.set_rules(vec![Rule::reply("block/stat", "200 OK", r#"{"Key":"","Size":0}"#)]);
+    assert!(matches!(client.verify(&pin(ALPHA, 0)).await, Ok(Verified::Damaged(_))));
 }
 
 #[tokio::test]
