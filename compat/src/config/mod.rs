@@ -265,7 +265,7 @@ impl Config {
         Self::parse_named(text, None, config_dir, env)
     }
 
-    /// Parses a configuration. `name` identifies it in messages. Without a name, unknown keys are not logged.
+    /// Parses a configuration. `name` identifies it in messages. Without a name, unknown and repeated keys pass.
     fn parse_named(text: &str, name: Option<&str>, config_dir: &Path, env: &Env) -> Result<Self, Error> {
         let json = parse_json(text, name)?;
         let document = Document::new(&json).map_err(not_a_config)?;
@@ -280,7 +280,9 @@ impl Config {
             }
         }
         if let Some(name) = name {
-            unknown::warn(&json, &config.shape(), name);
+            let shape = config.shape();
+            unknown::check_access_keys(&json, &shape, name).map_err(Error::Value)?;
+            unknown::warn(&json, &shape, name);
         }
         let config_dir = config_dir.to_owned();
         let mut known: Vec<(usize, &'static str)> = Vec::new();

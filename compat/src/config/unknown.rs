@@ -1,7 +1,8 @@
 //! Warnings about unknown configuration keys. The Go implementation ignores them, which hides typos. This module logs
-//! each one and suggests the key that was probably meant. It also logs repeated keys, whose last value hides an edit.
+//! each one and suggests the key that was probably meant. It also logs repeated keys, whose last value hides an edit,
+//! and refuses a repetition that empties a key that restricts access.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::json::{Json, Kind};
 
@@ -39,6 +40,24 @@ const OBSOLETE_KEYS: [&str; 26] = [
     "datastore.pebble.pebble_options.max_concurrent_compactions",
 ];
 
+/// Keys that restrict access, and that restrict nothing if they are empty. An empty `trusted_peers` trusts nobody.
+const ACCESS_KEYS: [&str; 14] = [
+    "address_filters",
+    "allowed_hosts",
+    "api_token",
+    "authorizations",
+    "basic_auth_credentials",
+    "cluster_only_gateway",
+    "cors_allowed_origins",
+    "denylists",
+    "gateway_allowed_hosts",
+    "gateway_allowed_origins",
+    "require_token",
+    "secret",
+    "ssl_cert_file",
+    "ssl_key_file",
+];
+
 /// The keys that are valid inside a configuration value.
 #[derive(Debug, Clone)]
 pub(super) enum Shape {
@@ -48,6 +67,48 @@ pub(super) enum Shape {
     Keys(Vec<(&'static str, Shape)>),
     /// A top-level section with these components, matched case-sensitively.
     Components(Vec<(&'static str, Shape)>),
+}
+
+/// Fails if a key that restricts access has a value, and its last repetition is null, empty or false.
+pub(super) fn check_access_keys(json: &Json<'_>, shape: &Shape, file: &str) -> Result<(), String> {
+    let mut emptied = BTreeMap::new();
+    collect_emptied(json, shape, "", &mut emptied);
+    match emptied.into_iter().find(|(_, is_emptied)| *is_emptied) {
+        Some((path, _)) => Err(format!(
+            "{file}: {path} restricts access, but is repeated with a null, empty or false value; keep only one"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Records, for the path of each access key that has a value somewhere in `json`, whether its last value is empty.
+fn collect_emptied(json: &Json<'_>, shape: &Shape, prefix: &str, emptied: &mut BTreeMap<String, bool>) {
+    let (Shape::Keys(keys) | Shape::Components(keys)) = shape else { return };
+    let Kind::Object(entries) = &json.kind else { return };
+    let any_case = matches!(shape, Shape::Keys(_));
+    for (name, value) in entries {
+        let is_it = |key: &str| if any_case { key.eq_ignore_ascii_case(name) } else { key == name };
+        let Some((key, inner)) = keys.iter().find(|(key, _)| is_it(key)) else { continue };
+        let path = format!("{prefix}{key}");
+        if ACCESS_KEYS.contains(key) {
+            let is_empty = is_empty_value(value);
+            if !is_empty || emptied.contains_key(&path) {
+                emptied.insert(path, is_empty);
+            }
+        } else {
+            collect_emptied(value, inner, &format!("{path}."), emptied);
+        }
+    }
+}
+
+fn is_empty_value(json: &Json<'_>) -> bool {
+    match &json.kind {
+        Kind::Null | Kind::Bool(false) => true,
+        Kind::Bool(true) | Kind::Number(_) => false,
+        Kind::String(text) => text.is_empty(),
+        Kind::Array(items) => items.is_empty(),
+        Kind::Object(entries) => entries.is_empty(),
+    }
 }
 
 /// Logs a warning for each unknown or repeated key of a configuration file.
@@ -141,7 +202,7 @@ fn suggestion<'a>(name: &str, prefix: &str, known: &'a [String]) -> Option<&'a S
 mod tests {
     use std::path::Path;
 
-    use super::super::{Config, json};
+    use super::super::{Config, Env, json};
     use super::*;
 
     fn found(text: &str) -> Vec<String> {
@@ -182,6 +243,41 @@ mod tests {
         let expected =
             "api.restapi.basic_auth_credentials is repeated, which can undo its earlier value; keep only one";
         assert_eq!(found(text), [expected]);
+    }
+
+    #[test]
+    fn emptied_access_key_stops_loading() {
+        for (path, first, last) in [
+            ("api.restapi.basic_auth_credentials", r#"{"a":"b"}"#, "null"),
+            ("api.pinsvcapi.require_token", "true", "false"),
+            ("api.ipfsproxy.basic_auth_credentials", r#"{"a":"b"}"#, "{}"),
+            ("ipfs_connector.embedded.api_token", r#""token""#, r#""""#),
+            ("ipfs_connector.network.denylists", r#"["list"]"#, "[]"),
+        ] {
+            let (sections, key) = path.rsplit_once('.').unwrap();
+            let (section, component) = sections.split_once('.').unwrap();
+            let file = |first: &str, last: &str| {
+                let upper = key.to_ascii_uppercase();
+                format!(r#"{{"{section}":{{"{component}":{{"{key}":{first},"{upper}":{last}}}}}}}"#)
+            };
+            let loaded = Config::parse_named(&file(first, last), Some("f"), Path::new("/x"), &Env::default());
+            let error = loaded.unwrap_err().to_string();
+            assert!(error.starts_with(&format!("f: {path} restricts access")), "{error}");
+
+            let shape = Config::absent(Path::new("/x")).shape();
+            for text in [file(last, first), file(first, first), file(last, last)] {
+                assert_eq!(check_access_keys(&json::parse(&text).unwrap(), &shape, "f"), Ok(()), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_access_key_exists() {
+        let mut known = Vec::new();
+        list(&Config::absent(Path::new("/x")).shape(), "", &mut known);
+        for key in ACCESS_KEYS {
+            assert!(known.iter().any(|path| path.ends_with(&format!(".{key}"))), "{key}");
+        }
     }
 
     #[test]
