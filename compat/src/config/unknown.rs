@@ -69,13 +69,13 @@ pub(super) enum Shape {
     Components(Vec<(&'static str, Shape)>),
 }
 
-/// Fails if a key that restricts access has a value, and its last repetition is null, empty or false.
+/// Fails if a key that restricts access has a value, and a repetition of the key or of its section removes it.
 pub(super) fn check_access_keys(json: &Json<'_>, shape: &Shape, file: &str) -> Result<(), String> {
     let mut emptied = BTreeMap::new();
     collect_emptied(json, shape, "", &mut emptied);
     match emptied.into_iter().find(|(_, is_emptied)| *is_emptied) {
         Some((path, _)) => Err(format!(
-            "{file}: {path} restricts access, but is repeated with a null, empty or false value; keep only one"
+            "{file}: {path} restricts access, but a repetition of it or of its section removes its value; keep only one"
         )),
         None => Ok(()),
     }
@@ -96,7 +96,13 @@ fn collect_emptied(json: &Json<'_>, shape: &Shape, prefix: &str, emptied: &mut B
                 emptied.insert(path, is_empty);
             }
         } else {
-            collect_emptied(value, inner, &format!("{path}."), emptied);
+            let prefix = format!("{path}.");
+            // A repeated component replaces the earlier one. A repeated section is merged with it, unless it is null.
+            if matches!(inner, Shape::Keys(_)) || matches!(value.kind, Kind::Null) {
+                let replaced = emptied.iter_mut().filter(|(earlier, _)| earlier.starts_with(&prefix));
+                replaced.for_each(|(_, is_emptied)| *is_emptied = true);
+            }
+            collect_emptied(value, inner, &prefix, emptied);
         }
     }
 }
@@ -269,6 +275,18 @@ mod tests {
                 assert_eq!(check_access_keys(&json::parse(&text).unwrap(), &shape, "f"), Ok(()), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn repeated_section_must_not_drop_an_access_key() {
+        let shape = Config::absent(Path::new("/x")).shape();
+        let guarded = r#"{"restapi":{"basic_auth_credentials":{"a":"b"}}}"#;
+        let is_accepted = |second: &str| {
+            let text = format!(r#"{{"api":{guarded},"api":{second}}}"#);
+            check_access_keys(&json::parse(&text).unwrap(), &shape, "f").is_ok()
+        };
+        let seconds = [guarded, r#"{"pinsvcapi":{}}"#, r#"{"restapi":{}}"#, "null"];
+        assert_eq!(seconds.map(is_accepted), [true, true, false, false]);
     }
 
     #[test]
