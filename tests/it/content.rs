@@ -299,6 +299,8 @@ async fn file_is_not_lost_silently_because_another_has_the_same_content() {
     stdout(ctl(&["pin", "edit", "--name", "scratch", cid.trim()]));
     for name in ["copy.txt", "scratch"] {
         assert_refused(&ctl(&["pin", "rm", name]), "\"keep.txt\" and \"copy.txt\" have the same content");
+        assert_refused(&ctl(&["pin", "edit", "--expire-in", "1h", name]), "share one pin");
+        stdout(ctl(&["pin", "edit", "--expire-in", "never", name]));
     }
 
     let added = ctl(&["add", "-r", "-Q", "--expire-in", "1h", "folder/"]);

@@ -24,7 +24,7 @@ pub(crate) async fn resolve_arguments(
     let mut args = Vec::with_capacity(run.args.len());
     for (n, arg) in run.args.iter().enumerate() {
         let text = arg.to_string_lossy();
-        args.push(match Lookup::of(&run.path, n, &text) {
+        args.push(match Lookup::of(run, n, &text) {
             Some(lookup) => resolve_pin(host, &text, lookup, pipe).await?.to_string().into(),
             None => arg.clone(),
         });

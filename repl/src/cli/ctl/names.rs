@@ -37,8 +37,13 @@ pub(crate) enum Lookup {
 
 impl Lookup {
     /// Returns how `text`, the argument at index `n` of a command, is looked up, or `None` if it is used as it is.
-    pub(crate) fn of(command: &[&str], n: usize, text: &str) -> Option<Self> {
+    pub(crate) fn of(run: &Run, n: usize, text: &str) -> Option<Self> {
+        let command = &run.path[..];
+        // An expiry time removes the pin, although later.
+        let sets_expiry =
+            || command == ["pin", "edit"] && !matches!(run.flags.string("expire-in"), "" | "never");
         let lookup = match arguments::kind(command, n)? {
+            Argument::Pin if sets_expiry() => Self::Removal,
             Argument::Pin => Self::Pin,
             Argument::Unpinned if parse_path(text).is_err() => Self::Removal,
             Argument::Cid if text.contains('…') && command == ["pin", "update"] => Self::Abbreviation,
@@ -60,7 +65,7 @@ pub(super) async fn resolve_pins(
     let mut args = run.args.clone();
     for (n, arg) in args.iter_mut().enumerate() {
         let text = arg.to_string_lossy().into_owned();
-        let Some(lookup) = Lookup::of(&run.path, n, &text).filter(|_| !text.is_empty()) else { continue };
+        let Some(lookup) = Lookup::of(run, n, &text).filter(|_| !text.is_empty()) else { continue };
         match find_pin(client, &text, lookup, output).await {
             Ok(None) if text.contains('…') => output.note(&format!("no pinned CID matches {text:?}")),
             Ok(None) => output.note(&format!("no pin has the name {text:?}")),
