@@ -184,8 +184,7 @@ impl Pin {
 
     /// Returns whether the pin has an expiry time that is before `now`.
     pub fn is_expired_at(&self, now: Time) -> bool {
-        let at = self.options.expire_at;
-        !at.is_zero() && at != Time::from_unix(0, 0) && at < now
+        super::query::expires(self) && self.options.expire_at < now
     }
 
     /// Compares pins as Go does, ignoring timestamps. Go: `Pin.Equals` in `api/types.go`.
