@@ -202,6 +202,23 @@ async fn root_block_is_fetched_if_its_holder_refuses_to_report_the_size() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn why_lists_an_offline_member_for_a_pin_on_every_peer() {
+    let mut members = two(&[], |_, config| config["cluster"]["monitor_ping_interval"] = "1s".into()).await;
+    members.wait_for_metrics(0, &[0, 1]).await;
+    let (pin, why) = (format!("/pins/{}?replication=-1", cid(0)), format!("/pins/{}/why", cid(0)));
+    assert_eq!(members.peers[0].rest("POST", &pin).await.status, 200);
+    members.peers[1].kill();
+    let (peer, id) = (&members.peers[0], &members.ids[1]);
+    let is_listed = async || {
+        let documents = peer.rest("GET", &why).await.documents();
+        let rows = documents[0]["peers"].as_array().unwrap();
+        let is_offline = peer.rest("GET", "/peers/missing").await.text().contains(id);
+        is_offline && rows.iter().any(|row| row["peer"] == id.as_str() && row["member"] == false)
+    };
+    eventually("why lists the offline member", is_listed).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn removal_of_an_offline_member_warns_about_its_last_replicas() {
     let mut members = two(&[], |_, config| config["cluster"]["monitor_ping_interval"] = "1s".into()).await;
     for (n, replicas) in [1, 1, 2].into_iter().enumerate() {

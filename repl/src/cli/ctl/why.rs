@@ -11,7 +11,7 @@ use cluster_compat::client::RestClient;
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    Claim, FetchPercentage, Metric, PeerId, Pin, PinType, TrackerStatus, Why, WhyPeer,
+    Claim, FetchPercentage, Metric, PeerId, Pin, PinType, Replica, TrackerStatus, Why, WhyPeer,
 };
 use cluster_compat::values::format_duration;
 use cluster_compat::values::format_size;
@@ -192,11 +192,10 @@ fn replicas_line(why: &Why, pin: &Pin) -> String {
         return format!("those of its shards; wanted: {}", replication_factor(pin));
     }
     let n_held = why.peers.iter().filter(|peer| is_held(peer)).count();
-    let wanted = match (pin.is_pin_everywhere(), pin.options.replication_factor_min) {
-        (true, _) => why.peers.iter().filter(|peer| peer.member).count(),
-        (false, min) => usize::try_from(min).unwrap_or(0),
-    };
-    let missing = wanted.max(1).saturating_sub(n_held);
+    let n_allocated = why.peers.iter().filter(|peer| peer.allocated).count();
+    let (min, max) = pin.options.factors();
+    let (min, max) = (usize::try_from(min).unwrap_or(1), usize::try_from(max).unwrap_or(n_allocated));
+    let missing = Replica::n_needed(n_allocated, min, max).saturating_sub(n_held);
     let missing = if missing > 0 { format!("; {missing} missing") } else { String::new() };
     format!("{n_held} now{missing}; wanted: {}", replication_factor(pin))
 }
@@ -391,7 +390,9 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
         _ if !peer.member => {
             let seen = peer.last_seen.map(|at| format!(", last seen {}", relative(view.now, at)));
             let seen = seen.unwrap_or_default();
-            let alternative = if has_replica {
+            let alternative = if has_replica && pin.is_pin_everywhere() {
+                "remove it with peers rm if it is gone for good".to_owned()
+            } else if has_replica {
                 format!("run repin {cid} in the shell to allocate the pin to another peer")
             } else {
                 "add the content again with add --no-pin, because no reachable peer has a replica".to_owned()

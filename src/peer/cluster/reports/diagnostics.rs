@@ -30,6 +30,7 @@ pub(crate) const UNSUPPORTED_BY_GO_PEER: &str = "it is a Go peer, which does not
 /// Answers the `why`, `fetching`, `summary` and `activity` requests.
 pub(crate) struct Diagnostics {
     peer: PeerId,
+    is_follower: bool,
     allocate_by: Vec<String>,
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
@@ -52,6 +53,7 @@ impl Diagnostics {
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
+            is_follower: handles.config.follower_mode,
             allocate_by: handles.allocate_by.clone(),
             consensus: Arc::clone(&handles.consensus),
             ipfs: handles.ipfs.clone(),
@@ -146,8 +148,15 @@ impl Diagnostics {
         let pin = self.reader.get_local(&cid)?;
         let members = self.members.visible_members().await?;
         let mut queried = members.clone();
-        let allocated = pin.iter().filter_map(|pin| pin.allocations.as_ref()).flatten();
-        queried.extend(allocated.copied().filter(|peer| !members.contains(peer)));
+        let allocated = match &pin {
+            // Such a pin is also allocated to the members that are offline.
+            Some(pin) if pin.is_pin_everywhere() && pin.pin_type != PinType::Meta && !self.is_follower => {
+                self.placement.membership().missing_peers().iter().map(|offline| offline.id).collect()
+            }
+            Some(pin) => pin.allocations.clone().unwrap_or_default(),
+            None => Vec::<PeerId>::new(),
+        };
+        queried.extend(allocated.into_iter().filter(|peer| !members.contains(peer)));
         let mut responses = self.collect_reports(queried, &cid).await;
         let choices = responses.iter_mut().filter_map(|(_, report)| report.as_mut().ok()?.choice.take());
         let choice = choices.max_by_key(|choice| choice.at.unix_nanos());

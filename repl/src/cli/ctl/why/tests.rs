@@ -47,6 +47,20 @@ fn next(pin: bool, fields: &str) -> String {
 }
 
 #[test]
+fn replica_of_an_offline_peer_is_missing_as_in_the_audit() {
+    let peers = [
+        peer(0, "a", r#""allocated":true,"member":true,"status":"pinned""#),
+        peer(1, "b", r#""allocated":true,"status":"cluster_error""#),
+    ];
+    for (factors, command) in [((-1, -1), "peers rm"), ((1, 2), "repin")] {
+        let mut why = why(true, &peers);
+        why.pin.as_mut().unwrap().options.set_factors(factors);
+        assert!(page(&why, &[], &view()).contains("1 now; 1 missing"), "{factors:?}");
+        assert!(advice(&why, &[], &view())[0].contains(command), "{factors:?}");
+    }
+}
+
+#[test]
 fn report_shows_replicas_allocations_and_next_steps() {
     let peers = [
         peer(
