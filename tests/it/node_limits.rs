@@ -63,15 +63,16 @@ impl Dag {
         self.node(&[number_field(1, 5), number_field(5, 0x22), number_field(6, 256)], links)
     }
 
-    /// Adds a UnixFS file node that declares a size of one byte for each child, whatever the child's real size.
-    fn file(&mut self, content: &[u8], size: usize, parts: &[Cid]) -> Cid {
+    /// Adds a UnixFS file node whose children are declared with the given sizes.
+    fn file(&mut self, content: &[u8], parts: &[(Cid, usize)]) -> Cid {
+        let size = content.len() + parts.iter().map(|(_, size)| size).sum::<usize>();
         let mut message = vec![number_field(1, 2), bytes_field(2, content), number_field(3, size)];
-        message.extend(parts.iter().map(|_| number_field(4, 1)));
-        self.node(&message, &parts.iter().map(|cid| ("", *cid)).collect::<Vec<_>>())
+        message.extend(parts.iter().map(|(_, size)| number_field(4, *size)));
+        self.node(&message, &parts.iter().map(|(cid, _)| ("", *cid)).collect::<Vec<_>>())
     }
 
     fn text(&mut self, content: &str) -> Cid {
-        self.file(content.as_bytes(), content.len(), &[])
+        self.file(content.as_bytes(), &[])
     }
 
     fn symlink(&mut self, target: &str) -> Cid {
@@ -165,8 +166,10 @@ async fn small_crafted_dags_use_bounded_memory() {
     let step = "&".repeat(15);
     let deep = (0..500).fold(wide, |below, _| dag.directory(&[(&step, below)]));
     let large = dag.text(&"x".repeat(500_000));
-    let false_sizes = dag.file(b"", 3000, &[large; 3000]);
-    let nested = (0..100).fold(file, |below, _| dag.file(b"", 8, &[&[below][..], &[large; 7]].concat()));
+    let repeated = dag.file(b"", &vec![(large, 500_000); 3000]);
+    let nested = (0..100).fold(file, |below, level| {
+        dag.file(b"", &[&[(below, 1 + level * 3_500_000)][..], &[(large, 500_000); 7]].concat())
+    });
     let symlink = dag.symlink(&"t".repeat(200_000));
     let symlinks = dag.repeating(symlink, 2000);
     let numbers =
@@ -177,7 +180,7 @@ async fn small_crafted_dags_use_bounded_memory() {
         format!("/ipfs/{long_name}?format=tar"),
         format!("get?arg={long_name}"),
         format!("/ipfs/{deep}/{}", format!("{step}/").repeat(500)),
-        format!("/ipfs/{false_sizes}"),
+        format!("/ipfs/{repeated}"),
         format!("cat?arg={nested}"),
         format!("ls?arg={symlinks}"),
         format!("cat?{}", format!("arg={symlink}&").repeat(800)),
@@ -199,7 +202,8 @@ async fn repeated_blocks_do_not_multiply_the_work() {
     let (file, empty) = (dag.text("x"), dag.text(""));
     let leaf = dag.shard(&[("00name", file)]);
     let sharded = (0..40).fold(leaf, |below, _| dag.shard(&[("00", below), ("01", below)]));
-    let hollow = (0..40).fold(empty, |below, _| dag.file(b"", 100, &[below; 2]));
+    let hollow = (0..40).fold(empty, |below, _| dag.file(b"", &[(below, 0); 2]));
+    let hollow = dag.file(b"", &[(hollow, 0), (file, 1)]);
     let doubling = (0..40).fold(file, |below, _| dag.directory(&[("a", below), ("b", below)]));
     let size = dag
         .blocks
@@ -242,7 +246,7 @@ async fn oversized_input_is_rejected_with_its_limit() {
     let mut dag = Dag::default();
     let rules = dag.text(&format!("/:a /{} 302\n", ":a".repeat(3000)));
     let site = dag.directory(&[("_redirects", rules)]);
-    let deep_file = (0..200).fold(rules, |below, _| dag.file(b"", 1, &[below]));
+    let deep_file = (0..200).fold(rules, |below, _| dag.file(b"", &[(below, 1)]));
     dag.store(&node.rpc).await;
     let (host, long) = (format!("{site}.ipfs.localhost"), format!("z{}", "2".repeat(50_000)));
     for (target, host, status, expected) in [
@@ -286,7 +290,7 @@ async fn no_archive_writes_outside_of_its_root() {
     // Build a file that is longer than its declared size. If the excess bytes reached a tar archive, they would be read
     // as the next entry's header.
     let overlong = dag.text(&format!("{}PAYLOAD", "x".repeat(512)));
-    let overlong = dag.file(b"", 1, &[overlong]);
+    let overlong = dag.file(b"", &[(overlong, 1)]);
     let trees: [&[(&str, Cid)]; 8] = [
         &[("..\0", inner)],
         &[("..\\..\\x", payload)],

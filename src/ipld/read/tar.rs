@@ -49,7 +49,6 @@ pub fn pack(
         path: Vec::new(),
         symlinks: Symlinks::default(),
         body: None,
-        left: 0,
         padding: 0,
         is_done: false,
         times,
@@ -80,8 +79,6 @@ struct State {
     symlinks: Symlinks,
     /// Content stream of the file that is being written.
     body: Option<BoxStream<'static, Result<Bytes, Error>>>,
-    /// Bytes of the current file that its tar header declares and that have not been written yet.
-    left: u64,
     /// Number of zero bytes that pad the current file to a whole tar block.
     padding: usize,
     is_done: bool,
@@ -92,16 +89,9 @@ impl State {
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         if let Some(body) = &mut self.body {
             if let Some(piece) = body.next().await {
-                let piece = piece?;
-                self.left = self.left.saturating_sub(piece.len() as u64);
-                return Ok(Some(piece));
+                return piece.map(Some);
             }
             self.body = None;
-            if self.left > 0 {
-                // The file is shorter than its tar header declares. The archive must fail, because an extractor would
-                // read the next header as file content.
-                return Err(Error::message(format!("a file has {} bytes less than it says", self.left)));
-            }
             if self.padding > 0 {
                 return Ok(Some(Bytes::from(vec![0; std::mem::take(&mut self.padding)])));
             }
@@ -122,7 +112,6 @@ impl State {
             EntryKind::Directory => self.enter(cid, path).await?,
             EntryKind::File => {
                 self.padding = (BLOCK - (entry.size % BLOCK as u64) as usize) % BLOCK;
-                self.left = entry.size;
                 self.body = Some(unixfs::bytes(self.source.clone(), cid, 0..entry.size).boxed());
             }
             EntryKind::Symlink(_) => {}
@@ -284,6 +273,6 @@ mod tests {
         let entry = unixfs::stat(&source, file.cid).await.unwrap();
         assert_eq!(entry.size, 1000);
         let packed = pack(source, entry, b"file".to_vec(), Times::default()).try_collect::<Vec<_>>().await;
-        assert_eq!(packed.unwrap_err().to_string(), "a file has 995 bytes less than it says");
+        assert!(packed.unwrap_err().to_string().contains("has 5 bytes, but is declared with 1000"));
     }
 }

@@ -70,11 +70,12 @@ impl Dag {
         self.shard(&branches, 0)
     }
 
-    /// Adds a file that declares content, and has 2^60 empty leaves.
+    /// Adds a file whose 200 bytes follow 2^60 empty leaves.
     pub(super) fn hollow_file(&mut self) -> Cid {
         let empty = self.add(block(b""));
-        let hollow = (0..60).fold(empty, |below, _| self.file(&[(below, 1); 2]));
-        self.file(&[(hollow, 200)])
+        let hollow = (0..60).fold(empty, |below, _| self.file(&[(below, 0); 2]));
+        let content = self.leaf(&[0; 200]);
+        self.file(&[(hollow, 0), (content, 200)])
     }
 }
 
@@ -108,6 +109,48 @@ async fn blocks_without_content_exhaust_the_budget() {
     assert_over_budget(unixfs::bytes(source(&dag.0), file, 0..200).try_collect::<Vec<_>>().await);
     for root in [directory, file] {
         assert_over_budget(n_tar_pieces(&source(&dag.0), root).await);
+    }
+}
+
+#[tokio::test]
+async fn false_size_fails_a_read_however_it_is_resumed() {
+    let mut dag = Dag::default();
+    for leaf in [dag.add(block(b"abcd")), dag.leaf(b"abcd")] {
+        for size in [0, 3, 5] {
+            let inner = dag.file(&[(leaf, 4), (leaf, size)]);
+            let wrapped = dag.file(&[(leaf, 4)]);
+            for parts in [
+                &[(leaf, size)][..],
+                &[(wrapped, size), (leaf, 4)],
+                &[(inner, 4 + size)],
+                &[(inner, 4 + size), (leaf, 4)],
+            ] {
+                let (root, total) = (dag.file(parts), parts.iter().map(|(_, size)| size).sum::<u64>());
+                let mut offset = 0;
+                let refusal = loop {
+                    match unixfs::bytes(source(&dag.0), root, offset..total).boxed().try_next().await {
+                        Ok(piece) => offset += piece.unwrap().len() as u64,
+                        Err(error) => break error.to_string(),
+                    }
+                    assert!(offset < total, "{parts:?}");
+                };
+                assert!(refusal.contains(&format!("has 4 bytes, but is declared with {size}")), "{refusal}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_range_of_a_file_with_empty_parts_is_read() {
+    let mut dag = Dag::default();
+    let (empty, raw, leaf) = (dag.leaf(b""), dag.add(block(b"ab")), dag.leaf(b"cd"));
+    let inner = dag.file(&[(empty, 0), (raw, 2), (empty, 0)]);
+    let root = dag.file(&[(inner, 2), (empty, 0), (leaf, 2), (empty, 0)]);
+    for start in 0..=4 {
+        for end in start..=4 {
+            let pieces = unixfs::bytes_with_prefetch(source(&dag.0), root, start as u64..end as u64, 1);
+            assert_eq!(pieces.try_collect::<Vec<_>>().await.unwrap().concat(), &b"abcd"[start..end]);
+        }
     }
 }
 

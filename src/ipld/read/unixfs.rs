@@ -114,8 +114,8 @@ pub fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
     Ok((n_links, tsize))
 }
 
-/// Streams a byte range of a file. Blocks outside of `range` are not read, and the stream is never longer than `range`,
-/// even if the DAG nodes declare wrong sizes.
+/// Streams a byte range of a file. Blocks outside of `range` are not read. Fails at a DAG node whose size differs from
+/// the declared one, so a stream that succeeds has exactly the bytes that the file declares within `range`.
 pub fn bytes(
     source: Source,
     cid: Cid,
@@ -134,29 +134,29 @@ pub fn bytes_with_prefetch(
     let mut reader = FileReader {
         walk: Walk::new(source),
         prefetch: prefetch.max(1),
-        n_bytes_left: range.end.saturating_sub(range.start),
         range,
         ahead: VecDeque::new(),
         blocks: FuturesOrdered::new(),
     };
-    reader.request(cid, Position { start: 0, depth: 1 });
+    reader.request(cid, Position { start: 0, size: None, depth: 1 });
     stream::try_unfold(
         reader,
         |mut reader| async move { Ok(reader.next().await?.map(|piece| (piece, reader))) },
     )
 }
 
-/// Byte offset and depth of a DAG node within its file.
+/// Byte offset, size and depth of a DAG node within its file.
 #[derive(Clone, Copy)]
 struct Position {
     start: u64,
+    /// The size that the parent declares, or `None` for the root.
+    size: Option<u64>,
     depth: usize,
 }
 
 struct FileReader {
     walk: Walk<Position>,
     range: Range<u64>,
-    n_bytes_left: u64,
     prefetch: usize,
     /// DAG nodes being prefetched, in the same order as `blocks`. They precede the links of `walk`.
     ahead: VecDeque<(Cid, Position)>,
@@ -165,24 +165,30 @@ struct FileReader {
 
 impl FileReader {
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        if self.n_bytes_left == 0 {
-            return Ok(None);
-        }
+        let mut piece = None;
         loop {
             while self.ahead.len() < self.prefetch
                 && let Some((link, position)) = self.walk.next().await?
             {
                 self.request(link.cid, position);
             }
+            // Parts that are declared empty are checked before the piece that precedes them is released, because a
+            // client that stops or resumes after that piece would never see the error.
+            if piece.is_some() && self.ahead.front().is_none_or(|(_, next)| next.size != Some(0)) {
+                return Ok(piece);
+            }
             let Some((cid, position)) = self.ahead.pop_front() else { return Ok(None) };
             let Some(block) = self.blocks.next().await else { return Ok(None) };
-            let data = if cid.codec() == RAW { block? } else { self.descend(cid, position, block?).await? };
-            let mut piece = slice_to_range(&data, position.start, &self.range);
-            piece.truncate(usize::try_from(self.n_bytes_left).unwrap_or(usize::MAX));
-            if !piece.is_empty() {
+            let mut data = block?;
+            if cid.codec() == RAW {
+                check_size(&cid, data.len() as u64, position.size)?;
+            } else {
+                data = self.descend(cid, position, data).await?;
+            }
+            let data = slice_to_range(&data, position.start, &self.range);
+            if !data.is_empty() {
                 self.walk.source.record_progress();
-                self.n_bytes_left -= piece.len() as u64;
-                return Ok(Some(piece));
+                piece = Some(data);
             }
         }
     }
@@ -218,7 +224,8 @@ impl FileReader {
     }
 }
 
-/// Decodes a file node into its own bytes and the links to the children that overlap `range`.
+/// Decodes a file node into its own bytes and the links to the children that overlap `range`. Children that are
+/// declared empty are included if they touch `range`.
 fn open(
     cid: &Cid,
     position: Position,
@@ -238,14 +245,31 @@ fn open(
         }
         let size = sizes.next().ok_or_else(|| format!("{cid} does not say how large its parts are"))?;
         let end = start.checked_add(*size).ok_or_else(|| format!("{cid} has more bytes than there are"))?;
-        if end > range.start && start < range.end {
-            children.push(&link, Position { start, depth: position.depth + 1 })?;
+        let is_needed = match size {
+            0 => (range.start..=range.end).contains(&start),
+            _ => start.max(range.start) < end.min(range.end),
+        };
+        if is_needed {
+            children.push(&link, Position { start, size: Some(*size), depth: position.depth + 1 })?;
         }
         start = end;
         Ok(())
     });
     visited.map_err(Error::message)?;
+    // Only the root's `filesize` matters, because the offset of every other node comes from its parent.
+    let declared = position.size.or(unixfs.file_size).unwrap_or(data.len() as u64);
+    check_size(cid, start - position.start, Some(declared))?;
     Ok((data, children))
+}
+
+/// Rejects a DAG node whose own bytes and parts do not add up to the size that is declared for it, if any.
+fn check_size(cid: &Cid, size: u64, declared: Option<u64>) -> Result<(), Error> {
+    match declared {
+        Some(declared) if declared != size => Err(Error::message(format!(
+            "the file is malformed: {cid} has {size} bytes, but is declared with {declared}; export its blocks as a CAR file instead"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the part of `data` that overlaps `range`, given that `data` starts at file offset `start`.

@@ -92,9 +92,7 @@ impl Reader {
                 let entry = describe(&source, cid, &name).await.map_err(api_error)?;
                 entry.require_file().map_err(api::Error::bad_request)?;
                 let end = length.map_or(entry.size, |length| offset.saturating_add(length).min(entry.size));
-                // Asking for one byte beyond the declared size reveals a file that is longer.
-                let limit = end.saturating_add(u64::from(end == entry.size));
-                Ok(items(exactly(end.saturating_sub(offset), unixfs::bytes(source, cid, offset..limit))))
+                Ok(items(unixfs::bytes(source, cid, offset..end)))
             }
             ContentFormat::Tar { name: root_name } => {
                 let entry = describe(&source, cid, &name).await.map_err(api_error)?;
@@ -194,31 +192,6 @@ async fn describe_link(source: Source, link: PbLink) -> Result<ContentEntry, Err
         }
         described => described,
     }
-}
-
-/// Fails unless a file yields exactly `n_bytes`. An excess is reported in place of the last piece, because a client
-/// that has received all bytes reads no further.
-fn exactly(
-    n_bytes: u64,
-    pieces: impl Stream<Item = Result<Bytes, Error>> + Send + 'static,
-) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    stream::try_unfold((pieces.boxed().fuse(), n_bytes), |(mut pieces, n_left)| async move {
-        match pieces.try_next().await? {
-            Some(piece) => {
-                let n_bytes = piece.len() as u64;
-                if n_bytes > n_left || (n_bytes == n_left && pieces.try_next().await?.is_some()) {
-                    return Err(Error::message(
-                        "the file has more bytes than it says; download it with format=car",
-                    ));
-                }
-                Ok(Some((piece, (pieces, n_left - n_bytes))))
-            }
-            None if n_left > 0 => {
-                Err(Error::message(format!("the file has {n_left} bytes less than it says")))
-            }
-            None => Ok(None),
-        }
-    })
 }
 
 fn items<T>(items: impl Stream<Item = Result<T, Error>> + Send + 'static) -> Items<T> {

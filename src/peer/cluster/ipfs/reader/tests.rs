@@ -71,7 +71,7 @@ async fn listing_describes_missing_and_foreign_entries() {
 async fn file_shorter_than_declared_fails() {
     let file = block_with_codec(ipld::DAG_PB, b"\x0a\x0c\x08\x02\x12\x05hello\x18\xe8\x07");
     let refusal = read(request(&[&file], b""), ContentFormat::File { offset: 0, length: None }).await;
-    assert_eq!(refusal.unwrap_err().message, "the file has 995 bytes less than it says");
+    assert!(refusal.unwrap_err().message.contains("has 5 bytes, but is declared with 1000"));
 }
 
 #[tokio::test]
@@ -82,7 +82,7 @@ async fn file_longer_than_declared_fails_before_its_last_byte() {
         let whole = ContentFormat::File { offset: 0, length: None };
         let mut pieces = request(&[&file], b"").read(whole).await.unwrap();
         let refusal = pieces.try_next().await.unwrap_err();
-        assert!(refusal.message.contains("more bytes than it says"), "{size}: {}", refusal.message);
+        assert!(refusal.message.contains("has 5 bytes, but is declared"), "{size}: {}", refusal.message);
     }
 }
 
