@@ -452,6 +452,7 @@ async fn respond(
     };
     let native_format = Format::of_codec(resolved.cid.codec());
     let etags = etags(&resolved, native_format, &path_blocks, request)?;
+    ranges::check_if_match(request.headers, &etags)?;
     let matching_etag = ranges::matching_etag(request.headers, &etags);
     let is_unixfs = matches!(request.format, None | Some(Format::Json | Format::Cbor))
         && native_format.is_none()

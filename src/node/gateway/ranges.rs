@@ -6,13 +6,28 @@ use cluster_compat::http::range;
 pub(super) use cluster_compat::http::range::ByteRange;
 use cluster_compat::http::respond::Response;
 use http::StatusCode;
-use http::header::{HeaderMap, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH};
+use http::header::{HeaderMap, HeaderValue, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH};
 
-use super::response::text_response;
+use super::response::{GatewayError, text_response};
 
 /// Builds the 416 response for a range that starts after the last byte.
 pub(super) fn not_satisfiable(size: u64) -> Response {
     range::not_satisfiable(size, |message| text_response(StatusCode::RANGE_NOT_SATISFIABLE, message))
+}
+
+/// Fails with 412 if the request has an `If-Match` header that names none of the strong `etags`. A client that resumes
+/// a download sends it, so that it does not join two versions of a file.
+pub(super) fn check_if_match(headers: &HeaderMap, etags: &[String]) -> Result<(), GatewayError> {
+    let lines = headers.get_all(IF_MATCH).into_iter().filter_map(|value| value.to_str().ok());
+    let is_current =
+        |tag: &str| tag == "*" || (!tag.starts_with("W/") && etags.iter().any(|etag| etag == tag));
+    if !headers.contains_key(IF_MATCH)
+        || lines.flat_map(|line| line.split(',')).map(str::trim).any(is_current)
+    {
+        return Ok(());
+    }
+    let message = "If-Match does not name the current ETag; download the content again from its start";
+    Err(GatewayError::new(StatusCode::PRECONDITION_FAILED, message))
 }
 
 /// Returns the entity tag in `etags` that matches the `If-None-Match` header, if any.
@@ -50,6 +65,18 @@ fn time_of(mtime: Option<i64>) -> Option<SystemTime> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn if_match_requires_a_current_strong_etag() {
+        let tags = ["\"a\"".to_owned(), "W/\"b\"".to_owned()];
+        assert!(check_if_match(&HeaderMap::new(), &tags).is_ok());
+        for (value, expected) in
+            [("\"x\", \"a\"", true), ("*", true), ("\"x\"", false), ("W/\"a\"", false), ("W/\"b\"", false)]
+        {
+            let headers: HeaderMap = [(IF_MATCH, HeaderValue::from_static(value))].into_iter().collect();
+            assert_eq!(check_if_match(&headers, &tags).is_ok(), expected, "{value}");
+        }
+    }
 
     #[test]
     fn conditional_headers_match_etags_and_dates() {
