@@ -111,7 +111,7 @@ enum Source {
 /// The reader for the content of the current upload entry.
 enum Content {
     None,
-    File { file: File, path: PathBuf },
+    File { file: File, path: PathBuf, opened: Box<Metadata> },
     Stdin,
     Web { url: String },
     Body { url: String, body: BoxStream<'static, reqwest::Result<Bytes>> },
@@ -249,7 +249,8 @@ impl Files {
             EntryKind::Directory
         } else {
             let file = File::open(&path).await.map_err(|error| io_error("open", &path, &error))?;
-            self.current = Content::File { file, path };
+            let opened = file.metadata().await.map_err(|error| io_error("stat", &path, &error))?;
+            self.current = Content::File { file, path, opened: Box::new(opened) };
             self.tally.lock().n_files += 1;
             EntryKind::File
         };
@@ -299,9 +300,12 @@ impl Upload for Files {
         }
         let chunk = match &mut self.current {
             Content::None | Content::Web { .. } => None,
-            Content::File { file, path } => {
+            Content::File { file, path, opened } => {
                 let mut chunk = BytesMut::with_capacity(READ_BYTES);
                 let n = file.read_buf(&mut chunk).await.map_err(|error| io_error("read", path, &error))?;
+                if n == 0 {
+                    check_unchanged(file, path, opened).await?;
+                }
                 (n > 0).then(|| chunk.freeze())
             }
             Content::Stdin => {
@@ -320,6 +324,18 @@ impl Upload for Files {
         }
         Ok(chunk)
     }
+}
+
+/// Fails if a file was written since it was opened, because the upload may then be cut off or mix two versions.
+async fn check_unchanged(file: &File, path: &Path, opened: &Metadata) -> api::Result<()> {
+    let now = file.metadata().await.map_err(|error| io_error("stat", path, &error))?;
+    if now.len() == opened.len() && now.modified().ok() == opened.modified().ok() {
+        return Ok(());
+    }
+    Err(api::Error::internal(format!(
+        "{} changed while it was read; try again when nothing writes to it, or add a copy",
+        path.display()
+    )))
 }
 
 /// Resolves a local path argument to an upload source.
@@ -443,134 +459,4 @@ fn web_error(url: &str, error: &reqwest::Error) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::os::unix::fs::symlink;
-
-    use super::*;
-
-    fn stdin(name: Option<&str>, content: &'static str) -> Stdin {
-        Stdin { name: name.map(Into::into), reader: Box::new(content.as_bytes()) }
-    }
-
-    async fn uploaded_entries(arguments: &[PathBuf], options: FileOptions) -> Vec<String> {
-        let arguments: Vec<OsString> = arguments.iter().map(|path| path.clone().into_os_string()).collect();
-        read(Files::new(&arguments, options, stdin(None, "")).await.unwrap()).await
-    }
-
-    async fn read(mut files: Files) -> Vec<String> {
-        let mut seen = Vec::new();
-        while let Some(entry) = files.next_entry().await.unwrap() {
-            let mut content = Vec::new();
-            while let Some(chunk) = files.read().await.unwrap() {
-                content.extend_from_slice(&chunk);
-            }
-            let path = String::from_utf8_lossy(&entry.path).into_owned();
-            seen.push(match entry.kind {
-                EntryKind::File => format!("{path}={}", String::from_utf8_lossy(&content)),
-                EntryKind::Directory => format!("{path}/"),
-                EntryKind::Symlink(to) => format!("{path}->{}", String::from_utf8_lossy(&to)),
-            });
-        }
-        seen
-    }
-
-    #[tokio::test]
-    async fn directories_are_sent_parents_first_in_name_order() {
-        let root = tempfile::tempdir().unwrap();
-        let top = root.path().join("d");
-        std::fs::create_dir_all(top.join("sub")).unwrap();
-        std::fs::write(top.join("sub/b"), "bee").unwrap();
-        std::fs::write(top.join("a"), "").unwrap();
-        std::fs::write(top.join(".hidden"), "h").unwrap();
-        symlink("a", top.join("l")).unwrap();
-        let options = FileOptions { recursive: true, ..FileOptions::default() };
-        let expected = ["d/", "d/a=", "d/l->a", "d/sub/", "d/sub/b=bee"];
-        assert_eq!(uploaded_entries(&[top.join("sub/..")], options).await, expected);
-        let all = uploaded_entries(std::slice::from_ref(&top), FileOptions { hidden: true, ..options }).await;
-        assert_eq!(all[1], "d/.hidden=h");
-        // A hidden file or a symbolic link is uploaded if it is given as an argument.
-        assert_eq!(
-            uploaded_entries(&[top.join(".hidden"), top.join("l")], options).await,
-            [".hidden=h", "l->a"]
-        );
-    }
-
-    #[tokio::test]
-    async fn arguments_are_validated_before_upload() {
-        let root = tempfile::tempdir().unwrap();
-        let text = async |argument: &str, options| {
-            Files::new(&[argument.into()], options, stdin(None, "")).await.err().unwrap()
-        };
-        assert_eq!(text("nothere", FileOptions::default()).await, "lstat nothere: no such file or directory");
-        assert_eq!(text("-", FileOptions::default()).await, "lstat -: no such file or directory");
-        let directory = root.path().to_str().unwrap();
-        let expected = format!("{directory} is a directory, but Recursive option is not set");
-        assert_eq!(text(&format!("{directory}/"), FileOptions::default()).await, expected);
-        let options = FileOptions { no_copy: true, ..FileOptions::default() };
-        assert_eq!(text(directory, options).await, "nocopy option is only valid for URLs");
-    }
-
-    async fn files_of(arguments: &[&str]) -> Files {
-        let arguments: Vec<OsString> = arguments.iter().map(Into::into).collect();
-        let options = FileOptions { recursive: true, ..FileOptions::default() };
-        Files::new(&arguments, options, stdin(Some("f"), "x")).await.unwrap()
-    }
-
-    #[tokio::test]
-    async fn different_arguments_with_one_name_are_refused() {
-        let root = tempfile::tempdir().unwrap();
-        let [one, two] = ["1", "2"].map(|name| format!("{}/{name}/f", root.path().display()));
-        for path in [&one, &two] {
-            std::fs::create_dir(Path::new(path).parent().unwrap()).unwrap();
-            std::fs::write(path, path).unwrap();
-        }
-        for other in [two.as_str(), "http://example.org/f", "-"] {
-            let error = files_of(&[one.as_str(), other]).await.check_names().unwrap_err();
-            assert!(error.contains(&one) && error.contains(other), "{error}");
-        }
-        assert_eq!(files_of(&[one.as_str(), one.as_str()]).await.check_names(), Ok(()));
-        // Directories with one name are merged, which is harmless unless their entries clash.
-        let [left, right] = ["1", "2"].map(|name| format!("{}/{name}/d", root.path().display()));
-        for (directory, name) in [(&left, "a"), (&right, "b")] {
-            std::fs::create_dir(directory).unwrap();
-            std::fs::write(format!("{directory}/{name}"), name).unwrap();
-        }
-        assert_eq!(files_of(&[left.as_str(), right.as_str()]).await.check_names(), Ok(()));
-        std::fs::write(format!("{right}/a"), "other").unwrap();
-        assert!(files_of(&[left.as_str(), right.as_str()]).await.check_names().is_err());
-        // Tests run in the directory of their package.
-        assert!(files_of(&["./", "http://example.org/Cargo.toml"]).await.check_names().is_err());
-    }
-
-    #[tokio::test]
-    async fn link_as_an_argument_is_reported() {
-        let root = tempfile::tempdir().unwrap();
-        let link = format!("{}/photos/", root.path().display());
-        symlink(".", root.path().join("photos")).unwrap();
-        assert_eq!(files_of(&[link.as_str(), "-"]).await.link_warnings().unwrap().len(), 1);
-        assert!(files_of(&["/dev/stdin"]).await.link_warnings().is_err());
-    }
-
-    #[tokio::test]
-    async fn standard_input_is_uploaded_as_a_file() {
-        let new = async |name, content, arguments: &[&str]| {
-            let arguments: Vec<OsString> = arguments.iter().map(Into::into).collect();
-            Files::new(&arguments, FileOptions::default(), stdin(name, content)).await
-        };
-        assert_eq!(read(new(None, "some text", &["-"]).await.unwrap()).await, ["stdin=some text"]);
-        assert_eq!(read(new(Some("n"), "x", &["-"]).await.unwrap()).await, ["n=x"]);
-        assert_eq!(read(new(Some("n"), "", &["-"]).await.unwrap()).await, ["n="]);
-        let twice = new(None, "x", &["-", "-"]).await.err();
-        assert_eq!(twice.as_deref(), Some("standard input can be added once"));
-    }
-
-    #[test]
-    fn urls_are_named_after_their_last_element() {
-        for (url, name) in
-            [("http://x/a/b%20c?q=/z", "b c"), ("http://x:80/a/", "a"), ("http://x/", "/"), ("http://x", ".")]
-        {
-            assert_eq!(url_base(url), name, "{url}");
-        }
-        assert!(has_http_scheme("https://x") && !has_http_scheme("./http:x") && !has_http_scheme("httpx"));
-    }
-}
+mod tests;
