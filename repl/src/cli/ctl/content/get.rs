@@ -5,6 +5,7 @@
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -97,6 +98,7 @@ pub(in crate::cli::ctl) async fn get(request: &Request<'_>, output: &mut Output<
     staging.sync().await.map_err(unwritable(&target))?;
     // The target may have appeared meanwhile.
     check_free(&target, may_replace)?;
+    keep_private(&staging.content(), &target).map_err(unwritable(&target))?;
     fs::rename(staging.content(), &target).and_then(|()| staging.remove()).map_err(unwritable(&target))?;
     output.show(&Saved { path: target.display().to_string(), files: download.n_files, bytes: bar.position() })
 }
@@ -131,6 +133,17 @@ fn check_free(target: &Path, may_replace: bool) -> Result<(), Failure> {
         )),
         _ => Ok(()),
     }
+}
+
+/// Takes from a downloaded file the permissions that the file it replaces denies to the group and to others.
+fn keep_private(content: &Path, target: &Path) -> io::Result<()> {
+    let new = fs::symlink_metadata(content)?;
+    let Ok(old) = fs::symlink_metadata(target) else { return Ok(()) };
+    let (mode, denied) = (new.permissions().mode(), !old.permissions().mode() & 0o077);
+    if !new.is_file() || !old.is_file() || mode & denied == 0 {
+        return Ok(());
+    }
+    fs::set_permissions(content, fs::Permissions::from_mode(mode & !denied))
 }
 
 /// Why a download has ended early.
@@ -255,5 +268,25 @@ impl Text for Saved {
     fn rows(&self, _: bool) -> Option<Rows> {
         let row = vec![Cell::text(&self.path), Cell::number(self.files), Cell::Bytes(self.bytes)];
         Some(Rows::one(&["saved", "files", "size"], row))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replacement_of_a_private_file_is_private() {
+        let root = tempfile::tempdir().unwrap();
+        let [content, old] = [("content", 0o755), ("old", 0o640)].map(|(name, mode)| {
+            let path = root.path().join(name);
+            fs::write(&path, name).unwrap();
+            fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
+            path
+        });
+        for (replaced, expected) in [(root.path().join("absent"), 0o755), (old, 0o740)] {
+            keep_private(&content, &replaced).unwrap();
+            assert_eq!(fs::metadata(&content).unwrap().permissions().mode() & 0o777, expected);
+        }
     }
 }
