@@ -111,7 +111,7 @@ impl AuditRow {
             peers: Vec::new(),
             shared_zone: false,
         };
-        if matches!(pin.pin_type, PinType::Meta | PinType::Bad) {
+        if pin.pin_type == PinType::Meta {
             return row;
         }
         let (mut n_allocated, mut n_unwanted) = (0, 0);
@@ -238,6 +238,9 @@ mod tests {
         assert_eq!(figures(&pin(2, 3, &[a]), &[(a, PINNED)], &[]), [2, 3, 1, 1, 0, 0]);
         assert_eq!(figures(&pin(1, 1, &[a, b]), &[(a, PINNED), (b, PINNED)], &[]), [1, 1, 2, 0, 1, 0]);
         assert_eq!(figures(&pin(-1, -1, &[]), &[(a, PINNED), (b, PINNED)], &offline), [3, 3, 2, 1, 0, 1]);
+        // A pin that was imported without a type needs its replicas too.
+        let untyped = Pin { pin_type: PinType::Bad, ..pin(1, 1, &[a]) };
+        assert_eq!(figures(&untyped, &[(a, TrackerStatus::PIN_ERROR)], &[]), [1, 1, 0, 1, 0, 1]);
         let mut expired = two.clone();
         expired.options.expire_at = Time::from_unix_nanos(1);
         assert_eq!(figures(&expired, &[(a, PINNED), (b, REMOTE)], &[]), [1, 2, 1, 0, 0, 1]);

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cluster_compat::types::{PeerId, Pin};
+use cluster_compat::types::{PeerId, Pin, PinType};
 use wire::{key, pin_pb};
 
 use super::Error;
@@ -45,13 +45,31 @@ pub fn sort_pins<E: std::fmt::Display>(
 ) -> Result<(Sorted, u64), Error> {
     let mut sorter = Sorter::new(scratch);
     let mut n_pins = 0;
+    let (mut n_incomplete, mut example) = (0_u64, None);
     for pin in pins {
         let mut pin = pin.map_err(message)?;
         overrides.apply(&mut pin);
+        if is_incomplete(&pin) {
+            n_incomplete += 1;
+            example = example.or(Some(pin.cid));
+        }
         sorter.push(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(&pin)).map_err(message)?;
         n_pins += 1;
     }
+    if let Some(cid) = example {
+        tracing::warn!(
+            target: "service",
+            "{n_incomplete} of {n_pins} pins, such as {cid}, have no type or are allocated to no peer, so their \
+             content may not be kept; set their type, mode and replication factors as in an export, and import again"
+        );
+    }
     Ok((sorter.finish().map_err(message)?, n_pins))
+}
+
+/// Returns whether a pin lacks its type or its peers, as in a file that lists only CIDs.
+fn is_incomplete(pin: &Pin) -> bool {
+    let has_peers = pin.is_pin_everywhere() || pin.allocations.iter().flatten().next().is_some();
+    pin.pin_type == PinType::Bad || (pin.pin_type == PinType::Data && !has_peers)
 }
 
 pub fn message(cause: impl std::fmt::Display) -> Error {

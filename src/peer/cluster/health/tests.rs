@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{
-    Cid, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, ProblemKind, Replica,
+    Cid, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, PinType, ProblemKind, Replica,
 };
 use wire::health::{Report, StoreReport, Unconfirmed};
 
@@ -240,4 +240,10 @@ fn a_node_that_is_cut_off_is_listed_and_leaves_the_cluster_healthy() {
     let HealthSummary { state, problems, .. } = summary(&facts);
     assert_eq!((state, problems.len()), (HealthState::Healthy, 1));
     assert_eq!(problems[0].message, "The IPFS node of n0 is cut off from the IPFS network. Check DNS.");
+}
+
+#[test]
+fn pin_without_a_type_or_peers_is_unavailable() {
+    let untyped = Pin { pin_type: PinType::Bad, ..pin(0, 0, &[]) };
+    assert_eq!(summary(&facts(&[PeerId::random()], &[untyped])).state, HealthState::DataUnavailable);
 }
