@@ -15,9 +15,9 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
-use tokio::fs::File;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
+use super::local_file::LocalFile;
 use super::name_clash::{self, NamedOrigin};
 
 /// The argument that selects standard input, provided that no file has this name.
@@ -30,7 +30,7 @@ const STDIN_NAME: &str = "stdin";
 const DESCRIPTOR_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 
 /// Size of the buffer for reading a file.
-const READ_BYTES: usize = 256 * 1024;
+pub(super) const READ_BYTES: usize = 256 * 1024;
 
 /// Maximum number of files and directories that are scanned to compute the total for the progress bar.
 const MAX_SCANNED: usize = 100_000;
@@ -111,7 +111,7 @@ enum Source {
 /// The reader for the content of the current upload entry.
 enum Content {
     None,
-    File { file: File, path: PathBuf, opened: Box<Metadata> },
+    File(Box<LocalFile>),
     Stdin,
     Web { url: String },
     Body { url: String, body: BoxStream<'static, reqwest::Result<Bytes>> },
@@ -248,9 +248,7 @@ impl Files {
             }));
             EntryKind::Directory
         } else {
-            let file = File::open(&path).await.map_err(|error| io_error("open", &path, &error))?;
-            let opened = file.metadata().await.map_err(|error| io_error("stat", &path, &error))?;
-            self.current = Content::File { file, path, opened: Box::new(opened) };
+            self.current = Content::File(Box::new(LocalFile::open(path).await?));
             self.tally.lock().n_files += 1;
             EntryKind::File
         };
@@ -300,14 +298,7 @@ impl Upload for Files {
         }
         let chunk = match &mut self.current {
             Content::None | Content::Web { .. } => None,
-            Content::File { file, path, opened } => {
-                let mut chunk = BytesMut::with_capacity(READ_BYTES);
-                let n = file.read_buf(&mut chunk).await.map_err(|error| io_error("read", path, &error))?;
-                if n == 0 {
-                    check_unchanged(file, path, opened).await?;
-                }
-                (n > 0).then(|| chunk.freeze())
-            }
+            Content::File(file) => file.read().await?,
             Content::Stdin => {
                 let mut chunk = BytesMut::with_capacity(READ_BYTES);
                 let n = self.stdin.reader.read_buf(&mut chunk).await;
@@ -324,18 +315,6 @@ impl Upload for Files {
         }
         Ok(chunk)
     }
-}
-
-/// Fails if a file was written since it was opened, because the upload may then be cut off or mix two versions.
-async fn check_unchanged(file: &File, path: &Path, opened: &Metadata) -> api::Result<()> {
-    let now = file.metadata().await.map_err(|error| io_error("stat", path, &error))?;
-    if now.len() == opened.len() && now.modified().ok() == opened.modified().ok() {
-        return Ok(());
-    }
-    Err(api::Error::internal(format!(
-        "{} changed while it was read; try again when nothing writes to it, or add a copy",
-        path.display()
-    )))
 }
 
 /// Resolves a local path argument to an upload source.
@@ -403,7 +382,7 @@ pub(super) fn clean(path: &Path) -> PathBuf {
     if out.as_os_str().is_empty() { PathBuf::from(".") } else { out }
 }
 
-fn io_error(what: &str, path: &Path, error: &io::Error) -> api::Error {
+pub(super) fn io_error(what: &str, path: &Path, error: &io::Error) -> api::Error {
     api::Error::internal(format!("{what} {}: {}", path.display(), error_text(error)))
 }
 

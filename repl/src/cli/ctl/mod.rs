@@ -30,6 +30,7 @@ mod graph;
 mod health;
 mod import;
 pub(crate) mod labels;
+mod local_file;
 mod maintenance;
 mod mfs;
 mod moves;

@@ -128,6 +128,19 @@ fn urls_are_named_after_their_last_element() {
 }
 
 #[tokio::test]
+async fn file_that_only_grows_while_it_is_read_is_uploaded() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("log");
+    std::fs::write(&path, "one").unwrap();
+    let mut files = files_of(&[path.to_str().unwrap()]).await;
+    files.next_entry().await.unwrap();
+    assert_eq!(files.read().await.unwrap().unwrap(), "one");
+    std::fs::write(&path, "one, two").unwrap();
+    assert_eq!(files.read().await.unwrap().unwrap(), ", two");
+    assert_eq!(files.read().await.unwrap(), None);
+}
+
+#[tokio::test]
 async fn file_that_changes_while_it_is_read_fails_the_upload() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("f");
