@@ -87,15 +87,16 @@ impl Blocks {
         dir: &Path,
         max_bytes: u64,
         others: Vec<(PathBuf, u64)>,
+        owner: &str,
         legacy: Option<Reader>,
         ballast: Ballast,
         is_new: bool,
     ) -> io::Result<Self> {
         let (index, summary) = Index::open(&dir.join("index"))?;
-        let disks = [(dir.to_owned(), max_bytes)].into_iter().chain(others);
+        let others = others.into_iter().map(|(dir, limit)| Disk::new(dir, limit, Some(owner.to_owned())));
         let leases = Leases::new(summary.map_or(0, |summary| summary.stamp).max(LEGACY_PACK));
         let store = Self {
-            disks: disks.map(|(dir, max_bytes)| Disk::new(dir, max_bytes)).collect(),
+            disks: std::iter::once(Disk::new(dir.to_owned(), max_bytes, None)).chain(others).collect(),
             index,
             writer: Mutex::default(),
             jobs: GroupCommit::new(),

@@ -395,7 +395,8 @@ impl Inner {
         legacy::import(reader.as_ref(), &catalog, lease::stamp_before(Duration::ZERO))?;
         let is_new = is_first_start && !has_packs && reader.is_none();
         let blocks = Arc::new(
-            Blocks::open(&dir, args.max_bytes, others, reader, ballast, is_first_start).map_err(failed)?,
+            Blocks::open(&dir, args.max_bytes, others, &args.owner, reader, ballast, is_first_start)
+                .map_err(failed)?,
         );
         let pins = Pins::new(Arc::clone(&catalog), blocks.leases.clone(), args.blockstore.auto_gc);
         let collector = Collector::new(&args.blockstore);

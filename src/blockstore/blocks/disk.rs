@@ -20,6 +20,8 @@ const OWNER_PREFIX: &str = "owner-";
 pub(super) struct Disk {
     pub(super) dir: PathBuf,
     pub(super) max_bytes: u64,
+    /// The node that a further directory must belong to. `None` for the node's own directory.
+    owner: Option<String>,
     faults: Mutex<Faults>,
 }
 
@@ -54,26 +56,31 @@ pub(crate) fn initialize(dir: &Path) -> io::Result<()> {
 pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), String> {
     let Ok(names) = fs::read_dir(dir.join(PACKS)) else { return Ok(()) };
     let names = names.flatten().map(|file| file.file_name().to_string_lossy().into_owned());
-    match names
-        .filter_map(|name| name.strip_prefix(OWNER_PREFIX).map(str::to_owned))
-        .find(|other| other != owner)
-    {
+    let owners: Vec<String> =
+        names.filter_map(|name| name.strip_prefix(OWNER_PREFIX).map(str::to_owned)).collect();
+    match owners.iter().find(|other| other.as_str() != owner) {
         Some(other) => Err(format!(
             "{} holds the blocks of the IPFS node {other}: use another directory, or delete {PACKS}/{OWNER_PREFIX}{other} \
              in it if that node no longer exists",
             dir.display()
         )),
         // The mark cannot be written on a full or failed disk, which must not keep the node from starting.
-        None => {
+        None if owners.is_empty() => {
             let _ = files::create(&dir.join(PACKS).join(format!("{OWNER_PREFIX}{owner}")));
             Ok(())
         }
+        None => Ok(()),
     }
 }
 
 impl Disk {
-    pub(super) fn new(dir: PathBuf, max_bytes: u64) -> Self {
-        Self { dir, max_bytes, faults: Mutex::default() }
+    pub(super) fn new(dir: PathBuf, max_bytes: u64, owner: Option<String>) -> Self {
+        Self { dir, max_bytes, owner, faults: Mutex::default() }
+    }
+
+    /// Fails if the directory belongs to another node. Another disk can be mounted in its place at any time.
+    pub(super) fn check_owner(&self) -> Result<(), String> {
+        self.owner.as_deref().map_or(Ok(()), |owner| claim(&self.dir, owner))
     }
 
     pub(super) fn pack_path(&self, id: u64) -> PathBuf {
@@ -83,7 +90,8 @@ impl Disk {
         }
     }
 
-    /// Lists the IDs and lengths of the packs. A directory that is missing or cannot be read is offline and has none.
+    /// Lists the IDs and lengths of the packs. A directory that is missing, cannot be read or belongs to another node
+    /// is offline and has none.
     pub(super) fn list(&self) -> io::Result<Vec<(u64, u64)>> {
         let (dir, packs_dir, mut bad_pack) = (self.dir.display(), self.dir.join(PACKS), None);
         let mut list = || {
@@ -105,7 +113,11 @@ impl Disk {
             Ok(packs)
         };
         let (packs, offline) = match list() {
-            Ok(packs) => (packs, None),
+            // The check follows the listing, so it also covers a disk that was mounted just before it.
+            Ok(packs) => match self.check_owner() {
+                Ok(()) => (packs, None),
+                Err(cause) => (Vec::new(), Some(format!("The block directory {cause}."))),
+            },
             Err(cause) if files::is_shortage(&cause) => return Err(cause),
             Err(cause) => {
                 let fault = format!(

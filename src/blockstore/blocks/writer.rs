@@ -261,6 +261,7 @@ impl Writer {
 
 impl OpenPack {
     fn create(store: &Blocks, disk: usize) -> io::Result<Self> {
+        store.disks[disk].check_owner().map_err(io::Error::other)?;
         // Stamps only grow, so the ID of a deleted pack is not used again.
         let id = store.leases.next_stamp();
         let path = store.disks[disk].pack_path(id);

@@ -72,6 +72,33 @@ fn directory_of_another_node_and_a_directory_named_twice_are_refused() {
 }
 
 #[test]
+fn disk_of_another_node_that_is_mounted_later_is_not_used() {
+    let (dir, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (ours, theirs) = (dir.path().join("other"), second.path().join("other"));
+    let stranger = RepoArgs { owner: "stranger".into(), ..two_disks(second.path()) };
+    fill(&open(&stranger), 8);
+    let n_files = files_in(&theirs.join("packs")).len();
+    let repo = open_paused(&two_disks(dir.path()));
+
+    fs::remove_dir_all(&ours).and_then(|()| fs::rename(&theirs, &ours)).unwrap();
+    // The write comes before the next listing, and may be refused.
+    let _ = repo.put(&[noise(99, 10)]);
+    maintain_once(&repo);
+    assert!(repo.blocks().faults()[0].contains("holds the blocks of the IPFS node stranger"));
+    assert!(repo.get(&noise(0, 10_000).cid).unwrap().is_none());
+    assert_eq!(files_in(&ours.join("packs")).len(), n_files);
+}
+
+#[test]
+fn replaced_disk_is_marked_without_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let (repo, mark) = (open_paused(&two_disks(dir.path())), dir.path().join("other/packs/owner-test"));
+    fs::remove_file(&mark).unwrap();
+    maintain_once(&repo);
+    assert!(mark.exists());
+}
+
+#[test]
 fn loss_of_the_first_disk_suspends_the_collection_of_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let args = two_disks(dir.path());
