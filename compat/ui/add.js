@@ -45,7 +45,7 @@ function importOptions() {
     option('1', 'CID version 1 (baf…)', 'ipfs-cluster-ctl add --cid-version 1'),
     option('0', 'CID version 0 (Qm…)', 'ipfs-cluster-ctl add'),
     el('p', { class: 'soft' }, 'The same file gets a different CID with each option, so it would be stored twice. ',
-      'Folders include their hidden files, as with ', el('code', {}, '--hidden'), '.'));
+      'Folders include their hidden files, as with ', el('code', {}, '--hidden'), ', but no symbolic links or empty folders.'));
 }
 
 /** Asks for confirmation if the CID is pinned already. @param {string} target @param {AbortSignal} signal */

@@ -8,7 +8,7 @@ import { setReplicas, unpinAll } from './edit.js';
 import { filesOf, labelOf, percentages } from './file-info.js';
 import { health } from './health.js';
 import { icon } from './icons.js';
-import { MAX_LISTED, PAGE_ROWS, pages, sortsStates, states } from './listing.js';
+import { MAX_LISTED, PAGE_ROWS, isPair, pages, sortsStates, states } from './listing.js';
 import { upload } from './upload.js';
 import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 import { size } from './values.js';
@@ -199,7 +199,8 @@ export function files(view) {
 
   function drawRows() {
     const isSearch = last.text || last.state || last.peer || NEEDS[last.order];
-    list.draw(rows, isSearch ? 'No pin matches the search.' : `Nothing is pinned yet.${!may('add') ? '' : ' Drop files or folders here, or choose Upload.'}`);
+    const hint = isPair(last.text) ? ' With “=”, only metadata is searched. To find a name, type a part of it without “=”.' : '';
+    list.draw(rows, isSearch ? `No pin matches the search.${hint}` : `Nothing is pinned yet.${!may('add') ? '' : ' Drop files or folders here, or choose Upload.'}`);
     for (const cid of selected) if (!rows.some((row) => row.cid === cid)) selected.delete(cid);
     for (const box of list.node.querySelectorAll('input')) box.checked = selected.has(box.value);
     all.checked = selected.size > 0 && selected.size === rows.length;

@@ -74,10 +74,15 @@ function isCid(text) {
   return /^(Qm[1-9A-HJ-NP-Za-km-z]{44}|ba[a-z2-7]{39,}|BA[A-Z2-7]{39,}|z[1-9A-HJ-NP-Za-km-z]{40,}|k[0-9a-z]{40,}|[fF]01[0-9a-fA-F]{38,}|uA[\w-]{39,})$/.test(text);
 }
 
+/** Returns whether the text searches for a `key=value` pair of metadata, and not in names. @param {string} text */
+export function isPair(text) {
+  return text.indexOf('=') > 0;
+}
+
 /** Returns the query parameter that searches for what the user has typed. @param {string} text @returns {Record<string, string>} */
 function textCondition(text) {
   const at = text.indexOf('=');
-  return at > 0 ? { [`meta-${text.slice(0, at)}`]: text.slice(at + 1) } : text ? { text } : {};
+  return isPair(text) ? { [`meta-${text.slice(0, at)}`]: text.slice(at + 1) } : text ? { text } : {};
 }
 
 /** @param {Query} query @returns {Pages} */

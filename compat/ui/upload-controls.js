@@ -13,7 +13,8 @@ import { cidVersion, clearUploads, dropped, stopUploads, uploads, watchUploads }
 export function picker(text, isFolder, begin, kind) {
   const input = el('input', { type: 'file', multiple: true, webkitdirectory: isFolder, hidden: true, 'aria-label': text });
   input.addEventListener('change', () => {
-    begin([...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath || file.name, file })));
+    // Chromium turns a backslash into a slash in the path, but not in the name.
+    begin([...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath.slice(0, -file.name.length) + file.name, file })));
     input.value = '';
   });
   return [el('button', { type: 'button', class: kind, onclick: () => input.click() }, text), input];
@@ -52,11 +53,16 @@ export function uploadReport(signal, isBrief) {
   const hint = isBrief && el('p', { class: 'soft' },
     cidVersion() === '1' ? 'Uploads get other CIDs than with ' : 'Uploads get the same CIDs as with ',
     el('code', {}, 'ipfs-cluster-ctl add'), '. ', el('a', { href: '#/add' }, 'Change the import options'));
-  const node = el('div', { class: 'card uploads' }, el('p', { class: 'actions' }, status, stop, clear), bar, done, hint);
+  // A page cannot see what the browser omits. Chromium's file chooser even skips a directory if it meets a link to it first.
+  const omitted = el('p', {}, el('strong', {}, 'An uploaded folder may be incomplete. '),
+    'Browsers leave out empty folders and symbolic links, and sometimes the folder that a link points to. To store everything, use ',
+    el('code', {}, 'ipfs-cluster-ctl add -r --hidden'), '.');
+  const node = el('div', { class: 'card uploads' }, el('p', { class: 'actions' }, status, stop, clear), bar, omitted, done, hint);
   const draw = () => {
     node.hidden = !uploads.text;
     bar.hidden = stop.hidden = uploads.part === null;
     clear.hidden = !stop.hidden;
+    omitted.hidden = !uploads.outcomes.some(({ cid, hasFolder }) => cid && hasFolder);
     bar.value = uploads.part ?? 0;
     if (status.textContent !== uploads.text) status.textContent = uploads.text;
     fill(done, uploads.outcomes.filter(({ error }) => error || !isBrief).map(({ title, cid, error }) => el('li', {},

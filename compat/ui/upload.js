@@ -10,7 +10,7 @@ import { size } from './values.js';
 
 /** The files that become one pin. @typedef {{ title: string, isNamed: boolean, isWrapped: boolean, cidVersion: string, items: Item[], bytes: number }} Job */
 
-/** @typedef {{ title: string, cid: string | null, error: string }} Outcome */
+/** @typedef {{ title: string, cid: string | null, error: string, hasFolder: boolean }} Outcome */
 
 /** Maximum number of files per upload. The browser keeps a name and a handle for each. */
 export const MAX_FILES = 20000;
@@ -117,7 +117,7 @@ async function work() {
     const { bytes } = job;
     const title = visibleText(job.title);
     /** @type {Outcome} */
-    const outcome = { title, cid: null, error: '' };
+    const outcome = { title, cid: null, error: '', hasFolder: job.items.some(({ path }) => path.includes('/')) };
     try {
       const added = await send(job, (now) => {
         const all = Math.min(sent + Math.min(now, bytes), total);
@@ -222,6 +222,13 @@ export async function dropped(transfer) {
       for (const one of some) await take(one);
     }
   };
-  for (const entry of entries) await take(entry);
+  const empty = [];
+  for (const entry of entries) {
+    const before = items.length;
+    await take(entry);
+    if (entry && items.length === before) empty.push(`“${visibleText(entry.name)}”`);
+  }
+  // If nothing is uploaded at all, `upload` says why.
+  if (empty.length && items.length && items.length <= MAX_FILES) note(`Folders without files were left out: ${empty.join(', ')}.`);
   return items;
 }

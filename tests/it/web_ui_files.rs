@@ -192,6 +192,33 @@ fn upload_with_both_import_options(browser: &mut Browser, demo: &Demo, file: &Pa
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn uploads_and_searches_say_what_they_leave_out() {
+    let Some(mut browser) = Browser::start() else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
+    let empty = dir.path().join("empty");
+    std::fs::create_dir(&empty).unwrap();
+    browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
+    let paths = [write(dir.path(), "a=b.txt", "one"), empty.clone()];
+    browser.drop_on(".files", &paths, "!document.querySelector('.uploads').hidden");
+    browser.wait_for("Folders without files were left out: “empty”.");
+    browser.wait_for("Added and pinned.");
+    assert!(!browser.text().contains("may be incomplete"));
+
+    write(&empty, "back\\slash", "two");
+    browser.choose("input[webkitdirectory]", std::slice::from_ref(&empty));
+    browser.wait_for("An uploaded folder may be incomplete.");
+    let cid = ctl(&demo, &["add", "-r", "-Q", "--no-pin", "--cid-version", "1", empty.to_str().unwrap()]);
+    browser.wait(&format!("document.querySelector('tbody a.cid[title={cid}]')"));
+
+    browser.fill("input[name=text]", "a=b.txt");
+    browser.press("Search");
+    browser.wait_for("only metadata is searched");
+    drop(browser);
+    demo.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn published_name_is_rolled_back_with_a_token_for_publishing() {
     let Some(mut browser) = Browser::start() else { return };
     let dir = tempfile::tempdir().unwrap();
