@@ -65,6 +65,8 @@ pub(super) struct Context {
     pub(super) report_due: Notify,
     /// Whether this peer keeps the root of its daemon's MFS pinned in the cluster.
     pub(super) replicates_mfs: AtomicBool,
+    /// An MFS root with unavailable entries, and the root without them that is replicated in its place.
+    pub(super) pruned_mfs_root: Mutex<Option<(Cid, Cid)>>,
     pub(super) last_view: Mutex<Option<Arc<ClusterView>>>,
 }
 

@@ -33,9 +33,15 @@ pub(crate) async fn read_mfs_root(ipfs: &kubo::Client) -> Result<Option<Cid>> {
     (root.blocks > 0).then(|| parse_cid(&root.hash).map_err(failed)).transpose()
 }
 
-/// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all.
+/// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all. If some entries are
+/// unavailable, no peer can ever have that root, so the root without them is returned.
 pub(super) async fn own(context: &Context) -> Result<Option<Cid>> {
-    if context.replicates_mfs.load(Ordering::Relaxed) { read_mfs_root(&context.ipfs).await } else { Ok(None) }
+    if !context.replicates_mfs.load(Ordering::Relaxed) {
+        return Ok(None);
+    }
+    let root = read_mfs_root(&context.ipfs).await?;
+    let roots = *context.pruned_mfs_root.lock();
+    Ok(roots.filter(|(whole, _)| Some(*whole) == root).map(|(_, pruned)| pruned).or(root))
 }
 
 /// Like [`own`], for any member. A member that is offline or does not offer the query has no known root, and an

@@ -111,6 +111,7 @@ impl Placement {
             moves: Moves::load(db),
             leaving: Mutex::default(),
             replicates_mfs: AtomicBool::new(false),
+            pruned_mfs_root: Mutex::default(),
             last_view: Mutex::default(),
             report_due: Notify::new(),
             config,
@@ -291,6 +292,11 @@ impl Placement {
     /// Records that this peer keeps the root of its daemon's MFS pinned, so that it is needed until others have that root.
     pub(crate) fn protect_mfs(&self) {
         self.context.replicates_mfs.store(true, Ordering::Relaxed);
+    }
+
+    /// Records an MFS root that no peer can complete, and the root without its unavailable entries.
+    pub(crate) fn set_pruned_mfs_root(&self, roots: Option<(Cid, Cid)>) {
+        *self.context.pruned_mfs_root.lock() = roots;
     }
 
     /// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all.

@@ -113,7 +113,7 @@ async fn unavailable_tree_is_reported_and_stops_neither_replication_nor_garbage_
     command(peer, "node-socket", &format!("block/rm?arg={}", leaf["Ref"].as_str().unwrap()), None).await;
     write(peer, "/docs/first", b"first").await;
     succeed(peer, &format!("files/cp?arg=/ipfs/{partial}&arg=/docs/partial"), None).await;
-    write(peer, "/docs/later", b"later").await;
+    let root = write(peer, "/docs/later", b"later").await;
     succeed(peer, "repo/gc", None).await;
     let is_reported =
         async || members.peers[1].rest("GET", "/health/summary").await.text().contains("/docs/partial");
@@ -124,6 +124,12 @@ async fn unavailable_tree_is_reported_and_stops_neither_replication_nor_garbage_
         pins.iter().find(|pin| pin["metadata"]["mfs-lacks"].is_string()).unwrap()["cid"].as_str().unwrap();
     assert_eq!(peer.rest("PATCH", &format!("/pins/{pruned}?replication=3")).await.status, 200);
     super::wait_for_replica(&members, 1, pruned).await;
+    let safe_to_stop = format!("/peers/{}/safe-to-stop", members.ids[0]);
+    let is_released = async || {
+        let reply = members.peers[1].rest("GET", &safe_to_stop).await;
+        reply.status < 300 && !reply.text().contains(&root)
+    };
+    eventually("the peer is not needed for a root that nobody can complete", is_released).await.unwrap();
     members.peers[0].kill();
     let replacement = &members.peers[1];
     assert_eq!(replacement.rest("POST", "/ipfs/mfs/restore?peer=peer0").await.status, 200);

@@ -400,6 +400,12 @@ impl MfsReplicator {
                 ..Progress::default()
             };
         }
+        let pruned = pending.as_ref().filter(|_| !is_complete).map(|pin| pin.cid);
+        self.placement.set_pruned_mfs_root(root.zip(pruned));
+        if let Some(root) = root.filter(|_| !is_complete) {
+            // MFS protects the root block itself. A temporary pin for it would count as a retained replica forever.
+            self.ipfs.on_replicated(&root);
+        }
         for pin in older.iter().filter(|pin| !kept.contains(&pin.cid)) {
             self.apply(pin.cid, party, Change::Release).await?;
             history.remove(pin.cid);
