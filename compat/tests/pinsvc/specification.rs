@@ -68,12 +68,12 @@ async fn replacement_does_not_weaken_an_existing_pin() {
     old.options.set_factors((1, 1));
     old.options.expire_at = Time::from_unix(4_000_000_000, 0);
     let mut existing = pin(parse_cid(OTHER).unwrap(), "permanent", Time::from_unix(1, 0));
-    existing.options.set_factors((2, 3));
+    existing.options.set_factors((1, 3));
     server.fake.insert_pin(old);
     server.fake.insert_pin(existing);
     json_of(&server, "POST", &format!("/pins/{CID}"), Some(json!({"cid": OTHER}))).await;
     let pins = server.fake.pins();
-    assert_eq!((pins.len(), pins[0].options.factors(), pins[0].options.expire_at), (1, (2, 3), Time::ZERO));
+    assert_eq!((pins.len(), pins[0].options.factors(), pins[0].options.expire_at), (1, (1, 3), Time::ZERO));
 }
 
 #[tokio::test]
