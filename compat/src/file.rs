@@ -102,6 +102,16 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
     }
 }
 
+/// Syncs the directory that contains `path`, so that a new name survives a power failure. A directory that the user may
+/// write to but not read cannot be synced, and is skipped. Performs blocking I/O.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    match sync_directory(parent.unwrap_or(Path::new("."))) {
+        Err(cause) if cause.kind() == ErrorKind::PermissionDenied => Ok(()),
+        synced => synced,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::symlink;

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use crate::file::sync_parent;
 use crate::go::system::go_error;
 use crate::text::{self, read_file};
 
@@ -25,11 +26,11 @@ pub fn make_folder(dir: &Path) -> Result<(), String> {
     match std::fs::DirBuilder::new().mode(0o700).create(dir) {
         // Another process has created the directory in the meantime.
         Err(reason) if reason.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(()),
-        made => made.map_err(|reason| go_error("mkdir", dir, &reason)),
+        made => made.and_then(|()| sync_parent(dir)).map_err(|reason| go_error("mkdir", dir, &reason)),
     }
 }
 
-/// Atomically replaces a file by one with mode 0600, so that a crash or a full disk leaves the old or the new content.
+/// Atomically and durably replaces a file by one with mode 0600. A crash or a failed write leaves the old content.
 ///
 /// If no temporary file can be created next to it, or it cannot be replaced (for example a bind mount), the file is
 /// overwritten in place.
@@ -39,20 +40,22 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut temp_path = target.clone().into_os_string();
     temp_path.push(".new");
-    let write = |path: &Path| {
-        let mut options = std::fs::OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    let open =
+        |path: &Path| std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    let fill = |mut file: std::fs::File| {
         file.write_all(text.as_bytes())?;
         file.sync_all()
     };
-    let replaced = write(Path::new(&temp_path)).and_then(|()| std::fs::rename(&temp_path, &target));
-    let Err(reason) = replaced else { return Ok(()) };
+    let failed = |reason: std::io::Error| go_error("open", path, &reason);
+    let filled = open(Path::new(&temp_path)).map(fill);
+    let has_write_failed = matches!(filled, Ok(Err(_)));
+    let replaced = filled.and_then(|written| written).and_then(|()| std::fs::rename(&temp_path, &target));
+    let Err(reason) = replaced else { return sync_parent(&target).map_err(failed) };
     // Removing the temporary file is best effort, because it may never have been created.
     let _ = std::fs::remove_file(&temp_path);
-    let written = match reason.kind() {
-        // On a full disk, overwriting in place would destroy the old content.
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Err(reason),
-        _ => write(&target),
-    };
-    written.map_err(|reason| go_error("open", path, &reason))
+    // If the disk is full or failing, overwriting in place would destroy the old content.
+    if has_write_failed || matches!(reason.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
+        return Err(failed(reason));
+    }
+    open(&target).and_then(fill).and_then(|()| sync_parent(&target)).map_err(failed)
 }

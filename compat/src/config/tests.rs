@@ -510,6 +510,18 @@ fn peerstores_skip_comments_and_bad_lines() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn failed_sync_leaves_old_file_intact() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("service.json");
+    write_private(&path, "old").unwrap();
+    // `/dev/null` accepts writes, but cannot be synced.
+    std::os::unix::fs::symlink("/dev/null", dir.path().join("service.json.new")).unwrap();
+    write_private(&path, "new").unwrap_err();
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), "old");
+}
+
+#[test]
 fn full_disk_leaves_old_file_intact() {
     use std::os::unix::fs::PermissionsExt as _;
     let dir = tempfile::tempdir().unwrap();

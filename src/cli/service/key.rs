@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use cluster_compat::file::sync_parent;
 use node::keystore::{KeyFormat, Keystore, MAX_KEY_BYTES, PrivateKey};
 
 use super::Context;
@@ -121,7 +122,10 @@ fn export(keystore: &Keystore, run: &Run) -> Result<String, String> {
 /// Writes a new file with mode 0600. An existing file is refused, because it may be the only copy of another key.
 fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(std::fs::remove_file(path)))
+    file.write_all(bytes)
+        .and_then(|()| file.sync_all())
+        .and_then(|()| sync_parent(path))
+        .inspect_err(|_| drop(std::fs::remove_file(path)))
 }
 
 fn import(keystore: &Keystore, run: &Run) -> Result<String, String> {

@@ -143,10 +143,6 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     let repo = open_store(&kubo, &config).map_err(fail)?;
     let plan = blocks::Plan::new(&kubo, &repo, deletes).map_err(fail)?;
     write_private(&marker, if is_new { NEW_PEER } else { "" }).map_err(fail)?;
-    std::fs::File::open(&node_dir)
-        .and_then(|dir| dir.sync_all())
-        .map_err(in_file(&node_dir))
-        .map_err(fail)?;
 
     let unfinished =
         |cause: String| fail(format!("{cause}. Nothing is lost; repeat the command to continue"));
