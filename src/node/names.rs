@@ -13,7 +13,7 @@ pub(crate) mod published;
 mod replicas;
 
 use std::collections::{HashMap, HashSet};
-use std::path::{Path as FilePath, PathBuf};
+use std::path::Path as FilePath;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -225,13 +225,8 @@ impl Names {
         if to.is_empty() || to.len() > MAX_KEY_NAME {
             return Err(Error::message(format!("key name must have 1 to {MAX_KEY_NAME} bytes")));
         }
-        let replaces = self.key(to).await?.is_some();
-        if replaces && !may_replace {
-            return Err(Error::message("key by that name already exists, refusing to overwrite"));
-        }
-        let (old, new) = (self.keystore.path(from), self.keystore.path(to));
-        blocking(move || std::fs::rename(old, new).map_err(|cause| Error::message(cause.to_string())))
-            .await?;
+        let (keystore, from, to) = (self.keystore.clone(), from.to_owned(), to.to_owned());
+        let replaces = blocking(move || keystore.rename(&from, &to, may_replace)).await?;
         Ok((key, replaces))
     }
 
@@ -246,14 +241,8 @@ impl Names {
             let key = key.ok_or_else(|| Error::message(format!("no key named {name} was found")))?;
             keys.push((name.clone(), key));
         }
-        let files: Vec<PathBuf> = names.iter().map(|name| self.keystore.path(name)).collect();
-        blocking(move || {
-            for file in files {
-                std::fs::remove_file(file).map_err(|cause| Error::message(cause.to_string()))?;
-            }
-            Ok(())
-        })
-        .await?;
+        let (keystore, names) = (self.keystore.clone(), names.to_vec());
+        blocking(move || names.iter().try_for_each(|name| keystore.remove(name))).await?;
         Ok(keys)
     }
 

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use base::protobuf::{Fields, Value as Field, put_bytes, put_number};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cluster_compat::file::sync_parent;
 use libp2p::identity::{KeyType, Keypair, secp256k1};
 use multibase::Base;
 
@@ -200,7 +201,7 @@ impl Keystore {
     }
 
     /// Returns the path of a key's file.
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    fn path(&self, name: &str) -> PathBuf {
         self.dir.join(file_name(name))
     }
 
@@ -246,15 +247,48 @@ impl Keystore {
                 "the name of a key has at most {MAX_KEY_NAME} bytes: {name}"
             )));
         }
+        let _lock = self.lock().map_err(|cause| failed(&self.dir, cause))?;
         if name == SELF || self.get(name)?.is_some() {
             return Err(Error::message(format!("key with name '{name}' already exists")));
         }
         self.write(name, &key.protobuf).map_err(|cause| failed(&self.dir, cause))
     }
 
-    /// Writes a key's file atomically and durably.
-    fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+    /// Renames a key durably. Returns whether it replaced an existing key.
+    pub(super) fn rename(&self, from: &str, to: &str, may_replace: bool) -> Result<bool, Error> {
+        let _lock = self.lock().map_err(|cause| failed(&self.dir, cause))?;
+        let replaces = self.get(to)?.is_some();
+        if replaces && !may_replace {
+            return Err(Error::message("key by that name already exists, refusing to overwrite"));
+        }
+        let path = self.path(to);
+        std::fs::rename(self.path(from), &path)
+            .and_then(|()| sync_parent(&path))
+            .map_err(|cause| failed(&path, cause))?;
+        Ok(replaces)
+    }
+
+    /// Removes a key durably.
+    pub(super) fn remove(&self, name: &str) -> Result<(), Error> {
+        let path = self.path(name);
+        std::fs::remove_file(&path).and_then(|()| sync_parent(&path)).map_err(|cause| failed(&path, cause))
+    }
+
+    /// Creates the directory if it is missing, and excludes other threads and processes from taking a name until the
+    /// returned file is closed.
+    fn lock(&self) -> io::Result<std::fs::File> {
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
+        sync_parent(&self.dir)?;
+        let directory = std::fs::File::open(&self.dir)?;
+        // Some network file systems cannot lock a directory.
+        if let Err(cause) = directory.lock() {
+            tracing::warn!("cannot lock {}; add one key at a time: {cause}", self.dir.display());
+        }
+        Ok(directory)
+    }
+
+    /// Writes a key's file atomically and durably. The caller holds the lock.
+    fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let part = self.dir.join(format!(".{}", file_name(name)));
         let mut out =
             std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
@@ -268,6 +302,23 @@ impl Keystore {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn concurrent_inserts_store_the_key_whose_insert_succeeded() {
+        let dir = tempfile::tempdir().unwrap();
+        let (keystore, start) = (Keystore::new(dir.path()), std::sync::Barrier::new(8));
+        let insert = || {
+            let key = PrivateKey::of(Keypair::generate_ed25519()).unwrap();
+            start.wait();
+            keystore.insert("site", &key).ok().map(|()| key.ipns_name())
+        };
+        let mut accepted: Vec<String> = Vec::new();
+        std::thread::scope(|scope| {
+            let threads: [_; 8] = std::array::from_fn(|_| scope.spawn(insert));
+            accepted.extend(threads.into_iter().filter_map(|thread| thread.join().unwrap()));
+        });
+        assert_eq!(accepted, [keystore.get("site").unwrap().unwrap().ipns_name()]);
+    }
 
     #[test]
     fn secp256k1_key_survives_pem() {
