@@ -268,7 +268,7 @@ impl<'a> Output<'a> {
                     Some(bar) => bar.suspend(write),
                     None => write(),
                 };
-                written.map_err(|_| Failure::Gone)
+                written.map_err(|error| write_failure(&error))
             }
             Destination::Sink(sink) => text.lines().try_for_each(|line| {
                 let answer = Answer { text: format!("{line}\n"), ..Answer::default() };
@@ -283,7 +283,10 @@ impl<'a> Output<'a> {
         let bytes = piece.unwrap_or_default();
         let is_open = match &mut self.to {
             Destination::Bytes(_) if std::io::stdout().is_terminal() => None,
-            Destination::Bytes(writer) => Some(writer.write_all(bytes).and_then(|()| writer.flush()).is_ok()),
+            Destination::Bytes(writer) => {
+                let written = writer.write_all(bytes).and_then(|()| writer.flush());
+                return written.map_err(|error| write_failure(&error));
+            }
             Destination::Sink(sink) => sink.take_bytes(bytes),
         };
         if let Some(is_open) = is_open {
@@ -327,8 +330,7 @@ impl<'a> Output<'a> {
                 // The Go implementation does not print the detailed reason of an error. To keep standard output
                 // identical, the reason goes to standard error.
                 let (message, reason) = split_reason(&error.message);
-                // A write error is ignored, because it means that standard output is closed.
-                let _ = if self.is_json {
+                let written = if self.is_json {
                     self.document(&ErrorResponse { code: error.code, message })
                 } else {
                     // A plain-text error response ends in a line feed. Keep it, because the Go implementation prints it
@@ -337,6 +339,10 @@ impl<'a> Output<'a> {
                     let message = one_line(text) + end;
                     self.raw(&format!("An error occurred:\n  Code: {}\n  Message: {message}\n", error.code))
                 };
+                if let Err(Failure::Line(failure)) = written {
+                    print_error_line(&failure.line);
+                    print_error_line(message);
+                }
                 if !reason.is_empty() {
                     print_error_line(&essence(reason));
                 }
@@ -349,6 +355,14 @@ impl<'a> Output<'a> {
                 if error.code == 0 { 1 } else { 2 }
             }
         }
+    }
+}
+
+/// Converts an error of standard output. A broken pipe is not reported, because the reader has chosen to stop.
+fn write_failure(error: &std::io::Error) -> Failure {
+    match error.kind() {
+        std::io::ErrorKind::BrokenPipe => Failure::Gone,
+        _ => Failure::new("writing to standard output", error),
     }
 }
 

@@ -14,7 +14,7 @@ use cluster_compat::text::is_control;
 use cluster_compat::types::{Event, EventKind, Id, Metric, Orphan, Pin, PinAtRisk, PinMove, parse_cid};
 use tokio_util::sync::CancellationToken;
 
-use super::output::Output;
+use super::output::{Failure, Output};
 use super::{app, connect};
 use crate::cli::table::Parsed;
 
@@ -398,4 +398,18 @@ async fn assume_synced_reaches_the_contacted_peer_and_takes_no_argument() {
     assert!(cluster.calls().is_empty());
     assert_eq!(ctl(&host, &["health", "assume-synced"]).await.0, 0);
     assert_eq!(cluster.calls(), ["assume_synced"]);
+}
+
+#[test]
+fn output_that_cannot_be_written_gives_the_reason_unless_the_pipe_is_closed() {
+    let mut full: &mut [u8] = &mut [];
+    let Err(Failure::Line(failure)) = Output::new(false, &mut full).raw("text") else {
+        panic!("the failure has no message");
+    };
+    assert!(failure.line.starts_with("error writing to standard output: "), "{}", failure.line);
+    assert_eq!(failure.code, 1);
+
+    let (reader, mut writer) = std::os::unix::net::UnixStream::pair().unwrap();
+    reader.shutdown(std::net::Shutdown::Both).unwrap();
+    assert!(matches!(Output::new(false, &mut writer).raw("text"), Err(Failure::Gone)));
 }
