@@ -28,7 +28,6 @@ mod empty_block;
 mod gc_lock;
 mod http_proxy;
 mod in_process;
-mod inflate;
 mod json;
 mod local;
 mod lower;

@@ -6,12 +6,12 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use cluster_compat::http::client;
+use cluster_compat::http::inflate::Inflate;
 use futures::StreamExt as _;
 use http::HeaderMap;
 use http::header::CONTENT_ENCODING;
 use hyper::body::{Body as _, Frame};
 
-use super::inflate::Inflate;
 use super::json::{self, Text};
 use super::request::Limit;
 use super::traced::Traced;
@@ -82,7 +82,7 @@ impl Reply {
             status,
             headers,
             body: Some(body),
-            inflate: is_compressed.then(|| Box::new(Inflate::new())),
+            inflate: is_compressed.then(Box::default),
             n_frames: 0,
             trailer_error: None,
             traced: None,
@@ -105,7 +105,7 @@ impl Reply {
         // body therefore drops it.
         let Some(mut inflate) = self.inflate.take() else { return self.frame().await };
         loop {
-            let chunk = inflate.next().map_err(Error::Reply)?;
+            let chunk = inflate.decode().map_err(Error::Reply)?;
             if !chunk.is_empty() {
                 self.inflate = Some(inflate);
                 return Ok(Some(chunk));

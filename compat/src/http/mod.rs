@@ -21,6 +21,7 @@ pub mod client;
 pub mod conn;
 pub mod cors;
 pub mod dial;
+pub mod inflate;
 pub mod listen;
 pub mod log;
 pub mod multipart;

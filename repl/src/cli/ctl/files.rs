@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use cluster_compat::api::{self, Entry, EntryKind, Upload};
 use cluster_compat::go::system::error_text;
+use cluster_compat::http::inflate::Inflate;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -114,7 +115,7 @@ enum Content {
     File(Box<LocalFile>),
     Stdin,
     Web { url: String },
-    Body { url: String, body: BoxStream<'static, reqwest::Result<Bytes>> },
+    Body(BoxStream<'static, Result<Bytes, String>>),
 }
 
 impl Files {
@@ -294,7 +295,7 @@ impl Upload for Files {
         if let Content::Web { url } = &self.current {
             let url = url.clone();
             let body = fetch(&url).await.map_err(api::Error::internal)?;
-            self.current = Content::Body { url, body };
+            self.current = Content::Body(body);
         }
         let chunk = match &mut self.current {
             Content::None | Content::Web { .. } => None,
@@ -305,9 +306,7 @@ impl Upload for Files {
                 let n = n.map_err(|error| io_error("read", Path::new("/dev/stdin"), &error))?;
                 (n > 0).then(|| chunk.freeze())
             }
-            Content::Body { url, body } => {
-                body.next().await.transpose().map_err(|error| api::Error::internal(web_error(url, &error)))?
-            }
+            Content::Body(body) => body.next().await.transpose().map_err(api::Error::internal)?,
         };
         self.tally.lock().n_bytes += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
         if let (Some(bar), Some(chunk)) = (&self.progress, &chunk) {
@@ -406,13 +405,39 @@ fn url_base(url: &str) -> String {
     }
 }
 
-/// Requests a URL and returns the response body as a stream.
-async fn fetch(url: &str) -> Result<BoxStream<'static, reqwest::Result<Bytes>>, String> {
+/// Requests a URL and returns the response body as a stream. Like Go's HTTP client, it removes a gzip content encoding,
+/// which object stores apply even if the request does not ask for it.
+async fn fetch(url: &str) -> Result<BoxStream<'static, Result<Bytes, String>>, String> {
     let response = reqwest::get(url).await.map_err(|error| web_error(url, &error))?;
     if !response.status().is_success() {
         return Err(format!("got non-2XX status code {}: {url}", response.status().as_u16()));
     }
-    Ok(response.bytes_stream().boxed())
+    let encoding = response.headers().get(reqwest::header::CONTENT_ENCODING);
+    let is_compressed = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"))
+        && response.content_length() != Some(0);
+    let url = url.to_owned();
+    let body =
+        response.bytes_stream().map(move |chunk| chunk.map_err(|error| web_error(&url, &error))).boxed();
+    Ok(if is_compressed { decompress(body) } else { body })
+}
+
+/// Decodes a gzip stream. A truncated or damaged stream ends with an error.
+fn decompress(body: BoxStream<'static, Result<Bytes, String>>) -> BoxStream<'static, Result<Bytes, String>> {
+    futures::stream::try_unfold(Some((body, Inflate::default())), |state| async move {
+        let Some((mut body, mut inflate)) = state else { return Ok::<_, String>(None) };
+        loop {
+            let chunk = inflate.decode()?;
+            if !chunk.is_empty() {
+                return Ok(Some((chunk, Some((body, inflate)))));
+            }
+            let Some(compressed) = body.next().await else {
+                let rest = inflate.finish()?;
+                return Ok((!rest.is_empty()).then_some((rest, None)));
+            };
+            inflate.feed(compressed?);
+        }
+    })
+    .boxed()
 }
 
 /// Formats a download error like Go's HTTP client. TLS and HTTP errors keep the wording of the Rust libraries.

@@ -161,3 +161,28 @@ async fn file_that_changes_while_it_is_read_fails_the_upload() {
         assert!(error.contains("f changed while it was read"), "{n_bytes}: {error}");
     }
 }
+
+#[tokio::test]
+async fn url_with_a_gzip_content_encoding_is_uploaded_decoded() {
+    use tokio::io::AsyncWriteExt as _;
+
+    const GZIP: &[u8] =
+        b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\x2b\x49\xad\x28\x01\x00\xc7\xa7\x8b\x3b\x04\x00\x00\x00";
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let urls = [PathBuf::from(format!("http://{}/a", listener.local_addr().unwrap()))];
+    let serve = async {
+        let mut socket = tokio::io::BufReader::new(listener.accept().await.unwrap().0);
+        let mut line = String::new();
+        while socket.read_line(&mut line).await.unwrap() > 2 {
+            line.clear();
+        }
+        let headers =
+            format!("HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: {}\r\n\r\n", GZIP.len());
+        socket.write_all(&[headers.as_bytes(), GZIP].concat()).await.unwrap();
+    };
+    let (entries, ()) = futures::future::join(uploaded_entries(&urls, FileOptions::default()), serve).await;
+    assert_eq!(entries, ["a=text"]);
+
+    let cut = futures::stream::iter([Ok(Bytes::from_static(&GZIP[..GZIP.len() - 4]))]).boxed();
+    assert!(decompress(cut).collect::<Vec<_>>().await.pop().unwrap().is_err());
+}

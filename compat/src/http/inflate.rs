@@ -1,4 +1,4 @@
-//! Decompression of gzip responses. Kubo does not compress, but a reverse proxy in front of it may.
+//! Decompression of gzip responses, which a web server or a reverse proxy in front of Kubo may send.
 
 use std::io::{self, Write};
 
@@ -11,23 +11,25 @@ const STEP_BYTES: usize = 4 * 1024;
 
 /// A streaming gzip decoder that returns at most a few megabytes at a time.
 #[derive(Debug)]
-pub(super) struct Inflate {
+pub struct Inflate {
     decoder: MultiGzDecoder<Vec<u8>>,
     compressed: Bytes,
 }
 
-impl Inflate {
-    pub(super) fn new() -> Self {
+impl Default for Inflate {
+    fn default() -> Self {
         Self { decoder: MultiGzDecoder::new(Vec::new()), compressed: Bytes::new() }
     }
+}
 
+impl Inflate {
     /// Supplies the next compressed chunk. The previous chunk must have been consumed.
-    pub(super) fn feed(&mut self, chunk: Bytes) {
+    pub fn feed(&mut self, chunk: Bytes) {
         self.compressed = chunk;
     }
 
     /// Returns the next decompressed bytes, or an empty buffer if more input is needed. Errors use Go's wording.
-    pub(super) fn next(&mut self) -> Result<Bytes, String> {
+    pub fn decode(&mut self) -> Result<Bytes, String> {
         while self.compressed.has_remaining() {
             let step = self.compressed.split_to(STEP_BYTES.min(self.compressed.len()));
             self.decoder.write_all(&step).map_err(error_message)?;
@@ -39,7 +41,7 @@ impl Inflate {
     }
 
     /// Returns the remaining output at the end of the body. Fails if the gzip stream is truncated.
-    pub(super) fn finish(&mut self) -> Result<Bytes, String> {
+    pub fn finish(&mut self) -> Result<Bytes, String> {
         self.decoder.try_finish().map_err(error_message)?;
         Ok(std::mem::take(self.decoder.get_mut()).into())
     }
@@ -66,12 +68,12 @@ mod tests {
     }
 
     fn decompress(chunks: &[&[u8]]) -> Result<(Vec<u8>, usize), String> {
-        let mut inflate = Inflate::new();
+        let mut inflate = Inflate::default();
         let (mut output, mut longest) = (Vec::new(), 0);
         for chunk in chunks {
             inflate.feed(Bytes::copy_from_slice(chunk));
             loop {
-                let out = inflate.next()?;
+                let out = inflate.decode()?;
                 if out.is_empty() {
                     break;
                 }
