@@ -293,6 +293,7 @@ impl Session {
             screen: &self.screen,
             clock: self.clock,
         })?;
+        pipe.is_write = matches!(&action, Action::Run(run) if catalog::is_write(run));
         let done = match action {
             Action::Help(path) => {
                 let width = pipe.view().width.filter(|_| !pipe.has_stages());

@@ -113,6 +113,8 @@ pub(crate) struct Pipe {
     failure: Option<String>,
     /// Number of items that passed all stages and were printed.
     pub(crate) n_printed: u64,
+    /// Whether the command writes. It then continues when `| head` or a program accepts no more output.
+    pub(crate) is_write: bool,
 }
 
 /// Arguments for [`Pipe::new`].
@@ -177,6 +179,7 @@ impl Pipe {
             collected,
             failure: None,
             n_printed: 0,
+            is_write: false,
         })
     }
 
@@ -437,6 +440,11 @@ impl Pipe {
         }
     }
 
+    /// Returns whether the command continues although its output is closed.
+    fn discards_output(&self) -> bool {
+        self.is_write && self.failure.is_none()
+    }
+
     fn print(&mut self) -> bool {
         self.printed_at = Instant::now();
         let text = std::mem::take(&mut self.text);
@@ -474,13 +482,14 @@ impl Sink for Pipe {
             None => true,
         };
         if is_one || !matches!(self.format, Format::Table | Format::Csv) {
-            return self.pass(0, answer);
+            return self.pass(0, answer) || self.discards_output();
         }
         // Split an output item with several table rows into one item per row, so that pipeline stages filter and sort
         // each row separately.
         let Some(Rows { columns, rows, .. }) = answer.rows else { return true };
         rows.into_iter()
             .all(|row| self.pass(0, Answer { rows: Some(Rows::one(columns, row)), ..Answer::default() }))
+            || self.discards_output()
     }
 
     fn wants_progress(&self) -> bool {
@@ -499,7 +508,7 @@ impl Sink for Pipe {
 
     fn idle(&mut self) -> bool {
         self.table.flush(&self.view, &mut self.text);
-        self.print()
+        self.print() || self.discards_output()
     }
 }
 
