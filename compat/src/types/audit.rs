@@ -148,9 +148,7 @@ impl AuditRow {
                 (min, factor(pin.options.replication_factor_max).max(min))
             }
         };
-        // Only ordinary pins are exempt once they have expired. A shard stays required for as long as the root pin of
-        // its sharded content exists.
-        if pin.pin_type != PinType::Data || !pin.is_expired_at(now) {
+        if !pin.awaits_removal_at(now) {
             row.missing = Replica::n_needed(n_allocated, row.min, row.max).saturating_sub(row.held);
             row.surplus = row.held.saturating_sub(row.max) + n_unwanted;
         }

@@ -187,6 +187,12 @@ impl Pin {
         super::query::expires(self) && self.options.expire_at < now
     }
 
+    /// Returns whether this is an ordinary pin that has expired, and so needs no replicas. The parts of a sharded pin
+    /// live as long as its root, regardless of their own expiry.
+    pub fn awaits_removal_at(&self, now: Time) -> bool {
+        self.pin_type == PinType::Data && self.is_expired_at(now)
+    }
+
     /// Compares pins as Go does, ignoring timestamps. Go: `Pin.Equals` in `api/types.go`.
     pub fn equals(&self, other: &Self) -> bool {
         let sorted = |pin: &Self| {

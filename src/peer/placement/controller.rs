@@ -20,7 +20,7 @@ use wire::replicas::Evidence;
 
 use super::context::Context;
 use super::failed_targets::{AVOIDED_FOR, FailedTargets, LAST_RESORT_AFTER};
-use super::plan::{Health, Obstacle, Replication, Situation, Step, has_expired, without};
+use super::plan::{Health, Obstacle, Replication, Situation, Step, without};
 use super::rate_limit::RateLimit;
 use super::view::PeerView;
 use super::writer::Writer;
@@ -361,7 +361,8 @@ impl Controller {
                 health: &|peer| healths.get(peer).copied().unwrap_or(Health::Unknown),
                 failed_targets: &self.failed_targets.of(&pin.cid, AVOIDED_FOR),
                 repairs: repairs
-                    && !(has_expired(pin, Time::now()) && has_expired(pin, self.context.slowest_clock())),
+                    && !(pin.awaits_removal_at(Time::now())
+                        && pin.awaits_removal_at(self.context.slowest_clock())),
             };
             match move_request
                 .map_or_else(|| situation.plan(), |move_request| situation.plan_move(move_request))

@@ -7,7 +7,6 @@
 #[cfg(test)]
 mod tests;
 
-use cluster_compat::go::time::Time;
 use cluster_compat::types::{PeerId, Pin, PinType};
 use store::move_requests::Move;
 
@@ -107,12 +106,6 @@ impl<'a> Replication<'a> {
         let lost = self.peers.iter().filter_map(|peer| self.lost_at(peer, view));
         lost.chain((self.peers.len() < self.max).then_some(view.refill_at)).min()
     }
-}
-
-/// Returns whether a pin has expired and will be removed. The parts of a sharded pin live as long as its root,
-/// regardless of their own expiry.
-pub(super) fn has_expired(pin: &Pin, now: Time) -> bool {
-    pin.pin_type == PinType::Data && pin.is_expired_at(now)
 }
 
 /// All inputs that determine the next step for a pin.

@@ -24,7 +24,7 @@ use super::context::Context;
 use super::controller::{Controller, Lane, MAX_ATTEMPTS, NO_SOURCE_DELAY};
 use super::failure_detector::{MassFailure, Uptime};
 use super::moves::PAGE;
-use super::plan::{Replication, has_expired};
+use super::plan::Replication;
 use super::view::ClusterView;
 
 /// Longest time without a scan of the pinset.
@@ -241,7 +241,7 @@ impl Scanner {
                 sleep((PAGE_PAUSE * n_pages).min(MAX_PAGE_PAUSE)).await;
             }
             let mut page = page?;
-            page.retain(|pin| !has_expired(pin, now));
+            page.retain(|pin| !pin.awaits_removal_at(now));
             Ok(page)
         });
         pages.boxed()

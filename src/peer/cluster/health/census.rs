@@ -35,8 +35,7 @@ pub(super) enum Allocation {
 impl Allocation {
     /// Returns `None` for a pin that needs no replicas: an expired pin, or the root of a sharded pin.
     pub(super) fn of(pin: &Pin, now: Time) -> Option<Self> {
-        let has_expired = pin.pin_type == PinType::Data && pin.is_expired_at(now);
-        if has_expired || pin.pin_type == PinType::Meta {
+        if pin.awaits_removal_at(now) || pin.pin_type == PinType::Meta {
             return None;
         }
         if pin.is_pin_everywhere() {
