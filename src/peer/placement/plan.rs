@@ -77,7 +77,7 @@ impl<'a> Replication<'a> {
         let factor = |factor: i64| usize::try_from(factor).ok().map(|factor| factor.max(1));
         let peers = pin.allocations.as_deref().filter(|peers| !peers.is_empty())?;
         let (min, max) = (pin.options.replication_factor_min, pin.options.replication_factor_max);
-        let has_replicas = !matches!(pin.pin_type, PinType::Meta | PinType::Bad);
+        let has_replicas = pin.pin_type != PinType::Meta;
         has_replicas.then_some(Self { min: factor(min)?, max: factor(max)?, peers })
     }
 

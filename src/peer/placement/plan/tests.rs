@@ -240,3 +240,10 @@ fn no_history_loses_content_and_every_history_converges() {
         assert_eq!((allocations.len(), holders.len()), (max, max), "seed {seed}");
     });
 }
+
+#[test]
+fn pin_without_a_type_has_replicas_to_drain_and_repair() {
+    let peers = [PeerId::random()];
+    let untyped = Pin { pin_type: PinType::Bad, ..pin(1, 1, &peers) };
+    assert!(Replication::of(&untyped).is_some_and(|replication| replication.peers == peers));
+}
