@@ -4,7 +4,7 @@
 //! keeps its row in the outbox ([`store::outbox`]), so it is checked again after a restart. `docs/design/placement.md`
 //! explains why two peers cannot release their replicas because of each other.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -123,15 +123,27 @@ impl Tracker {
     /// Returns how many local replicas await removal until other peers confirm that they have the content. This
     /// includes uploaded content that only a temporary pin holds, such as a shard. Of the others, at most 100,000 count.
     pub fn n_retained(&self) -> u64 {
+        let mut uploaded = self.retained_uploads();
+        let state = self.shared.lock();
+        uploaded.retain(|cid| !state.retained.by_cid.contains_key(cid));
+        (state.retained.by_cid.len() + uploaded.len()) as u64
+    }
+
+    /// Returns one of the replicas that [`Tracker::n_retained`] counts.
+    pub fn any_retained(&self) -> Option<Cid> {
+        let pinned = self.shared.lock().retained.by_cid.keys().next().copied();
+        pinned.or_else(|| self.retained_uploads().into_iter().min())
+    }
+
+    /// Returns the pins that are allocated to other peers and whose local blocks a temporary pin protects.
+    fn retained_uploads(&self) -> HashSet<Cid> {
         let shared = &self.shared;
         let mut uploaded = shared.ipfs.awaited_pins();
         uploaded.retain(|cid| {
             let pin = shared.pinset.get(cid).ok().flatten();
             pin.and_then(|pin| shared.status_by_pin(&pin)) == Some(TrackerStatus::REMOTE)
         });
-        let state = shared.lock();
-        uploaded.retain(|cid| !state.retained.by_cid.contains_key(cid));
-        (state.retained.by_cid.len() + uploaded.len()) as u64
+        uploaded
     }
 }
 

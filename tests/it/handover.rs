@@ -101,6 +101,25 @@ async fn peer_that_has_the_only_replica_of_an_uploaded_shard_is_not_safe_to_stop
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn drain_names_a_retained_replica_and_the_next_step() {
+    let mut members = init(2, true).await;
+    members.daemons[0].set_rules(vec![Rule::reply("/api/v0/block/stat", "200 OK", r#"{"Size":1}"#)]);
+    refuse_pins(&members.daemons[1]);
+    members.start_and_wait_for_metrics(&[0, 1]).await;
+    pin(&members.peers[0], 0, &on(&members, &[1])).await;
+    members.peers[0].rest("POST", &format!("/peers/{}/drain", members.ids[0])).await;
+
+    let example = format!("such as {},", cid(0));
+    for peer in &members.peers {
+        let is_named = async || {
+            let response = peer.rest("GET", "/peers/drained").await;
+            response.text().contains(&example) && response.text().contains("or unpin it")
+        };
+        eventually("the drain names the pin", is_named).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replica_on_an_untrusted_peer_counts_only_if_configured() {
     let mut members = init(2, true).await;
     members.exchange_addresses();

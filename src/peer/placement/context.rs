@@ -215,6 +215,11 @@ impl Context {
         if *peer == self.peer { self.tracker.n_retained() } else { self.reports.n_retained(peer) }
     }
 
+    /// Returns one of the replicas that [`Context::n_retained_by`] counts.
+    pub(super) fn any_retained_by(&self, peer: &PeerId) -> Option<Cid> {
+        if *peer == self.peer { self.tracker.any_retained() } else { self.reports.any_retained(peer) }
+    }
+
     /// Returns whether an online member retains a replica of a CID that is no longer allocated to it.
     pub(super) async fn is_retained_anywhere(&self, cid: &Cid) -> bool {
         let mut peers = self.reports.senders(|report| report.retained > 0);

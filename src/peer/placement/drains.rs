@@ -160,8 +160,11 @@ impl Drains {
         let n_retained = self.context.n_retained_by(&drain.id);
         drain.left = drain.left.map(|left| left.saturating_add(n_retained));
         if n_retained > 0 && drain.reason.is_empty() {
+            let cid = self.context.any_retained_by(&drain.id);
+            let example = cid.map_or_else(String::new, |cid| format!(", such as {cid},"));
             drain.reason = format!(
-                "it retains {n_retained} of them until the allocated peers have the content; see audit"
+                "it retains {n_retained} of them{example} until the allocated peers have the content; see audit. \
+                 If no peer has all blocks of a pin, add its content again or unpin it"
             );
         }
         drain

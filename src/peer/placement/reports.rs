@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Drain, Metric, PeerId};
+use cluster_compat::types::{Cid, Drain, Metric, PeerId};
 use net::monitor::Monitor;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,9 @@ pub(super) struct Report {
     pub(super) can_write: bool,
     /// Number of replicas that the sender retains although they are allocated to other peers.
     pub(super) retained: u64,
+    /// The CID of one of those replicas, as text. Older builds omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) retained_cid: Option<String>,
     /// The drains of which the sender moves its share of the pins.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) shares: Vec<Share>,
@@ -55,13 +58,13 @@ pub(super) struct Share {
 }
 
 impl Report {
-    /// Strips an untrusted peer's report down to two claims: that the peer is being drained, and how many unallocated
+    /// Strips an untrusted peer's report down to two claims: that the peer is being drained, and which unallocated
     /// replicas it keeps. The drain's destination is removed too, or an untrusted peer could direct its pins to any
     /// member and keep that member from being drained.
     fn about_itself(self, sender: PeerId) -> Self {
         let own = self.drains.into_iter().find(|drain| drain.id == sender);
         let drains = own.map(|drain| Drain { to: None, ..drain }).into_iter().collect();
-        Self { drains, retained: self.retained, ..Self::default() }
+        Self { drains, retained: self.retained, retained_cid: self.retained_cid, ..Self::default() }
     }
 }
 
@@ -141,6 +144,11 @@ impl Reports {
     /// Returns the number of replicas that another member still keeps although they are allocated to other peers.
     pub(super) fn n_retained(&self, peer: &PeerId) -> u64 {
         self.received.lock().get(peer).map_or(0, |report| report.retained)
+    }
+
+    /// Returns one of the replicas that [`Reports::n_retained`] counts, if the member has named one.
+    pub(super) fn any_retained(&self, peer: &PeerId) -> Option<Cid> {
+        self.received.lock().get(peer)?.retained_cid.as_deref()?.parse().ok()
     }
 
     /// Returns the progress of a drain, as reported by the member that moves its pins.

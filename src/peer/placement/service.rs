@@ -209,6 +209,7 @@ impl Placement {
             digest: Some(context.directives.digest()),
             can_write: !context.config.follower_mode,
             retained: context.tracker.n_retained(),
+            retained_cid: context.tracker.any_retained().as_ref().map(ToString::to_string),
             shares: self.drains.shares(),
             repairing: self.scanner.is_repairing(),
         };
