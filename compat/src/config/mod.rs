@@ -88,6 +88,7 @@ pub use self::proxy::Proxy;
 pub use self::raft::Raft;
 use self::section::DynComponent;
 pub use self::section::{Env, Section};
+pub use self::source::display_source;
 pub use self::tracker::Stateless;
 pub use self::undo::Undo;
 use self::unknown::Shape;
@@ -121,7 +122,7 @@ pub enum Error {
     )]
     FlatLayout(&'static str),
     /// The remote configuration could not be fetched. Holds the `source` URL.
-    #[error("could not fetch configuration from source: {0}")]
+    #[error("could not fetch configuration from source: {}", display_source(.0))]
     Fetch(String),
     /// The `source` URL responded with an error status.
     #[error("unsuccessful request ({status}): {body}")]
@@ -249,12 +250,13 @@ impl Config {
 
     /// Parses a configuration that was fetched from the URL `source`.
     async fn parse_remote(text: &str, source: &str, config_dir: &Path, env: &Env) -> Result<Self, Error> {
-        let nested = source_of(text, source)?;
+        let name = display_source(source);
+        let nested = source_of(text, &name)?;
         if !nested.is_empty() {
             source::fetch(&nested).await?;
             return Err(Error::NestedSource);
         }
-        let mut config = Self::parse_named(text, Some(source), config_dir, env)?;
+        let mut config = Self::parse_named(text, Some(name.as_str()), config_dir, env)?;
         config.source = Some(source.to_owned());
         Ok(config)
     }

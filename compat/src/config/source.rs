@@ -12,7 +12,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Fetches the text of a configuration, following redirects.
 pub(super) async fn fetch(url: &str) -> Result<String, Error> {
-    tracing::info!(target: "config", "loading configuration from {url}");
+    let shown = display_source(url);
+    tracing::info!(target: "config", "loading configuration from {shown}");
     let unreachable = |reason: reqwest::Error| {
         tracing::error!(target: "config", "{reason}");
         Error::Fetch(url.to_owned())
@@ -23,15 +24,24 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     while let Some(chunk) = response.chunk().await.map_err(unreachable)? {
         body.extend_from_slice(&chunk);
         if body.len() as u64 > MAX_FILE_BYTES {
-            return Err(Error::Json(format!("{url}: more than {MAX_FILE_BYTES} bytes")));
+            return Err(Error::Json(format!("{shown}: more than {MAX_FILE_BYTES} bytes")));
         }
     }
-    let body = crate::text::decode(body, url);
+    let body = crate::text::decode(body, &shown);
     let status = response.status().as_u16();
     if status >= 300 {
         return Err(Error::FetchStatus { status, body });
     }
     Ok(body)
+}
+
+/// Returns the URL of a remote configuration without its user name and password, for logs and error messages. An `@` in
+/// the path, as in `/repo@main/service.json`, is kept.
+pub fn display_source(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+    format!("{scheme}{host}{path}")
 }
 
 /// Prepends `http://` to a URL that has no scheme, such as `127.0.0.1:8080/ipns/…`.
@@ -43,6 +53,19 @@ fn with_scheme(url: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fetch_error_omits_the_credentials_of_the_url() {
+        for (url, expected) in [
+            ("https://ann:p@ss@example.org/a.json", "https://example.org/a.json"),
+            ("ann:pass@example.org:8080", "example.org:8080"),
+            ("https://example.org/repo@main/a.json", "https://example.org/repo@main/a.json"),
+            ("not a url", "not a url"),
+        ] {
+            let message = Error::Fetch(url.to_owned()).to_string();
+            assert_eq!(message, format!("could not fetch configuration from source: {expected}"));
+        }
+    }
 
     #[test]
     fn url_without_scheme_defaults_to_http() {

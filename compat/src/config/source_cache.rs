@@ -45,7 +45,8 @@ impl CachedConfig {
             .and_then(|()| serde_json::to_string(&cached).map_err(|cause| cause.to_string()))
             .and_then(|json| disk::write_private(&path, &json));
         if let Err(cause) = written {
-            tracing::warn!(target: "config", "keeping a copy of the configuration from {source}: {cause}");
+            let shown = super::display_source(source);
+            tracing::warn!(target: "config", "keeping a copy of the configuration from {shown}: {cause}");
         }
     }
 }
@@ -81,7 +82,8 @@ impl Config {
             (Err(cause), Some(cached)) => {
                 tracing::warn!(
                     target: "config",
-                    "{cause}: going on with the configuration that {url} gave at {}",
+                    "{cause}: going on with the configuration that {} gave at {}",
+                    super::display_source(&url),
                     cached.fetched_at
                 );
                 Self::parse_remote(&cached.text, &url, config_dir, env).await

@@ -5,7 +5,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
-use cluster_compat::config::{Config, Env, is_domain, read_text, with_connector_value, write_private};
+use cluster_compat::config::{
+    Config, Env, display_source, is_domain, read_text, with_connector_value, write_private,
+};
 use cluster_compat::types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use serde_json::{Value, json};
@@ -98,7 +100,7 @@ impl Domain {
             with_connector_value(&text, component, key, &value.to_string())
         });
         let changed = changed.ok_or_else(|| {
-            let source = config.source.as_deref().unwrap_or("another file");
+            let source = display_source(config.source.as_deref().unwrap_or("another file"));
             format!(
                 "--domain cannot change the configuration, because it comes from {source}; change it there"
             )

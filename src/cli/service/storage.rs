@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cluster_compat::config::{Config, read_text, with_storage_limit, write_private};
+use cluster_compat::config::{Config, display_source, read_text, with_storage_limit, write_private};
 use cluster_compat::go::size;
 
 /// The environment variable that overrides the saved limit.
@@ -68,7 +68,7 @@ pub(super) fn change(config: &mut Config, path: &Path, bytes: u64) -> Result<Opt
         format!(
             "--storage cannot change the limit, because the configuration comes from {}; change \
              ipfs_connector.embedded.storage_max_bytes there, or set {LIMIT_VARIABLE}",
-            config.source.as_deref().unwrap_or("another file")
+            display_source(config.source.as_deref().unwrap_or("another file"))
         )
     })?;
     write_private(path, &text)?;

@@ -5,7 +5,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use ::node::swarm_key;
-use cluster_compat::config::{Config, Embedded, make_folder, read_text, with_connector_value, write_private};
+use cluster_compat::config::{
+    Config, Embedded, display_source, make_folder, read_text, with_connector_value, write_private,
+};
 use cluster_compat::go::size;
 use cluster_compat::http::cors::NO_ORIGIN;
 use cluster_compat::types::parse_multiaddr;
@@ -44,7 +46,7 @@ const NOT_CARRIED: [&str; 13] = [
 /// Returns the configuration as it would be with the embedded node.
 pub(super) async fn load(context: &Context) -> Result<Config, Failure> {
     let mut config = super::super::node::config(context).await?;
-    if let Some(source) = &config.source {
+    if let Some(source) = config.source.as_deref().map(display_source) {
         let cause = format!(
             "the configuration comes from {source}, so it cannot be switched; use a local service.json"
         );
