@@ -1,7 +1,7 @@
 //! The `orphans` commands: list and remove pins that an IPFS daemon holds although the pinset does not assign them.
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::Orphan;
+use cluster_compat::types::{Cid, Orphan};
 use futures::{StreamExt as _, stream};
 
 use super::app::local;
@@ -10,7 +10,11 @@ use super::output::{Failure, Output};
 use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::cli::declare::command;
+use crate::cli::exit;
 use crate::cli::table::{Command, Flag};
+
+/// The exit code if a peer has kept a pin, or could not be asked.
+const NOT_REMOVED: u8 = 2;
 
 /// Declares the subcommands of `orphans`.
 pub(super) fn commands() -> Vec<Command> {
@@ -32,7 +36,7 @@ With --all it also lists pins that the cluster did not create and never removes.
             "Remove pins that the cluster has left behind",
             "
 Unpins the given CIDs, or everything that \"orphans ls\" lists, on all members. Pins
-that the cluster did not create are kept.
+that the cluster did not create are kept. The exit code is 2 if a row has an error.
 ",
             vec![local()],
         ),
@@ -57,12 +61,19 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 /// Runs the `orphans rm` command.
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let (cids, local) = (request.cids()?, request.local());
-    if cids.is_empty() {
-        return output.stream(request.client.remove_orphans(None, local)).await;
-    }
     let client = request.client.clone();
-    let removed = stream::iter(cids).flat_map(move |cid| client.remove_orphans(Some(cid), local));
-    output.stream(removed.boxed()).await
+    let selected: Vec<Option<Cid>> =
+        if cids.is_empty() { vec![None] } else { cids.into_iter().map(Some).collect() };
+    let mut n_errors = 0_u64;
+    let rows = stream::iter(selected)
+        .flat_map(move |cid| client.remove_orphans(cid, local))
+        .inspect(|row| n_errors += u64::from(row.as_ref().is_ok_and(|orphan| !orphan.error.is_empty())));
+    output.stream(rows.boxed()).await?;
+    if n_errors == 0 {
+        return Ok(());
+    }
+    let cause = format!("some pins may remain; the errors are in {n_errors} of the rows above");
+    Err(Failure::Line(exit::Failure::new("removing orphans", cause).with_code(NOT_REMOVED)))
 }
 
 impl Text for Orphan {

@@ -281,6 +281,15 @@ async fn orphans_commands_default_to_pins_made_by_the_cluster() {
     assert_eq!(ctl(&host, &["orphans", "ls", "--all"]).await.1.lines().count(), 2);
     assert_eq!(ctl(&host, &["orphans", "rm"]).await, (0, left));
     assert_eq!(ctl(&host, &["orphans", "ls"]).await, (0, String::new()));
+    cluster.insert_orphan(Orphan {
+        cid: parse_cid(CID).ok(),
+        name: "kept".into(),
+        peer: PEER.parse().unwrap(),
+        peername: "peer0".into(),
+        from_cluster: true,
+        error: "the replica is retained".into(),
+    });
+    assert_eq!(ctl(&host, &["orphans", "rm"]).await.0, 2);
     let (code, text) = ctl(&host, &["activity"]).await;
     let idle = "peer0 | Fetching: 0 | Waiting: 0 new, 0 retries, 0 unpins | Failed: 0\n";
     assert_eq!((code, text.as_str()), (0, idle));
