@@ -53,6 +53,9 @@ const BAN_DURATION: Duration = Duration::from_secs(10 * 60);
 /// Maximum number of banned peers. Further misbehaving peers are only disconnected.
 const MAX_BANNED: usize = 1024;
 
+/// A version of gossipsub that all Go peers and Rust peers have.
+const GOSSIP_PROTOCOL: libp2p::StreamProtocol = libp2p::StreamProtocol::new("/meshsub/1.1.0");
+
 /// The beginning of the agent version of every Rust peer.
 const RUST_AGENT: &str = "ipfs-cluster-rs/";
 
@@ -96,6 +99,23 @@ struct Remote {
     is_dialled: bool,
     /// Whether the other end is a Go peer that did not serve the cluster's RPC yet when it last identified itself.
     is_starting: bool,
+    /// Whether the other end has refused a gossip stream.
+    has_refused_gossip: bool,
+    /// Whether it has announced the gossip protocol.
+    announces_gossip: bool,
+}
+
+impl Remote {
+    const fn new(peer: PeerId, addr: Multiaddr, is_dialled: bool) -> Self {
+        Self {
+            peer,
+            addr,
+            is_dialled,
+            is_starting: false,
+            has_refused_gossip: false,
+            announces_gossip: false,
+        }
+    }
 }
 
 impl Worker {
@@ -269,9 +289,7 @@ impl Worker {
         self.connections.opened(connection, peer, now);
         self.reach.opened(connection, endpoint);
         self.probe_older_connections(peer, addr);
-        let remote =
-            Remote { peer, addr: addr.clone(), is_dialled: endpoint.is_dialer(), is_starting: false };
-        self.seen.insert(connection, remote);
+        self.seen.insert(connection, Remote::new(peer, addr.clone(), endpoint.is_dialer()));
         self.shared.traffic.counts.connected(endpoint.is_dialer(), 1);
         self.unidentified.insert(connection, endpoint.is_dialer());
         if self.has_contacts {
@@ -348,6 +366,9 @@ impl Worker {
         self.shared.contacts.identified(peer, &info);
         if !self.has_contacts && is_dialled && !info.agent_version.starts_with(RUST_AGENT) {
             self.redial_after_start(connection, &info.protocols);
+        }
+        if info.protocols.contains(&GOSSIP_PROTOCOL) {
+            self.update_gossip_support(peer, |remote| remote.announces_gossip = true);
         }
         let claimed: Vec<Multiaddr> =
             info.listen_addrs.iter().filter_map(|addr| addrs::claimed_by(&peer, addr)).collect();

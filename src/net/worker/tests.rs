@@ -108,7 +108,7 @@ async fn peer_that_was_dialled_during_its_start_is_dialled_again() {
     let (peer, addr) = (other.network.local_peer(), full_addr(&other));
     let dialler = start(|worker| {
         let early = ConnectionId::new_unchecked(usize::MAX);
-        worker.seen.insert(early, Remote { peer, addr, is_dialled: true, is_starting: false });
+        worker.seen.insert(early, Remote::new(peer, addr, true));
         let rpc = [libp2p::StreamProtocol::new(crate::rpc::PROTOCOL)];
         worker.redial_after_start(early, &rpc);
         worker.redial_after_start(early, &[]);
@@ -117,6 +117,21 @@ async fn peer_that_was_dialled_during_its_start_is_dialled_again() {
     })
     .await;
     eventually("a new connection is open", async || dialler.network.connected_peers().contains(&peer))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn peer_that_refused_gossip_during_its_start_is_disconnected() {
+    let other = start(|_| {}).await;
+    let (peer, addr) = (other.network.local_peer(), full_addr(&other));
+    let dialler = start(|worker| {
+        worker.seen.insert(ConnectionId::new_unchecked(usize::MAX), Remote::new(peer, addr.clone(), true));
+        worker.on_gossip(libp2p::gossipsub::Event::GossipsubNotSupported { peer_id: peer });
+    })
+    .await;
+    dialler.network.connect(&addr).await.unwrap();
+    eventually("the connection is closed", async || dialler.network.connected_peers().is_empty())
         .await
         .unwrap();
 }

@@ -11,7 +11,7 @@ use libp2p::gossipsub::{self, MessageAcceptance, PublishError, TopicHash};
 use tokio::sync::mpsc;
 use tracing::{debug, error, warn};
 
-use super::Worker;
+use super::{Remote, Worker};
 use crate::{MAX_MESSAGES, Message, Quota, Topic, Validator, monitor};
 
 /// Maximum bytes of gossip per second from untrusted signers. Excess messages are neither delivered nor forwarded.
@@ -127,10 +127,27 @@ impl Worker {
                     subscription.left(&peer_id);
                 }
             }
+            gossipsub::Event::GossipsubNotSupported { peer_id } => {
+                self.update_gossip_support(peer_id, |remote| remote.has_refused_gossip = true);
+            }
             gossipsub::Event::SlowPeer { peer_id, failed_messages } => {
                 debug!(target: "pubsub", peer = %peer_id, ?failed_messages, "peer is too slow for its messages");
             }
-            _ => {}
+        }
+    }
+
+    /// Records what is known about a peer's gossip, and disconnects a peer that has refused it and also announces it.
+    ///
+    /// A Go peer listens before it starts gossipsub. After one refusal, libp2p disables gossip on that connection in both
+    /// directions, so only a new connection helps. The periodic bootstrap of either peer opens it.
+    pub(super) fn update_gossip_support(&mut self, peer: PeerId, change: impl Fn(&mut Remote)) {
+        let mut is_stuck = false;
+        for remote in self.seen.values_mut().filter(|remote| remote.peer == peer) {
+            change(remote);
+            is_stuck |= remote.has_refused_gossip && remote.announces_gossip;
+        }
+        if is_stuck && self.swarm.disconnect_peer_id(peer).is_ok() {
+            debug!(target: "pubsub", %peer, "disconnecting a peer that refused gossip while it started");
         }
     }
 
