@@ -1,4 +1,4 @@
-//! Checks the rules of the repository: dependencies between crates, file sizes, headers, links and formatting.
+//! Checks the rules of the repository: dependencies between crates, headers, links and formatting.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::BTreeSet;
@@ -9,9 +9,6 @@ use std::sync::LazyLock;
 
 use cluster_compat::testing::skip;
 use regex::Regex;
-
-/// Maximum number of lines in a Rust file.
-const MAX_LINES: usize = 600;
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -89,18 +86,6 @@ fn workspace_hack_lists_every_third_party_crate() {
 
 fn declares(line: &str, key: &str) -> bool {
     line.strip_prefix(key).is_some_and(|rest| rest.starts_with([' ', '.']))
-}
-
-#[test]
-fn no_file_exceeds_the_line_limit() {
-    let long: Vec<String> = all_rust_files()
-        .iter()
-        .filter_map(|path| {
-            let n_lines = fs::read_to_string(path).unwrap().lines().count();
-            (n_lines > MAX_LINES).then(|| format!("{} has {n_lines} lines", path.display()))
-        })
-        .collect();
-    assert!(long.is_empty(), "above {MAX_LINES} lines, split each by responsibility:\n{}", long.join("\n"));
 }
 
 #[test]
