@@ -8,7 +8,11 @@
 //! that read `GET /events`. The results are the CPU time of the peer process in percent of one core; the clients run in
 //! the benchmark process. Set `IPFS_CLUSTER_SERVICE` to measure another build.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a benchmark should panic on failure"
+)]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,24 +36,38 @@ const MIN_PIN_BYTES: u64 = 500;
 const WARM_UP: Duration = Duration::from_secs(2);
 
 fn main() {
-    let arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
-    let numbers: Vec<u64> = arguments.map(|text| text.parse().expect("a number")).collect();
+    let arguments = std::env::args()
+        .skip(1)
+        .filter(|argument| argument != "--bench");
+    let numbers: Vec<u64> = arguments
+        .map(|text| text.parse().expect("a number"))
+        .collect();
     let n_listeners = numbers.first().copied().unwrap_or(1000);
     let span = Duration::from_secs(numbers.get(1).copied().unwrap_or(20));
-    tokio::runtime::Runtime::new().unwrap().block_on(measure(n_listeners, span));
+    tokio::runtime::Runtime::new()
+        .unwrap()
+        .block_on(measure(n_listeners, span));
 }
 
 /// Returns the user and system CPU time of the peer process, in seconds.
 fn cpu(peer: &Peer) -> [f64; 2] {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
+    let fields: Vec<&str> = stat
+        .rsplit(')')
+        .next()
+        .unwrap()
+        .split_whitespace()
+        .collect();
     [11, 12].map(|at| fields[at].parse::<f64>().unwrap() / 100.0)
 }
 
 /// Reads the event stream until the connection closes, counting bytes and reads.
 async fn listen(port: u16, n_bytes: Arc<AtomicU64>, n_reads: Arc<AtomicU64>) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-    stream.write_all(b"GET /events HTTP/1.1\r\nHost: peer\r\n\r\n").await.unwrap();
+    stream
+        .write_all(b"GET /events HTTP/1.1\r\nHost: peer\r\n\r\n")
+        .await
+        .unwrap();
     let mut buffer = vec![0; 128 << 10];
     while let Ok(n @ 1..) = stream.read(&mut buffer).await {
         n_bytes.fetch_add(n as u64, Ordering::Relaxed);
@@ -66,9 +84,14 @@ async fn load(peer: &Peer, next: &mut usize, span: Duration) -> [f64; 2] {
     let mut pins = JoinSet::new();
     while began.elapsed() < span {
         ticks.tick().await;
-        let (client, target) = (client.clone(), format!("/pins/{}?name=pin-{next}", cid(*next)));
+        let (client, target) = (
+            client.clone(),
+            format!("/pins/{}?name=pin-{next}", cid(*next)),
+        );
         *next += 1;
-        pins.spawn(async move { assert_eq!(send(&client, "POST", &target).await.unwrap().status, 200) });
+        pins.spawn(
+            async move { assert_eq!(send(&client, "POST", &target).await.unwrap().status, 200) },
+        );
     }
     let (spent, took) = (cpu(peer), began.elapsed().as_secs_f64());
     while let Some(pinned) = pins.join_next().await {
@@ -103,16 +126,35 @@ async fn measure(n_listeners: u64, span: Duration) {
     let n_bytes = n_bytes.load(Ordering::Relaxed) - before[0];
     let n_reads = n_reads.load(Ordering::Relaxed) - before[1];
     let n_pins = (next - first) as u64;
-    assert_eq!(listeners.len() as u64, n_listeners, "all listeners are still connected");
-    assert!(n_bytes >= n_listeners * n_pins * MIN_PIN_BYTES, "{n_bytes} bytes for {n_pins} pins");
+    assert_eq!(
+        listeners.len() as u64,
+        n_listeners,
+        "all listeners are still connected"
+    );
+    assert!(
+        n_bytes >= n_listeners * n_pins * MIN_PIN_BYTES,
+        "{n_bytes} bytes for {n_pins} pins"
+    );
 
     let per_second = |n: u64| n as f64 / span.as_secs_f64();
     println!("{:<44} {:>10.1}", "pins/s", per_second(n_pins));
-    println!("{:<44} {:>10.1}", "MB/s to all listeners", per_second(n_bytes) / 1e6);
-    println!("{:<44} {:>10.1}", "reads/s of a listener", per_second(n_reads) / n_listeners as f64);
+    println!(
+        "{:<44} {:>10.1}",
+        "MB/s to all listeners",
+        per_second(n_bytes) / 1e6
+    );
+    println!(
+        "{:<44} {:>10.1}",
+        "reads/s of a listener",
+        per_second(n_reads) / n_listeners as f64
+    );
     println!("{:<44} {:>10} {:>10}", "% of a core", "program", "kernel");
-    let show = |what: &str, [own, kernel]: [f64; 2]| println!("{what:<44} {own:>10.1} {kernel:>10.1}");
+    let show =
+        |what: &str, [own, kernel]: [f64; 2]| println!("{what:<44} {own:>10.1} {kernel:>10.1}");
     show("no listener", alone);
     show(&format!("{n_listeners} listeners"), listened);
-    show("for the listeners", [0, 1].map(|at| listened[at] - alone[at]));
+    show(
+        "for the listeners",
+        [0, 1].map(|at| listened[at] - alone[at]),
+    );
 }

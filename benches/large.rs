@@ -8,7 +8,11 @@
 //! million pins take two minutes and 2 GB in the temporary directory; ten million take 15 minutes and 20 GB. On a busy
 //! machine, the expiry benchmark can fail because pins expire before all of them are written.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a benchmark should panic on failure"
+)]
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -47,8 +51,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 type Measurements = Vec<(&'static str, f64)>;
 
 fn main() {
-    let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
-    let n_pins = arguments.next().map_or(100_000, |text| text.parse().expect("a number of pins"));
+    let mut arguments = std::env::args()
+        .skip(1)
+        .filter(|argument| argument != "--bench");
+    let n_pins = arguments
+        .next()
+        .map_or(100_000, |text| text.parse().expect("a number of pins"));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let empty = runtime.block_on(measure(0));
     let large = runtime.block_on(measure(n_pins));
@@ -61,8 +69,9 @@ fn main() {
 }
 
 async fn measure(n_pins: usize) -> Measurements {
-    let mut digests: Vec<[u8; 32]> =
-        (0..n_pins).map(|n| cid(n).hash().digest().try_into().unwrap()).collect();
+    let mut digests: Vec<[u8; 32]> = (0..n_pins)
+        .map(|n| cid(n).hash().digest().try_into().unwrap())
+        .collect();
     digests.sort_unstable();
     let held = digests.into_iter().map(|digest| {
         let hash = multihash::Multihash::wrap(cid(0).hash().code(), &digest).unwrap();
@@ -83,13 +92,19 @@ async fn measure(n_pins: usize) -> Measurements {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         figures.push(("first start: index built, s", began.elapsed().as_secs_f64()));
-        figures.push(("disk a pin with its index, bytes", disk_bytes(&peer) / n_pins as f64));
+        figures.push((
+            "disk a pin with its index, bytes",
+            disk_bytes(&peer) / n_pins as f64,
+        ));
         assert!(peer.stop().await.success());
     }
     eprintln!("{n_pins} pins are imported");
     peer.spawn(&[]);
     wait_until_ready(&peer).await;
-    figures.push(("start: CPU until idle, s", until_idle(&peer).await.as_secs_f64()));
+    figures.push((
+        "start: CPU until idle, s",
+        until_idle(&peer).await.as_secs_f64(),
+    ));
     figures.push(("anonymous memory when idle, MiB", anonymous_mib(&peer)));
     if n_pins > 0 {
         lists(&peer, n_pins, &mut figures).await;
@@ -119,10 +134,20 @@ fn import(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     file.flush().unwrap();
     let began = Instant::now();
     let imported = peer.service(&["state", "import", "-f", &path.display().to_string()]);
-    assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
-    figures.push(("import, pins/s", n_pins as f64 / began.elapsed().as_secs_f64()));
+    assert!(
+        imported.status.success(),
+        "{}",
+        String::from_utf8_lossy(&imported.stderr)
+    );
+    figures.push((
+        "import, pins/s",
+        n_pins as f64 / began.elapsed().as_secs_f64(),
+    ));
     std::fs::remove_file(path).unwrap();
-    figures.push(("disk a pin after an import, bytes", disk_bytes(peer) / n_pins as f64));
+    figures.push((
+        "disk a pin after an import, bytes",
+        disk_bytes(peer) / n_pins as f64,
+    ));
 }
 
 /// Returns the disk usage of the peer's directory.
@@ -130,7 +155,10 @@ fn disk_bytes(peer: &Peer) -> f64 {
     fn of(path: &Path) -> u64 {
         let metadata = std::fs::symlink_metadata(path).unwrap();
         let inside = if metadata.is_dir() {
-            std::fs::read_dir(path).unwrap().map(|entry| of(&entry.unwrap().path())).sum()
+            std::fs::read_dir(path)
+                .unwrap()
+                .map(|entry| of(&entry.unwrap().path()))
+                .sum()
         } else {
             0
         };
@@ -156,17 +184,28 @@ async fn read_list(peer: &Peer, path: &str) -> ListStats {
     let (began, mut sampled_at) = (Instant::now(), Instant::now());
     socket.write_all(request.as_bytes()).await.unwrap();
     let mut buffer = vec![0; 1 << 18];
-    let (mut first_byte, mut head, mut last, mut n_lines, mut memory) = (None, Vec::new(), 0, 0, 0.0_f64);
+    let (mut first_byte, mut head, mut last, mut n_lines, mut memory) =
+        (None, Vec::new(), 0, 0, 0.0_f64);
     loop {
         let n_read = socket.read(&mut buffer).await.unwrap();
-        let Some(end) = n_read.checked_sub(1) else { break };
+        let Some(end) = n_read.checked_sub(1) else {
+            break;
+        };
         first_byte.get_or_insert_with(|| began.elapsed());
         if head.len() < 4096 {
             head.extend_from_slice(&buffer[..n_read.min(4096)]);
         }
         // Only JSON lines end in `}`, so header lines and chunk framing are not counted.
-        let ends_line = |at: &usize| if *at == 0 { last == b'}' } else { buffer[at - 1] == b'}' };
-        n_lines += memchr::memchr_iter(b'\n', &buffer[..n_read]).filter(ends_line).count();
+        let ends_line = |at: &usize| {
+            if *at == 0 {
+                last == b'}'
+            } else {
+                buffer[at - 1] == b'}'
+            }
+        };
+        n_lines += memchr::memchr_iter(b'\n', &buffer[..n_read])
+            .filter(ends_line)
+            .count();
         last = buffer[end];
         if sampled_at.elapsed() > POLL_INTERVAL {
             sampled_at = Instant::now();
@@ -178,18 +217,36 @@ async fn read_list(peer: &Peer, path: &str) -> ListStats {
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
     let cursor = head.lines().find_map(|line| {
         let (name, value) = line.split_once(": ")?;
-        name.eq_ignore_ascii_case("x-next-cursor").then(|| value.to_owned())
+        name.eq_ignore_ascii_case("x-next-cursor")
+            .then(|| value.to_owned())
     });
-    ListStats { n_lines, first_byte: first_byte.unwrap(), took, memory, cursor: cursor.unwrap_or_default() }
+    ListStats {
+        n_lines,
+        first_byte: first_byte.unwrap(),
+        took,
+        memory,
+        cursor: cursor.unwrap_or_default(),
+    }
 }
 
 /// Measures the full `/pins` and `/allocations` lists: pins per second, time to first byte and peak memory.
 async fn lists(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     let lists = [
-        ("/pins?local=true", ["pins listed/s", "pins: first byte, ms", "pins: anonymous memory, MiB"]),
+        (
+            "/pins?local=true",
+            [
+                "pins listed/s",
+                "pins: first byte, ms",
+                "pins: anonymous memory, MiB",
+            ],
+        ),
         (
             "/allocations",
-            ["allocations listed/s", "allocations: first byte, ms", "allocations: anonymous memory, MiB"],
+            [
+                "allocations listed/s",
+                "allocations: first byte, ms",
+                "allocations: anonymous memory, MiB",
+            ],
         ),
     ];
     for (path, names) in lists {
@@ -220,34 +277,49 @@ async fn median(peer: &Peer, n_rows: usize, path_of: impl Fn(usize, &str) -> Str
 
 async fn pages(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     let name_of = |n: usize| n_pins / PINS_PER_NAME / N_REQUESTS * n;
-    for (name, path) in
-        [("name with 100 pins, ms", "/allocations?"), ("name with 100 pins, status, ms", "/pins?local=true&")]
-    {
+    for (name, path) in [
+        ("name with 100 pins, ms", "/allocations?"),
+        ("name with 100 pins, status, ms", "/pins?local=true&"),
+    ] {
         let by_name = |n, _: &str| format!("{path}name=batch%20{}", name_of(n));
         figures.push((name, median(peer, PINS_PER_NAME, by_name).await));
     }
     // Search for the highest-numbered pin name, because it is not a prefix of any other name.
     let last = n_pins / PINS_PER_NAME - 1;
-    for (name, matching) in
-        [("beginning of a name, newest first, ms", "prefix"), ("part of a name, newest first, ms", "partial")]
-    {
-        let path = |_, _: &str| format!("/allocations?name=batch%20{last}&match={matching}&sort=-created");
+    for (name, matching) in [
+        ("beginning of a name, newest first, ms", "prefix"),
+        ("part of a name, newest first, ms", "partial"),
+    ] {
+        let path =
+            |_, _: &str| format!("/allocations?name=batch%20{last}&match={matching}&sort=-created");
         figures.push((name, median(peer, PINS_PER_NAME, path).await));
     }
-    for (name, sort) in
-        [("page of 1000 by CID, ms", "cid"), ("page of 1000 by name, the last first, ms", "-name")]
-    {
+    for (name, sort) in [
+        ("page of 1000 by CID, ms", "cid"),
+        ("page of 1000 by name, the last first, ms", "-name"),
+    ] {
         let next = |_, cursor: &str| format!("/allocations?sort={sort}&limit=1000&cursor={cursor}");
         figures.push((name, median(peer, 1000, next).await));
     }
     let next = |_, cursor: &str| format!("/pins?local=true&limit=1000&cursor={cursor}");
     figures.push(("page of 1000 statuses, ms", median(peer, 1000, next).await));
     let began = Instant::now();
-    while peer.rest("GET", "/health/summary").await.text().contains("still being counted") {
+    while peer
+        .rest("GET", "/health/summary")
+        .await
+        .text()
+        .contains("still being counted")
+    {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    figures.push(("first complete health summary, s", began.elapsed().as_secs_f64()));
-    figures.push(("health summary, ms", median(peer, 1, |_, _| "/health/summary".into()).await));
+    figures.push((
+        "first complete health summary, s",
+        began.elapsed().as_secs_f64(),
+    ));
+    figures.push((
+        "health summary, ms",
+        median(peer, 1, |_, _| "/health/summary".into()).await,
+    ));
 }
 
 /// Measures sequential pin requests, then the expiry of many pins at once.
@@ -260,34 +332,59 @@ async fn writes(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     }
     let took = began.elapsed();
     until_idle(peer).await;
-    figures.push(("a new pin: CPU, µs", (cpu(peer) - spent_before).as_secs_f64() * 1e6 / N_NEW as f64));
-    figures.push(("a new pin: acknowledged after, µs", took.as_secs_f64() * 1e6 / N_NEW as f64));
+    figures.push((
+        "a new pin: CPU, µs",
+        (cpu(peer) - spent_before).as_secs_f64() * 1e6 / N_NEW as f64,
+    ));
+    figures.push((
+        "a new pin: acknowledged after, µs",
+        took.as_secs_f64() * 1e6 / N_NEW as f64,
+    ));
     // Expiry times are truncated to whole seconds, so the pins can expire up to a second early.
     let expires_in = Duration::from_secs(14);
-    let (expires_at, began) = (Time::now().add(time::Duration::from_secs(15)), Instant::now());
+    let (expires_at, began) = (
+        Time::now().add(time::Duration::from_secs(15)),
+        Instant::now(),
+    );
     for n in 0..N_EXPIRING {
         let options = format!("?expire-at={}", expires_at.to_string().replace(':', "%3A"));
         client.pin(&cid(n_pins + N_NEW + n), &options).await;
     }
     until_idle(peer).await;
-    tokio::time::sleep(expires_in.checked_sub(began.elapsed()).expect("pins are written before they expire"))
-        .await;
+    tokio::time::sleep(
+        expires_in
+            .checked_sub(began.elapsed())
+            .expect("pins are written before they expire"),
+    )
+    .await;
     let spent_before = cpu(peer);
-    while peer.rest("GET", "/allocations?sort=expires&limit=1").await.text().contains("cid") {
+    while peer
+        .rest("GET", "/allocations?sort=expires&limit=1")
+        .await
+        .text()
+        .contains("cid")
+    {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     until_idle(peer).await;
-    figures.push(("1000 pins expire: CPU, s", (cpu(peer) - spent_before).as_secs_f64()));
+    figures.push((
+        "1000 pins expire: CPU, s",
+        (cpu(peer) - spent_before).as_secs_f64(),
+    ));
 }
 
 /// Returns a numeric field of `/health/summary`.
 async fn summary(peer: &Peer, key: &str) -> u64 {
-    peer.rest("GET", "/health/summary").await.documents()[0][key].as_u64().unwrap()
+    peer.rest("GET", "/health/summary").await.documents()[0][key]
+        .as_u64()
+        .unwrap()
 }
 
 /// Measures listing and recovering failed pins.
 async fn failures(peer: &Peer, figures: &mut Measurements) {
-    let failing: Vec<Cid> = (0..N_FAILING).map(|n| Cid::new_v1(REFUSED_CODEC, *cid(n).hash())).collect();
+    let failing: Vec<Cid> = (0..N_FAILING)
+        .map(|n| Cid::new_v1(REFUSED_CODEC, *cid(n).hash()))
+        .collect();
     let mut client = Client::to(peer).await;
     for cid in &failing {
         client.pin(cid, "").await;
@@ -295,13 +392,23 @@ async fn failures(peer: &Peer, figures: &mut Measurements) {
     while summary(peer, "errors").await < N_FAILING as u64 {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let listed = median(peer, N_FAILING, |_, _| "/pins?filter=pin_error,pin_queued,pinning".into()).await;
+    let listed = median(peer, N_FAILING, |_, _| {
+        "/pins?filter=pin_error,pin_queued,pinning".into()
+    })
+    .await;
     figures.push(("100 pins in error are listed, ms", listed));
-    let newest = |_, _: &str| "/pins?filter=pin_error,pin_queued,pinning&sort=-created&limit=50".into();
+    let newest =
+        |_, _: &str| "/pins?filter=pin_error,pin_queued,pinning&sort=-created&limit=50".into();
     figures.push(("the newest 50 of them, ms", median(peer, 50, newest).await));
     let began = Instant::now();
-    assert_eq!(peer.rest("POST", "/pins/recover").await.documents().len(), N_FAILING);
-    figures.push(("100 pins in error are recovered, ms", began.elapsed().as_secs_f64() * 1e3));
+    assert_eq!(
+        peer.rest("POST", "/pins/recover").await.documents().len(),
+        N_FAILING
+    );
+    figures.push((
+        "100 pins in error are recovered, ms",
+        began.elapsed().as_secs_f64() * 1e3,
+    ));
 }
 
 /// Measures how a peer with an empty pinset joins the cluster and catches up.
@@ -315,9 +422,15 @@ async fn fresh_member(holder: &Peer, unused: &FakeKubo, figures: &mut Measuremen
         tokio::time::sleep(POLL_INTERVAL * 4).await;
         memory = memory.max(anonymous_mib(&fresh));
     }
-    figures.push(("a fresh member has all pins, s", began.elapsed().as_secs_f64()));
+    figures.push((
+        "a fresh member has all pins, s",
+        began.elapsed().as_secs_f64(),
+    ));
     figures.push(("its anonymous memory meanwhile, MiB", memory));
     until_idle(&fresh).await;
-    figures.push(("it has index and history, and is idle, s", began.elapsed().as_secs_f64()));
+    figures.push((
+        "it has index and history, and is idle, s",
+        began.elapsed().as_secs_f64(),
+    ));
     figures.push(("its disk a pin, bytes", disk_bytes(&fresh) / n_pins as f64));
 }

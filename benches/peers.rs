@@ -15,7 +15,11 @@
 //! Traffic is read from the counters of the loopback interface, so it includes TCP headers and the requests to the stub
 //! daemon. If other programs use that interface, run the benchmark in a network namespace of its own.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a benchmark should panic on failure"
+)]
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -33,29 +37,41 @@ const JOIN_LIMIT: Duration = Duration::from_secs(300);
 /// Maximum pause before the measurement, in which the work that follows a join ends. It is two ping intervals.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
 
-const RESULT_NAMES: [&str; 4] =
-    ["CPU ms per peer and minute", "KiB per peer and minute", "alerts", "peers missing from ping metrics"];
+const RESULT_NAMES: [&str; 4] = [
+    "CPU ms per peer and minute",
+    "KiB per peer and minute",
+    "alerts",
+    "peers missing from ping metrics",
+];
 
 fn main() {
-    let arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
-    let mut sizes: Vec<usize> = arguments.map(|text| text.parse().expect("a number of peers")).collect();
+    let arguments = std::env::args()
+        .skip(1)
+        .filter(|argument| argument != "--bench");
+    let mut sizes: Vec<usize> = arguments
+        .map(|text| text.parse().expect("a number of peers"))
+        .collect();
     if sizes.is_empty() {
         sizes = vec![5, 25];
     }
-    let seconds =
-        std::env::var("PEERS_SECONDS").map_or(60, |text| text.parse().expect("a number of seconds"));
+    let seconds = std::env::var("PEERS_SECONDS")
+        .map_or(60, |text| text.parse().expect("a number of seconds"));
     warn_about_other_traffic();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for n_peers in sizes {
-        let run =
-            |program: OsString| runtime.block_on(measure(&program, n_peers, Duration::from_secs(seconds)));
+        let run = |program: OsString| {
+            runtime.block_on(measure(&program, n_peers, Duration::from_secs(seconds)))
+        };
         let rust = run(test_support::program());
         let go = std::env::var_os("IPFS_CLUSTER_GO").map(run);
         for (n, name) in RESULT_NAMES.iter().enumerate() {
             let (name, value) = (format!("{n_peers} peers: {name}"), rust[n]);
             match go.map(|go| go[n]) {
                 Some(other) if other > 0.0 => {
-                    println!("{name:<44} {value:>10.1} {other:>10.1}   ratio {:.2}", value / other);
+                    println!(
+                        "{name:<44} {value:>10.1} {other:>10.1}   ratio {:.2}",
+                        value / other
+                    );
                 }
                 Some(other) => println!("{name:<44} {value:>10.1} {other:>10.1}"),
                 None => println!("{name:<44} {value:>10.1}"),
@@ -67,7 +83,10 @@ fn main() {
 /// Returns the number of bytes that have passed through the loopback interface.
 fn loopback_bytes() -> u64 {
     let interfaces = std::fs::read_to_string("/proc/net/dev").unwrap();
-    let counters = interfaces.lines().find_map(|line| line.trim_start().strip_prefix("lo:")).unwrap();
+    let counters = interfaces
+        .lines()
+        .find_map(|line| line.trim_start().strip_prefix("lo:"))
+        .unwrap();
     counters.split_whitespace().next().unwrap().parse().unwrap()
 }
 
@@ -86,7 +105,12 @@ fn warn_about_other_traffic() {
 async fn list(peer: &Peer, target: &str) -> Vec<Value> {
     let reply = peer.rest("GET", target).await;
     assert!(reply.status < 300, "{target}: {}", reply.text());
-    reply.documents().first().and_then(Value::as_array).cloned().unwrap_or_default()
+    reply
+        .documents()
+        .first()
+        .and_then(Value::as_array)
+        .cloned()
+        .unwrap_or_default()
 }
 
 async fn count_alerts(peers: &[Peer]) -> usize {
@@ -109,7 +133,10 @@ async fn count_missing(peers: &[Peer]) -> usize {
 
 /// Runs a cluster and returns the results that [`RESULT_NAMES`] lists.
 async fn measure(program: &OsString, n_peers: usize, duration: Duration) -> [f64; 4] {
-    let (daemon, unused) = (Daemon::start(std::iter::empty()).await, FakeKubo::start().await.unwrap());
+    let (daemon, unused) = (
+        Daemon::start(std::iter::empty()).await,
+        FakeKubo::start().await.unwrap(),
+    );
     let (mut peers, mut addresses) = (Vec::new(), Vec::<String>::new());
     for _ in 0..n_peers {
         let mut peer = Peer::init_program(program.clone(), &unused, |config| {
@@ -123,8 +150,16 @@ async fn measure(program: &OsString, n_peers: usize, duration: Duration) -> [f64
             false => peer.spawn(&["--bootstrap", &addresses.join(",")]),
         }
         wait_until_ready(&peer).await;
-        let responds = async || peer.client("rest").get("http://peer/version").send().await.is_ok();
-        test_support::eventually("the REST API responds", responds).await.unwrap();
+        let responds = async || {
+            peer.client("rest")
+                .get("http://peer/version")
+                .send()
+                .await
+                .is_ok()
+        };
+        test_support::eventually("the REST API responds", responds)
+            .await
+            .unwrap();
         addresses.push(peer.id_and_addr().await.1);
         peers.push(peer);
     }

@@ -2,7 +2,11 @@
 //!
 //! The last lines of the output report CPU time per pin, because disk latency dominates the wall-clock results.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a benchmark should panic on failure"
+)]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -69,7 +73,9 @@ impl Peer {
         let crdt = {
             let _inside = runtime.enter();
             let (events, mut received) = mpsc::channel(1024);
-            tasks.spawn("listener", async move { while received.recv().await.is_some() {} });
+            tasks.spawn("listener", async move {
+                while received.recv().await.is_some() {}
+            });
             Crdt::start(CrdtArgs {
                 config: config::Crdt::default(),
                 peer: PeerId::random(),
@@ -82,14 +88,22 @@ impl Peer {
             })
             .unwrap()
         };
-        Self { runtime, crdt, db, tasks }
+        Self {
+            runtime,
+            crdt,
+            db,
+            tasks,
+        }
     }
 
     /// Writes the pins in `range`, split among `n_writers` concurrent writers.
     fn write(&self, range: std::ops::Range<u64>, n_writers: u64) {
         let writers = (0..n_writers).map(|writer| {
             let crdt = Arc::clone(&self.crdt);
-            let mine = range.clone().skip(writer as usize).step_by(n_writers as usize);
+            let mine = range
+                .clone()
+                .skip(writer as usize)
+                .step_by(n_writers as usize);
             async move {
                 for n in mine {
                     crdt.log_pin(sample(n)).await.unwrap();
@@ -113,7 +127,11 @@ fn pins_acknowledged(bencher: Bencher, n_writers: u64) {
     let dir = tempfile::tempdir().unwrap();
     let peer = Peer::start(dir.path());
     let mut start = 0;
-    let n_written = if n_writers == 1 { N_WRITTEN / 8 } else { N_WRITTEN };
+    let n_written = if n_writers == 1 {
+        N_WRITTEN / 8
+    } else {
+        N_WRITTEN
+    };
     bencher.counter(ItemsCount::new(n_written)).bench_local(|| {
         peer.write(start..start + n_written, n_writers);
         start += n_written;
@@ -124,7 +142,13 @@ fn pins_acknowledged(bencher: Bencher, n_writers: u64) {
 /// Creates an on-disk pinset of [`N_LISTED`] pins.
 fn create_pinset(dir: &Path) -> Pinset {
     let db = Db::open(dir, MAP_SIZE_BYTES).unwrap();
-    offline::import(&db, samples(0..N_LISTED), &Overrides::default(), &std::env::temp_dir()).unwrap();
+    offline::import(
+        &db,
+        samples(0..N_LISTED),
+        &Overrides::default(),
+        &std::env::temp_dir(),
+    )
+    .unwrap();
     Pinset::new(Arc::new(SetReads(db)))
 }
 
@@ -134,8 +158,11 @@ fn pins_listed(bencher: Bencher) {
     let pinset = create_pinset(dir.path());
     let runtime = Runtime::new().unwrap();
     bencher.counter(ItemsCount::new(N_LISTED)).bench_local(|| {
-        let n_pins = runtime
-            .block_on(pinset.stream().fold(0, |n, pin| std::future::ready(n + u64::from(pin.is_ok()))));
+        let n_pins = runtime.block_on(
+            pinset
+                .stream()
+                .fold(0, |n, pin| std::future::ready(n + u64::from(pin.is_ok()))),
+        );
         assert_eq!(n_pins, N_LISTED);
     });
 }
@@ -157,14 +184,26 @@ fn pins_imported(bencher: Bencher) {
     let dir = tempfile::tempdir().unwrap();
     let db = Db::open(dir.path(), MAP_SIZE_BYTES).unwrap();
     bencher.counter(ItemsCount::new(N_LISTED)).bench_local(|| {
-        offline::import(&db, state::import(&lines[..]), &Overrides::default(), &std::env::temp_dir()).unwrap()
+        offline::import(
+            &db,
+            state::import(&lines[..]),
+            &Overrides::default(),
+            &std::env::temp_dir(),
+        )
+        .unwrap()
     });
 }
 
 /// Creates an on-disk pinset of [`N_LISTED`] pins and builds its index.
 fn create_indexed_pinset(dir: &Path) -> Pinset {
     let db = Db::open(dir, MAP_SIZE_BYTES).unwrap();
-    offline::import(&db, samples(0..N_LISTED), &Overrides::default(), &std::env::temp_dir()).unwrap();
+    offline::import(
+        &db,
+        samples(0..N_LISTED),
+        &Overrides::default(),
+        &std::env::temp_dir(),
+    )
+    .unwrap();
     assert!(build(&db).run().unwrap());
     Pinset::new(Arc::new(SetReads(db)))
 }
@@ -182,7 +221,13 @@ fn build(db: &Db) -> Build {
 fn index_built(bencher: Bencher) {
     let dir = tempfile::tempdir().unwrap();
     let db = Db::open(dir.path(), MAP_SIZE_BYTES).unwrap();
-    offline::import(&db, samples(0..N_LISTED), &Overrides::default(), &std::env::temp_dir()).unwrap();
+    offline::import(
+        &db,
+        samples(0..N_LISTED),
+        &Overrides::default(),
+        &std::env::temp_dir(),
+    )
+    .unwrap();
     bencher.counter(ItemsCount::new(N_LISTED)).bench_local(|| {
         kv::write(&db, index::clear).unwrap();
         assert!(build(&db).run().unwrap());
@@ -194,7 +239,10 @@ fn index_built(bencher: Bencher) {
 fn pin_by_name(bencher: Bencher) {
     let dir = tempfile::tempdir().unwrap();
     let pinset = create_indexed_pinset(dir.path());
-    let query = PinQuery { name: "pin number 17".into(), ..PinQuery::default() };
+    let query = PinQuery {
+        name: "pin number 17".into(),
+        ..PinQuery::default()
+    };
     bencher.bench_local(|| assert_eq!(pinset.find(&query).unwrap().unwrap().items.len(), 1));
 }
 
@@ -203,7 +251,11 @@ fn pin_by_name(bencher: Bencher) {
 fn pins_by_part_of_a_name(bencher: Bencher) {
     let dir = tempfile::tempdir().unwrap();
     let pinset = create_indexed_pinset(dir.path());
-    let query = PinQuery { name: "ER 1234".into(), matching: NameMatch::Ipartial, ..PinQuery::default() };
+    let query = PinQuery {
+        name: "ER 1234".into(),
+        matching: NameMatch::Ipartial,
+        ..PinQuery::default()
+    };
     bencher.bench_local(|| assert_eq!(pinset.find(&query).unwrap().unwrap().items.len(), 11));
 }
 
@@ -212,7 +264,11 @@ fn pins_by_part_of_a_name(bencher: Bencher) {
 fn page_by_cursor(bencher: Bencher, sort: PinSort) {
     let dir = tempfile::tempdir().unwrap();
     let pinset = create_indexed_pinset(dir.path());
-    let mut query = PinQuery { sort: Some(sort), limit: Some(10_000), ..PinQuery::default() };
+    let mut query = PinQuery {
+        sort: Some(sort),
+        limit: Some(10_000),
+        ..PinQuery::default()
+    };
     query.cursor = pinset.find(&query).unwrap().unwrap().next.unwrap();
     query.limit = Some(1000);
     bencher.bench_local(|| assert_eq!(pinset.find(&query).unwrap().unwrap().items.len(), 1000));
@@ -271,17 +327,31 @@ fn pin_of_msgpack(bencher: Bencher) {
 /// Returns the user and system CPU time of this process in seconds. Assumes Linux with clock ticks of 10 ms.
 fn cpu_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let fields: Vec<_> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-    let ticks: f64 =
-        fields.get(11..13).unwrap_or_default().iter().filter_map(|t| t.parse::<f64>().ok()).sum();
+    let fields: Vec<_> = stat
+        .rsplit(')')
+        .next()
+        .unwrap_or_default()
+        .split_whitespace()
+        .collect();
+    let ticks: f64 = fields
+        .get(11..13)
+        .unwrap_or_default()
+        .iter()
+        .filter_map(|t| t.parse::<f64>().ok())
+        .sum();
     ticks / 100.0
 }
 
 fn print_cpu_time() {
-    for (n_writers, n_pins, is_indexed) in [(1, 10_000, true), (64, 50_000, true), (64, 50_000, false)] {
+    for (n_writers, n_pins, is_indexed) in
+        [(1, 10_000, true), (64, 50_000, true), (64, 50_000, false)]
+    {
         let dir = tempfile::tempdir().unwrap();
         let peer = Peer::start(dir.path());
-        let by_name = PinQuery { name: "none".into(), ..PinQuery::default() };
+        let by_name = PinQuery {
+            name: "none".into(),
+            ..PinQuery::default()
+        };
         while peer.crdt.pinset().find(&by_name).unwrap().is_none() {
             std::thread::yield_now();
         }
@@ -292,9 +362,14 @@ fn print_cpu_time() {
         peer.write(0..n_pins, n_writers);
         let (spent, wall) = (cpu_seconds() - before, started.elapsed());
         peer.stop();
-        let (micros, rate) = (spent * 1e6 / n_pins as f64, n_pins as f64 / wall.as_secs_f64());
+        let (micros, rate) = (
+            spent * 1e6 / n_pins as f64,
+            n_pins as f64 / wall.as_secs_f64(),
+        );
         let index = if is_indexed { "" } else { ", without index" };
-        println!("{n_writers} writers{index}: {micros:.1} µs of processor time per pin, {rate:.0} pins/s");
+        println!(
+            "{n_writers} writers{index}: {micros:.1} µs of processor time per pin, {rate:.0} pins/s"
+        );
     }
     let dir = tempfile::tempdir().unwrap();
     let pinset = create_pinset(dir.path());

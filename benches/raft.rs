@@ -8,7 +8,11 @@
 //! member joins a peer that holds `HELD` pins (default 100000), none of which is allocated to either peer. The last
 //! column is the ratio of the Rust result to the Go result.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a benchmark should panic on failure"
+)]
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -31,8 +35,12 @@ const N_PINS: [(usize, usize); 2] = [(1, 1_500), (64, 15_000)];
 type Measurements = Vec<(String, f64)>;
 
 fn main() {
-    let arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
-    let mut held: Vec<usize> = arguments.map(|text| text.parse().expect("a number of pins")).collect();
+    let arguments = std::env::args()
+        .skip(1)
+        .filter(|argument| argument != "--bench");
+    let mut held: Vec<usize> = arguments
+        .map(|text| text.parse().expect("a number of pins"))
+        .collect();
     if held.is_empty() {
         held.push(100_000);
     }
@@ -52,7 +60,10 @@ fn main() {
     for (n, (name, value)) in figures.iter().enumerate() {
         match go.as_ref().and_then(|go| go.get(n)) {
             Some((_, other)) => {
-                println!("{name:<44} {value:>10.1} {other:>10.1}   ratio {:.2}", value / other);
+                println!(
+                    "{name:<44} {value:>10.1} {other:>10.1}   ratio {:.2}",
+                    value / other
+                );
             }
             None => println!("{name:<44} {value:>10.1}"),
         }
@@ -60,10 +71,20 @@ fn main() {
 }
 
 async fn commits(program: &OsString) -> Measurements {
-    let (daemon, unused) = (Daemon::start(std::iter::empty()).await, FakeKubo::start().await.unwrap());
-    let init = || Peer::init_raft_program(program.clone(), &unused, SECRET, |config| daemon.serve(config));
+    let (daemon, unused) = (
+        Daemon::start(std::iter::empty()).await,
+        FakeKubo::start().await.unwrap(),
+    );
+    let init = || {
+        Peer::init_raft_program(program.clone(), &unused, SECRET, |config| {
+            daemon.serve(config)
+        })
+    };
     let mut peers = [init(), init(), init()];
-    let (ids, addrs) = (peers.each_ref().map(Peer::id), peers.each_ref().map(Peer::addr));
+    let (ids, addrs) = (
+        peers.each_ref().map(Peer::id),
+        peers.each_ref().map(Peer::addr),
+    );
     for peer in &mut peers {
         peer.reconfigure(|config| {
             config["cluster"]["peer_addresses"] = addrs.to_vec().into();
@@ -99,11 +120,21 @@ async fn commits(program: &OsString) -> Measurements {
         join_all(writers).await;
         let took = began.elapsed();
         // Wait until the peers are idle, so that their CPU time includes the IPFS requests that follow the last commit.
-        let spent = join_all(peers.iter().map(until_idle)).await.into_iter().sum::<Duration>() - spent_before;
+        let spent = join_all(peers.iter().map(until_idle))
+            .await
+            .into_iter()
+            .sum::<Duration>()
+            - spent_before;
         next.store(until, Ordering::Relaxed);
-        figures.push((format!("commits/s, {n_writers} writers"), n_pins as f64 / took.as_secs_f64()));
+        figures.push((
+            format!("commits/s, {n_writers} writers"),
+            n_pins as f64 / took.as_secs_f64(),
+        ));
         let each = spent.as_secs_f64() * 1e6 / n_pins as f64;
-        figures.push((format!("CPU of three peers a commit, {n_writers}, µs"), each));
+        figures.push((
+            format!("CPU of three peers a commit, {n_writers}, µs"),
+            each,
+        ));
     }
     figures
 }
@@ -125,12 +156,23 @@ fn write_pins(peer: &Peer, n_held: usize) -> String {
 }
 
 async fn fresh_member(program: &OsString, n_held: usize) -> Measurements {
-    let (daemon, unused) = (Daemon::start(std::iter::empty()).await, FakeKubo::start().await.unwrap());
-    let init = || Peer::init_raft_program(program.clone(), &unused, SECRET, |config| daemon.serve(config));
+    let (daemon, unused) = (
+        Daemon::start(std::iter::empty()).await,
+        FakeKubo::start().await.unwrap(),
+    );
+    let init = || {
+        Peer::init_raft_program(program.clone(), &unused, SECRET, |config| {
+            daemon.serve(config)
+        })
+    };
     let (mut holder, mut fresh) = (init(), init());
     let file = write_pins(&holder, n_held);
     let imported = holder.service(&["state", "import", "-f", &file]);
-    assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
+    assert!(
+        imported.status.success(),
+        "{}",
+        String::from_utf8_lossy(&imported.stderr)
+    );
     holder.spawn(&[]);
     wait_until_ready(&holder).await;
     assert_eq!(count_pins(&holder).await, n_held);
@@ -147,7 +189,13 @@ async fn fresh_member(program: &OsString, n_held: usize) -> Measurements {
     tokio::time::sleep(Duration::from_secs(10)).await;
     vec![
         (format!("{n_held} pins: a fresh member has them, s"), took),
-        (format!("{n_held} pins: anonymous MiB, old member"), anonymous_mib(&holder)),
-        (format!("{n_held} pins: anonymous MiB, fresh member"), anonymous_mib(&fresh)),
+        (
+            format!("{n_held} pins: anonymous MiB, old member"),
+            anonymous_mib(&holder),
+        ),
+        (
+            format!("{n_held} pins: anonymous MiB, fresh member"),
+            anonymous_mib(&fresh),
+        ),
     ]
 }

@@ -32,8 +32,9 @@ impl Offline {
 
 pub mod adder {
     pub use ::ipld::adder::{
-        Batch, DirectoryEntry, Error, Guard, Hold, Host, RootFinder as Tops, Shape, TempPinBuilder as Keeper,
-        digest, directory_of, import, import_shaped, memory_of, shard_links,
+        Batch, DirectoryEntry, Error, Guard, Hold, Host, RootFinder as Tops, Shape,
+        TempPinBuilder as Keeper, digest, directory_of, import, import_shaped, memory_of,
+        shard_links,
     };
 
     #[deprecated(note = "this is an internal function")]
@@ -58,8 +59,9 @@ pub mod consensus {
 
         pub mod core {
             pub use ::crdt::core::{
-                Add, Change, Effects, Error, Event, Fetch, Heads, Replacement, Row, State, Write, clean,
-                is_compacted as is_lean, is_dirty, is_merged, needs_checkpoint as needs_root, unsettled,
+                Add, Change, Effects, Error, Event, Fetch, Heads, Replacement, Row, State, Write,
+                clean, is_compacted as is_lean, is_dirty, is_merged,
+                needs_checkpoint as needs_root, unsettled,
             };
 
             pub mod keys {
@@ -69,7 +71,9 @@ pub mod consensus {
             }
 
             pub mod share {
-                pub use ::crdt::core::snapshot_export::{deletes_ahead, each, header as extent, nodes, rows};
+                pub use ::crdt::core::snapshot_export::{
+                    deletes_ahead, each, header as extent, nodes, rows,
+                };
             }
 
             pub mod take {
@@ -86,7 +90,9 @@ pub mod consensus {
         pub use ::raft::{Raft, RaftArgs};
 
         pub mod offline {
-            pub use ::raft::offline::{RaftDirectory as Folder, clean, import, other_members as fellows};
+            pub use ::raft::offline::{
+                RaftDirectory as Folder, clean, import, other_members as fellows,
+            };
         }
     }
 }
@@ -97,8 +103,8 @@ pub mod informer {
 
 pub mod ipfs {
     pub use ::kubo::{
-        Cause, Client, DueTempPin as DueKeeper, Error, GcLock as Hold, IpfsPinStatus, Options, Progress,
-        TempPinGuard as Kept, Verified, temp_pin_rows as keeper_rows,
+        Cause, Client, DueTempPin as DueKeeper, Error, GcLock as Hold, IpfsPinStatus, Options,
+        Progress, TempPinGuard as Kept, Verified, temp_pin_rows as keeper_rows,
     };
 }
 
@@ -112,8 +118,9 @@ pub mod monitor {
 
 pub mod net {
     pub use ::net::{
-        Blocks, Connection, Contact, Digest, Error, Fetched, Identity, Judge, Limits, Members, Message,
-        Network, NetworkArgs, OpenArgs, Opened, PeerEvent, Stat, Stats, Stream, Validator, resolve,
+        Blocks, Connection, Contact, Digest, Error, Fetched, Identity, Judge, Limits, Members,
+        Message, Network, NetworkArgs, OpenArgs, Opened, PeerEvent, Stat, Stats, Stream, Validator,
+        resolve,
     };
 
     #[deprecated(note = "use `Stats`")]
@@ -145,12 +152,14 @@ pub mod observe {
 
     pub mod metrics {
         pub use ::base::observe::metrics::{
-            ADD_FAILED_DESTINATIONS, BLOCKS_ADDED, BLOCKS_ADDED_SIZE, BLOCKS_PUT, BLOCKS_PUT_ERRORS, BYTES,
-            CRDT_BATCH_ITEMS, CRDT_HEADS, CRDT_MAX_HEIGHT, CRDT_NODES_MADE, CRDT_NODES_MERGED, CRDT_STALLED,
-            CRDT_UNFINISHED, Counter, GOSSIP_LOST, GOSSIP_PUBLISHED, GOSSIP_RECEIVED, GOSSIP_REFUSED, Gauge,
-            HTTP_CLIENT, HTTP_SERVER, HttpClient, HttpServer, INFORMER_DISK, IPFS_PINS, LATENCIES, Latencies,
-            N_RPC_ONLY, PIN_ADD, PIN_ADD_ERRORS, PINS_REPAIRED, PINS_TO_REFILL, PINS_UNDER_REPLICATED, RPC,
-            RpcCounts, Sizes, TRACE_SPANS_DROPPED, TRACE_SPANS_SENT, daemon_request,
+            ADD_FAILED_DESTINATIONS, BLOCKS_ADDED, BLOCKS_ADDED_SIZE, BLOCKS_PUT,
+            BLOCKS_PUT_ERRORS, BYTES, CRDT_BATCH_ITEMS, CRDT_HEADS, CRDT_MAX_HEIGHT,
+            CRDT_NODES_MADE, CRDT_NODES_MERGED, CRDT_STALLED, CRDT_UNFINISHED, Counter,
+            GOSSIP_LOST, GOSSIP_PUBLISHED, GOSSIP_RECEIVED, GOSSIP_REFUSED, Gauge, HTTP_CLIENT,
+            HTTP_SERVER, HttpClient, HttpServer, INFORMER_DISK, IPFS_PINS, LATENCIES, Latencies,
+            N_RPC_ONLY, PIN_ADD, PIN_ADD_ERRORS, PINS_REPAIRED, PINS_TO_REFILL,
+            PINS_UNDER_REPLICATED, RPC, RpcCounts, Sizes, TRACE_SPANS_DROPPED, TRACE_SPANS_SENT,
+            daemon_request,
         };
     }
 
@@ -167,8 +176,8 @@ pub mod observe {
 
 pub mod rpc {
     pub use ::net::rpc::{
-        Arguments, Call, Client, Error, Failure, Handler, MAX_WAITING, NOTHING, Outcome, Outcomes, PROTOCOL,
-        Replies, Server, method_names,
+        Arguments, Call, Client, Error, Failure, Handler, MAX_WAITING, NOTHING, Outcome, Outcomes,
+        PROTOCOL, Replies, Server, method_names,
     };
 
     pub mod methods {
@@ -177,7 +186,9 @@ pub mod rpc {
 }
 
 pub mod state {
-    pub use ::state::{Cursor, Entry, Error, Import, Pinset, Sorted, Sorter, Stored, export, import};
+    pub use ::state::{
+        Cursor, Entry, Error, Import, Pinset, Sorted, Sorter, Stored, export, import,
+    };
 
     pub mod index {
         pub use ::state::index::{Build, Indexer, Suspension, ValueOf, changed, clear};
@@ -214,8 +225,8 @@ pub mod store {
 
     pub mod orders {
         pub use ::store::move_requests::{
-            Drain, DrainEnd, Move, clean, drain_ends, drains, move_of, moves, n_moves, note_surplus,
-            put_drain, put_drain_end, put_move, remove_drain, remove_move, surplus,
+            Drain, DrainEnd, Move, clean, drain_ends, drains, move_of, moves, n_moves,
+            note_surplus, put_drain, put_drain_end, put_move, remove_drain, remove_move, surplus,
         };
     }
 
@@ -225,8 +236,8 @@ pub mod store {
 
     pub mod pending {
         pub use ::store::outbox::{
-            Failure, Row, ack as settle, decode, enqueue as note, enqueue_unpins as note_unpins, get, unpins,
-            update as keep,
+            Failure, Row, ack as settle, decode, enqueue as note, enqueue_unpins as note_unpins,
+            get, unpins, update as keep,
         };
     }
 
@@ -241,7 +252,8 @@ pub mod task {
 
 pub mod tracker {
     pub use ::tracker::{
-        Cause, Counts, Error, Failing, FailureCursor as Mark, IpfsIdOf, Reports, Tracker, TrackerArgs,
+        Cause, Counts, Error, Failing, FailureCursor as Mark, IpfsIdOf, Reports, Tracker,
+        TrackerArgs,
     };
 }
 
@@ -257,7 +269,9 @@ pub mod wire {
     }
 
     pub mod bitswap_pb {
-        pub use ::wire::bitswap_pb::{Builder, Entry, MAX_CID_BYTES, MAX_MESSAGE_BYTES, Message, Part, Want};
+        pub use ::wire::bitswap_pb::{
+            Builder, Entry, MAX_CID_BYTES, MAX_MESSAGE_BYTES, Message, Part, Want,
+        };
     }
 
     pub mod call {
@@ -266,8 +280,8 @@ pub mod wire {
 
     pub mod crdt_pb {
         pub use ::wire::crdt_pb::{
-            Delta, Element, Node, cid_of_multihash, decode_heads, decode_node, encode_heads, encode_node,
-            node_cid,
+            Delta, Element, Node, cid_of_multihash, decode_heads, decode_node, encode_heads,
+            encode_node, node_cid,
         };
     }
 
@@ -313,13 +327,13 @@ pub mod wire {
 
     pub mod raft {
         pub use ::raft::protocol::{
-            Batch, BatchId, BatchWriter, Change, EncodedChange, Entry, GO_PROTOCOL as ORIGINAL_PROTOCOL,
-            LogId, MAX_FRAME_BYTES, Member, Membership, PROTOCOL, Payload, Reply, Request, SNAPSHOT_PROTOCOL,
-            SnapshotHeader as SnapshotHead, StoredMembership, Vote, decode_entry, decode_log_id,
-            decode_membership, decode_reply, decode_request, decode_row,
-            decode_snapshot_header as decode_head, decode_vote, encode_entry, encode_log_id,
-            encode_membership, encode_reply, encode_request, encode_row,
-            encode_snapshot_header as encode_head, encode_vote,
+            Batch, BatchId, BatchWriter, Change, EncodedChange, Entry,
+            GO_PROTOCOL as ORIGINAL_PROTOCOL, LogId, MAX_FRAME_BYTES, Member, Membership, PROTOCOL,
+            Payload, Reply, Request, SNAPSHOT_PROTOCOL, SnapshotHeader as SnapshotHead,
+            StoredMembership, Vote, decode_entry, decode_log_id, decode_membership, decode_reply,
+            decode_request, decode_row, decode_snapshot_header as decode_head, decode_vote,
+            encode_entry, encode_log_id, encode_membership, encode_reply, encode_request,
+            encode_row, encode_snapshot_header as encode_head, encode_vote,
         };
     }
 

@@ -44,7 +44,9 @@ impl Mutator {
             let at = self.offset(&data);
             match self.0.below(10) {
                 0 | 1 if at < data.len() => data[at] ^= 1 << self.0.below(8),
-                2 if at < data.len() => data[at] = [0, 1, 0x7f, 0x80, 0xff, 0xdd, 0xc1][self.0.below(7)],
+                2 if at < data.len() => {
+                    data[at] = [0, 1, 0x7f, 0x80, 0xff, 0xdd, 0xc1][self.0.below(7)]
+                }
                 3 => data.truncate(at),
                 4 => drop(data.splice(at..at, std::iter::repeat_n(self.byte(), self.0.below(64)))),
                 5 => {
@@ -76,7 +78,11 @@ impl Mutator {
                     data.truncate(at);
                     data.extend_from_slice(&other[from..]);
                 }
-                _ => data.extend((0..self.0.below(32)).map(|_| self.byte()).collect::<Vec<_>>()),
+                _ => data.extend(
+                    (0..self.0.below(32))
+                        .map(|_| self.byte())
+                        .collect::<Vec<_>>(),
+                ),
             }
         }
         data.truncate(MAX_INPUT_BYTES);
@@ -88,7 +94,12 @@ fn run(target: &Target, input: &[u8]) -> usize {
     let region = Region::new(ALLOCATOR);
     let ended = catch_unwind(AssertUnwindSafe(|| (target.run)(input)));
     let n_allocated = region.change().bytes_allocated;
-    assert!(ended.is_ok(), "FUZZ_TARGET={} FUZZ_INPUT={}", target.name, hex::encode(input));
+    assert!(
+        ended.is_ok(),
+        "FUZZ_TARGET={} FUZZ_INPUT={}",
+        target.name,
+        hex::encode(input)
+    );
     n_allocated
 }
 
@@ -96,7 +107,10 @@ fn run(target: &Target, input: &[u8]) -> usize {
 /// allocated per input byte.
 fn check(target: &Target, input: &[u8]) -> usize {
     let n_allocated = run(target, input);
-    let allowed = input.len().saturating_mul(target.max_growth).saturating_add(BASE_BYTES);
+    let allowed = input
+        .len()
+        .saturating_mul(target.max_growth)
+        .saturating_add(BASE_BYTES);
     assert!(
         n_allocated <= allowed,
         "FUZZ_TARGET={} allocated {n_allocated} bytes for an input of {}, FUZZ_INPUT={}",
@@ -152,11 +166,16 @@ fn fuzz(target: &Target, seed: u64, seconds: Option<u64>) {
 #[test]
 fn decoders_neither_panic_nor_overallocate() {
     let seed = setting("FUZZ_SEED").map_or(1, |seed| seed.parse().expect("FUZZ_SEED is a number"));
-    let seconds = setting("FUZZ_SECONDS").map(|seconds| seconds.parse().expect("FUZZ_SECONDS is a number"));
+    let seconds =
+        setting("FUZZ_SECONDS").map(|seconds| seconds.parse().expect("FUZZ_SECONDS is a number"));
     let wanted = setting("FUZZ_TARGET");
-    let input = setting("FUZZ_INPUT").map(|input| hex::decode(input).expect("FUZZ_INPUT is hexadecimal"));
+    let input =
+        setting("FUZZ_INPUT").map(|input| hex::decode(input).expect("FUZZ_INPUT is hexadecimal"));
     let mut n_targets = 0;
-    for target in TARGETS.iter().filter(|target| wanted.as_deref().is_none_or(|name| name == target.name)) {
+    for target in TARGETS
+        .iter()
+        .filter(|target| wanted.as_deref().is_none_or(|name| name == target.name))
+    {
         match &input {
             Some(input) => drop(check(target, input)),
             None => fuzz(target, seed, seconds),

@@ -34,13 +34,17 @@ fn all_files() -> Vec<PathBuf> {
 }
 
 fn has_extension(path: &Path, wanted: &str) -> bool {
-    path.extension().is_some_and(|extension| extension == wanted)
+    path.extension()
+        .is_some_and(|extension| extension == wanted)
 }
 
 fn all_rust_files() -> Vec<PathBuf> {
-    let directories = ["src", "compat", "repl", "tests", "benches", "fuzz"].map(|name| root().join(name));
+    let directories =
+        ["src", "compat", "repl", "tests", "benches", "fuzz"].map(|name| root().join(name));
     let mut files = all_files();
-    files.retain(|path| has_extension(path, "rs") && directories.iter().any(|dir| path.starts_with(dir)));
+    files.retain(|path| {
+        has_extension(path, "rs") && directories.iter().any(|dir| path.starts_with(dir))
+    });
     files
 }
 
@@ -48,8 +52,12 @@ fn all_rust_files() -> Vec<PathBuf> {
 fn manifest_keys(package: &str, table: &str) -> BTreeSet<String> {
     let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
     let lines = manifest.lines().skip_while(|line| *line != table).skip(1);
-    let entries = lines.take_while(|line| !line.starts_with('[')).filter(|line| !line.starts_with('#'));
-    entries.filter_map(|line| Some(line.split_once([' ', '.'])?.0.to_owned())).collect()
+    let entries = lines
+        .take_while(|line| !line.starts_with('['))
+        .filter(|line| !line.starts_with('#'));
+    entries
+        .filter_map(|line| Some(line.split_once([' ', '.'])?.0.to_owned()))
+        .collect()
 }
 
 /// Checks that no crate has a dependency that `ARCHITECTURE.md` forbids. Cargo itself only rejects cycles.
@@ -66,9 +74,15 @@ fn crates_keep_to_their_layers() {
     ];
     for (package, names) in forbidden {
         let dependencies = manifest_keys(package, "[dependencies]");
-        assert!(!dependencies.is_empty(), "the dependencies of {package} cannot be read");
+        assert!(
+            !dependencies.is_empty(),
+            "the dependencies of {package} cannot be read"
+        );
         for name in names {
-            assert!(!dependencies.contains(*name), "{package} must not depend on {name}");
+            assert!(
+                !dependencies.contains(*name),
+                "{package} must not depend on {name}"
+            );
         }
     }
 }
@@ -77,15 +91,26 @@ fn crates_keep_to_their_layers() {
 fn workspace_hack_lists_every_third_party_crate() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let hack = fs::read_to_string(root().join("tests/workspace_hack/Cargo.toml")).unwrap();
-    let is_own = |name: &str| manifest.lines().any(|line| declares(line, name) && line.contains("path = "));
+    let is_own = |name: &str| {
+        manifest
+            .lines()
+            .any(|line| declares(line, name) && line.contains("path = "))
+    };
     let mut missing = manifest_keys(".", "[workspace.dependencies]");
-    assert!(missing.contains("tokio"), "the workspace's dependencies cannot be read");
+    assert!(
+        missing.contains("tokio"),
+        "the workspace's dependencies cannot be read"
+    );
     missing.retain(|name| !is_own(name) && !hack.lines().any(|line| declares(line, name)));
-    assert!(missing.is_empty(), "add {missing:?} to tests/workspace_hack/Cargo.toml");
+    assert!(
+        missing.is_empty(),
+        "add {missing:?} to tests/workspace_hack/Cargo.toml"
+    );
 }
 
 fn declares(line: &str, key: &str) -> bool {
-    line.strip_prefix(key).is_some_and(|rest| rest.starts_with([' ', '.']))
+    line.strip_prefix(key)
+        .is_some_and(|rest| rest.starts_with([' ', '.']))
 }
 
 #[test]
@@ -95,7 +120,11 @@ fn every_file_starts_with_a_module_comment() {
         .filter(|path| !fs::read_to_string(path).unwrap().starts_with("//! "))
         .map(|path| path.display().to_string())
         .collect();
-    assert!(bare.is_empty(), "no module comment at the top of:\n{}", bare.join("\n"));
+    assert!(
+        bare.is_empty(),
+        "no module comment at the top of:\n{}",
+        bare.join("\n")
+    );
 }
 
 #[test]
@@ -121,7 +150,9 @@ fn only_the_listed_files_allow_unsafe() {
     let word = concat!("unsafe", "_code");
     let found: Vec<String> = all_rust_files()
         .iter()
-        .filter(|path| !path.ends_with("src/store/disk.rs") && !path.ends_with("src/store/disk/space.rs"))
+        .filter(|path| {
+            !path.ends_with("src/store/disk.rs") && !path.ends_with("src/store/disk/space.rs")
+        })
         .filter(|path| !path.ends_with("src/net/worker/udp_buffers.rs"))
         .filter(|path| !path.ends_with("src/bin/heap.rs") && !path.ends_with("tests/tidy.rs"))
         .filter(|path| fs::read_to_string(path).unwrap().contains(word))
@@ -136,7 +167,10 @@ fn libp2p_types_have_one_version() {
     for name in ["cid", "multiaddr", "multihash", "libp2p-identity"] {
         let line = format!("name = \"{name}\"");
         let n = lock.lines().filter(|l| **l == line).count();
-        assert_eq!(n, 1, "{name} is in the lock {n} times: two versions do not mix");
+        assert_eq!(
+            n, 1,
+            "{name} is in the lock {n} times: two versions do not mix"
+        );
     }
 }
 
@@ -147,7 +181,10 @@ fn every_fixture_directory_is_documented() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             let name = path.file_name().unwrap().to_str().unwrap();
-            assert!(page.contains(&format!("`{name}/")), "fixtures/README.md does not mention `{name}/…`");
+            assert!(
+                page.contains(&format!("`{name}/")),
+                "fixtures/README.md does not mention `{name}/…`"
+            );
         }
     }
 }
@@ -167,10 +204,17 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
 fn anchors(text: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
     for heading in prose(text).filter(|line| line.starts_with('#')) {
-        let mut anchor = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        let mut anchor = heading
+            .trim_start_matches('#')
+            .trim()
+            .to_lowercase()
+            .replace(' ', "-");
         anchor.retain(|c| c.is_alphanumeric() || "-_".contains(c));
         let numbered = (1..).map(|n| format!("{anchor}-{n}"));
-        let unused = [anchor.clone()].into_iter().chain(numbered).find(|name| !anchors.contains(name));
+        let unused = [anchor.clone()]
+            .into_iter()
+            .chain(numbered)
+            .find(|name| !anchors.contains(name));
         anchors.extend(unused);
     }
     anchors
@@ -178,17 +222,28 @@ fn anchors(text: &str) -> BTreeSet<String> {
 
 /// Returns the targets of a Markdown text's links and images, except those on the web.
 fn links(text: &str) -> Vec<String> {
-    static LINK: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r#"`[^`]*`|(?:\]\(|^\[[^\]]+\]: +|\b(?:src|href)=")([^ )"]+)"#).unwrap());
-    let targets = prose(text).flat_map(|line| LINK.captures_iter(line)).filter_map(|groups| groups.get(1));
-    targets.map(|target| target.as_str().to_owned()).filter(|target| !target.contains("://")).collect()
+    static LINK: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"`[^`]*`|(?:\]\(|^\[[^\]]+\]: +|\b(?:src|href)=")([^ )"]+)"#).unwrap()
+    });
+    let targets = prose(text)
+        .flat_map(|line| LINK.captures_iter(line))
+        .filter_map(|groups| groups.get(1));
+    targets
+        .map(|target| target.as_str().to_owned())
+        .filter(|target| !target.contains("://"))
+        .collect()
 }
 
 /// Returns the file that a link in `page` leads to, if that file and the link's anchor exist.
 fn resolve(page: &Path, link: &str) -> Option<PathBuf> {
     let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-    let target = if file.is_empty() { page.to_owned() } else { page.parent()?.join(file) };
-    let has_anchor = anchor.is_empty() || anchors(&fs::read_to_string(&target).ok()?).contains(anchor);
+    let target = if file.is_empty() {
+        page.to_owned()
+    } else {
+        page.parent()?.join(file)
+    };
+    let has_anchor =
+        anchor.is_empty() || anchors(&fs::read_to_string(&target).ok()?).contains(anchor);
     target.canonicalize().ok().filter(|_| has_anchor)
 }
 
@@ -208,22 +263,40 @@ fn links_and_anchors_are_found_outside_of_code() {
 #[test]
 fn documentation_links_resolve() {
     // After a slash, the path belongs to a URL or to another project.
-    let named_page = Regex::new(r"(?-u)(?:^|\.\./|[\s`'\x22(=:])(docs/[\w/-]+\.md(?:#[\w-]+)?)").unwrap();
+    let named_page =
+        Regex::new(r"(?-u)(?:^|\.\./|[\s`'\x22(=:])(docs/[\w/-]+\.md(?:#[\w-]+)?)").unwrap();
     let mut wrong = Vec::new();
     for file in all_files() {
-        let (name, is_page) = (file.strip_prefix(root()).unwrap(), has_extension(&file, "md"));
+        let (name, is_page) = (
+            file.strip_prefix(root()).unwrap(),
+            has_extension(&file, "md"),
+        );
         if name.starts_with("fixtures") && !is_page {
             continue;
         }
-        let Ok(text) = fs::read_to_string(&file) else { continue };
+        let Ok(text) = fs::read_to_string(&file) else {
+            continue;
+        };
         let mut broken = if is_page { links(&text) } else { Vec::new() };
         broken.retain(|link| resolve(&file, link).is_none());
-        let lines = text.lines().filter(|line| !is_page && line.contains("docs/"));
-        let paths = lines.flat_map(|line| named_page.captures_iter(line)).map(|groups| groups[1].to_owned());
+        let lines = text
+            .lines()
+            .filter(|line| !is_page && line.contains("docs/"));
+        let paths = lines
+            .flat_map(|line| named_page.captures_iter(line))
+            .map(|groups| groups[1].to_owned());
         broken.extend(paths.filter(|path| resolve(&root().join("README.md"), path).is_none()));
-        wrong.extend(broken.iter().map(|link| format!("{}: {link}", name.display())));
+        wrong.extend(
+            broken
+                .iter()
+                .map(|link| format!("{}: {link}", name.display())),
+        );
     }
-    assert!(wrong.is_empty(), "links without a target:\n{}", wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "links without a target:\n{}",
+        wrong.join("\n")
+    );
 }
 
 #[test]
@@ -239,12 +312,18 @@ fn every_page_and_picture_is_reachable_from_the_readme() {
     let mut missing = all_files();
     missing.retain(|file| file.starts_with(root().join("docs")) && !has_extension(file, "proto"));
     missing.retain(|file| !reached.contains(&file.canonicalize().unwrap()));
-    assert!(missing.is_empty(), "no links lead from README.md to {missing:#?}");
+    assert!(
+        missing.is_empty(),
+        "no links lead from README.md to {missing:#?}"
+    );
 }
 
 #[test]
 fn sources_are_formatted() {
-    let formatted = Command::new("cargo").args(["fmt", "--all", "--check"]).current_dir(root()).output();
+    let formatted = Command::new("cargo")
+        .args(["fmt", "--all", "--check"])
+        .current_dir(root())
+        .output();
     let Ok(output) = formatted else {
         skip("cargo fmt is not installed");
         return;
@@ -253,5 +332,9 @@ fn sources_are_formatted() {
         skip("rustfmt is not installed");
         return;
     }
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
 }

@@ -97,23 +97,47 @@ impl Target {
 
     async fn kubo_alone(program: &Path) -> Self {
         let kubo = Kubo::start(program, "127.0.0.1", |_| {}).await;
-        let origin = format!("http://127.0.0.1:{}", kubo.rpc.addr().rsplit('/').next().unwrap());
+        let origin = format!(
+            "http://127.0.0.1:{}",
+            kubo.rpc.addr().rsplit('/').next().unwrap()
+        );
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
-        Self { name: "Kubo alone", client, origin, _processes: (None, Some(kubo)) }
+        Self {
+            name: "Kubo alone",
+            client,
+            origin,
+            _processes: (None, Some(kubo)),
+        }
     }
 
     /// Uploads new content and returns the elapsed time in seconds.
     async fn measure(&self, workload: &Workload) -> f64 {
-        let url =
-            format!("{}/api/v0/add?progress=false&wrap-with-directory={}", self.origin, workload.is_wrapped);
-        let forms: Vec<Vec<u8>> = (0..workload.n_requests).map(|_| random_form(workload)).collect();
+        let url = format!(
+            "{}/api/v0/add?progress=false&wrap-with-directory={}",
+            self.origin, workload.is_wrapped
+        );
+        let forms: Vec<Vec<u8>> = (0..workload.n_requests)
+            .map(|_| random_form(workload))
+            .collect();
         let began = Instant::now();
         for form in forms {
-            let request =
-                self.client.post(&url).header("content-type", "multipart/form-data; boundary=benchmark");
-            let response = request.body(form).send().await.unwrap().error_for_status().unwrap();
+            let request = self
+                .client
+                .post(&url)
+                .header("content-type", "multipart/form-data; boundary=benchmark");
+            let response = request
+                .body(form)
+                .send()
+                .await
+                .unwrap()
+                .error_for_status()
+                .unwrap();
             let text = response.text().await.unwrap();
-            assert!(text.matches("\"Hash\"").count() >= workload.n_files, "{}: {text}", self.name);
+            assert!(
+                text.matches("\"Hash\"").count() >= workload.n_files,
+                "{}: {text}",
+                self.name
+            );
         }
         began.elapsed().as_secs_f64()
     }
@@ -122,14 +146,18 @@ impl Target {
 fn random_form(workload: &Workload) -> Vec<u8> {
     let mut form = Vec::new();
     for n in 0..workload.n_files {
-        let headers = format!("Content-Disposition: form-data; name=\"file\"; filename=\"f{n:06}\"");
+        let headers =
+            format!("Content-Disposition: form-data; name=\"file\"; filename=\"f{n:06}\"");
         form.extend(
-            format!("--benchmark\r\n{headers}\r\nContent-Type: application/octet-stream\r\n\r\n").bytes(),
+            format!("--benchmark\r\n{headers}\r\nContent-Type: application/octet-stream\r\n\r\n")
+                .bytes(),
         );
         let start = form.len();
         form.resize(start + workload.file_bytes, 0);
         // A random prefix in every 4 KiB makes all blocks different.
-        form[start..].chunks_mut(4096).for_each(|piece| rand::fill(&mut piece[..16]));
+        form[start..]
+            .chunks_mut(4096)
+            .for_each(|piece| rand::fill(&mut piece[..16]));
         form.extend(b"\r\n");
     }
     form.extend(b"--benchmark--\r\n");
@@ -143,14 +171,25 @@ pub(super) async fn run() {
         Some(kubo) => {
             match std::env::var_os("IPFS_CLUSTER_GO") {
                 Some(go) => targets.push(Target::peer("Go peer with Kubo", go, Some(&kubo)).await),
-                None => println!("IPFS_CLUSTER_GO is not set: the Go implementation is not measured"),
+                None => {
+                    println!("IPFS_CLUSTER_GO is not set: the Go implementation is not measured")
+                }
             }
-            targets.push(Target::peer("Rust peer with Kubo", test_support::program(), Some(&kubo)).await);
+            targets.push(
+                Target::peer("Rust peer with Kubo", test_support::program(), Some(&kubo)).await,
+            );
             targets.push(Target::kubo_alone(&kubo).await);
         }
         None => println!("KUBO_BIN is not set: nothing is measured against a real Kubo"),
     }
-    targets.push(Target::peer("Rust peer with the embedded node", test_support::program(), None).await);
+    targets.push(
+        Target::peer(
+            "Rust peer with the embedded node",
+            test_support::program(),
+            None,
+        )
+        .await,
+    );
     for workload in &WORKLOADS {
         let mut seconds = vec![Vec::new(); targets.len()];
         for _ in 0..N_REPETITIONS {
@@ -158,11 +197,20 @@ pub(super) async fn run() {
                 seconds.push(target.measure(workload).await);
             }
         }
-        seconds.iter_mut().for_each(|seconds| seconds.sort_by(f64::total_cmp));
-        let medians: Vec<f64> = seconds.iter().map(|seconds| seconds[N_REPETITIONS / 2]).collect();
+        seconds
+            .iter_mut()
+            .for_each(|seconds| seconds.sort_by(f64::total_cmp));
+        let medians: Vec<f64> = seconds
+            .iter()
+            .map(|seconds| seconds[N_REPETITIONS / 2])
+            .collect();
         println!("{}", workload.name);
         for (target, median) in targets.iter().zip(&medians) {
-            println!("  {:<34} {median:>7.3} s   relative rate {:.2}", target.name, medians[0] / median);
+            println!(
+                "  {:<34} {median:>7.3} s   relative rate {:.2}",
+                target.name,
+                medians[0] / median
+            );
         }
     }
 }

@@ -3,7 +3,11 @@
 //! The first part measures the importer alone, which discards its blocks, and its peak memory per entry of a large
 //! directory. The second part (`daemons`) uploads to real daemons.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a benchmark should panic on failure"
+)]
 
 mod daemons;
 
@@ -36,7 +40,10 @@ const SMALL_BYTES: usize = 4096;
 
 fn main() {
     divan::main();
-    let filters: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
+    let filters: Vec<String> = std::env::args()
+        .skip(1)
+        .filter(|argument| argument != "--bench")
+        .collect();
     if std::env::args().all(|argument| argument != "--bench") {
         return;
     }
@@ -44,7 +51,9 @@ fn main() {
         print_peak_memory();
     }
     if filters.iter().all(|filter| filter == "daemons") {
-        tokio::runtime::Runtime::new().unwrap().block_on(daemons::run());
+        tokio::runtime::Runtime::new()
+            .unwrap()
+            .block_on(daemons::run());
     }
 }
 
@@ -97,9 +106,16 @@ impl Files {
     fn new(n: usize, len: usize) -> Self {
         // No two chunks of the upload are equal: each file starts with its own number, and the chunk size is not a
         // multiple of the length of the repeated data.
-        let piece: Vec<u8> =
-            (0..PIECE_BYTES as u32 + 1).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
-        Self { n, len, next: 0, left: 0, piece: piece.into() }
+        let piece: Vec<u8> = (0..PIECE_BYTES as u32 + 1)
+            .map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8)
+            .collect();
+        Self {
+            n,
+            len,
+            next: 0,
+            left: 0,
+            piece: piece.into(),
+        }
     }
 }
 
@@ -112,7 +128,11 @@ impl Upload for Files {
         let path = format!("folder/file{:07}", self.next).into_bytes();
         self.next += 1;
         self.left = self.len;
-        Ok(Some(Entry { path, kind: EntryKind::File, abspath: None }))
+        Ok(Some(Entry {
+            path,
+            kind: EntryKind::File,
+            abspath: None,
+        }))
     }
 
     async fn read(&mut self) -> api::Result<Option<Bytes>> {
@@ -142,29 +162,43 @@ fn add(params: AddParams, files: Files) -> usize {
 }
 
 fn sample_peer_id() -> PeerId {
-    cluster_compat::types::parse_peer_id("12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt").unwrap()
+    cluster_compat::types::parse_peer_id("12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt")
+        .unwrap()
 }
 
 #[divan::bench(args = ["size-262144", "size-1048576", "rabin", "buzhash"], sample_count = 5, sample_size = 1)]
 fn large_file(bencher: Bencher<'_, '_>, chunker: &str) {
-    bencher.counter(BytesCount::new(FILE_BYTES)).bench_local(|| {
-        let params = AddParams { chunker: chunker.into(), ..AddParams::default() };
-        add(params, Files::new(1, FILE_BYTES))
-    });
+    bencher
+        .counter(BytesCount::new(FILE_BYTES))
+        .bench_local(|| {
+            let params = AddParams {
+                chunker: chunker.into(),
+                ..AddParams::default()
+            };
+            add(params, Files::new(1, FILE_BYTES))
+        });
 }
 
 #[divan::bench(sample_count = 5, sample_size = 1)]
 fn large_file_trickle(bencher: Bencher<'_, '_>) {
-    bencher.counter(BytesCount::new(FILE_BYTES)).bench_local(|| {
-        let params = AddParams { layout: Layout::Trickle, ..AddParams::default() };
-        add(params, Files::new(1, FILE_BYTES))
-    });
+    bencher
+        .counter(BytesCount::new(FILE_BYTES))
+        .bench_local(|| {
+            let params = AddParams {
+                layout: Layout::Trickle,
+                ..AddParams::default()
+            };
+            add(params, Files::new(1, FILE_BYTES))
+        });
 }
 
 #[divan::bench(sample_count = 5, sample_size = 1)]
 fn small_files_in_a_folder(bencher: Bencher<'_, '_>) {
     bencher.counter(ItemsCount::new(N_FILES)).bench_local(|| {
-        assert_eq!(add(AddParams::default(), Files::new(N_FILES, SMALL_BYTES)), N_FILES + 1);
+        assert_eq!(
+            add(AddParams::default(), Files::new(N_FILES, SMALL_BYTES)),
+            N_FILES + 1
+        );
     });
 }
 
@@ -188,6 +222,9 @@ fn print_peak_memory() {
             drop(done);
             watcher.join().unwrap()
         });
-        println!("a directory of {n} entries: {} bytes an entry at most", watch / n);
+        println!(
+            "a directory of {n} entries: {} bytes an entry at most",
+            watch / n
+        );
     }
 }

@@ -47,23 +47,35 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             }
             "--port" => {
                 let value = words.next().unwrap_or_default();
-                let pair = value.split_once('=').and_then(|(port, name)| Some((port.parse().ok()?, name)));
-                let (port, name) = pair.ok_or_else(|| format!("--port {value}: NUMBER=NAME is wanted"))?;
+                let pair = value
+                    .split_once('=')
+                    .and_then(|(port, name)| Some((port.parse().ok()?, name)));
+                let (port, name) =
+                    pair.ok_or_else(|| format!("--port {value}: NUMBER=NAME is wanted"))?;
                 args.ports.insert(port, name.to_owned());
                 continue;
             }
-            other if other.starts_with('-') => return Err(format!("{other} is not known\n{USAGE}")),
+            other if other.starts_with('-') => {
+                return Err(format!("{other} is not known\n{USAGE}"));
+            }
             file => {
                 args.files.push(file.to_owned());
                 continue;
             }
         };
         let value = words.next().unwrap_or_default();
-        let addr: SocketAddr = value.parse().map_err(|error| format!("{word} {value}: {error}"))?;
+        let addr: SocketAddr = value
+            .parse()
+            .map_err(|error| format!("{word} {value}: {error}"))?;
         args.apis.insert(api, addr);
     }
-    let is_valid = !args.apis.is_empty() && (args.checks && !args.files.is_empty() || args.files.len() == 1);
-    if is_valid { Ok(args) } else { Err(USAGE.to_owned()) }
+    let is_valid =
+        !args.apis.is_empty() && (args.checks && !args.files.is_empty() || args.files.len() == 1);
+    if is_valid {
+        Ok(args)
+    } else {
+        Err(USAGE.to_owned())
+    }
 }
 
 async fn run(args: Args, command: &str) -> Result<bool, String> {
@@ -72,17 +84,29 @@ async fn run(args: Args, command: &str) -> Result<bool, String> {
         let failed = |error: std::io::Error| format!("{file}: {error}");
         if args.checks {
             let replay = Replay::load(Path::new(file), args.apis.clone()).map_err(failed)?;
-            let replay = if args.all_steps { replay.whole() } else { replay };
+            let replay = if args.all_steps {
+                replay.whole()
+            } else {
+                replay
+            };
             let outcome = replay.with_ports(args.ports.clone()).run(None).await;
             all_match &= outcome.differences.is_empty();
-            println!("{file}: {} of {} steps differ", outcome.differences.len(), outcome.n_compared);
+            println!(
+                "{file}: {} of {} steps differ",
+                outcome.differences.len(),
+                outcome.n_compared
+            );
             for difference in outcome.differences {
                 println!("{difference}");
             }
         } else {
             let requests = Recording::load(Path::new(file)).map_err(failed)?;
-            let recording = record(requests, &args.apis, &args.ports, command).await.map_err(failed)?;
-            std::io::stdout().write_all(recording.to_text().as_bytes()).map_err(failed)?;
+            let recording = record(requests, &args.apis, &args.ports, command)
+                .await
+                .map_err(failed)?;
+            std::io::stdout()
+                .write_all(recording.to_text().as_bytes())
+                .map_err(failed)?;
         }
     }
     Ok(all_match)

@@ -17,7 +17,7 @@
 //! - Secrets are compared by digest and in constant time, to prevent timing attacks.
 
 pub use crate::http::access::{
-    Caller, Guard, Permission, Refusal, Reject, Secret, command_scope, is_host_allowed, is_host_well_formed,
-    redact, requested_host, rpc_commands, rpc_permission, rpc_refusal,
+    Caller, Guard, Permission, Refusal, Reject, Secret, command_scope, is_host_allowed,
+    is_host_well_formed, redact, requested_host, rpc_commands, rpc_permission, rpc_refusal,
 };
 pub(crate) use crate::http::access::{host_layer, is_cross_origin};

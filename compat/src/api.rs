@@ -22,8 +22,8 @@ use futures::stream::{self, BoxStream, StreamExt};
 
 pub use self::archive::ArchiveApi;
 pub use self::error::{
-    CONTENT_DENIED, Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND,
-    PREFERS_REASONS, split_reason, with_reason,
+    CONTENT_DENIED, Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED,
+    PIN_NOT_FOUND, PREFERS_REASONS, split_reason, with_reason,
 };
 pub use self::file_info::{FileInfoApi, PublicHosts};
 pub use self::names::{NameApi, Publication};
@@ -35,17 +35,21 @@ pub use self::space::{NO_SPACE, SpaceRemedy, is_no_space, no_space_message};
 pub use self::upload::{Entry, EntryKind, Upload};
 use crate::go::time::Duration;
 use crate::types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, ContentEntry,
-    ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, Fetching, GlobalPinInfo, GlobalRepoGc,
-    HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken, Maintenance, Metric,
-    MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove,
-    PinOptions, PinQuery, PinTypes, Purpose, RaftHealth, RemovedPin, ReplicaCount, RestoredPin, Revocation,
-    Shortlist, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph,
+    ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, Fetching,
+    GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat,
+    ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, Party,
+    PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, Purpose, RaftHealth,
+    RemovedPin, ReplicaCount, RestoredPin, Revocation, Shortlist, Summary, Token, TokenRequest,
+    TrackerStatus, Version, Why,
 };
 
 /// Strips the appended causes from the error messages of an add request, because the Go implementation sends none.
 pub fn without_reasons<T: Send + 'static>(items: Items<T>) -> Items<T> {
-    let shorten = |error: Error| Error { message: split_reason(&error.message).0.to_owned(), ..error };
+    let shorten = |error: Error| Error {
+        message: split_reason(&error.message).0.to_owned(),
+        ..error
+    };
     items.map(move |item| item.map_err(shorten)).boxed()
 }
 
@@ -56,7 +60,10 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub type Items<T> = BoxStream<'static, Result<T>>;
 
 fn not_offered<T: Send + 'static>(what: &str) -> Items<T> {
-    stream::iter([Err(Error::internal(format!("{what} is not offered by this peer")))]).boxed()
+    stream::iter([Err(Error::internal(format!(
+        "{what} is not offered by this peer"
+    )))])
+    .boxed()
 }
 
 /// A subscription to a peer's events, returned by [`ClusterApi::events`].
@@ -70,11 +77,15 @@ pub struct EventFeed {
 }
 
 fn no_undo<T>() -> Result<T> {
-    Err(Error::internal("restoring pins is not offered by this peer"))
+    Err(Error::internal(
+        "restoring pins is not offered by this peer",
+    ))
 }
 
 fn no_tokens<T>() -> Result<T> {
-    Err(Error::internal("scoped tokens are not offered by this peer"))
+    Err(Error::internal(
+        "scoped tokens are not offered by this peer",
+    ))
 }
 
 /// Implements [`ClusterApi::why`] using only calls that Go peers support too.
@@ -85,7 +96,11 @@ pub(crate) async fn composed_why<A: ClusterApi + ?Sized>(api: &A, cid: Cid) -> R
         Err(error) => return Err(error),
     };
     let status = api.status(cid, false).await?;
-    let members: Vec<Id> = api.peers().filter_map(|item| async { item.ok() }).collect().await;
+    let members: Vec<Id> = api
+        .peers()
+        .filter_map(|item| async { item.ok() })
+        .collect()
+        .await;
     let mut metrics = Vec::new();
     for name in api.metric_names().await? {
         metrics.extend(api.metrics(&name).await?);
@@ -168,7 +183,11 @@ pub trait ClusterApi: Send + Sync + 'static {
             Err(error) => return Err(error),
         }
         pin.options.expire_at = expire_at;
-        if request.is_stored { self.pin_stored_block(pin).await } else { self.pin(pin).await }
+        if request.is_stored {
+            self.pin_stored_block(pin).await
+        } else {
+            self.pin(pin).await
+        }
     }
     /// Makes one IPFS daemon fetch the content, and then writes the pin like [`ClusterApi::merge_pin`]. The stream ends
     /// when both are done. If fetching fails or the stream is dropped meanwhile, the pinset is unchanged.
@@ -186,8 +205,15 @@ pub trait ClusterApi: Send + Sync + 'static {
         self.release_pin(cid, requester).await
     }
     /// Ends the requester's claims once the pin of `successor` is replicated. They stay if that pin is removed first.
-    async fn release_pin_after(&self, _cid: Cid, _successor: Cid, _requester: Requester) -> Result<()> {
-        Err(Error::internal("waiting for the successor of a pin is not offered by this peer"))
+    async fn release_pin_after(
+        &self,
+        _cid: Cid,
+        _successor: Cid,
+        _requester: Requester,
+    ) -> Result<()> {
+        Err(Error::internal(
+            "waiting for the successor of a pin is not offered by this peer",
+        ))
     }
     /// Returns an API whose pins are claims of `party`, or `None` if this API must be used. A session that is already
     /// restricted cannot change its party.
@@ -209,7 +235,9 @@ pub trait ClusterApi: Send + Sync + 'static {
     }
     /// Adds the claims of an archived pin that the pinset lacks, after storing a CAR file of its content.
     async fn restore_archived(&self, _pin: Pin, _car: Option<Box<dyn Upload>>) -> Result<Pin> {
-        Err(Error::internal("restoring from an archive is not offered by this peer"))
+        Err(Error::internal(
+            "restoring from an archive is not offered by this peer",
+        ))
     }
     /// Returns the cluster's record of its archives, if this peer keeps one.
     fn archive(&self) -> Option<Arc<dyn ArchiveApi>> {
@@ -263,7 +291,10 @@ pub trait ClusterApi: Send + Sync + 'static {
         let mut counts = Vec::new();
         for cid in cids {
             match self.allocation(*cid).await {
-                Ok(pin) => counts.push(ReplicaCount::of_statuses(&pin, &self.status(*cid, false).await?)),
+                Ok(pin) => counts.push(ReplicaCount::of_statuses(
+                    &pin,
+                    &self.status(*cid, false).await?,
+                )),
                 Err(error) if error.kind == ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -306,7 +337,9 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Makes a CRDT peer that has never received the pinset from another member treat its own pinset as complete. Does
     /// nothing on a peer that is synchronised.
     async fn assume_synced(&self) -> Result<()> {
-        Err(Error::internal("assuming that the pinset is complete is not offered by this peer"))
+        Err(Error::internal(
+            "assuming that the pinset is complete is not offered by this peer",
+        ))
     }
     /// Returns the state of the Raft log, or [`Error::not_raft`] if the cluster does not use Raft.
     async fn raft_health(&self) -> Result<RaftHealth> {
@@ -373,12 +406,16 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// Drains the peer with the given name or ID: it gets no new pins, and its pins move to other peers, or to `to`.
     async fn drain(&self, _peer: &str, _to: Option<&str>) -> Result<Drain> {
-        Err(Error::internal("draining peers is not offered by this peer"))
+        Err(Error::internal(
+            "draining peers is not offered by this peer",
+        ))
     }
 
     /// Cancels [`ClusterApi::drain`]. The peer keeps its remaining pins and can be allocated new ones.
     async fn undrain(&self, _peer: &str) -> Result<()> {
-        Err(Error::internal("draining peers is not offered by this peer"))
+        Err(Error::internal(
+            "draining peers is not offered by this peer",
+        ))
     }
 
     /// Lists the drained peers: those that get no new pins and whose pins are moved to other peers.
@@ -393,7 +430,10 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// Moves up to `max_bytes` of replicas from fuller peers to emptier ones. A dry run only lists the moves.
     fn rebalance(&self, _is_dry_run: bool, _max_bytes: Option<u64>) -> Items<PinMove> {
-        stream::iter([Err(Error::internal("rebalancing is not offered by this peer"))]).boxed()
+        stream::iter([Err(Error::internal(
+            "rebalancing is not offered by this peer",
+        ))])
+        .boxed()
     }
 
     /// Returns the progress of the replica moves started by `pin move` and `rebalance`, for each member that has run
@@ -431,7 +471,10 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Subscribes to the events after the ID `after`, or to new events only if `after` is `None`.
     async fn events(&self, _after: Option<u64>) -> Result<EventFeed> {
         let message = "events are not offered by this peer";
-        Err(Error { kind: ErrorKind::NotFound, message: message.into() })
+        Err(Error {
+            kind: ErrorKind::NotFound,
+            message: message.into(),
+        })
     }
 
     /// Returns facts about this peer that a user interface needs to decide which actions to offer.
@@ -448,7 +491,9 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Runs a read-only Kubo command, such as `cat?arg=…`, on a peer's IPFS daemon. An error means that the daemon could
     /// not be asked.
     async fn query_daemon(&self, _peer: PeerId, _command: &str) -> Result<DaemonResponse> {
-        Err(Error::internal("querying the daemons of peers is not offered by this peer"))
+        Err(Error::internal(
+            "querying the daemons of peers is not offered by this peer",
+        ))
     }
 
     /// Describes stored content, on whichever daemons have it.
@@ -460,7 +505,11 @@ pub trait ClusterApi: Send + Sync + 'static {
         Err(Error::internal("content is not offered by this peer"))
     }
     /// Streams stored content. Only blocks of pins are ever fetched from the network.
-    async fn content_read(&self, _path: &ContentPath, _format: ContentFormat) -> Result<Items<Bytes>> {
+    async fn content_read(
+        &self,
+        _path: &ContentPath,
+        _format: ContentFormat,
+    ) -> Result<Items<Bytes>> {
         Err(Error::internal("content is not offered by this peer"))
     }
     /// Streams a UnixFS tree as a CAR file with repetitions, from the block that the link numbers `from` lead to.
@@ -485,10 +534,17 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// Returns the operations on published names.
     fn names(&self) -> Result<Arc<dyn NameApi>> {
-        Err(Error { kind: ErrorKind::NotFound, message: "this peer has no published names".into() })
+        Err(Error {
+            kind: ErrorKind::NotFound,
+            message: "this peer has no published names".into(),
+        })
     }
     /// Creates a token with the scope `own`. The scope of the request is not used.
-    async fn create_own_token(&self, _request: TokenRequest, _creator: &str) -> Result<CreatedToken> {
+    async fn create_own_token(
+        &self,
+        _request: TokenRequest,
+        _creator: &str,
+    ) -> Result<CreatedToken> {
         no_tokens()
     }
     /// On the API of a [`Session`], returns whether its token has the scope `own`.
@@ -517,7 +573,12 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// Like [`ClusterApi::tokens`], with the creator of each token. The default implementation knows no creators.
     async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
-        Ok(self.tokens().await?.into_iter().map(|token| ListedToken::new(token, String::new())).collect())
+        Ok(self
+            .tokens()
+            .await?
+            .into_iter()
+            .map(|token| ListedToken::new(token, String::new()))
+            .collect())
     }
 
     /// Revokes the tokens that have the given name, ID or secret.
@@ -581,11 +642,17 @@ pub trait ClusterApi: Send + Sync + 'static {
         options: ImportOptions,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        if (ImportOptions { full_progress_paths: false, ..options }) != ImportOptions::default() {
+        if (ImportOptions {
+            full_progress_paths: false,
+            ..options
+        }) != ImportOptions::default()
+        {
             let message = "this cluster API supports only the default import options";
             return stream::iter([Err(Error::bad_request(message))]).boxed();
         }
         let wraps = params.wrap_with_directory;
-        self.add(params, upload).map(move |output| Ok(ImportEvent::of_add(output?, wraps))).boxed()
+        self.add(params, upload)
+            .map(move |output| Ok(ImportEvent::of_add(output?, wraps)))
+            .boxed()
     }
 }

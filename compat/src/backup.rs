@@ -94,10 +94,22 @@ pub struct Encoder(Totals);
 
 impl Encoder {
     /// Returns an encoder and the header line. `warning` explains why the backup may lack pins, or is empty.
-    pub fn begin(peer: PeerId, created_at: Time, warning: String) -> serde_json::Result<(Self, Line)> {
+    pub fn begin(
+        peer: PeerId,
+        created_at: Time,
+        warning: String,
+    ) -> serde_json::Result<(Self, Line)> {
         let (peer, created_at) = (peer.to_string(), created_at.truncate_to_secs().to_string());
-        let header = Header { ipfs_cluster_backup: VERSION, peer, created_at, warning };
-        let (header, mut totals) = (Line(serde_json::value::to_raw_value(&header)?), Totals::default());
+        let header = Header {
+            ipfs_cluster_backup: VERSION,
+            peer,
+            created_at,
+            warning,
+        };
+        let (header, mut totals) = (
+            Line(serde_json::value::to_raw_value(&header)?),
+            Totals::default(),
+        );
         totals.add(header.as_bytes());
         Ok((Self(totals), header))
     }
@@ -140,7 +152,9 @@ pub enum Error {
     #[error("the backup is damaged: {0}")]
     Damaged(String),
     /// The backup has a format version that this release cannot read.
-    #[error("the backup has format {0}, and this program reads format {VERSION}; use a newer release")]
+    #[error(
+        "the backup has format {0}, and this program reads format {VERSION}; use a newer release"
+    )]
     Version(u64),
 }
 
@@ -184,10 +198,15 @@ impl Verifier {
         }
         let (written, found): (Trailer, _) = (parse(line, "last")?, self.totals.trailer());
         if written.pins != found.pins {
-            return Err(Error::Damaged(format!("it has {} pins instead of {}", found.pins, written.pins)));
+            return Err(Error::Damaged(format!(
+                "it has {} pins instead of {}",
+                found.pins, written.pins
+            )));
         }
         if written.sha256 != found.sha256 {
-            return Err(Error::Damaged("its content does not match its checksum".into()));
+            return Err(Error::Damaged(
+                "its content does not match its checksum".into(),
+            ));
         }
         self.has_ended = true;
         Ok(false)
@@ -196,25 +215,41 @@ impl Verifier {
     /// Checks that the backup is complete. Call this after the last line.
     pub fn finish(&self) -> Result<Summary, Error> {
         let n_pins = self.totals.n_pins;
-        let header = self.header.as_ref().filter(|_| self.has_ended).ok_or(Error::Incomplete(n_pins))?;
-        Ok(Summary { n_pins, warning: header.warning.clone() })
+        let header = self
+            .header
+            .as_ref()
+            .filter(|_| self.has_ended)
+            .ok_or(Error::Incomplete(n_pins))?;
+        Ok(Summary {
+            n_pins,
+            warning: header.warning.clone(),
+        })
     }
 }
 
 /// Returns whether pins could be lost if an empty pinset replaced the file at `path`. That is so for every regular file
 /// that is neither empty nor a complete backup without pins. Performs blocking I/O.
 pub fn may_hold_pins(path: &Path) -> bool {
-    let Some(n_bytes) = path.metadata().ok().filter(|file| file.is_file()).map(|file| file.len()) else {
+    let Some(n_bytes) = path
+        .metadata()
+        .ok()
+        .filter(|file| file.is_file())
+        .map(|file| file.len())
+    else {
         return false;
     };
     let mut bytes = Vec::new();
     if n_bytes > MAX_EMPTY_BYTES
-        || File::open(path).and_then(|file| file.take(MAX_EMPTY_BYTES).read_to_end(&mut bytes)).is_err()
+        || File::open(path)
+            .and_then(|file| file.take(MAX_EMPTY_BYTES).read_to_end(&mut bytes))
+            .is_err()
     {
         return n_bytes > 0;
     }
     let (text, mut verifier) = (bytes.trim_ascii(), Verifier::default());
-    let has_no_pins = text.split(|byte| *byte == b'\n').all(|line| matches!(verifier.check(line), Ok(false)));
+    let has_no_pins = text
+        .split(|byte| *byte == b'\n')
+        .all(|line| matches!(verifier.check(line), Ok(false)));
     !(text.is_empty() || has_no_pins && verifier.finish().is_ok())
 }
 
@@ -228,11 +263,15 @@ mod tests {
     use super::*;
 
     fn backup_of(pins: &[Pin]) -> Vec<u8> {
-        let (mut encoder, header) = Encoder::begin(PeerId::random(), Time::now(), String::new()).unwrap();
+        let (mut encoder, header) =
+            Encoder::begin(PeerId::random(), Time::now(), String::new()).unwrap();
         let mut lines = vec![header];
         lines.extend(pins.iter().map(|pin| encoder.pin(pin).unwrap()));
         lines.push(encoder.finish().unwrap());
-        lines.iter().flat_map(|line| [line.as_bytes(), b"\n"].concat()).collect()
+        lines
+            .iter()
+            .flat_map(|line| [line.as_bytes(), b"\n"].concat())
+            .collect()
     }
 
     #[test]
@@ -240,7 +279,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pins.backup");
         assert!(!may_hold_pins(&path) && !may_hold_pins(directory.path()));
-        let pin = Pin::new("QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq".parse().unwrap());
+        let pin = Pin::new(
+            "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq"
+                .parse()
+                .unwrap(),
+        );
         let empty = backup_of(&[]);
         let header = empty.split(|byte| *byte == b'\n').next().unwrap().to_vec();
         for (content, expected) in [

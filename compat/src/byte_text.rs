@@ -14,7 +14,9 @@ const FIRST_ESCAPE: u32 = 0x10_ff00;
 
 /// Returns the byte that a character stands for, if it is an escape.
 pub(crate) fn escaped_byte(character: char) -> Option<u8> {
-    u8::try_from(u32::from(character).checked_sub(FIRST_ESCAPE)?).ok().filter(|byte| !byte.is_ascii())
+    u8::try_from(u32::from(character).checked_sub(FIRST_ESCAPE)?)
+        .ok()
+        .filter(|byte| !byte.is_ascii())
 }
 
 /// Converts bytes to text without loss.
@@ -25,9 +27,13 @@ pub fn from_bytes(bytes: &[u8]) -> String {
         for character in chunk.valid().chars() {
             match escaped_byte(character) {
                 None => text.push(character),
-                Some(_) => {
-                    text.extend(character.encode_utf8(&mut [0; 4]).as_bytes().iter().filter_map(escape))
-                }
+                Some(_) => text.extend(
+                    character
+                        .encode_utf8(&mut [0; 4])
+                        .as_bytes()
+                        .iter()
+                        .filter_map(escape),
+                ),
             }
         }
         text.extend(chunk.invalid().iter().filter_map(escape));
@@ -63,10 +69,20 @@ mod tests {
 
     #[test]
     fn all_sequences_of_invalid_bytes_and_escapes_round_trip() {
-        let pieces: [&[u8]; 8] =
-            [b"", b"a/", b"\xe9", b"\xc3", b"\xa9", b"\xf4\x8f", b"\xbf", "\u{10ffe9}".as_bytes()];
+        let pieces: [&[u8]; 8] = [
+            b"",
+            b"a/",
+            b"\xe9",
+            b"\xc3",
+            b"\xa9",
+            b"\xf4\x8f",
+            b"\xbf",
+            "\u{10ffe9}".as_bytes(),
+        ];
         for number in 0..pieces.len().pow(4) {
-            let bytes = [0, 3, 6, 9].map(|shift| pieces[(number >> shift) & 7]).concat();
+            let bytes = [0, 3, 6, 9]
+                .map(|shift| pieces[(number >> shift) & 7])
+                .concat();
             let text = from_bytes(&bytes);
             assert_eq!(to_bytes(&text), bytes);
             assert_eq!(printable(&text), lossy(&bytes));

@@ -33,20 +33,33 @@ impl AtomicFile {
     fn start(path: &Path, is_private: bool) -> io::Result<Self> {
         let target = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
         let existing = fs::metadata(&target).ok();
-        if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
+        if existing
+            .as_ref()
+            .is_some_and(|existing| !existing.is_file())
+        {
             return Err(io::Error::other("it is not a regular file"));
         }
         let mut temporary = target.clone().into_os_string();
         temporary.push(format!(".{:08x}.tmp", rand::random::<u32>()));
         let mode = if is_private { PRIVATE_MODE } else { 0o666 };
-        let file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(&temporary)?;
         let file = BufWriter::with_capacity(BUFFER_BYTES, file);
-        let this = Self { file, temporary: temporary.into(), target };
+        let this = Self {
+            file,
+            temporary: temporary.into(),
+            target,
+        };
         if let Some(existing) = existing
             && !(is_private && is_open_to_all(&existing))
             && existing.permissions() != this.file.get_ref().metadata()?.permissions()
         {
-            this.file.get_ref().set_permissions(existing.permissions())?;
+            this.file
+                .get_ref()
+                .set_permissions(existing.permissions())?;
         }
         Ok(this)
     }
@@ -85,7 +98,10 @@ pub fn open_private(options: &mut OpenOptions, path: &Path) -> io::Result<File> 
     if fs::symlink_metadata(path).is_ok_and(|found| found.is_file() && is_open_to_all(&found))
         && let Err(cause) = file.set_permissions(Permissions::from_mode(PRIVATE_MODE))
     {
-        tracing::warn!("other users can open {}; run chmod 600 on it: {cause}", path.display());
+        tracing::warn!(
+            "other users can open {}; run chmod 600 on it: {cause}",
+            path.display()
+        );
     }
     Ok(file)
 }
@@ -97,7 +113,14 @@ fn is_open_to_all(file: &fs::Metadata) -> bool {
 /// Syncs a directory's entries to disk, if the file system supports that. Performs blocking I/O.
 pub fn sync_directory(directory: &Path) -> io::Result<()> {
     match File::open(directory)?.sync_all() {
-        Err(cause) if matches!(cause.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
+        Err(cause)
+            if matches!(
+                cause.kind(),
+                ErrorKind::InvalidInput | ErrorKind::Unsupported
+            ) =>
+        {
+            Ok(())
+        }
         synced => synced,
     }
 }
@@ -105,7 +128,9 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
 /// Syncs the directory that contains `path`, so that a new name survives a power failure. A directory that the user may
 /// write to but not read cannot be synced, and is skipped. Performs blocking I/O.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let parent = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
     match sync_directory(parent.unwrap_or(Path::new("."))) {
         Err(cause) if cause.kind() == ErrorKind::PermissionDenied => Ok(()),
         synced => synced,
@@ -132,7 +157,10 @@ mod tests {
                     fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
                 }
                 write(&path);
-                assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, after);
+                assert_eq!(
+                    fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+                    after
+                );
             }
         }
     }
@@ -156,7 +184,10 @@ mod tests {
             assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);
         }
         assert!(link.is_symlink());
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
         assert!(AtomicFile::create(directory.path()).is_err());
     }
 }

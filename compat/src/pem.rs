@@ -39,13 +39,16 @@ pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> 
 /// Returns every certificate in PEM data.
 #[cfg(test)]
 pub(crate) fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    let found = blocks(pem).into_iter().filter(|block| block.label == CERTIFICATE);
+    let found = blocks(pem)
+        .into_iter()
+        .filter(|block| block.label == CERTIFICATE);
     found.map(|block| block.bytes.into()).collect()
 }
 
 fn chain(blocks: Vec<Block>) -> Result<Vec<CertificateDer<'static>>, String> {
-    let (found, others): (Vec<Block>, Vec<Block>) =
-        blocks.into_iter().partition(|block| block.label == CERTIFICATE);
+    let (found, others): (Vec<Block>, Vec<Block>) = blocks
+        .into_iter()
+        .partition(|block| block.label == CERTIFICATE);
     if !found.is_empty() {
         return Ok(found.into_iter().map(|block| block.bytes.into()).collect());
     }
@@ -65,7 +68,8 @@ fn chain(blocks: Vec<Block>) -> Result<Vec<CertificateDer<'static>>, String> {
 }
 
 fn signing_key(mut blocks: Vec<Block>) -> Result<Arc<dyn SigningKey>, String> {
-    let is_key = |block: &Block| block.label == "PRIVATE KEY" || block.label.ends_with(" PRIVATE KEY");
+    let is_key =
+        |block: &Block| block.label == "PRIVATE KEY" || block.label.ends_with(" PRIVATE KEY");
     if let Some(at) = blocks.iter().position(is_key) {
         return parse(&blocks.swap_remove(at));
     }
@@ -90,7 +94,9 @@ fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
         PrivatePkcs8KeyDer::from(der()).into(),
         PrivateSec1KeyDer::from(der()).into(),
     ];
-    let key = forms.iter().find_map(|form| aws_lc_rs::sign::any_supported_type(form).ok());
+    let key = forms
+        .iter()
+        .find_map(|form| aws_lc_rs::sign::any_supported_type(form).ok());
     key.ok_or_else(|| {
         let why = if block.is_encrypted || block.label.starts_with("ENCRYPTED") {
             "it is encrypted; store it without a passphrase"
@@ -102,7 +108,11 @@ fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
 }
 
 fn labels(blocks: &[Block]) -> String {
-    blocks.iter().map(|block| block.label.as_str()).collect::<Vec<_>>().join(" ")
+    blocks
+        .iter()
+        .map(|block| block.label.as_str())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Splits PEM data into blocks. Malformed blocks and text between blocks are skipped.
@@ -111,9 +121,16 @@ fn blocks(pem: &[u8]) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut open: Option<(Block, String)> = None;
     for line in text.split(['\n', '\r']).map(str::trim_end) {
-        let framed = |start| line.strip_prefix(start).and_then(|rest: &str| rest.strip_suffix("-----"));
+        let framed = |start| {
+            line.strip_prefix(start)
+                .and_then(|rest: &str| rest.strip_suffix("-----"))
+        };
         if let Some(label) = framed("-----BEGIN ") {
-            let block = Block { label: label.to_owned(), is_encrypted: false, bytes: Vec::new() };
+            let block = Block {
+                label: label.to_owned(),
+                is_encrypted: false,
+                bytes: Vec::new(),
+            };
             open = Some((block, String::new()));
         } else if let Some(label) = framed("-----END ") {
             if let Some((mut block, body)) = open.take()
@@ -151,7 +168,10 @@ mod tests {
     fn missing_pem_blocks_fail_with_go_messages() {
         let certificate = pem(CERTIFICATE);
         let cases = [
-            (refused(b"x", b""), "tls: failed to find any PEM data in certificate input"),
+            (
+                refused(b"x", b""),
+                "tls: failed to find any PEM data in certificate input",
+            ),
             (
                 refused(&pem("EC PRIVATE KEY"), b""),
                 "tls: failed to find certificate PEM data in certificate input, but did find a private key; PEM \
@@ -162,7 +182,10 @@ mod tests {
                 "tls: failed to find \"CERTIFICATE\" PEM block in certificate input after skipping PEM blocks of \
                  the following types: [A B C]",
             ),
-            (refused(&certificate, b"x"), "tls: failed to find any PEM data in key input"),
+            (
+                refused(&certificate, b"x"),
+                "tls: failed to find any PEM data in key input",
+            ),
             (
                 refused(&certificate, &certificate),
                 "tls: found a certificate rather than a key in the PEM for the private key",
@@ -177,9 +200,15 @@ mod tests {
             assert_eq!(refusal, expected);
         }
         let key = refused(&certificate, &pem("PRIVATE KEY"));
-        assert!(key.starts_with("tls: failed to parse private key: it is no RSA key"), "{key}");
+        assert!(
+            key.starts_with("tls: failed to parse private key: it is no RSA key"),
+            "{key}"
+        );
         let key = refused(&certificate, &pem("ENCRYPTED PRIVATE KEY"));
-        assert!(key.starts_with("tls: failed to parse private key: it is encrypted"), "{key}");
+        assert!(
+            key.starts_with("tls: failed to parse private key: it is encrypted"),
+            "{key}"
+        );
     }
 
     #[test]
@@ -188,7 +217,14 @@ mod tests {
                     -----BEGIN B-----\n!\n-----END B-----\n-----BEGIN C-----\nAAAA\n-----END D-----\n-----BEGIN E-----\nAAAA";
         let found = blocks(text.as_bytes());
         assert_eq!(found.len(), 1);
-        assert_eq!((found[0].label.as_str(), found[0].is_encrypted, found[0].bytes.len()), ("A", true, 4));
+        assert_eq!(
+            (
+                found[0].label.as_str(),
+                found[0].is_encrypted,
+                found[0].bytes.len()
+            ),
+            ("A", true, 4)
+        );
         assert!(blocks(b"\xff\xfe-----BEGIN").is_empty());
     }
 }

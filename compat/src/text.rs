@@ -53,14 +53,17 @@ pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
     if !text.contains(is_harmful) {
         return Cow::Borrowed(text);
     }
-    Cow::Owned(text.chars().fold(String::with_capacity(text.len() + 8), |mut out, c| {
-        if is_harmful(c) {
-            out.extend(c.escape_default())
-        } else {
-            out.push(c)
-        }
-        out
-    }))
+    Cow::Owned(
+        text.chars()
+            .fold(String::with_capacity(text.len() + 8), |mut out, c| {
+                if is_harmful(c) {
+                    out.extend(c.escape_default())
+                } else {
+                    out.push(c)
+                }
+                out
+            }),
+    )
 }
 
 /// Decodes the content of a text file. Invalid UTF-8 becomes U+FFFD, as in Go's JSON decoder, and a warning with `file`
@@ -101,7 +104,11 @@ struct Utf16 {
 
 impl Utf16 {
     fn new(unit: fn([u8; 2]) -> u16) -> Self {
-        Self { unit, byte: None, high: None }
+        Self {
+            unit,
+            byte: None,
+            high: None,
+        }
     }
 
     fn push(&mut self, bytes: &[u8], text: &mut Vec<u8>) {
@@ -151,13 +158,22 @@ pub struct Utf8Reader<R> {
 impl<R: Read> Utf8Reader<R> {
     /// Creates a reader that converts the text of `reader` to UTF-8.
     pub fn new(reader: R) -> Self {
-        Self { reader, encoding: None, has_begun: false, ready: Vec::new(), at: 0 }
+        Self {
+            reader,
+            encoding: None,
+            has_begun: false,
+            ready: Vec::new(),
+            at: 0,
+        }
     }
 
     /// Reads the first bytes and detects the encoding.
     fn begin(&mut self) -> io::Result<()> {
         let mut start = Vec::with_capacity(MARK_BYTES);
-        self.reader.by_ref().take(MARK_BYTES as u64).read_to_end(&mut start)?;
+        self.reader
+            .by_ref()
+            .take(MARK_BYTES as u64)
+            .read_to_end(&mut start)?;
         self.has_begun = true;
         let (encoding, mark) = detect(&start);
         self.encoding = encoding;
@@ -175,11 +191,19 @@ impl<R: Read> Read for Utf8Reader<R> {
             self.begin()?;
         }
         while self.at == self.ready.len() {
-            let Some(utf16) = &mut self.encoding else { return self.reader.read(out) };
+            let Some(utf16) = &mut self.encoding else {
+                return self.reader.read(out);
+            };
             self.ready.clear();
             self.at = 0;
             let mut chunk = Vec::new();
-            if self.reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)? == 0 {
+            if self
+                .reader
+                .by_ref()
+                .take(CHUNK_BYTES as u64)
+                .read_to_end(&mut chunk)?
+                == 0
+            {
                 utf16.finish(&mut self.ready);
                 if self.ready.is_empty() {
                     return Ok(0);
@@ -202,7 +226,10 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
         .read_to_end(&mut bytes)
         .map_err(|reason| go_error("read", path, &reason))?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
-        return Err(format!("read {}: more than {MAX_FILE_BYTES} bytes", path.display()));
+        return Err(format!(
+            "read {}: more than {MAX_FILE_BYTES} bytes",
+            path.display()
+        ));
     }
     Ok(to_utf8(bytes))
 }
@@ -213,8 +240,9 @@ mod tests {
 
     /// Returns `text` in every supported encoding.
     fn in_all_encodings(text: &str) -> Vec<Vec<u8>> {
-        let units =
-            |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
+        let units = |to_bytes: fn(u16) -> [u8; 2]| {
+            text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>()
+        };
         let (little, big) = (units(u16::to_le_bytes), units(u16::to_be_bytes));
         vec![
             text.as_bytes().to_vec(),
@@ -263,15 +291,30 @@ mod tests {
         assert_eq!(to_utf8(vec![0, 0, 1]), [0, 0, 1]);
         assert_eq!(decode(b"B\xfcro".to_vec(), "x"), "B\u{fffd}ro");
         // The input has unpaired surrogates at the start, in the middle and at the end.
-        let units = [0xfeff, 0xd83d, u16::from(b'a'), 0xdccc, 0xd83d, 0xd83d, 0xdccc, 0xd83d];
+        let units = [
+            0xfeff,
+            0xd83d,
+            u16::from(b'a'),
+            0xdccc,
+            0xd83d,
+            0xd83d,
+            0xdccc,
+            0xd83d,
+        ];
         let bytes: Vec<u8> = units.into_iter().flat_map(u16::to_le_bytes).collect();
-        assert_eq!(decode(bytes, "x"), "\u{fffd}a\u{fffd}\u{fffd}\u{1f4cc}\u{fffd}");
+        assert_eq!(
+            decode(bytes, "x"),
+            "\u{fffd}a\u{fffd}\u{fffd}\u{1f4cc}\u{fffd}"
+        );
     }
 
     #[test]
     fn control_characters_are_escaped_but_joiners_are_not() {
         let text = "a\x1b[2J\u{9b}\u{85}\r\n\t\u{202e}\u{2067}\u{2028}";
-        assert_eq!(one_line(text), r"a\u{1b}[2J\u{9b}\u{85}\r\n\t\u{202e}\u{2067}\u{2028}");
+        assert_eq!(
+            one_line(text),
+            r"a\u{1b}[2J\u{9b}\u{85}\r\n\t\u{202e}\u{2067}\u{2028}"
+        );
         assert_eq!(multiline(text), one_line(text).replace(r"\n\t", "\n\t"));
         let writing = "👩\u{200d}👧 می\u{200c}خواهم C:\\new";
         assert_eq!(one_line(writing), writing);

@@ -38,8 +38,12 @@ pub fn format_duration(seconds: u64) -> String {
 
 /// Parses a number of bytes with an optional unit: `4096`, `50GB`, `1.5 GiB`.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    size::parse_bytes(text)
-        .ok_or_else(|| format!("{} is not a size such as 4096, 50GB or 1.5GiB", quote(&excerpt(text))))
+    size::parse_bytes(text).ok_or_else(|| {
+        format!(
+            "{} is not a size such as 4096, 50GB or 1.5GiB",
+            quote(&excerpt(text))
+        )
+    })
 }
 
 /// Formats a number of bytes: `82 B`, `1.5 KiB`, `79 MiB`.
@@ -81,20 +85,31 @@ pub fn find_peer(text: &str, names: &HashMap<PeerId, String>) -> Result<PeerId, 
             start.len() + end.len() > 0 && id.starts_with(start) && id.ends_with(end)
         })
     };
-    let matches: Vec<PeerId> =
-        names.iter().filter(|(id, name)| *name == text || abbreviates(id)).map(|(id, _)| *id).collect();
+    let matches: Vec<PeerId> = names
+        .iter()
+        .filter(|(id, name)| *name == text || abbreviates(id))
+        .map(|(id, _)| *id)
+        .collect();
     let text = one_line(&excerpt(text)).into_owned();
     match matches[..] {
         [peer] => Ok(peer),
-        [] if names.is_empty() => {
-            Err(PeerError::Unknown { text, advice: "run \"peers ls\" to list the peers".to_owned() })
-        }
+        [] if names.is_empty() => Err(PeerError::Unknown {
+            text,
+            advice: "run \"peers ls\" to list the peers".to_owned(),
+        }),
         [] => {
             let mut known: Vec<_> = names.values().map(|name| one_line(name)).collect();
             known.sort_unstable();
-            let more = if known.len() > MAX_OFFERED { " and more" } else { "" };
+            let more = if known.len() > MAX_OFFERED {
+                " and more"
+            } else {
+                ""
+            };
             known.truncate(MAX_OFFERED);
-            Err(PeerError::Unknown { text, advice: format!("choose from {}{more}", known.join(", ")) })
+            Err(PeerError::Unknown {
+                text,
+                advice: format!("choose from {}{more}", known.join(", ")),
+            })
         }
         _ => {
             let mut ids: Vec<String> = matches.iter().map(PeerId::to_string).collect();
@@ -108,7 +123,10 @@ pub fn find_peer(text: &str, names: &HashMap<PeerId, String>) -> Result<PeerId, 
 pub fn names_in_pings(pings: &[Metric]) -> impl Iterator<Item = (PeerId, String)> {
     pings.iter().filter_map(|ping| {
         let value: serde_json::Value = serde_json::from_str(&ping.value).ok()?;
-        let name = value.get("peer_name")?.as_str().filter(|name| !name.is_empty())?;
+        let name = value
+            .get("peer_name")?
+            .as_str()
+            .filter(|name| !name.is_empty())?;
         Some((ping.peer?, name.to_owned()))
     })
 }
@@ -120,8 +138,15 @@ pub(crate) async fn resolve_allocations(
     query: &Query,
     options: &mut PinOptions,
 ) -> api::Result<()> {
-    let entries = query.get("user-allocations").split(',').filter(|text| !text.is_empty());
-    if options.user_allocations.as_ref().is_none_or(|ids| ids.len() == entries.clone().count()) {
+    let entries = query
+        .get("user-allocations")
+        .split(',')
+        .filter(|text| !text.is_empty());
+    if options
+        .user_allocations
+        .as_ref()
+        .is_none_or(|ids| ids.len() == entries.clone().count())
+    {
         return Ok(());
     }
     let names = names_in_pings(&cluster.metrics("ping").await?).collect();
@@ -130,7 +155,11 @@ pub(crate) async fn resolve_allocations(
         match find_peer(text.trim(), &names) {
             Ok(peer) => peers.push(peer),
             Err(error @ PeerError::Unknown { .. }) => unknown = Some(error),
-            Err(error) => return Err(api::Error::bad_request(format!("user-allocations: {error}"))),
+            Err(error) => {
+                return Err(api::Error::bad_request(format!(
+                    "user-allocations: {error}"
+                )));
+            }
         }
     }
     if let Some(error) = unknown {
@@ -156,7 +185,8 @@ mod tests {
 
     #[test]
     fn values_match_the_examples_of_the_web_ui() {
-        let examples: Examples = serde_json::from_str(include_str!("../../fixtures/values.json")).unwrap();
+        let examples: Examples =
+            serde_json::from_str(include_str!("../../fixtures/values.json")).unwrap();
         for (bytes, text) in examples.format_size {
             assert_eq!(format_size(bytes), text);
         }
@@ -164,11 +194,17 @@ mod tests {
             assert_eq!(format_duration(seconds), text);
         }
         for (text, seconds) in examples.parse_duration {
-            let parsed = parse_duration(&text).inspect_err(|error| assert!(error.contains(&text), "{error}"));
-            assert_eq!(parsed.ok().map(|span| span.0 as f64 / 1e9), seconds, "{text}");
+            let parsed = parse_duration(&text)
+                .inspect_err(|error| assert!(error.contains(&text), "{error}"));
+            assert_eq!(
+                parsed.ok().map(|span| span.0 as f64 / 1e9),
+                seconds,
+                "{text}"
+            );
         }
         for (text, bytes) in examples.parse_size {
-            let parsed = parse_size(&text).inspect_err(|error| assert!(error.contains(&text), "{error}"));
+            let parsed =
+                parse_size(&text).inspect_err(|error| assert!(error.contains(&text), "{error}"));
             assert_eq!(parsed.ok(), bytes, "{text}");
         }
     }
@@ -181,15 +217,26 @@ mod tests {
             "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM",
         ];
         let called = ids.iter().zip(["alpha", "twin", "twin"]);
-        let names = called.map(|(id, name)| (id.parse().unwrap(), name.to_owned())).collect();
-        let found =
-            |text| find_peer(text, &names).map(|id| id.to_string()).map_err(|error| error.to_string());
+        let names = called
+            .map(|(id, name)| (id.parse().unwrap(), name.to_owned()))
+            .collect();
+        let found = |text| {
+            find_peer(text, &names)
+                .map(|id| id.to_string())
+                .map_err(|error| error.to_string())
+        };
         for text in ["alpha", ids[0], "12D3Ko…hFJgSt"] {
             assert_eq!(found(text).as_deref(), Ok(ids[0]), "{text}");
         }
-        let several = format!("2 peers are called twin; use one of these IDs: {}, {}", ids[1], ids[2]);
+        let several = format!(
+            "2 peers are called twin; use one of these IDs: {}, {}",
+            ids[1], ids[2]
+        );
         assert_eq!(found("twin"), Err(several));
-        assert_eq!(found("alp"), Err("there is no peer alp; choose from alpha, twin, twin".into()));
+        assert_eq!(
+            found("alp"),
+            Err("there is no peer alp; choose from alpha, twin, twin".into())
+        );
         assert!(found("…").unwrap_err().starts_with("there is no peer"));
     }
 }

@@ -1,7 +1,11 @@
 //! Checks that `compat/DEVIATIONS.md` lists exactly the deviations from Go that the fixtures contain.
 //!
 //! These tests only read files. The replay tests check that the servers actually behave as the fixtures say.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failed test may panic"
+)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -24,10 +28,14 @@ fn root() -> PathBuf {
 fn rows() -> Vec<Vec<String>> {
     let page = fs::read_to_string(root().join("compat/DEVIATIONS.md")).unwrap();
     let is_head = |line: &str| line.starts_with("| where |") || line.starts_with("| --- |");
-    let rows = page.lines().filter(|line| line.starts_with("| ") && !is_head(line));
+    let rows = page
+        .lines()
+        .filter(|line| line.starts_with("| ") && !is_head(line));
     let cells = rows.map(|row| {
         let row = row.trim_matches('|').replace("\\|", "\u{1}");
-        row.split(" | ").map(|cell| cell.trim().replace('\u{1}', "|")).collect::<Vec<_>>()
+        row.split(" | ")
+            .map(|cell| cell.trim().replace('\u{1}', "|"))
+            .collect::<Vec<_>>()
     });
     cells.collect()
 }
@@ -39,7 +47,10 @@ fn step_refs(cell: &str) -> Vec<StepRef> {
         let text = if i % 2 == 1 { quoted } else { continue };
         let mut words = text.split(' ');
         let name = words.next().unwrap_or_default();
-        if !AREAS.iter().any(|area| name.strip_prefix(area).is_some_and(|rest| rest.starts_with('/'))) {
+        if !AREAS.iter().any(|area| {
+            name.strip_prefix(area)
+                .is_some_and(|rest| rest.starts_with('/'))
+        }) {
             continue;
         }
         let after = cell.split('`').nth(i + 1).unwrap_or_default();
@@ -54,7 +65,10 @@ fn steps(text: &str) -> BTreeSet<usize> {
     let mut numbers = BTreeSet::new();
     let mut last = None;
     let mut is_range = false;
-    for word in text.split([' ', ',', ';', ')']).filter(|word| !word.is_empty() && !word.contains('/')) {
+    for word in text
+        .split([' ', ',', ';', ')'])
+        .filter(|word| !word.is_empty() && !word.contains('/'))
+    {
         match (word, word.parse::<usize>()) {
             ("to", _) => is_range = true,
             ("and", _) => {}
@@ -76,7 +90,9 @@ fn steps(text: &str) -> BTreeSet<usize> {
 fn recordings() -> BTreeMap<String, Recording> {
     let mut found = BTreeMap::new();
     for area in AREAS {
-        let Ok(entries) = fs::read_dir(root().join("fixtures").join(area)) else { continue };
+        let Ok(entries) = fs::read_dir(root().join("fixtures").join(area)) else {
+            continue;
+        };
         for entry in entries {
             let path = entry.unwrap().path();
             let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
@@ -91,7 +107,10 @@ fn deviating_steps() -> BTreeMap<StepRef, String> {
     let mut found = BTreeMap::new();
     for (name, recording) in recordings() {
         for step in &recording.steps {
-            let differs = step.ours.as_ref().and_then(|ours| difference(step, &step.answer, ours));
+            let differs = step
+                .ours
+                .as_ref()
+                .and_then(|ours| difference(step, &step.answer, ours));
             if let Some(differs) = differs {
                 found.insert((name.clone(), step.no), differs.to_string());
             }
@@ -103,9 +122,14 @@ fn deviating_steps() -> BTreeMap<StepRef, String> {
 /// Returns the recordings that `fixtures/README.md` lists as replayed only by the external conformance test runner.
 fn runner_only_recordings() -> BTreeSet<String> {
     let page = fs::read_to_string(root().join("fixtures/README.md")).unwrap();
-    let (_, section) = page.split_once("## Left to the conformance runner").expect("the section");
+    let (_, section) = page
+        .split_once("## Left to the conformance runner")
+        .expect("the section");
     let names = section.split('`').skip(1).step_by(2);
-    names.filter(|name| name.contains('/')).map(str::to_owned).collect()
+    names
+        .filter(|name| name.contains('/'))
+        .map(str::to_owned)
+        .collect()
 }
 
 #[test]
@@ -116,31 +140,45 @@ fn every_difference_of_a_fixture_has_a_row() {
         .filter(|(step_ref, _)| !covered.contains(step_ref))
         .map(|((name, _), text)| format!("{name} {text}"))
         .collect();
-    assert!(missing.is_empty(), "no row of DEVIATIONS.md names\n{}", missing.join("\n"));
+    assert!(
+        missing.is_empty(),
+        "no row of DEVIATIONS.md names\n{}",
+        missing.join("\n")
+    );
 }
 
 #[test]
 fn every_step_that_a_row_names_differs() {
-    let (known, deviating_steps, elsewhere) = (recordings(), deviating_steps(), runner_only_recordings());
+    let (known, deviating_steps, elsewhere) =
+        (recordings(), deviating_steps(), runner_only_recordings());
     let mut stale = Vec::new();
     for step_ref in rows().iter().flat_map(|row| step_refs(&row[0])) {
         let (name, no) = &step_ref;
-        let has_step =
-            known.get(name).is_some_and(|recording| recording.steps.iter().any(|step| step.no == *no));
+        let has_step = known
+            .get(name)
+            .is_some_and(|recording| recording.steps.iter().any(|step| step.no == *no));
         if has_step && !deviating_steps.contains_key(&step_ref) {
             stale.push(format!("{name} {no} does not differ"));
         } else if !has_step && !elsewhere.contains(name) {
-            stale.push(format!("{name} {no} is neither in fixtures/ nor left to the conformance runner"));
+            stale.push(format!(
+                "{name} {no} is neither in fixtures/ nor left to the conformance runner"
+            ));
         }
     }
-    assert!(stale.is_empty(), "rows of DEVIATIONS.md:\n{}", stale.join("\n"));
+    assert!(
+        stale.is_empty(),
+        "rows of DEVIATIONS.md:\n{}",
+        stale.join("\n")
+    );
 }
 
 #[test]
 fn every_row_has_a_reason_and_cites_an_existing_test() {
     let mut names = BTreeSet::new();
-    let mut dirs: Vec<PathBuf> =
-        ["src", "compat", "repl", "tests"].iter().map(|dir| root().join(dir)).collect();
+    let mut dirs: Vec<PathBuf> = ["src", "compat", "repl", "tests"]
+        .iter()
+        .map(|dir| root().join(dir))
+        .collect();
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
@@ -148,7 +186,10 @@ fn every_row_has_a_reason_and_cites_an_existing_test() {
                 dirs.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let source = fs::read_to_string(&path).unwrap();
-                let declared = source.split("fn ").skip(1).filter_map(|rest| rest.split('(').next());
+                let declared = source
+                    .split("fn ")
+                    .skip(1)
+                    .filter_map(|rest| rest.split('(').next());
                 names.extend(declared.map(str::to_owned));
             }
         }
@@ -159,8 +200,14 @@ fn every_row_has_a_reason_and_cites_an_existing_test() {
             wrong.push(format!("{} cells: {}", row.len(), row.join(" | ")));
             continue;
         }
-        if row.iter().any(|cell| cell.is_empty() || cell.starts_with("as above")) {
-            wrong.push(format!("a cell is empty or refers to another row: {}", row[0]));
+        if row
+            .iter()
+            .any(|cell| cell.is_empty() || cell.starts_with("as above"))
+        {
+            wrong.push(format!(
+                "a cell is empty or refers to another row: {}",
+                row[0]
+            ));
         }
         let test = &row[4];
         let quoted: Vec<&str> = test.split('`').skip(1).step_by(2).collect();
@@ -168,18 +215,35 @@ fn every_row_has_a_reason_and_cites_an_existing_test() {
         if quoted.is_empty() && !is_excused {
             wrong.push(format!("no test: {}", row[0]));
         }
-        let tests = quoted.iter().filter(|name| !name.contains(['/', '-']) && !is_excused);
-        wrong.extend(tests.filter(|name| !names.contains(**name)).map(|name| format!("no test {name}")));
+        let tests = quoted
+            .iter()
+            .filter(|name| !name.contains(['/', '-']) && !is_excused);
+        wrong.extend(
+            tests
+                .filter(|name| !names.contains(**name))
+                .map(|name| format!("no test {name}")),
+        );
     }
-    assert!(wrong.is_empty(), "rows of DEVIATIONS.md:\n{}", wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "rows of DEVIATIONS.md:\n{}",
+        wrong.join("\n")
+    );
 }
 
 #[test]
 fn steps_are_read_from_cells() {
     let cell = "`/` for programs (`rest/redirects` 3, 5 to 7; `proxy/pin-ls` 1, and the rest)";
-    let expected =
-        [("rest/redirects", 3), ("rest/redirects", 5), ("rest/redirects", 6), ("rest/redirects", 7)];
-    let mut expected: Vec<StepRef> = expected.iter().map(|(name, no)| ((*name).to_owned(), *no)).collect();
+    let expected = [
+        ("rest/redirects", 3),
+        ("rest/redirects", 5),
+        ("rest/redirects", 6),
+        ("rest/redirects", 7),
+    ];
+    let mut expected: Vec<StepRef> = expected
+        .iter()
+        .map(|(name, no)| ((*name).to_owned(), *no))
+        .collect();
     expected.push(("proxy/pin-ls".into(), 1));
     assert_eq!(step_refs(cell), expected);
 }

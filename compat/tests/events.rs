@@ -1,5 +1,9 @@
 //! Tests of `GET /events` and of serving the web UI, against a fake cluster.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failed test may panic"
+)]
 
 use std::collections::BTreeMap;
 
@@ -22,7 +26,12 @@ async fn read(server: &Served, target: &str, headers: &str, until: &str) -> (Str
     let mut seen = Vec::new();
     let read = async {
         while !String::from_utf8_lossy(&seen).contains(until) {
-            assert_ne!(stream.read_buf(&mut seen).await.unwrap(), 0, "{}", String::from_utf8_lossy(&seen));
+            assert_ne!(
+                stream.read_buf(&mut seen).await.unwrap(),
+                0,
+                "{}",
+                String::from_utf8_lossy(&seen)
+            );
         }
     };
     let is_late = tokio::time::timeout(LIMIT, read).await.is_err();
@@ -33,13 +42,20 @@ async fn read(server: &Served, target: &str, headers: &str, until: &str) -> (Str
 
 async fn send(server: &Served, target: &str, headers: &[(&str, &str)]) -> Answer {
     let mut step = Step::request("GET", target);
-    step.headers.extend(headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+    step.headers.extend(
+        headers
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
+    );
     server.exchange(&step).await
 }
 fn pinned(id: u64, name: &str) -> Event {
     let mut pin = Pin::new(parse_cid(CID).unwrap());
     pin.options.name = name.into();
-    Event { id, ..Event::pinned(&pin) }
+    Event {
+        id,
+        ..Event::pinned(&pin)
+    }
 }
 
 #[tokio::test]
@@ -48,7 +64,11 @@ async fn events_stream_as_json_lines_or_sse_with_names_escaped() {
     let log = server.fake.event_log();
     log.add(vec![pinned(5, "before")]);
     let name = "two\nlines <b>&\r\n\nid: 9";
-    let failed = Event::state(&Pin::new(parse_cid(CID).unwrap()), TrackerStatus::PIN_ERROR, "no");
+    let failed = Event::state(
+        &Pin::new(parse_cid(CID).unwrap()),
+        TrackerStatus::PIN_ERROR,
+        "no",
+    );
     let add = async {
         while log.n_readers() < 2 {
             tokio::task::yield_now().await;
@@ -56,24 +76,46 @@ async fn events_stream_as_json_lines_or_sse_with_names_escaped() {
         log.add(vec![pinned(6, name), Event { id: 7, ..failed }]);
     };
     let lines = read(&server, "/events", "", "\"error\":\"no\"}");
-    let sse = read(&server, "/events?type=pinned", "Accept: text/event-stream\r\n", "\"allocations\":[]}");
+    let sse = read(
+        &server,
+        "/events?type=pinned",
+        "Accept: text/event-stream\r\n",
+        "\"allocations\":[]}",
+    );
     let ((lines, _first), (sse, _second), ()) = tokio::join!(lines, sse, add);
 
-    assert!(lines.contains("Content-Type: application/json\r\n") && !lines.contains("before"), "{lines}");
+    assert!(
+        lines.contains("Content-Type: application/json\r\n") && !lines.contains("before"),
+        "{lines}"
+    );
     let events: Vec<Event> = lines
         .lines()
         .filter(|line| line.starts_with('{'))
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     let kinds: Vec<_> = events.iter().map(|event| (event.id, event.kind)).collect();
-    assert_eq!(kinds, [(5, EventKind::Alive), (6, EventKind::Pinned), (7, EventKind::Error)]);
-    assert_eq!((events[1].name.as_str(), events[2].error.as_str()), (name, "no"));
+    assert_eq!(
+        kinds,
+        [
+            (5, EventKind::Alive),
+            (6, EventKind::Pinned),
+            (7, EventKind::Error)
+        ]
+    );
+    assert_eq!(
+        (events[1].name.as_str(), events[2].error.as_str()),
+        (name, "no")
+    );
 
     assert!(
-        sse.contains("Content-Type: text/event-stream\r\n") && sse.contains("id: 5\nevent: alive\ndata: {"),
+        sse.contains("Content-Type: text/event-stream\r\n")
+            && sse.contains("id: 5\nevent: alive\ndata: {"),
         "{sse}"
     );
-    assert!(sse.contains("id: 6\nevent: pinned\ndata: {\"id\":6,") && !sse.contains("\nid: 9"), "{sse}");
+    assert!(
+        sse.contains("id: 6\nevent: pinned\ndata: {\"id\":6,") && !sse.contains("\nid: 9"),
+        "{sse}"
+    );
     assert!(!sse.contains('<') && !sse.contains("\"id\":7"), "{sse}");
 }
 
@@ -84,21 +126,39 @@ async fn subscriber_resumes_after_an_id_and_detects_discarded_events() {
     log.add(vec![pinned(5, "a"), pinned(6, "b")]);
     log.add(vec![pinned(7, "c")]);
     let (text, _open) = read(&server, "/events?after=5", "", "\"id\":7").await;
-    assert!(text.contains("\"id\":6") && !text.contains("\"name\":\"a\""), "{text}");
+    assert!(
+        text.contains("\"id\":6") && !text.contains("\"name\":\"a\""),
+        "{text}"
+    );
     let (text, _open) = read(&server, "/events", "Last-Event-ID: 6\r\n", "\"id\":7").await;
     assert!(!text.contains("\"name\":\"b\""), "{text}");
     // `EventSource` reconnects to its original URL and adds the header.
-    let (text, _open) = read(&server, "/events?after=5", "Last-Event-ID: 6\r\n", "\"id\":7").await;
+    let (text, _open) = read(
+        &server,
+        "/events?after=5",
+        "Last-Event-ID: 6\r\n",
+        "\"id\":7",
+    )
+    .await;
     assert!(!text.contains("\"name\":\"b\""), "{text}");
 
     log.forget();
     let gone = send(&server, "/events?after=5", &[]).await;
     assert_eq!(gone.status, 410);
-    assert!(gone.body.text().contains("events after 5 are no longer stored"), "{}", gone.body.text());
+    assert!(
+        gone.body
+            .text()
+            .contains("events after 5 are no longer stored"),
+        "{}",
+        gone.body.text()
+    );
     let sse = "Accept: text/event-stream\r\nLast-Event-ID: 5\r\n";
     for target in ["/events", "/events?after=4"] {
         let (text, _open) = read(&server, target, sse, "event: missed").await;
-        assert!(text.starts_with("HTTP/1.1 200") && text.contains("id: 7\n"), "{text}");
+        assert!(
+            text.starts_with("HTTP/1.1 200") && text.contains("id: 7\n"),
+            "{text}"
+        );
     }
 
     // A client that resumes the stream through `ClusterApi::events` is also told that the events it missed are no
@@ -108,12 +168,18 @@ async fn subscriber_resumes_after_an_id_and_detects_discarded_events() {
     assert!(feed.is_gone && feed.after == 7);
     log.add(vec![pinned(8, "d")]);
     assert_eq!(feed.batches.next().await.unwrap().events()[0].name, "d");
-    for (query, named) in
-        [("after=x", "\"x\""), ("type=moon", "\"moon\""), ("cid=abc", "\"abc\""), ("peer=1", "\"1\"")]
-    {
+    for (query, named) in [
+        ("after=x", "\"x\""),
+        ("type=moon", "\"moon\""),
+        ("cid=abc", "\"abc\""),
+        ("peer=1", "\"1\""),
+    ] {
         let refused = send(&server, &format!("/events?{query}"), &[]).await;
         let text = refused.body.text().replace('\\', "");
-        assert!(refused.status == 400 && text.contains(named), "{query}: {text}");
+        assert!(
+            refused.status == 400 && text.contains(named),
+            "{query}: {text}"
+        );
     }
 }
 
@@ -127,11 +193,25 @@ async fn slow_subscriber_does_not_block_others() {
     assert_eq!(events.next().await.unwrap().unwrap().kind, EventKind::Alive);
     // Produce more events than the kernel's socket buffers can hold for the subscriber that does not read.
     for n in 0..200_u64 {
-        log.add((1..=100).map(|i| pinned(n * 100 + i, &"x".repeat(1000))).collect());
+        log.add(
+            (1..=100)
+                .map(|i| pinned(n * 100 + i, &"x".repeat(1000)))
+                .collect(),
+        );
     }
-    let ids =
-        tokio::time::timeout(LIMIT, events.take(20_000).map(|event| event.unwrap().id).collect::<Vec<_>>());
-    assert!(ids.await.expect("all events arrive").into_iter().eq(1..=20_000));
+    let ids = tokio::time::timeout(
+        LIMIT,
+        events
+            .take(20_000)
+            .map(|event| event.unwrap().id)
+            .collect::<Vec<_>>(),
+    );
+    assert!(
+        ids.await
+            .expect("all events arrive")
+            .into_iter()
+            .eq(1..=20_000)
+    );
 }
 
 #[tokio::test]
@@ -140,25 +220,50 @@ async fn only_browsers_are_redirected_to_the_web_ui() {
     let html = [("Accept", "text/html,application/xhtml+xml;q=0.9,*/*;q=0.8")];
     let sent = send(&server, "/", &html).await;
     assert_eq!(
-        (sent.status, sent.headers.iter().any(|(name, value)| name == "Location" && value == "ui/")),
+        (
+            sent.status,
+            sent.headers
+                .iter()
+                .any(|(name, value)| name == "Location" && value == "ui/")
+        ),
         (307, true)
     );
-    assert_eq!((send(&server, "/", &[]).await.status, send(&server, "/id", &html).await.status), (404, 200));
+    assert_eq!(
+        (
+            send(&server, "/", &[]).await.status,
+            send(&server, "/id", &html).await.status
+        ),
+        (404, 200)
+    );
     let page = send(&server, "/ui/", &[]).await;
     assert!(page.status == 200 && page.body.text().starts_with("<!doctype html>"));
-    let policy = page.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("content-security-policy"));
+    let policy = page
+        .headers
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case("content-security-policy"));
     assert!(policy.unwrap().1.contains("default-src 'none'"));
     assert_eq!(send(&server, "/ui/secret.js", &[]).await.status, 404);
 
-    let off = Served::rest(&HttpApi { ui: false, ..HttpApi::rest() }).await;
+    let off = Served::rest(&HttpApi {
+        ui: false,
+        ..HttpApi::rest()
+    })
+    .await;
     assert_eq!(
-        (send(&off, "/", &html).await.status, send(&off, "/ui/style.css", &[]).await.status),
+        (
+            send(&off, "/", &html).await.status,
+            send(&off, "/ui/style.css", &[]).await.status
+        ),
         (404, 404)
     );
 
     // The UI's static files are public so that it can show a login form, but all data requires credentials.
     let users = BTreeMap::from([("me".to_owned(), "secret".to_owned())]);
-    let closed = Served::rest(&HttpApi { basic_auth_credentials: Some(users), ..HttpApi::rest() }).await;
+    let closed = Served::rest(&HttpApi {
+        basic_auth_credentials: Some(users),
+        ..HttpApi::rest()
+    })
+    .await;
     assert_eq!(send(&closed, "/ui/app.js", &[]).await.status, 200);
     for path in ["/events", "/about", "/ui/secret.js", "/"] {
         assert_eq!(send(&closed, path, &[]).await.status, 401, "{path}");

@@ -1,6 +1,10 @@
 //! Tests of the Pinning Service API against a fake cluster, including recordings of ipfs-cluster 1.1.6.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failed test may panic"
+)]
 
 #[path = "pinsvc/specification.rs"]
 mod specification;
@@ -14,7 +18,9 @@ use cluster_compat::go::time::Time;
 use cluster_compat::testing::cluster::PEER;
 use cluster_compat::testing::golden::{self, Answer, Data, Step};
 use cluster_compat::testing::served::Served;
-use cluster_compat::types::{Cid, GlobalPinInfo, Metric, Pin, PinOptions, parse_cid, parse_peer_id};
+use cluster_compat::types::{
+    Cid, GlobalPinInfo, Metric, Pin, PinOptions, parse_cid, parse_peer_id,
+};
 use serde_json::Value;
 
 const CID: &str = "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq";
@@ -27,7 +33,9 @@ fn text(data: &Data) -> &str {
 /// Loads a recorded HTTP session. Returns its Pinning Service API exchanges, each with a flag that says whether the
 /// order of its results may vary, and the pin statuses from its REST API responses.
 fn fixture(name: &str) -> (Vec<(Step, bool)>, Vec<GlobalPinInfo>) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/pinsvc").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../fixtures/pinsvc")
+        .join(name);
     let recording: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let (mut steps, mut infos) = (Vec::new(), Vec::new());
     for value in recording["steps"].as_array().unwrap() {
@@ -48,7 +56,11 @@ fn sort_results(mut response: Answer) -> Answer {
         let mut results = results.clone();
         results.sort_by_key(|result| result["requestid"].to_string());
         let results: Vec<String> = results.iter().map(Value::to_string).collect();
-        response.body = Data::Text(format!("{} {}", body.as_ref().unwrap()["count"], results.join("\n")));
+        response.body = Data::Text(format!(
+            "{} {}",
+            body.as_ref().unwrap()["count"],
+            results.join("\n")
+        ));
         response.chunks.clear();
     }
     response
@@ -67,61 +79,105 @@ async fn replay(server: &Served, name: &str, wanted: impl Fn(&Step) -> bool) {
         if is_unordered {
             (expected, actual) = (sort_results(expected), sort_results(actual));
         }
-        let (expected, actual) = (golden::comparable(&expected, false), golden::comparable(&actual, false));
+        let (expected, actual) = (
+            golden::comparable(&expected, false),
+            golden::comparable(&actual, false),
+        );
         if expected != actual {
             let (method, target) = (&step.method, &step.target);
             let (expected, actual) = (expected.join("\n    "), actual.join("\n    "));
-            differences
-                .push(format!("{method} {target}\n  expected:\n    {expected}\n  actual:\n    {actual}"));
+            differences.push(format!(
+                "{method} {target}\n  expected:\n    {expected}\n  actual:\n    {actual}"
+            ));
         }
     }
     assert!(n_steps > 0, "{name}: no step was selected");
     let n = differences.len();
-    assert!(n == 0, "{name}: {n} of {n_steps} differ\n{}", differences.join("\n"));
+    assert!(
+        n == 0,
+        "{name}: {n} of {n_steps} differ\n{}",
+        differences.join("\n")
+    );
 }
 
 #[tokio::test]
 async fn pin_lifecycle_matches_recording() {
     // Skip the recorded requests that involve the pin created through the REST API, because the fake cluster does not
     // have that pin.
-    let is_in_fake = |step: &Step| !step.target.contains("QmSXeay8qJE8RCK7uHgBLaH37uNBxfV2TTET5c3LHyopv7");
-    replay(&Served::pinsvc(&HttpApi::pinsvc()).await, "add-get-delete.json", |step| {
-        is_in_fake(step) && !text(&step.answer.body).contains("by REST")
-    })
+    let is_in_fake = |step: &Step| {
+        !step
+            .target
+            .contains("QmSXeay8qJE8RCK7uHgBLaH37uNBxfV2TTET5c3LHyopv7")
+    };
+    replay(
+        &Served::pinsvc(&HttpApi::pinsvc()).await,
+        "add-get-delete.json",
+        |step| is_in_fake(step) && !text(&step.answer.body).contains("by REST"),
+    )
     .await;
 }
 
 #[tokio::test]
 async fn body_validation_matches_recording() {
-    replay(&Served::pinsvc(&HttpApi::pinsvc()).await, "bodies-refused.json", |_| true).await;
+    replay(
+        &Served::pinsvc(&HttpApi::pinsvc()).await,
+        "bodies-refused.json",
+        |_| true,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn bad_parameters_routes_and_methods_are_as_recorded() {
-    replay(&Served::pinsvc(&HttpApi::pinsvc()).await, "errors.json", |_| true).await;
+    replay(
+        &Served::pinsvc(&HttpApi::pinsvc()).await,
+        "errors.json",
+        |_| true,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn every_filter_of_a_list_is_as_recorded() {
-    replay(&Served::pinsvc(&HttpApi::pinsvc()).await, "list-filters.json", |_| true).await;
+    replay(
+        &Served::pinsvc(&HttpApi::pinsvc()).await,
+        "list-filters.json",
+        |_| true,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn replaced_pins_are_as_recorded() {
-    replay(&Served::pinsvc(&HttpApi::pinsvc()).await, "replace.json", |_| true).await;
+    replay(
+        &Served::pinsvc(&HttpApi::pinsvc()).await,
+        "replace.json",
+        |_| true,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn lists_by_age_are_as_recorded() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let pins = [
-        ("QmUB9Nr7RpqNYQpyh4W9r3RQNttiPQ6BQ9iQLkw9LztJFz", "early", 11),
-        ("QmapoNeQhJxjMDWstx27etyxMNLU4MtkDk8BMfyHRao8P8", "middle", 12),
+        (
+            "QmUB9Nr7RpqNYQpyh4W9r3RQNttiPQ6BQ9iQLkw9LztJFz",
+            "early",
+            11,
+        ),
+        (
+            "QmapoNeQhJxjMDWstx27etyxMNLU4MtkDk8BMfyHRao8P8",
+            "middle",
+            12,
+        ),
         ("QmSXeay8qJE8RCK7uHgBLaH37uNBxfV2TTET5c3LHyopv7", "late", 13),
     ];
     for (cid, name, second) in pins {
         let created = Time::parse_rfc3339(&format!("2026-11-21T15:08:{second}Z")).unwrap();
-        server.fake.insert_pin(pin(parse_cid(cid).unwrap(), name, created));
+        server
+            .fake
+            .insert_pin(pin(parse_cid(cid).unwrap(), name, created));
     }
     let is_list = |step: &Step| step.target.starts_with("/pins?");
     replay(&server, "before-and-after.json", |step| {
@@ -143,15 +199,21 @@ async fn failed_and_pending_pins_are_as_recorded() {
             origins: info.origins.clone(),
             ..PinOptions::default()
         };
-        server
-            .fake
-            .insert_pin(Pin { timestamp: info.created, ..Pin::with_options(info.cid.unwrap(), options) });
+        server.fake.insert_pin(Pin {
+            timestamp: info.created,
+            ..Pin::with_options(info.cid.unwrap(), options)
+        });
         server.fake.insert_info(info);
         // Replay the recorded requests only up to the first DELETE, because the fake cluster would continue to report
         // the status of the deleted pin.
-        let n_before = steps.iter().take_while(|(step, _)| step.method != "DELETE").count();
-        let targets: BTreeSet<String> =
-            steps[..n_before].iter().map(|(step, _)| step.target.clone()).collect();
+        let n_before = steps
+            .iter()
+            .take_while(|(step, _)| step.method != "DELETE")
+            .count();
+        let targets: BTreeSet<String> = steps[..n_before]
+            .iter()
+            .map(|(step, _)| step.target.clone())
+            .collect();
         replay(&server, name, |step| {
             let body = text(&step.answer.body);
             let is_relevant = body.contains(&id) || step.target.contains("status=queued");
@@ -162,13 +224,22 @@ async fn failed_and_pending_pins_are_as_recorded() {
 }
 
 fn pin(cid: Cid, name: &str, created: Time) -> Pin {
-    let options = PinOptions { name: name.into(), ..PinOptions::default() };
-    Pin { timestamp: created, ..Pin::with_options(cid, options) }
+    let options = PinOptions {
+        name: name.into(),
+        ..PinOptions::default()
+    };
+    Pin {
+        timestamp: created,
+        ..Pin::with_options(cid, options)
+    }
 }
 
 fn request(method: &str, target: &str, body: Option<&str>) -> Step {
     let body = body.map(|body| Data::Text(body.into()));
-    Step { body, ..Step::request(method, target) }
+    Step {
+        body,
+        ..Step::request(method, target)
+    }
 }
 
 /// Sends a request and returns the response's status and body.
@@ -178,7 +249,10 @@ async fn send(server: &Served, method: &str, target: &str, body: Option<&str>) -
 }
 
 fn error_body(reason: &str) -> String {
-    format!("{{\"error\":{{\"reason\":{}}}}}\n", serde_json::to_string(reason).unwrap())
+    format!(
+        "{{\"error\":{{\"reason\":{}}}}}\n",
+        serde_json::to_string(reason).unwrap()
+    )
 }
 
 #[tokio::test]
@@ -186,24 +260,46 @@ async fn body_without_cid_is_rejected() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for target in ["/pins".to_owned(), format!("/pins/{CID}")] {
         for body in ["null", "{}", r#"{"cid":null}"#, r#"{"name":"n"}"#] {
-            let expected = (400, error_body("error decoding request body: cid is missing"));
-            assert_eq!(send(&server, "POST", &target, Some(body)).await, expected, "{target} {body}");
+            let expected = (
+                400,
+                error_body("error decoding request body: cid is missing"),
+            );
+            assert_eq!(
+                send(&server, "POST", &target, Some(body)).await,
+                expected,
+                "{target} {body}"
+            );
         }
     }
     let long = format!("{{\"name\":\"{}\"}}", "n".repeat(1 << 20));
-    let response = server.exchange(&request("POST", "/pins", Some(&long))).await;
+    let response = server
+        .exchange(&request("POST", "/pins", Some(&long)))
+        .await;
     assert_eq!(response.status, 400);
-    assert!(text(&response.body).starts_with("{\"error\":{\"reason\":\"error decoding request body: "));
+    assert!(
+        text(&response.body).starts_with("{\"error\":{\"reason\":\"error decoding request body: ")
+    );
     assert_eq!(server.fake.calls(), Vec::<String>::new());
 }
 
 #[tokio::test]
 async fn invalid_request_id_is_rejected() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
-    let expected = (400, error_body("error decoding requestID: invalid cid: cid too short"));
+    let expected = (
+        400,
+        error_body("error decoding requestID: invalid cid: cid too short"),
+    );
     let body = format!("{{\"cid\":\"{CID}\"}}");
-    for (method, body) in [("POST", Some(body.as_str())), ("GET", None), ("DELETE", None)] {
-        assert_eq!(send(&server, method, "/pins/x", body).await, expected, "{method}");
+    for (method, body) in [
+        ("POST", Some(body.as_str())),
+        ("GET", None),
+        ("DELETE", None),
+    ] {
+        assert_eq!(
+            send(&server, method, "/pins/x", body).await,
+            expected,
+            "{method}"
+        );
     }
     assert_eq!(server.fake.calls(), Vec::<String>::new());
 }
@@ -217,7 +313,9 @@ async fn replacing_a_pin_with_itself_updates_it_in_place() {
         send(&server, "POST", &target, Some(&body)).await,
         (404, error_body("pin is not part of the pinset"))
     );
-    server.fake.insert_pin(pin(parse_cid(CID).unwrap(), "old", Time::from_unix(1, 0)));
+    server
+        .fake
+        .insert_pin(pin(parse_cid(CID).unwrap(), "old", Time::from_unix(1, 0)));
     let (status, response) = send(&server, "POST", &target, Some(&body)).await;
     assert_eq!(status, 202, "{response}");
     let pins = server.fake.pins();
@@ -239,8 +337,14 @@ async fn failures_keep_their_status() {
         for cid in [cid, parse_cid(OTHER).unwrap()] {
             server.fake.insert_pin(pin(cid, "", Time::from_unix(1, 0)));
         }
-        let reason = error.message.replace('<', "\\u003c").replace('>', "\\u003e");
-        let expected = (status, format!("{{\"error\":{{\"reason\":\"{reason}\"}}}}\n"));
+        let reason = error
+            .message
+            .replace('<', "\\u003c")
+            .replace('>', "\\u003e");
+        let expected = (
+            status,
+            format!("{{\"error\":{{\"reason\":\"{reason}\"}}}}\n"),
+        );
         for (call, method, target, body) in [
             ("status_all", "GET", "/pins".to_owned(), None),
             ("status_all", "GET", "/pins?limit=100000".to_owned(), None),
@@ -251,16 +355,29 @@ async fn failures_keep_their_status() {
             ("pin", "POST", format!("/pins/{OTHER}"), Some(body.as_str())),
         ] {
             server.fake.fail(call, error.clone());
-            assert_eq!(send(&server, method, &target, body).await, expected, "{method} {target}");
+            assert_eq!(
+                send(&server, method, &target, body).await,
+                expected,
+                "{method} {target}"
+            );
         }
         let several = format!("/pins?cid={CID},{OTHER}&limit=2");
         let (_, response) = send(&server, "GET", &several, None).await;
-        assert!(response.contains(&format!("{reason}; {reason}")), "{response}");
-        let (code, response) = send(&server, "GET", &format!("/pins?cid={CID}&limit=0"), None).await;
-        assert_eq!((code, response.as_str()), (200, "{\"count\":1,\"results\":[]}\n"));
+        assert!(
+            response.contains(&format!("{reason}; {reason}")),
+            "{response}"
+        );
+        let (code, response) =
+            send(&server, "GET", &format!("/pins?cid={CID}&limit=0"), None).await;
+        assert_eq!(
+            (code, response.as_str()),
+            (200, "{\"count\":1,\"results\":[]}\n")
+        );
     }
     server.fake.insert_pin(pin(cid, "", Time::from_unix(1, 0)));
-    server.fake.fail_late("status_all", api::Error::internal("late"));
+    server
+        .fake
+        .fail_late("status_all", api::Error::internal("late"));
 }
 
 #[tokio::test]
@@ -268,8 +385,14 @@ async fn delegates_are_the_daemons_of_allocated_peers() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let addr = "/ip4/1.2.3.4/tcp/4001/p2p/12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3";
     for (peer, value) in [
-        (PEER, format!("{{\"peer_name\":\"a\",\"ipfs_addresses\":[\"{addr}\",\"?\"]}}")),
-        ("12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM", "not json".into()),
+        (
+            PEER,
+            format!("{{\"peer_name\":\"a\",\"ipfs_addresses\":[\"{addr}\",\"?\"]}}"),
+        ),
+        (
+            "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM",
+            "not json".into(),
+        ),
     ] {
         let peer = Some(parse_peer_id(peer).unwrap());
         server.fake.insert_metric(Metric {
@@ -283,7 +406,10 @@ async fn delegates_are_the_daemons_of_allocated_peers() {
     let body = format!("{{\"cid\":\"{CID}\"}}");
     let (status, response) = send(&server, "POST", "/pins", Some(&body)).await;
     assert_eq!(status, 202);
-    assert!(response.contains(&format!("\"delegates\":[\"{addr}\"]")), "{response}");
+    assert!(
+        response.contains(&format!("\"delegates\":[\"{addr}\"]")),
+        "{response}"
+    );
 }
 
 fn cid_of(n: u32) -> Cid {
@@ -298,7 +424,10 @@ async fn page(server: &Served, query: &str) -> (u64, Vec<(String, String)>) {
     let body: Value = serde_json::from_str(&body).unwrap();
     let of = |result: &Value, key: &str| result[key].as_str().unwrap().to_owned();
     let results = body["results"].as_array().unwrap();
-    let results = results.iter().map(|result| (of(result, "requestid"), of(result, "created"))).collect();
+    let results = results
+        .iter()
+        .map(|result| (of(result, "requestid"), of(result, "created")))
+        .collect();
     (body["count"].as_u64().unwrap(), results)
 }
 
@@ -310,11 +439,9 @@ async fn page_through(server: &Served, query: &str, cut: impl Fn(&str) -> String
         let (count, results) = page(server, &format!("{query}&before={before}")).await;
         seen.extend(results.iter().map(|(id, _)| id.clone()));
         let created: Vec<&String> = results.iter().map(|(_, created)| created).collect();
-        assert!(
-            created.windows(2).all(|pair| {
-                Time::parse_rfc3339(pair[0]).unwrap() >= Time::parse_rfc3339(pair[1]).unwrap()
-            })
-        );
+        assert!(created.windows(2).all(|pair| {
+            Time::parse_rfc3339(pair[0]).unwrap() >= Time::parse_rfc3339(pair[1]).unwrap()
+        }));
         if count == results.len() as u64 {
             return seen;
         }
@@ -326,7 +453,11 @@ async fn page_through(server: &Served, query: &str, cut: impl Fn(&str) -> String
 fn truncate_to(n_digits: usize) -> impl Fn(&str) -> String {
     move |created| {
         let (second, rest) = created.split_once('.').unwrap();
-        let digits: String = rest.chars().take_while(char::is_ascii_digit).take(n_digits).collect();
+        let digits: String = rest
+            .chars()
+            .take_while(char::is_ascii_digit)
+            .take(n_digits)
+            .collect();
         format!("{second}.{digits}Z")
     }
 }
@@ -344,14 +475,29 @@ async fn pagination_lists_each_pin_once_despite_equal_timestamps() {
         server.fake.insert_pin(pin(cid_of(n), "", created));
     }
     let all: BTreeSet<String> = (0..1200).map(|n| cid_of(n).to_string()).collect();
-    for (query, n_digits) in
-        [("limit=7", 9), ("limit=100", 9), ("limit=100", 6), ("limit=10", 3), ("limit=999", 3)]
-    {
-        let n_before = server.fake.calls().iter().filter(|call| *call == "status_all").count();
+    for (query, n_digits) in [
+        ("limit=7", 9),
+        ("limit=100", 9),
+        ("limit=100", 6),
+        ("limit=10", 3),
+        ("limit=999", 3),
+    ] {
+        let n_before = server
+            .fake
+            .calls()
+            .iter()
+            .filter(|call| *call == "status_all")
+            .count();
         let seen = page_through(&server, query, truncate_to(n_digits)).await;
         assert_eq!(seen.len(), 1200, "{query}, {n_digits} digits");
         assert_eq!(seen.into_iter().collect::<BTreeSet<_>>(), all, "{query}");
-        let n_scans = server.fake.calls().iter().filter(|call| *call == "status_all").count() - n_before;
+        let n_scans = server
+            .fake
+            .calls()
+            .iter()
+            .filter(|call| *call == "status_all")
+            .count()
+            - n_before;
         // The server scans all pins for the first page. For later pages it scans again only if that is cheaper than
         // querying the remaining pins one by one.
         assert!(n_scans <= 9, "{query}: {n_scans} full scans");
@@ -363,7 +509,9 @@ async fn cid_lists_are_filtered_and_paginated() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let second = Time::from_unix(1_700_000_000, 0);
     for n in 0..25 {
-        server.fake.insert_pin(pin(cid_of(n), if n < 12 { "one" } else { "other" }, second));
+        server
+            .fake
+            .insert_pin(pin(cid_of(n), if n < 12 { "one" } else { "other" }, second));
     }
     let list = |range: std::ops::Range<u32>| {
         let cids: Vec<String> = range.map(|n| cid_of(n).to_string()).collect();
@@ -372,11 +520,14 @@ async fn cid_lists_are_filtered_and_paginated() {
     // Request eleven CIDs, one more than the default page size, so that the listing needs a second page.
     let seen = page_through(&server, &list(0..11), truncate_to(9)).await;
     assert_eq!(seen.len(), 11);
-    let seen: BTreeSet<String> =
-        page_through(&server, &format!("{}&limit=4&name=one", list(0..25)), truncate_to(3))
-            .await
-            .into_iter()
-            .collect();
+    let seen: BTreeSet<String> = page_through(
+        &server,
+        &format!("{}&limit=4&name=one", list(0..25)),
+        truncate_to(3),
+    )
+    .await
+    .into_iter()
+    .collect();
     assert_eq!(seen, (0..12).map(|n| cid_of(n).to_string()).collect());
     let one = list(3..4);
     for (filter, count) in [
@@ -391,7 +542,11 @@ async fn cid_lists_are_filtered_and_paginated() {
         ("&before=2023-11-14T00:00:00Z", 0),
         ("&before=2023-11-15T00:00:00Z&after=2023-11-14T00:00:00Z", 1),
     ] {
-        assert_eq!(page(&server, &format!("{one}{filter}")).await.0, count, "{filter}");
+        assert_eq!(
+            page(&server, &format!("{one}{filter}")).await.0,
+            count,
+            "{filter}"
+        );
     }
 }
 
@@ -405,10 +560,17 @@ async fn creation_time_is_the_same_in_all_responses() {
         status["created"].as_str().unwrap().to_owned()
     };
     let submitted = created(&send(&server, "POST", "/pins", Some(&body)).await.1);
-    for target in
-        [format!("/pins/{CID}"), "/pins".into(), format!("/pins?cid={CID}"), "/pins?limit=1000000".into()]
-    {
-        assert_eq!(created(&send(&server, "GET", &target, None).await.1), submitted, "{target}");
+    for target in [
+        format!("/pins/{CID}"),
+        "/pins".into(),
+        format!("/pins?cid={CID}"),
+        "/pins?limit=1000000".into(),
+    ] {
+        assert_eq!(
+            created(&send(&server, "GET", &target, None).await.1),
+            submitted,
+            "{target}"
+        );
     }
 }
 
@@ -416,12 +578,17 @@ async fn creation_time_is_the_same_in_all_responses() {
 async fn pagination_works_without_a_cached_listing() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for n in 0..300 {
-        server.fake.insert_pin(pin(cid_of(n), "", Time::from_unix(1_700_000_000, 0)));
+        server
+            .fake
+            .insert_pin(pin(cid_of(n), "", Time::from_unix(1_700_000_000, 0)));
     }
     let (mut seen, mut before) = (Vec::new(), String::new());
     loop {
         // Each request has a different filter that matches all pins, so the server cannot reuse a cached listing.
-        let query = format!("limit=20&match=partial&before={before}&meta={{\"n{}\":\"\"}}", seen.len());
+        let query = format!(
+            "limit=20&match=partial&before={before}&meta={{\"n{}\":\"\"}}",
+            seen.len()
+        );
         let (count, results) = page(&server, &query).await;
         assert_eq!(count, 300 - seen.len() as u64);
         seen.extend(results.iter().map(|(id, _)| id.clone()));
@@ -438,7 +605,11 @@ async fn pagination_works_without_a_cached_listing() {
 async fn later_pages_omit_pins_removed_after_the_first_page() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for n in 0..30 {
-        server.fake.insert_pin(pin(cid_of(n), "", Time::from_unix(1_700_000_000 + i64::from(n), 0)));
+        server.fake.insert_pin(pin(
+            cid_of(n),
+            "",
+            Time::from_unix(1_700_000_000 + i64::from(n), 0),
+        ));
     }
     let (count, results) = page(&server, "limit=2").await;
     assert_eq!((count, results.len()), (30, 2));
@@ -446,7 +617,14 @@ async fn later_pages_omit_pins_removed_after_the_first_page() {
         let target = format!("/pins/{}", cid_of(n));
         assert_eq!(send(&server, "DELETE", &target, None).await.0, 202);
     }
-    let n_scans = || server.fake.calls().iter().filter(|call| *call == "status_all").count();
+    let n_scans = || {
+        server
+            .fake
+            .calls()
+            .iter()
+            .filter(|call| *call == "status_all")
+            .count()
+    };
     let next = |last: &(String, String)| format!("limit=2&before={}", last.1);
     let (count, results) = page(&server, &next(&results[1])).await;
     // The server notices that a pin was removed only when it serves the page that would contain the pin. The total
@@ -456,24 +634,40 @@ async fn later_pages_omit_pins_removed_after_the_first_page() {
     assert_eq!(results[1].0, cid_of(24).to_string());
     let again = next(&results[1]);
     let (count, results) = page(&server, &again).await;
-    assert_eq!((count, results[0].0.clone(), n_scans()), (24, cid_of(23).to_string(), 1));
+    assert_eq!(
+        (count, results[0].0.clone(), n_scans()),
+        (24, cid_of(23).to_string(), 1)
+    );
     // Requesting the same page a second time makes the server scan all pins again.
     let (count, results) = page(&server, &again).await;
-    assert_eq!((count, results[0].0.clone(), n_scans()), (23, cid_of(23).to_string(), 2));
+    assert_eq!(
+        (count, results[0].0.clone(), n_scans()),
+        (23, cid_of(23).to_string(), 2)
+    );
 }
 
 #[tokio::test]
 async fn large_limits_return_all_pins_or_the_newest() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for n in 0..3000 {
-        server.fake.insert_pin(pin(cid_of(n), "n", Time::from_unix(1_700_000_000 + i64::from(n), 0)));
+        server.fake.insert_pin(pin(
+            cid_of(n),
+            "n",
+            Time::from_unix(1_700_000_000 + i64::from(n), 0),
+        ));
     }
     let (count, results) = page(&server, "limit=18446744073709551615").await;
     assert_eq!((count, results.len()), (3000, 3000));
     let (count, results) = page(&server, "limit=1500").await;
     assert_eq!((count, results.len()), (3000, 1500));
     let newest: BTreeSet<String> = (1500..3000).map(|n| cid_of(n).to_string()).collect();
-    assert_eq!(results.into_iter().map(|(id, _)| id).collect::<BTreeSet<_>>(), newest);
+    assert_eq!(
+        results
+            .into_iter()
+            .map(|(id, _)| id)
+            .collect::<BTreeSet<_>>(),
+        newest
+    );
     let (count, results) = page(&server, "limit=5000&name=x").await;
     assert_eq!((count, results.len()), (0, 0));
 }
@@ -485,7 +679,10 @@ async fn only_authenticated_users_get_tokens() {
     let server = Served::pinsvc(&config).await;
     let with = |method: &str, target: &str, credentials: &str| {
         let headers = vec![("Authorization".to_owned(), credentials.to_owned())];
-        Step { headers, ..request(method, target, None) }
+        Step {
+            headers,
+            ..request(method, target, None)
+        }
     };
     assert_eq!(
         send(&server, "GET", "/pins", None).await,
@@ -497,17 +694,26 @@ async fn only_authenticated_users_get_tokens() {
         (401, error_body("unauthorized: invalid token").as_str())
     );
     // The Basic credentials are `user:secret` in base64.
-    let response = server.exchange(&with("POST", "/token", "Basic dXNlcjpzZWNyZXQ=")).await;
+    let response = server
+        .exchange(&with("POST", "/token", "Basic dXNlcjpzZWNyZXQ="))
+        .await;
     let token: Value = serde_json::from_str(text(&response.body)).unwrap();
     let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
     let response = server.exchange(&with("GET", "/pins", &bearer)).await;
-    assert_eq!((response.status, text(&response.body)), (200, "{\"count\":0,\"results\":[]}\n"));
+    assert_eq!(
+        (response.status, text(&response.body)),
+        (200, "{\"count\":0,\"results\":[]}\n")
+    );
 }
 
 #[tokio::test]
 async fn pin_that_its_peers_have_not_processed_is_queued() {
     use cluster_compat::types::TrackerStatus;
-    for status in [TrackerStatus::UNPINNED, TrackerStatus::REMOTE, TrackerStatus::UNEXPECTEDLY_UNPINNED] {
+    for status in [
+        TrackerStatus::UNPINNED,
+        TrackerStatus::REMOTE,
+        TrackerStatus::UNEXPECTEDLY_UNPINNED,
+    ] {
         let server = Served::pinsvc(&HttpApi::pinsvc()).await;
         let mut info = fixture("failed.json").1.remove(0);
         for (peer, row) in info.peer_map.clone().iter() {
@@ -521,6 +727,9 @@ async fn pin_that_its_peers_have_not_processed_is_queued() {
         server.fake.insert_pin(pin);
         server.fake.insert_info(info);
         let (code, response) = send(&server, "GET", &target, None).await;
-        assert!(code == 200 && response.contains("queued"), "{status:?}: {response}");
+        assert!(
+            code == 200 && response.contains("queued"),
+            "{status:?}: {response}"
+        );
     }
 }

@@ -1,5 +1,9 @@
 //! Tests of filtering, sorting and pagination in `GET /allocations` and `GET /pins`, against a fake cluster.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failed test may panic"
+)]
 
 use std::collections::BTreeMap;
 
@@ -9,7 +13,9 @@ use cluster_compat::go::time::Time;
 use cluster_compat::testing::cluster::PEER;
 use cluster_compat::testing::golden::{Answer, Step};
 use cluster_compat::testing::served::Served;
-use cluster_compat::types::{Cid, NameMatch, Pin, PinQuery, PinSort, PinTypes, TrackerStatus, parse_peer_id};
+use cluster_compat::types::{
+    Cid, NameMatch, Pin, PinQuery, PinSort, PinTypes, TrackerStatus, parse_peer_id,
+};
 use futures::StreamExt as _;
 
 const N_PINS: u8 = 25;
@@ -27,7 +33,8 @@ async fn serve() -> Served {
         pin.options.replication_factor_max = 1;
         pin.timestamp = Time::from_unix(1_700_000_000 + i64::from(N_PINS - n), 0);
         if n < 3 {
-            pin.options.metadata = Some(BTreeMap::from([("team".to_owned(), "ops & co".to_owned())]));
+            pin.options.metadata =
+                Some(BTreeMap::from([("team".to_owned(), "ops & co".to_owned())]));
         }
         server.fake.pin(pin).await.unwrap();
     }
@@ -46,8 +53,18 @@ fn names(pins: &[Pin]) -> Vec<&str> {
 async fn invalid_query_value_is_rejected_with_its_parameter_name() {
     let server = serve().await;
     let cursor = {
-        let query = PinQuery { limit: Some(2), ..PinQuery::default() };
-        server.client().await.find_pins(&query).await.unwrap().next.unwrap()
+        let query = PinQuery {
+            limit: Some(2),
+            ..PinQuery::default()
+        };
+        server
+            .client()
+            .await
+            .find_pins(&query)
+            .await
+            .unwrap()
+            .next
+            .unwrap()
     };
     let of_another_query = format!("cursor={cursor}&name=x");
     for (query, expected) in [
@@ -56,18 +73,33 @@ async fn invalid_query_value_is_rejected_with_its_parameter_name() {
             "invalid match \\\"fuzzy\\\": it must be one of exact, iexact, partial, ipartial, prefix, iprefix",
         ),
         ("peer=alpha", "invalid peer \\\"alpha\\\": "),
-        ("everywhere=yes", "invalid everywhere \\\"yes\\\": it must be true or false"),
+        (
+            "everywhere=yes",
+            "invalid everywhere \\\"yes\\\": it must be true or false",
+        ),
         (
             "after=yesterday",
             "invalid after \\\"yesterday\\\": it must have the form 2026-01-31 or 2026-01-31T10:00:00Z",
         ),
-        ("before=2025-13-01T00:00:00Z", "invalid before \\\"2025-13-01T00:00:00Z\\\": "),
-        ("sort=size", "invalid sort \\\"size\\\": it must be one of cid, name, created, expires"),
+        (
+            "before=2025-13-01T00:00:00Z",
+            "invalid before \\\"2025-13-01T00:00:00Z\\\": ",
+        ),
+        (
+            "sort=size",
+            "invalid sort \\\"size\\\": it must be one of cid, name, created, expires",
+        ),
         ("sort=--name", "invalid sort \\\"--name\\\""),
-        ("limit=0", "invalid limit \\\"0\\\": it must be a number from 1 to 10000"),
+        (
+            "limit=0",
+            "invalid limit \\\"0\\\": it must be a number from 1 to 10000",
+        ),
         ("limit=10001", "invalid limit \\\"10001\\\""),
         ("limit=ten", "invalid limit \\\"ten\\\""),
-        ("cursor=%2F%2F", "invalid cursor \\\"//\\\": it does not belong to this query"),
+        (
+            "cursor=%2F%2F",
+            "invalid cursor \\\"//\\\": it does not belong to this query",
+        ),
         (&of_another_query, "it does not belong to this query"),
         ("name=%FF", "the parameters of the query are not UTF-8"),
         ("meta-team=%FF", "the parameters of the query are not UTF-8"),
@@ -89,7 +121,12 @@ async fn pages_are_contiguous_and_filters_select_matching_pins() {
     let server = serve().await;
     let client = server.client().await;
     let types = PinTypes::parse("pin,meta-pin").unwrap();
-    let mut query = PinQuery { types, limit: Some(7), sort: Some(PinSort::Created), ..PinQuery::default() };
+    let mut query = PinQuery {
+        types,
+        limit: Some(7),
+        sort: Some(PinSort::Created),
+        ..PinQuery::default()
+    };
     let mut found = Vec::new();
     loop {
         let page = client.find_pins(&query).await.unwrap();
@@ -101,46 +138,196 @@ async fn pages_are_contiguous_and_filters_select_matching_pins() {
         }
     }
     let expected: Vec<Cid> = (0..N_PINS).rev().map(cid).collect();
-    assert_eq!(found.iter().map(|pin| pin.cid).collect::<Vec<_>>(), expected);
+    assert_eq!(
+        found.iter().map(|pin| pin.cid).collect::<Vec<_>>(),
+        expected
+    );
 
-    let first = PinQuery { limit: Some(1), sort: Some(PinSort::Name), ..PinQuery::default() };
-    let descending = PinQuery { is_descending: true, ..first.clone() };
-    assert_eq!(names(&client.find_pins(&first).await.unwrap().items), ["films 1"]);
-    assert_eq!(names(&client.find_pins(&descending).await.unwrap().items), ["Photos 8"]);
+    let first = PinQuery {
+        limit: Some(1),
+        sort: Some(PinSort::Name),
+        ..PinQuery::default()
+    };
+    let descending = PinQuery {
+        is_descending: true,
+        ..first.clone()
+    };
+    assert_eq!(
+        names(&client.find_pins(&first).await.unwrap().items),
+        ["films 1"]
+    );
+    assert_eq!(
+        names(&client.find_pins(&descending).await.unwrap().items),
+        ["Photos 8"]
+    );
 
     let ops = BTreeMap::from([("team".to_owned(), "ops & co".to_owned())]);
-    let unknown_peer = parse_peer_id("12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3").unwrap();
+    let unknown_peer =
+        parse_peer_id("12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3").unwrap();
     let at = |n: u8| Time::from_unix(1_700_000_000 + i64::from(N_PINS - n), 0);
     for (query, n_expected) in [
-        (PinQuery { name: "Photos 4".into(), ..PinQuery::default() }, 1),
-        (PinQuery { name: "photos 4".into(), ..PinQuery::default() }, 0),
-        (PinQuery { name: "photos 4".into(), matching: NameMatch::Iexact, ..PinQuery::default() }, 1),
-        (PinQuery { name: "PHOT".into(), matching: NameMatch::Iprefix, ..PinQuery::default() }, 13),
-        (PinQuery { name: "hotos".into(), matching: NameMatch::Prefix, ..PinQuery::default() }, 0),
-        (PinQuery { name: "hotos".into(), matching: NameMatch::Partial, ..PinQuery::default() }, 13),
-        (PinQuery { name: "FILM".into(), matching: NameMatch::Ipartial, ..PinQuery::default() }, 12),
-        (PinQuery { metadata: ops, ..PinQuery::default() }, 3),
-        (PinQuery { text: "OPS &".into(), ..PinQuery::default() }, 3),
-        (PinQuery { text: "team".into(), sort: Some(PinSort::Name), ..PinQuery::default() }, 3),
-        (PinQuery { text: "ilms 1".into(), ..PinQuery::default() }, 6),
-        (PinQuery { text: cid(7).to_string()[..20].into(), ..PinQuery::default() }, 1),
-        (PinQuery { metadata: [("team".to_owned(), String::new())].into(), ..PinQuery::default() }, 0),
-        (PinQuery { is_everywhere: true, ..PinQuery::default() }, 0),
-        (PinQuery { peer: parse_peer_id(PEER).ok(), ..PinQuery::default() }, 25),
-        (PinQuery { peer: Some(unknown_peer), ..PinQuery::default() }, 0),
-        (PinQuery { after: at(9), before: at(4), ..PinQuery::default() }, 5),
-        (PinQuery { sort: Some(PinSort::Expires), ..PinQuery::default() }, 0),
+        (
+            PinQuery {
+                name: "Photos 4".into(),
+                ..PinQuery::default()
+            },
+            1,
+        ),
+        (
+            PinQuery {
+                name: "photos 4".into(),
+                ..PinQuery::default()
+            },
+            0,
+        ),
+        (
+            PinQuery {
+                name: "photos 4".into(),
+                matching: NameMatch::Iexact,
+                ..PinQuery::default()
+            },
+            1,
+        ),
+        (
+            PinQuery {
+                name: "PHOT".into(),
+                matching: NameMatch::Iprefix,
+                ..PinQuery::default()
+            },
+            13,
+        ),
+        (
+            PinQuery {
+                name: "hotos".into(),
+                matching: NameMatch::Prefix,
+                ..PinQuery::default()
+            },
+            0,
+        ),
+        (
+            PinQuery {
+                name: "hotos".into(),
+                matching: NameMatch::Partial,
+                ..PinQuery::default()
+            },
+            13,
+        ),
+        (
+            PinQuery {
+                name: "FILM".into(),
+                matching: NameMatch::Ipartial,
+                ..PinQuery::default()
+            },
+            12,
+        ),
+        (
+            PinQuery {
+                metadata: ops,
+                ..PinQuery::default()
+            },
+            3,
+        ),
+        (
+            PinQuery {
+                text: "OPS &".into(),
+                ..PinQuery::default()
+            },
+            3,
+        ),
+        (
+            PinQuery {
+                text: "team".into(),
+                sort: Some(PinSort::Name),
+                ..PinQuery::default()
+            },
+            3,
+        ),
+        (
+            PinQuery {
+                text: "ilms 1".into(),
+                ..PinQuery::default()
+            },
+            6,
+        ),
+        (
+            PinQuery {
+                text: cid(7).to_string()[..20].into(),
+                ..PinQuery::default()
+            },
+            1,
+        ),
+        (
+            PinQuery {
+                metadata: [("team".to_owned(), String::new())].into(),
+                ..PinQuery::default()
+            },
+            0,
+        ),
+        (
+            PinQuery {
+                is_everywhere: true,
+                ..PinQuery::default()
+            },
+            0,
+        ),
+        (
+            PinQuery {
+                peer: parse_peer_id(PEER).ok(),
+                ..PinQuery::default()
+            },
+            25,
+        ),
+        (
+            PinQuery {
+                peer: Some(unknown_peer),
+                ..PinQuery::default()
+            },
+            0,
+        ),
+        (
+            PinQuery {
+                after: at(9),
+                before: at(4),
+                ..PinQuery::default()
+            },
+            5,
+        ),
+        (
+            PinQuery {
+                sort: Some(PinSort::Expires),
+                ..PinQuery::default()
+            },
+            0,
+        ),
     ] {
         let listed: Vec<_> = client.every_pin(&query).map(Result::unwrap).collect().await;
         assert_eq!(listed.len(), n_expected, "{query:?}");
-        let listed: Vec<_> = client.every_status(&query, "", true).map(Result::unwrap).collect().await;
+        let listed: Vec<_> = client
+            .every_status(&query, "", true)
+            .map(Result::unwrap)
+            .collect()
+            .await;
         assert_eq!(listed.len(), n_expected, "statuses of {query:?}");
     }
-    let first = PinQuery { limit: Some(20), ..PinQuery::default() };
+    let first = PinQuery {
+        limit: Some(20),
+        ..PinQuery::default()
+    };
     let page = client.find_statuses(&first, "pinned", false).await.unwrap();
     assert!(page.next.is_some() && page.items.len() == 20);
-    assert!(page.items.iter().all(|info| info.matches(TrackerStatus::PINNED)));
-    assert!(client.find_statuses(&first, "pin_error", false).await.unwrap().items.is_empty());
+    assert!(
+        page.items
+            .iter()
+            .all(|info| info.matches(TrackerStatus::PINNED))
+    );
+    assert!(
+        client
+            .find_statuses(&first, "pin_error", false)
+            .await
+            .unwrap()
+            .items
+            .is_empty()
+    );
 }
 
 #[tokio::test]
@@ -154,7 +341,11 @@ async fn requests_without_search_parameters_use_the_plain_listing() {
     ] {
         let response = get(&server, target).await;
         assert_eq!(response.status, 200, "{target}");
-        assert_eq!(server.fake.calls().last().map(String::as_str), Some(call), "{target}");
+        assert_eq!(
+            server.fake.calls().last().map(String::as_str),
+            Some(call),
+            "{target}"
+        );
     }
 }
 
@@ -162,7 +353,10 @@ async fn requests_without_search_parameters_use_the_plain_listing() {
 async fn paging_by_rare_status_queries_only_matching_pins() {
     let server = serve().await;
     for n in 0..1200_u16 {
-        let mut pin = Pin::new(Cid::new_v1(0x55, multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap()));
+        let mut pin = Pin::new(Cid::new_v1(
+            0x55,
+            multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap(),
+        ));
         pin.options.name = "healthy".into();
         server.fake.insert_pin(pin);
     }
@@ -173,13 +367,35 @@ async fn paging_by_rare_status_queries_only_matching_pins() {
         info.peer_map.insert(PEER.into(), row);
         server.fake.insert_info(info);
     }
-    let n_asked = || server.fake.calls().iter().filter(|call| *call == "status").count();
+    let n_asked = || {
+        server
+            .fake
+            .calls()
+            .iter()
+            .filter(|call| *call == "status")
+            .count()
+    };
     let (client, n_before) = (server.client().await, n_asked());
-    let query = PinQuery { sort: Some(PinSort::Name), limit: Some(2), ..PinQuery::default() };
+    let query = PinQuery {
+        sort: Some(PinSort::Name),
+        limit: Some(2),
+        ..PinQuery::default()
+    };
     let first = client.find_statuses(&query, "error", false).await.unwrap();
-    let query = PinQuery { cursor: first.next.unwrap(), ..query };
+    let query = PinQuery {
+        cursor: first.next.unwrap(),
+        ..query
+    };
     let second = client.find_statuses(&query, "error", false).await.unwrap();
-    let found: Vec<&str> = first.items.iter().chain(&second.items).map(|info| info.name.as_str()).collect();
-    assert_eq!((found, second.next), (vec!["films 3", "films 7", "Photos 4"], None));
+    let found: Vec<&str> = first
+        .items
+        .iter()
+        .chain(&second.items)
+        .map(|info| info.name.as_str())
+        .collect();
+    assert_eq!(
+        (found, second.next),
+        (vec!["films 3", "films 7", "Photos 4"], None)
+    );
     assert_eq!(n_asked() - n_before, 3);
 }

@@ -6,8 +6,9 @@ use cluster_compat::go::json;
 use cluster_compat::go::query::Query;
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{
-    AddParams, AddedOutput, Alert, ConnectGraph, GlobalPinInfo, GlobalRepoGc, Id, Metric, Pin, PinOptions,
-    PinTypes, TrackerStatus, multiaddr_text, parse_cid_bytes, parse_multiaddr, parse_peer_id,
+    AddParams, AddedOutput, Alert, ConnectGraph, GlobalPinInfo, GlobalRepoGc, Id, Metric, Pin,
+    PinOptions, PinTypes, TrackerStatus, multiaddr_text, parse_cid_bytes, parse_multiaddr,
+    parse_peer_id,
 };
 
 /// Sample strings that the fuzz tests mutate and pass to the parsers.
@@ -35,7 +36,10 @@ struct Random(u64);
 
 impl Random {
     fn below(&mut self, n: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         ((self.0 >> 33) as usize) % n
     }
 
@@ -66,28 +70,46 @@ fn text_parsers_never_panic() {
         let text = String::from_utf8_lossy(&bytes);
         if let Ok(cid) = parse_cid_bytes(&bytes) {
             n_cids += 1;
-            assert_eq!(parse_cid_bytes(cid.to_string().as_bytes()), Ok(cid), "{text}");
+            assert_eq!(
+                parse_cid_bytes(cid.to_string().as_bytes()),
+                Ok(cid),
+                "{text}"
+            );
         }
         if let Ok(peer) = parse_peer_id(&text) {
             assert_eq!(parse_peer_id(&peer.to_string()), Ok(peer), "{text}");
         }
         if let Ok(addr) = parse_multiaddr(&text) {
             let printed = multiaddr_text(&addr);
-            assert_eq!(parse_multiaddr(&printed).map(|again| multiaddr_text(&again)), Ok(printed), "{text}");
+            assert_eq!(
+                parse_multiaddr(&printed).map(|again| multiaddr_text(&again)),
+                Ok(printed),
+                "{text}"
+            );
         }
         if let Ok(time) = Time::parse_rfc3339(&text) {
             assert_eq!(Time::parse_rfc3339(&time.to_string()), Ok(time), "{text}");
         }
         let _ = Duration::parse(&text);
         let query = Query::parse(&text);
-        assert_eq!(Query::parse(&query.encode()).encode(), query.encode(), "{text}");
+        assert_eq!(
+            Query::parse(&query.encode()).encode(),
+            query.encode(),
+            "{text}"
+        );
         if let Ok(options) = PinOptions::from_query(&query) {
-            assert!(PinOptions::from_query(&options.to_query()).is_ok(), "{text}");
+            assert!(
+                PinOptions::from_query(&options.to_query()).is_ok(),
+                "{text}"
+            );
         }
         if let Ok(params) = AddParams::from_query(&query) {
             assert!(AddParams::from_query(&params.to_query()).is_ok(), "{text}");
         }
-        let _ = (TrackerStatus::parse_filter(&text).to_string(), PinTypes::parse(&text));
+        let _ = (
+            TrackerStatus::parse_filter(&text).to_string(),
+            PinTypes::parse(&text),
+        );
     }
     assert!(n_cids > 500, "{n_cids}");
 }
@@ -96,11 +118,19 @@ fn text_parsers_never_panic() {
 fn json_decoders_never_panic() {
     let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/../fixtures/rest/");
     let mut seeds = Vec::new();
-    for name in ["info-single-peer.json", "status-cids.json", "pin-options.json"] {
-        let recording =
-            cluster_compat::testing::golden::Recording::load(&std::path::Path::new(fixtures).join(name))
-                .unwrap();
-        let lines = recording.steps.iter().filter_map(|step| step.answer.body.text().lines().next());
+    for name in [
+        "info-single-peer.json",
+        "status-cids.json",
+        "pin-options.json",
+    ] {
+        let recording = cluster_compat::testing::golden::Recording::load(
+            &std::path::Path::new(fixtures).join(name),
+        )
+        .unwrap();
+        let lines = recording
+            .steps
+            .iter()
+            .filter_map(|step| step.answer.body.text().lines().next());
         seeds.extend(lines.map(str::to_string));
     }
     let mut random = Random(2);

@@ -3,7 +3,10 @@
 //! `fuzz/fuzz_targets/decoder.rs` runs the targets under libFuzzer, and `tests/hostile.rs` runs them with seeded
 //! mutations in `cargo test`. A target panics if an invariant fails: a decoded value must survive an encode and decode
 //! round trip, and stored state must load again after any input.
-#![allow(clippy::expect_used, reason = "a fuzz target reports a bug by panicking")]
+#![allow(
+    clippy::expect_used,
+    reason = "a fuzz target reports a bug by panicking"
+)]
 
 #[path = "../../src/node/content/denylist/format.rs"]
 mod denylist;
@@ -24,7 +27,9 @@ use serde_json::Value;
 use store::{Mem, Table, kv, wal};
 use wire::bitswap_pb::{Builder, Message, Part};
 use wire::msgpack::{Reader, Scanner};
-use wire::{add, call, crdt_pb, daemon, directives, edit, gc, id, key, metric, moves, pin, pin_pb, status};
+use wire::{
+    add, call, crdt_pb, daemon, directives, edit, gc, id, key, metric, moves, pin, pin_pb, status,
+};
 
 /// A fuzz target: one decoder and its checks.
 pub struct Target {
@@ -41,28 +46,128 @@ pub struct Target {
 
 /// All fuzz targets.
 pub const TARGETS: &[Target] = &[
-    Target { name: "crdt-node", run: crdt_node, seeds: nodes, max_growth: 80 },
-    Target { name: "crdt-heads", run: crdt_heads, seeds: heads, max_growth: 80 },
-    Target { name: "crdt-core", run: crdt_core, seeds: nodes, max_growth: usize::MAX },
-    Target { name: "crdt-set", run: crdt_set, seeds: sets, max_growth: 160 },
-    Target { name: "keys", run: all_keys, seeds: key_seeds, max_growth: 20 },
-    Target { name: "bitswap", run: bitswap_message, seeds: bitswap_messages, max_growth: 20 },
-    Target { name: "pin-protobuf", run: pin_protobuf, seeds: pins_as_protobuf, max_growth: 120 },
-    Target { name: "pin-msgpack", run: pin_msgpack, seeds: pins_as_msgpack, max_growth: 120 },
-    Target { name: "metric", run: metric_msgpack, seeds: metrics, max_growth: 20 },
-    Target { name: "msgpack", run: any_msgpack, seeds: calls, max_growth: 4 },
-    Target { name: "calls", run: all_calls, seeds: calls, max_growth: 300 },
-    Target { name: "multipart", run: uploads::form, seeds: uploads::forms, max_growth: usize::MAX },
-    Target { name: "car", run: uploads::car, seeds: uploads::cars, max_growth: usize::MAX },
-    Target { name: "unixfs", run: uploads::block, seeds: uploads::blocks, max_growth: usize::MAX },
-    Target { name: "peerstore", run: peerstore, seeds: peerstores, max_growth: 80 },
-    Target { name: "media-type", run: media_type, seeds: file_starts, max_growth: 80 },
+    Target {
+        name: "crdt-node",
+        run: crdt_node,
+        seeds: nodes,
+        max_growth: 80,
+    },
+    Target {
+        name: "crdt-heads",
+        run: crdt_heads,
+        seeds: heads,
+        max_growth: 80,
+    },
+    Target {
+        name: "crdt-core",
+        run: crdt_core,
+        seeds: nodes,
+        max_growth: usize::MAX,
+    },
+    Target {
+        name: "crdt-set",
+        run: crdt_set,
+        seeds: sets,
+        max_growth: 160,
+    },
+    Target {
+        name: "keys",
+        run: all_keys,
+        seeds: key_seeds,
+        max_growth: 20,
+    },
+    Target {
+        name: "bitswap",
+        run: bitswap_message,
+        seeds: bitswap_messages,
+        max_growth: 20,
+    },
+    Target {
+        name: "pin-protobuf",
+        run: pin_protobuf,
+        seeds: pins_as_protobuf,
+        max_growth: 120,
+    },
+    Target {
+        name: "pin-msgpack",
+        run: pin_msgpack,
+        seeds: pins_as_msgpack,
+        max_growth: 120,
+    },
+    Target {
+        name: "metric",
+        run: metric_msgpack,
+        seeds: metrics,
+        max_growth: 20,
+    },
+    Target {
+        name: "msgpack",
+        run: any_msgpack,
+        seeds: calls,
+        max_growth: 4,
+    },
+    Target {
+        name: "calls",
+        run: all_calls,
+        seeds: calls,
+        max_growth: 300,
+    },
+    Target {
+        name: "multipart",
+        run: uploads::form,
+        seeds: uploads::forms,
+        max_growth: usize::MAX,
+    },
+    Target {
+        name: "car",
+        run: uploads::car,
+        seeds: uploads::cars,
+        max_growth: usize::MAX,
+    },
+    Target {
+        name: "unixfs",
+        run: uploads::block,
+        seeds: uploads::blocks,
+        max_growth: usize::MAX,
+    },
+    Target {
+        name: "peerstore",
+        run: peerstore,
+        seeds: peerstores,
+        max_growth: 80,
+    },
+    Target {
+        name: "media-type",
+        run: media_type,
+        seeds: file_starts,
+        max_growth: 80,
+    },
     // YAML aliases in the header expand up to the YAML parser's own limit.
-    Target { name: "denylist", run: denylist_rules, seeds: denylists, max_growth: usize::MAX },
-    Target { name: "cid-scan", run: cid_scan, seeds: cid_lists, max_growth: usize::MAX },
-    Target { name: "wal", run: wal_record, seeds: wal_changes, max_growth: 40 },
+    Target {
+        name: "denylist",
+        run: denylist_rules,
+        seeds: denylists,
+        max_growth: usize::MAX,
+    },
+    Target {
+        name: "cid-scan",
+        run: cid_scan,
+        seeds: cid_lists,
+        max_growth: usize::MAX,
+    },
+    Target {
+        name: "wal",
+        run: wal_record,
+        seeds: wal_changes,
+        max_growth: 40,
+    },
     // Prefix compression lets a block grow to the reader's fixed limit, whatever its size.
-    Target { name: "go-store", run: go_block, seeds: go_blocks, max_growth: usize::MAX },
+    Target {
+        name: "go-store",
+        run: go_block,
+        seeds: go_blocks,
+        max_growth: usize::MAX,
+    },
 ];
 
 const LISTED_CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
@@ -72,12 +177,24 @@ fn cid_scan(data: &[u8]) {
     let text = format!("{} {LISTED_CID}", String::from_utf8_lossy(data));
     assert!(scan::tokens(&text).all(|token| text[token.before.len()..].starts_with(token.text)));
     assert!(scan::ipns_names(&text).all(|name| !name.is_empty() && text.contains(name)));
-    assert_eq!(scan::cids(&text).last().map(|cid| cid.to_string()).as_deref(), Some(LISTED_CID));
+    assert_eq!(
+        scan::cids(&text)
+            .last()
+            .map(|cid| cid.to_string())
+            .as_deref(),
+        Some(LISTED_CID)
+    );
 }
 
 fn cid_lists() -> Vec<Vec<u8>> {
-    let lists = ["@ name\n#@", r#"{"a": "x\u002f@", "b": "uAVUAAA"}"#, "ipfs%3A%2F%2F@/p2p/@"];
-    lists.map(|list| list.replace('@', LISTED_CID).into_bytes()).into()
+    let lists = [
+        "@ name\n#@",
+        r#"{"a": "x\u002f@", "b": "uAVUAAA"}"#,
+        "ipfs%3A%2F%2F@/p2p/@",
+    ];
+    lists
+        .map(|list| list.replace('@', LISTED_CID).into_bytes())
+        .into()
 }
 
 fn go_block(data: &[u8]) {
@@ -86,8 +203,13 @@ fn go_block(data: &[u8]) {
 
 fn go_blocks() -> Vec<Vec<u8>> {
     let lines = include_str!("../../fixtures/go/blocks.txt").lines();
-    let blocks: Vec<Vec<u8>> = lines.map(|line| hex::decode(line).expect("a block is hexadecimal")).collect();
-    assert!(blocks.iter().all(|block| gostore::fuzzing::decode(block)), "a recorded block is refused");
+    let blocks: Vec<Vec<u8>> = lines
+        .map(|line| hex::decode(line).expect("a block is hexadecimal"))
+        .collect();
+    assert!(
+        blocks.iter().all(|block| gostore::fuzzing::decode(block)),
+        "a recorded block is refused"
+    );
     blocks
 }
 
@@ -105,7 +227,10 @@ fn crdt_node(data: &[u8]) {
 
 fn media_type(data: &[u8]) {
     let kind = sniff::media_type(&data[..data.len().min(sniff::SAMPLE_BYTES)]);
-    assert!(http::HeaderValue::try_from(&kind).is_ok() && !kind.contains(','), "{kind}");
+    assert!(
+        http::HeaderValue::try_from(&kind).is_ok() && !kind.contains(','),
+        "{kind}"
+    );
 }
 
 fn file_starts() -> Vec<Vec<u8>> {
@@ -134,9 +259,13 @@ fn denylist_rules(data: &[u8]) {
     };
     let lines: Vec<&[u8]> = data.split(|byte| *byte == b'\n').collect();
     match (parse(data), parse(&lines.join(&b"\r\n"[..]))) {
-        (Err((line, _)), _) => assert!((1..=lines.len()).contains(&line), "there is no line {line}"),
+        (Err((line, _)), _) => {
+            assert!((1..=lines.len()).contains(&line), "there is no line {line}")
+        }
         // A single inserted byte would shift the characters of a list in UTF-16.
-        (Ok(rules), Ok(with_crlf)) if !data.iter().take(2).any(|byte| matches!(*byte, 0 | 0xff)) => {
+        (Ok(rules), Ok(with_crlf))
+            if !data.iter().take(2).any(|byte| matches!(*byte, 0 | 0xff)) =>
+        {
             assert_eq!(rules, with_crlf);
         }
         (Ok(_), _) => {}
@@ -155,7 +284,10 @@ fn denylists() -> Vec<Vec<u8>> {
 
 fn crdt_heads(data: &[u8]) {
     if let Ok(heads) = crdt_pb::decode_heads(data) {
-        assert_eq!(crdt_pb::decode_heads(&crdt_pb::encode_heads(&heads)), Ok(heads));
+        assert_eq!(
+            crdt_pb::decode_heads(&crdt_pb::encode_heads(&heads)),
+            Ok(heads)
+        );
     }
 }
 
@@ -172,29 +304,55 @@ fn crdt_set(data: &[u8]) {
 fn sets() -> Vec<Vec<u8>> {
     let cid = crdt_pb::node_cid(b"node");
     let node = cid.hash().to_bytes();
-    let add =
-        set_pb::Add { node: node.clone(), priority: 7, value: vec![1; 80], stands_for: Some("/ID".into()) };
+    let add = set_pb::Add {
+        node: node.clone(),
+        priority: 7,
+        value: vec![1; 80],
+        stands_for: Some("/ID".into()),
+    };
     let rows = vec![(b"key".to_vec(), b"row".to_vec())];
-    let extent =
-        set_pb::SnapshotHeader { heads: vec![(cid, 3)], unfinished: rows.clone(), roots: rows, n_keys: 5 };
+    let extent = set_pb::SnapshotHeader {
+        heads: vec![(cid, 3)],
+        unfinished: rows.clone(),
+        roots: rows,
+        n_keys: 5,
+    };
     let frames = [
         set_pb::Frame::Extent(extent),
         set_pb::Frame::Nodes(vec![node.clone(), node]),
-        set_pb::Frame::Digests(vec![set_pb::Digest { range: "/CIQAAA".into(), digest: [7; 16] }]),
-        set_pb::Frame::Rows(vec![set_pb::Entry { key: key::of_cid(&cid), adds: vec![add] }]),
+        set_pb::Frame::Digests(vec![set_pb::Digest {
+            range: "/CIQAAA".into(),
+            digest: [7; 16],
+        }]),
+        set_pb::Frame::Rows(vec![set_pb::Entry {
+            key: key::of_cid(&cid),
+            adds: vec![add],
+        }]),
     ];
-    let request = set_pb::Request::Rows { ranges: vec!["/CIQAAA".into()], after: key::of_cid(&cid) };
-    frames.iter().map(set_pb::Frame::encode).chain([request.encode()]).collect()
+    let request = set_pb::Request::Rows {
+        ranges: vec!["/CIQAAA".into()],
+        after: key::of_cid(&cid),
+    };
+    frames
+        .iter()
+        .map(set_pb::Frame::encode)
+        .chain([request.encode()])
+        .collect()
 }
 
 /// Checks that decoding and re-encoding a Bitswap message preserves its wantlist entries, blocks and block presences,
 /// each in their order.
 fn bitswap_message(data: &[u8]) {
-    let Ok(message) = Message::decode(data) else { return };
+    let Ok(message) = Message::decode(data) else {
+        return;
+    };
     let built = Builder::from(&message).build();
     let prefix = built.iter().take_while(|byte| **byte >= 0x80).count() + 1;
     let again = Message::decode(&built[prefix..]).expect("a message we have built can be read");
-    assert_eq!((again.is_full, again.pending_bytes), (message.is_full, message.pending_bytes));
+    assert_eq!(
+        (again.is_full, again.pending_bytes),
+        (message.is_full, message.pending_bytes)
+    );
     let kinds: [fn(&Part<'_>) -> bool; 4] = [
         |part| matches!(part, Part::Entry(_)),
         |part| matches!(part, Part::OldBlock(_)),
@@ -202,7 +360,12 @@ fn bitswap_message(data: &[u8]) {
         |part| matches!(part, Part::Presence { .. }),
     ];
     for is_kind in kinds {
-        assert!(message.parts().filter(is_kind).eq(again.parts().filter(is_kind)));
+        assert!(
+            message
+                .parts()
+                .filter(is_kind)
+                .eq(again.parts().filter(is_kind))
+        );
     }
 }
 
@@ -213,7 +376,10 @@ fn pin_protobuf(data: &[u8]) {
         assert_eq!(pin_pb::encode(&read), written);
         let (mut rewritten, claims) = (pin.clone(), pin.claims());
         rewritten.set_claims(claims.clone());
-        assert!(rewritten.claims().len() >= claims.len(), "no claim is lost when a pin is written again");
+        assert!(
+            rewritten.claims().len() >= claims.len(),
+            "no claim is lost when a pin is written again"
+        );
         let _ = pin_pb::claim_versions(data);
         serde_json::to_string(&pin).expect("a pin can be listed");
     }
@@ -240,7 +406,10 @@ fn any_msgpack(data: &[u8]) {
     let at_once = Scanner::new().scan(data);
     let mut scanner = Scanner::new();
     let mut piecewise = Ok(None);
-    for end in (0..=data.len()).step_by(1 + data.len() / 512).chain([data.len()]) {
+    for end in (0..=data.len())
+        .step_by(1 + data.len() / 512)
+        .chain([data.len()])
+    {
         piecewise = scanner.scan(&data[..end]);
         if !matches!(piecewise, Ok(None)) {
             break;
@@ -262,13 +431,36 @@ fn all_calls(data: &[u8]) {
     if let Ok(read) = call::Response::decode(data) {
         assert_eq!(call::Response::decode(&read.encode()), Ok(read));
     }
-    let _ = (id::decode(data), id::decode_version(data), gc::decode(data, from), gc::decode_stat(data));
+    let _ = (
+        id::decode(data),
+        id::decode_version(data),
+        gc::decode(data, from),
+        gc::decode_stat(data),
+    );
     let _ = (status::decode(data, from), status::decode_filter(data));
-    let _ = (daemon::decode_head(data), daemon::decode_fetch(data), daemon::decode_progress(data));
-    let _ = (directives::decode_exchange(data), edit::decode_request(data), edit::decode_response(data));
-    let _ = (edit::decode_upper(data), wire::health::decode(data), wire::replicas::decode(data, 1));
-    let _ = (wire::replicas::decode_request(data), wire::replicas::decode_position(data));
-    let _ = (moves::decode_request(data), moves::decode_progress(data, from));
+    let _ = (
+        daemon::decode_head(data),
+        daemon::decode_fetch(data),
+        daemon::decode_progress(data),
+    );
+    let _ = (
+        directives::decode_exchange(data),
+        edit::decode_request(data),
+        edit::decode_response(data),
+    );
+    let _ = (
+        edit::decode_upper(data),
+        wire::health::decode(data),
+        wire::replicas::decode(data, 1),
+    );
+    let _ = (
+        wire::replicas::decode_request(data),
+        wire::replicas::decode_position(data),
+    );
+    let _ = (
+        moves::decode_request(data),
+        moves::decode_progress(data, from),
+    );
     let _ = add::decode(&Bytes::copy_from_slice(data));
 }
 
@@ -297,10 +489,15 @@ fn peerstore(data: &[u8]) {
 /// gives the number of bytes that select operations; the rest is split into blocks. The state machine does not verify
 /// hashes, so any block can be supplied for any CID.
 fn crdt_core(data: &[u8]) {
-    let Some((n_operations, rest)) = data.split_first() else { return };
+    let Some((n_operations, rest)) = data.split_first() else {
+        return;
+    };
     let (operations, rest) = rest.split_at(rest.len().min(usize::from(*n_operations % 32)));
     let blocks: Vec<&[u8]> = rest.chunks(rest.len() / 4 + 1).chain([rest]).collect();
-    let mut cids: Vec<Cid> = blocks.iter().map(|block| crdt_pb::node_cid(block)).collect();
+    let mut cids: Vec<Cid> = blocks
+        .iter()
+        .map(|block| crdt_pb::node_cid(block))
+        .collect();
     let parents: Vec<Cid> = blocks
         .iter()
         .filter_map(|block| crdt_pb::decode_node(block).ok())
@@ -320,11 +517,23 @@ fn crdt_core(data: &[u8]) {
         match operation & 7 {
             0 => drop(feed(&store, &mut state, Event::Announced(&[cid]))),
             1 => drop(feed(&store, &mut state, Event::Announced(&cids))),
-            2 | 3 => drop(feed(&store, &mut state, Event::Block { cid, data: block.to_vec() })),
+            2 | 3 => drop(feed(
+                &store,
+                &mut state,
+                Event::Block {
+                    cid,
+                    data: block.to_vec(),
+                },
+            )),
             4 => drop(feed(&store, &mut state, Event::Unavailable(cid))),
-            5 => {
-                drop(feed(&store, &mut state, Event::Put { key: name, value: &block[..block.len().min(64)] }))
-            }
+            5 => drop(feed(
+                &store,
+                &mut state,
+                Event::Put {
+                    key: name,
+                    value: &block[..block.len().min(64)],
+                },
+            )),
             6 => drop(feed(&store, &mut state, Event::Delete { key: name })),
             _ => {
                 drop(feed(&store, &mut state, Event::Repair));
@@ -342,7 +551,9 @@ fn feed(store: &Mem, state: &mut State, event: Event<'_>) -> Vec<Cid> {
     let mut wanted = Vec::new();
     let mut next = Some(event);
     for _ in 0..1000 {
-        let Some(event) = next.take() else { return wanted };
+        let Some(event) = next.take() else {
+            return wanted;
+        };
         let effects = kv::write(store, |transaction| {
             let effects = state.handle(event, transaction.as_read())?;
             effects.apply(transaction)?;
@@ -358,8 +569,11 @@ fn feed(store: &Mem, state: &mut State, event: Event<'_>) -> Vec<Cid> {
 }
 
 fn fixture(name: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fixtures").join(name);
-    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("cannot read fixture {name}: {error}"))
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../fixtures")
+        .join(name);
+    std::fs::read_to_string(path)
+        .unwrap_or_else(|error| panic!("cannot read fixture {name}: {error}"))
 }
 
 fn bytes_of(value: &Value) -> Vec<u8> {
@@ -369,7 +583,12 @@ fn bytes_of(value: &Value) -> Vec<u8> {
 /// Returns the byte strings that `pick` extracts from the items of a JSON fixture.
 fn items(name: &str, pick: fn(&Value) -> Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let file: Value = serde_json::from_str(&fixture(name)).expect("fixtures are JSON");
-    let items = file.get("items").unwrap_or(&file).as_array().cloned().unwrap_or_default();
+    let items = file
+        .get("items")
+        .unwrap_or(&file)
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
     items.iter().flat_map(pick).collect()
 }
 
@@ -387,10 +606,18 @@ fn nodes() -> Vec<Vec<u8>> {
     let history = |line: &str| -> Vec<Vec<u8>> {
         let history: Value = serde_json::from_str(line).expect("a history is JSON");
         let steps = history["steps"].as_array().cloned().unwrap_or_default();
-        steps.iter().filter(|step| step.get("block").is_some()).map(|step| bytes_of(&step["block"])).collect()
+        steps
+            .iter()
+            .filter(|step| step.get("block").is_some())
+            .map(|step| bytes_of(&step["block"]))
+            .collect()
     };
     let recorded = fixture("crdt/histories.jsonl");
-    let floods = [flood(0x0a, &[0x0a, 0]), flood(0x0a, &[0x12, 0]), flood(0x0a, &[0x0a, 3, 0x0a, 1, b'/'])];
+    let floods = [
+        flood(0x0a, &[0x0a, 0]),
+        flood(0x0a, &[0x12, 0]),
+        flood(0x0a, &[0x0a, 3, 0x0a, 1, b'/']),
+    ];
     recorded.lines().flat_map(history).chain(floods).collect()
 }
 
@@ -402,23 +629,34 @@ fn heads() -> Vec<Vec<u8>> {
 }
 
 fn bitswap_messages() -> Vec<Vec<u8>> {
-    let file: Value = serde_json::from_str(&fixture("wire/bitswap.json")).expect("fixtures are JSON");
+    let file: Value =
+        serde_json::from_str(&fixture("wire/bitswap.json")).expect("fixtures are JSON");
     let messages = file["messages"].as_array().cloned().unwrap_or_default();
-    let mut messages: Vec<_> = messages.iter().map(|message| bytes_of(&message["frame"])).collect();
+    let mut messages: Vec<_> = messages
+        .iter()
+        .map(|message| bytes_of(&message["frame"]))
+        .collect();
     messages.push(flood(0x0a, &[0x0a, 6, 0x0a, 4, 1, 0x55, 0, 0]));
     messages.push([0x22, 6, 0x0a, 4, 1, 0x55, 0, 0].repeat(1000));
     messages
 }
 
 fn key_seeds() -> Vec<Vec<u8>> {
-    items("wire/pins.json", |item| vec![item["key"].as_str().unwrap_or_default().into()])
+    items("wire/pins.json", |item| {
+        vec![item["key"].as_str().unwrap_or_default().into()]
+    })
 }
 
 fn pins_as_protobuf() -> Vec<Vec<u8>> {
     let mut pins = items("wire/pins.json", |item| vec![bytes_of(&item["protobuf"])]);
     let one = pins[0].clone();
     // These seed inputs fill a pin's options with thousands of metadata, legacy metadata or origin entries.
-    for piece in [&[0x52, 3, 0x0a, 1, b'k'][..], &[0x32, 0], &[0x4a, 0], &[0x52, 0]] {
+    for piece in [
+        &[0x52, 3, 0x0a, 1, b'k'][..],
+        &[0x32, 0],
+        &[0x4a, 0],
+        &[0x52, 0],
+    ] {
         pins.push([&one[..], &flood(0x32, piece)].concat());
     }
     // This seed input is a pin with many allocations, each with the shortest possible peer id.
@@ -436,11 +674,19 @@ fn metrics() -> Vec<Vec<u8>> {
 
 fn calls() -> Vec<Vec<u8>> {
     let values = |item: &Value| -> Vec<Vec<u8>> {
-        let lists = ["request", "response"].map(|name| item[name].as_array().cloned().unwrap_or_default());
-        lists.iter().flatten().map(bytes_of).filter(|value| value.len() < 4096).collect()
+        let lists =
+            ["request", "response"].map(|name| item[name].as_array().cloned().unwrap_or_default());
+        lists
+            .iter()
+            .flatten()
+            .map(bytes_of)
+            .filter(|value| value.len() < 4096)
+            .collect()
     };
-    let mut calls: Vec<_> =
-        ["wire/rpc-calls.json", "wire/rpc-served.json"].iter().flat_map(|name| items(name, values)).collect();
+    let mut calls: Vec<_> = ["wire/rpc-calls.json", "wire/rpc-served.json"]
+        .iter()
+        .flat_map(|name| items(name, values))
+        .collect();
     // Add sample RPC messages for the fuzzer: a long list of empty items in each field that may be a list, and deeply
     // nested lists.
     for field in ["a", "cp", "cpa", "k", "o", "g", "ia", "md", "ip"] {
@@ -482,7 +728,15 @@ fn wal_record(data: &[u8]) {
 fn wal_changes() -> Vec<Vec<u8>> {
     let mut changes = Vec::new();
     for row in [Some(&b"a pin"[..]), None, Some(b"")] {
-        wal::Change { table: Table::Values, key: b"/KEY", row }.encode(&mut changes);
+        wal::Change {
+            table: Table::Values,
+            key: b"/KEY",
+            row,
+        }
+        .encode(&mut changes);
     }
-    vec![wal::encode_record(*b"an epoch", &changes).repeat(2), changes]
+    vec![
+        wal::encode_record(*b"an epoch", &changes).repeat(2),
+        changes,
+    ]
 }

@@ -41,7 +41,10 @@ fn pieces(data: &[u8], step: usize) -> VecDeque<Bytes> {
 async fn entries(body: VecDeque<Bytes>) -> (Vec<(Entry, Vec<u8>)>, Option<String>) {
     let kind = "multipart/form-data; boundary=b".parse().expect("a header");
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, kind)]);
-    let body = stream::iter(body.into_iter().map(|piece| Ok::<_, Infallible>(Frame::data(piece))));
+    let body = stream::iter(
+        body.into_iter()
+            .map(|piece| Ok::<_, Infallible>(Frame::data(piece))),
+    );
     let (mut form, _) = Multipart::new(&headers, StreamBody::new(body)).expect("it has a boundary");
     let mut entries = Vec::new();
     loop {
@@ -65,14 +68,26 @@ async fn entries(body: VecDeque<Bytes>) -> (Vec<(Entry, Vec<u8>)>, Option<String
 
 /// Checks that a form parses identically however its bytes are split. The first input byte sets the piece size.
 pub(super) fn form(data: &[u8]) {
-    let Some((step, body)) = data.split_first() else { return };
+    let Some((step, body)) = data.split_first() else {
+        return;
+    };
     let (at_once, cut) = RUNTIME.with(|runtime| {
         runtime.block_on(async {
-            (entries(pieces(body, usize::MAX)).await, entries(pieces(body, usize::from(*step) + 1)).await)
+            (
+                entries(pieces(body, usize::MAX)).await,
+                entries(pieces(body, usize::from(*step) + 1)).await,
+            )
         })
     });
     assert_eq!(at_once, cut, "pieces of {} bytes", usize::from(*step) + 1);
-    assert!(at_once.0.iter().map(|(_, content)| content.len()).sum::<usize>() <= body.len());
+    assert!(
+        at_once
+            .0
+            .iter()
+            .map(|(_, content)| content.len())
+            .sum::<usize>()
+            <= body.len()
+    );
 }
 
 /// An upload of a single file that arrives in pieces.
@@ -85,7 +100,11 @@ impl Upload for OneFile {
             Some(content) => content,
             None => return Ok(None),
         };
-        Ok(Some(Entry { path: b"x.car".to_vec(), kind: EntryKind::File, abspath: None }))
+        Ok(Some(Entry {
+            path: b"x.car".to_vec(),
+            kind: EntryKind::File,
+            abspath: None,
+        }))
     }
 
     async fn read(&mut self) -> api::Result<Option<Bytes>> {
@@ -118,7 +137,12 @@ impl Host for VerifyingHost {
             for block in batch {
                 let hash = block.cid.hash();
                 let named = adder::digest(hash.code(), hash.size(), &block.data);
-                assert_eq!(named.as_ref(), Some(hash), "{} is not the name of its data", block.cid);
+                assert_eq!(
+                    named.as_ref(),
+                    Some(hash),
+                    "{} is not the name of its data",
+                    block.cid
+                );
             }
         }
         Ok(())
@@ -140,8 +164,13 @@ impl Host for VerifyingHost {
 
 /// Imports a CAR file and returns its formatted events, including any error, and the pinned CIDs.
 fn import_car(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
-    let host = Arc::new(VerifyingHost { pins: Mutex::default() });
-    let params = AddParams { format: Format::Car, ..AddParams::default() };
+    let host = Arc::new(VerifyingHost {
+        pins: Mutex::default(),
+    });
+    let params = AddParams {
+        format: Format::Car,
+        ..AddParams::default()
+    };
     let upload = Box::new(OneFile(Some(file), VecDeque::new()));
     let events = adder::import(params, upload, host.clone());
     let lines = events.map(|event| format!("{event:?}")).collect();
@@ -153,11 +182,17 @@ fn import_car(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
 /// Checks that a CAR import does not depend on how the bytes are split, and that a failed import pins nothing. The
 /// first input byte sets the piece size.
 pub(super) fn car(data: &[u8]) {
-    let Some((step, file)) = data.split_first() else { return };
+    let Some((step, file)) = data.split_first() else {
+        return;
+    };
     let at_once = import_car(pieces(file, usize::MAX));
     assert_eq!(at_once, import_car(pieces(file, usize::from(*step) + 1)));
     let (events, pins) = at_once;
-    assert_eq!(events.iter().any(|event| event.starts_with("Err")), pins.is_empty(), "{events:?}, {pins:?}");
+    assert_eq!(
+        events.iter().any(|event| event.starts_with("Err")),
+        pins.is_empty(),
+        "{events:?}, {pins:?}"
+    );
 }
 
 fn section(section: &[u8]) -> Vec<u8> {
@@ -174,13 +209,20 @@ fn section(section: &[u8]) -> Vec<u8> {
 /// Encodes a CAR file with a single block.
 fn car_of(codec: u64, data: &[u8]) -> Vec<u8> {
     let cid = Cid::new_v1(codec, Code::Sha2_256.digest(data)).to_bytes();
-    let header = [b"\xa2\x65roots\x81\xd8\x2a\x58\x25\0", &cid[..], b"\x67version\x01"].concat();
+    let header = [
+        b"\xa2\x65roots\x81\xd8\x2a\x58\x25\0",
+        &cid[..],
+        b"\x67version\x01",
+    ]
+    .concat();
     [section(&header), section(&[&cid[..], data].concat())].concat()
 }
 
 /// Imports the input as the only block of a CAR file. The first input byte selects the codec.
 pub(super) fn block(data: &[u8]) {
-    let Some((codec, block)) = data.split_first() else { return };
+    let Some((codec, block)) = data.split_first() else {
+        return;
+    };
     let codec = if codec % 4 == 0 { DAG_CBOR } else { DAG_PB };
     import_car(pieces(&car_of(codec, block), usize::MAX));
 }
@@ -188,7 +230,8 @@ pub(super) fn block(data: &[u8]) {
 /// Returns valid multipart bodies, each prefixed with a byte for the piece size.
 pub(super) fn forms() -> Vec<Vec<u8>> {
     let part = |head: &str, content: &str| format!("--b\r\n{head}\r\n\r\n{content}\r\n");
-    let named = |name: &str| format!("Content-Disposition: form-data; name=\"file\"; filename=\"{name}\"");
+    let named =
+        |name: &str| format!("Content-Disposition: form-data; name=\"file\"; filename=\"{name}\"");
     let forms = [
         format!("{}--b--\r\n", part(&named("a"), "some content")),
         format!(
@@ -201,7 +244,11 @@ pub(super) fn forms() -> Vec<Vec<u8>> {
         "--b\nContent-Disposition: form-data; filename=a\n\nx\n--b \nContent-Disposition: x\n\n\n--b--\n"
             .to_owned(),
     ];
-    forms.iter().zip([0u8, 3, 17, 255]).map(|(form, step)| [&[step], form.as_bytes()].concat()).collect()
+    forms
+        .iter()
+        .zip([0u8, 3, 17, 255])
+        .map(|(form, step)| [&[step], form.as_bytes()].concat())
+        .collect()
 }
 
 /// Returns the CAR files in `fixtures/add/cars.jsonl` that are smaller than 8 KiB, as sample inputs for the fuzzer.
@@ -211,8 +258,11 @@ pub(super) fn cars() -> Vec<Vec<u8>> {
         let line: Value = serde_json::from_str(line).expect("a line of JSON");
         base64::Engine::decode(&base64::prelude::BASE64_STANDARD, line["car"].as_str()?).ok()
     });
-    let cars = cars.filter(|car| car.len() < 8192).map(|car| [&[20][..], &car].concat());
-    cars.chain([[&[255][..], &car_of(RAW, b"hello")].concat()]).collect()
+    let cars = cars
+        .filter(|car| car.len() < 8192)
+        .map(|car| [&[20][..], &car].concat());
+    cars.chain([[&[255][..], &car_of(RAW, b"hello")].concat()])
+        .collect()
 }
 
 /// Returns sample blocks: UnixFS files, a symlink, plain and sharded directories, and DAG-CBOR.
@@ -227,5 +277,8 @@ pub(super) fn blocks() -> Vec<Vec<u8>> {
         "00a16130d82a58230012209273fd63ec94bed5abb219b2d9cb010cabe4af7b0177292d4335eff50464060a",
         "0083f6fb3ff0000000000000a26161f56162f4",
     ];
-    blocks.iter().map(|block| hex::decode(block).expect("hexadecimal")).collect()
+    blocks
+        .iter()
+        .map(|block| hex::decode(block).expect("hexadecimal"))
+        .collect()
 }

@@ -8,7 +8,14 @@ use cluster_compat::client::Dialer;
 
 fn main() -> ExitCode {
     let env = |name: &str| std::env::var(name).ok();
-    let dialer =
-        |_| Dialer::new(|address| Box::pin(async move { Err(format!("{address} is not dialled here")) }));
-    ExitCode::from(cluster_repl::main(std::env::args_os().skip(1).collect(), &env, dialer))
+    let dialer = |_| {
+        Dialer::new(|address| {
+            Box::pin(async move { Err(format!("{address} is not dialled here")) })
+        })
+    };
+    ExitCode::from(cluster_repl::main(
+        std::env::args_os().skip(1).collect(),
+        &env,
+        dialer,
+    ))
 }

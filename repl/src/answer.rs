@@ -38,7 +38,11 @@ impl Cell {
     /// Returns a text cell, or [`Cell::Empty`] if the text is empty.
     pub fn text(text: impl Into<String>) -> Self {
         let text = text.into();
-        if text.is_empty() { Self::Empty } else { Self::Text(text) }
+        if text.is_empty() {
+            Self::Empty
+        } else {
+            Self::Text(text)
+        }
     }
 
     /// Returns a cell with an error message, shortened by [`essence`].
@@ -48,7 +52,11 @@ impl Cell {
 
     /// Returns a timestamp cell, or [`Cell::Empty`] for Go's zero time.
     pub fn time(time: Time) -> Self {
-        if time.is_zero() { Self::Empty } else { Self::Time(time) }
+        if time.is_zero() {
+            Self::Empty
+        } else {
+            Self::Time(time)
+        }
     }
 
     /// Returns an integer cell. A number that does not fit becomes `i64::MAX`.
@@ -77,7 +85,11 @@ impl Cell {
             Self::Text(text) => text.clone(),
             Self::Cid(cid) => cid.to_string(),
             Self::Peer(peer) | Self::Id(peer) => peer.to_string(),
-            Self::Peers(peers) => peers.iter().map(PeerId::to_string).collect::<Vec<_>>().join(" "),
+            Self::Peers(peers) => peers
+                .iter()
+                .map(PeerId::to_string)
+                .collect::<Vec<_>>()
+                .join(" "),
             Self::Time(time) => time.to_string(),
             Self::Bytes(bytes) => bytes.to_string(),
             Self::Number(number) => number.to_string(),
@@ -91,7 +103,9 @@ pub fn essence(error: &str) -> String {
     let mut text = error.split_whitespace().collect::<Vec<_>>().join(" ");
     for method in ["Get", "Post", "Put", "Delete"] {
         while let Some(start) = text.find(&format!("{method} \"")) {
-            let Some(end) = text[start..].find("\": ") else { break };
+            let Some(end) = text[start..].find("\": ") else {
+                break;
+            };
             text.replace_range(start..start + end + 3, "");
         }
     }
@@ -113,7 +127,11 @@ pub struct Rows {
 impl Rows {
     /// Creates rows in which every cell is printed, even if it repeats the cell above.
     pub fn new(columns: &'static [&'static str], rows: Vec<Vec<Cell>>) -> Self {
-        Self { columns, rows, n_shared: 0 }
+        Self {
+            columns,
+            rows,
+            n_shared: 0,
+        }
     }
 
     /// Creates a table with a single row.
@@ -123,8 +141,15 @@ impl Rows {
 
     /// Creates a card, which displays one object as a list of field names and values. Empty fields are omitted.
     pub fn card(fields: Vec<(&'static str, Cell)>) -> Self {
-        let given = fields.into_iter().filter(|(_, value)| *value != Cell::Empty);
-        Self::new(&CARD, given.map(|(name, value)| vec![Cell::Text(name.into()), value]).collect())
+        let given = fields
+            .into_iter()
+            .filter(|(_, value)| *value != Cell::Empty);
+        Self::new(
+            &CARD,
+            given
+                .map(|(name, value)| vec![Cell::Text(name.into()), value])
+                .collect(),
+        )
     }
 }
 
@@ -181,9 +206,11 @@ mod tests {
 
     #[test]
     fn errors_are_shown_without_the_request_they_quote() {
-        let text =
-            "could not list: Post \"http://127.0.0.1:5001/api/v0/id\": dial tcp 127.0.0.1:5001:\n  refused";
-        assert_eq!(essence(text), "could not list: dial tcp 127.0.0.1:5001: refused");
+        let text = "could not list: Post \"http://127.0.0.1:5001/api/v0/id\": dial tcp 127.0.0.1:5001:\n  refused";
+        assert_eq!(
+            essence(text),
+            "could not list: dial tcp 127.0.0.1:5001: refused"
+        );
         assert_eq!(essence("Get \"open"), "Get \"open");
     }
 }

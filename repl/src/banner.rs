@@ -27,16 +27,31 @@ struct Statistics {
 /// Returns the banner text, or a message that explains why the peer cannot be queried.
 pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
     let timed_out = |_| "the peer does not respond".to_owned();
-    let id = tokio::time::timeout(TIMEOUT, client.id()).await.map_err(timed_out)?;
+    let id = tokio::time::timeout(TIMEOUT, client.id())
+        .await
+        .map_err(timed_out)?;
     let id = id.map_err(|error| crate::shell::error::describe_call_error(&error))?;
-    let others =
-        async { tokio::join!(client.summary(), client.metrics("freespace"), client.health_summary()) };
-    let mut statistics = Statistics { id, ..Statistics::default() };
+    let others = async {
+        tokio::join!(
+            client.summary(),
+            client.metrics("freespace"),
+            client.health_summary()
+        )
+    };
+    let mut statistics = Statistics {
+        id,
+        ..Statistics::default()
+    };
     if let Ok((summary, free, health)) = tokio::time::timeout(TIMEOUT, others).await {
         statistics.summary = summary.ok();
         statistics.free = free.ok().map(|metrics| {
-            let weights = metrics.unwrap_or_default().into_iter().map(|metric| metric.weight);
-            weights.filter_map(|weight| u64::try_from(weight).ok()).sum()
+            let weights = metrics
+                .unwrap_or_default()
+                .into_iter()
+                .map(|metric| metric.weight);
+            weights
+                .filter_map(|weight| u64::try_from(weight).ok())
+                .sum()
         });
         statistics.health = health.ok();
     }
@@ -53,21 +68,37 @@ impl Statistics {
         let summary = self.summary.as_ref();
         let members = match summary {
             Some(summary) => Some(summary.members),
-            None => self.id.cluster_peers.as_ref().map(|peers| peers.len() as u64),
+            None => self
+                .id
+                .cluster_peers
+                .as_ref()
+                .map(|peers| peers.len() as u64),
         };
         let peers = self.health.iter().flat_map(|health| &health.peers);
-        let build = peers.filter(|peer| Some(peer.id) == self.id.id).find_map(|peer| peer.build.clone());
+        let build = peers
+            .filter(|peer| Some(peer.id) == self.id.id)
+            .find_map(|peer| peer.build.clone());
         let version = build.unwrap_or_else(|| format!("ipfs-cluster {}", self.id.version));
-        let mut first = vec![clean(&self.id.peername).into_owned(), clean(&version).into_owned()];
+        let mut first = vec![
+            clean(&self.id.peername).into_owned(),
+            clean(&version).into_owned(),
+        ];
         first.extend(summary.map(|summary| clean(&summary.consensus).into_owned()));
         first.push(pluralize(members, "peer"));
-        let state = self.health.as_ref().map_or(HealthState::Unknown, |health| health.state);
-        let mut second =
-            vec![format!("Health: {state}"), pluralize(summary.map(|summary| summary.pins), "pin")];
+        let state = self
+            .health
+            .as_ref()
+            .map_or(HealthState::Unknown, |health| health.state);
+        let mut second = vec![
+            format!("Health: {state}"),
+            pluralize(summary.map(|summary| summary.pins), "pin"),
+        ];
         if let Some(summary) = summary.filter(|summary| summary.queued + summary.pinning > 0) {
             second.push(format!("{} in progress", summary.queued + summary.pinning));
         }
-        second.push(self.free.map_or("… free".into(), |free| format!("{} free", size::ibytes(free))));
+        second.push(self.free.map_or("… free".into(), |free| {
+            format!("{} free", size::ibytes(free))
+        }));
         if !self.id.ipfs.error.is_empty() {
             second.push("its IPFS daemon is offline".into());
         }
@@ -87,18 +118,32 @@ mod tests {
 
     #[test]
     fn missing_statistics_are_shown_as_ellipses() {
-        let id = Id { peername: "a\x1b".into(), version: "1.1.6".into(), ..Id::default() };
-        let mut statistics = Statistics { id, ..Statistics::default() };
+        let id = Id {
+            peername: "a\x1b".into(),
+            version: "1.1.6".into(),
+            ..Id::default()
+        };
+        let mut statistics = Statistics {
+            id,
+            ..Statistics::default()
+        };
         assert_eq!(
             statistics.text(),
             "a\\u{1b} · ipfs-cluster 1.1.6 · … peers\nHealth: unknown · … pins · … free\nType errors for details.\n"
         );
-        statistics.summary =
-            Some(Summary { consensus: "crdt".into(), members: 3, pins: 1, errors: 2, ..Summary::default() });
+        statistics.summary = Some(Summary {
+            consensus: "crdt".into(),
+            members: 3,
+            pins: 1,
+            errors: 2,
+            ..Summary::default()
+        });
         statistics.free = Some(1 << 30);
-        statistics.health = Some(HealthSummary { state: HealthState::Healthy, ..HealthSummary::default() });
-        let expected =
-            "a\\u{1b} · ipfs-cluster 1.1.6 · crdt · 3 peers\nHealth: healthy · 1 pin · 1.0 GiB free\n";
+        statistics.health = Some(HealthSummary {
+            state: HealthState::Healthy,
+            ..HealthSummary::default()
+        });
+        let expected = "a\\u{1b} · ipfs-cluster 1.1.6 · crdt · 3 peers\nHealth: healthy · 1 pin · 1.0 GiB free\n";
         assert_eq!(statistics.text(), expected);
     }
 }

@@ -27,7 +27,11 @@ const DOUBLE_INTERRUPT_WINDOW: Duration = Duration::from_secs(1);
 const MAX_PASTED: usize = 20;
 
 /// Runs the shell until the user exits. Blocks the calling thread; requests and background tasks run on `runtime`.
-pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBuf>) -> Result<(), String> {
+pub(crate) fn run(
+    runtime: &Handle,
+    mut session: Session,
+    history: Option<PathBuf>,
+) -> Result<(), String> {
     let mut line = Line::new(history, session.screen.colour)?;
     // Once this handler is installed, Ctrl-C no longer kills the process, not even between two commands.
     let interrupts = {
@@ -52,7 +56,9 @@ pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBu
                     return Ok(());
                 }
                 interrupted_at = Some(Instant::now());
-                session.screen.print("Press Ctrl-C again or Ctrl-D to exit.\n");
+                session
+                    .screen
+                    .print("Press Ctrl-C again or Ctrl-D to exit.\n");
                 continue;
             }
             Input::End => {
@@ -60,7 +66,8 @@ pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBu
                 return Ok(());
             }
         };
-        let n_commands = parse::statements(&text, &|_| Some(String::new())).map_or(0, |found| found.len());
+        let n_commands =
+            parse::statements(&text, &|_| Some(String::new())).map_or(0, |found| found.len());
         if text.contains('\n') && n_commands > MAX_PASTED {
             let question = format!("Run the {n_commands} commands that were pasted");
             if session.confirmer().confirm(&question).is_err() {
@@ -72,7 +79,9 @@ pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBu
         let outcome = runtime.block_on(async {
             // Discard earlier Ctrl-C presses, so that they do not cancel the command that is about to run.
             while interrupts.recv().now_or_never().is_some() {}
-            session.run_until(&text, async || interrupts.recv().map(drop).await).await
+            session
+                .run_until(&text, async || interrupts.recv().map(drop).await)
+                .await
         });
         session.screen.clear_progress();
         session.screen.restore_echo();
@@ -108,7 +117,9 @@ fn print_banner(runtime: &Handle, session: &mut Session, line: &mut Line) {
             session.hosts[0].is_reachable = false;
         }
         _ => {
-            let Some(mut print) = line.printer() else { return };
+            let Some(mut print) = line.printer() else {
+                return;
+            };
             session.background.spawn(async move {
                 match rx.recv().await {
                     Some(Ok(text)) => print(text),

@@ -45,14 +45,21 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
     let app = catalog::app();
     let (values, rest) = match app.globals(args, env) {
         Ok(read) => read,
-        Err(Done { stdout, stderr, code }) => {
+        Err(Done {
+            stdout,
+            stderr,
+            code,
+        }) => {
             exit::print(&stdout);
             exit::print_error(&stderr);
             // The shell reports all usage errors with exit code 2.
             return if code == 0 { 0 } else { 2 };
         }
     };
-    let texts: Vec<String> = rest.iter().map(|text| text.to_string_lossy().into_owned()).collect();
+    let texts: Vec<String> = rest
+        .iter()
+        .map(|text| text.to_string_lossy().into_owned())
+        .collect();
     match texts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["completion", shell] => {
             return exit_code(
@@ -61,7 +68,8 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
             );
         }
         ["completion", "values", line] => {
-            return offers::print(&app, line, env, &dialer).map_or_else(|failure| failure.code, |()| 0);
+            return offers::print(&app, line, env, &dialer)
+                .map_or_else(|failure| failure.code, |()| 0);
         }
         ["man"] => {
             exit::print(&man::page(&app));
@@ -84,12 +92,26 @@ fn exit_code(result: Result<(), Failure>) -> u8 {
 
 /// Runs the shell and returns its exit code. `globals` holds the connection flags, and `flags` holds the script flags
 /// such as `-c` and `--file`.
-pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
+pub fn shell(
+    globals: &Values,
+    flags: &Values,
+    args: Vec<OsString>,
+    env: Env<'_>,
+    dialer: DialerOf,
+) -> u8 {
     let mode = match mode(flags, &args) {
         Ok(mode) => mode,
-        Err(text) => return exit_code(Err(Failure { line: text, code: 2 })),
+        Err(text) => {
+            return exit_code(Err(Failure {
+                line: text,
+                code: 2,
+            }));
+        }
     };
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(N_WORKERS).enable_all().build();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(N_WORKERS)
+        .enable_all()
+        .build();
     let runtime: Runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => return exit_code(Err(Failure::new("starting", error))),
@@ -98,10 +120,18 @@ pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>
         Ok(client) => client,
         Err(line) => return exit_code(Err(Failure { line, code: 2 })),
     };
-    let args: Vec<String> = args.iter().map(|text| text.to_string_lossy().into_owned()).collect();
+    let args: Vec<String> = args
+        .iter()
+        .map(|text| text.to_string_lossy().into_owned())
+        .collect();
     let mut session = Session::new(SessionArgs {
         client,
-        address: globals.string("host").split(',').map(without_credentials).collect::<Vec<_>>().join(","),
+        address: globals
+            .string("host")
+            .split(',')
+            .map(without_credentials)
+            .collect::<Vec<_>>()
+            .join(","),
         connector: connector(globals, dialer),
         screen: Screen::stdout(env),
         asks: (mode != Way::Interactive || flags.bool("yes")).then(|| flags.bool("yes")),
@@ -110,8 +140,14 @@ pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>
     if globals.string("encoding") == "json" {
         session.format = Format::Json;
     }
-    let code =
-        run(runtime.handle(), session, mode, flags.bool("keep-going"), &args, editor::history_file(env));
+    let code = run(
+        runtime.handle(),
+        session,
+        mode,
+        flags.bool("keep-going"),
+        &args,
+        editor::history_file(env),
+    );
     // Exit without waiting for API requests that are still in flight.
     runtime.shutdown_background();
     code
@@ -130,7 +166,8 @@ pub fn run(
     let text = match mode {
         Way::Interactive => {
             return exit_code(
-                interactive::run(runtime, session, history).map_err(|line| Failure { line, code: 1 }),
+                interactive::run(runtime, session, history)
+                    .map_err(|line| Failure { line, code: 1 }),
             );
         }
         Way::Script(text) => text,
@@ -148,8 +185,11 @@ fn mode(flags: &Values, args: &[OsString]) -> Result<Way, String> {
         (false, true) => script::read(file).map(Way::Script),
         // Treat the program's arguments as one shell command to run, as `ipfs-cluster-ctl` does.
         (false, false) if !args.is_empty() => {
-            let quoted = |arg: &OsString| format!("'{}'", arg.to_string_lossy().replace('\'', "'\\''"));
-            Ok(Way::Script(args.iter().map(quoted).collect::<Vec<_>>().join(" ")))
+            let quoted =
+                |arg: &OsString| format!("'{}'", arg.to_string_lossy().replace('\'', "'\\''"));
+            Ok(Way::Script(
+                args.iter().map(quoted).collect::<Vec<_>>().join(" "),
+            ))
         }
         (false, false) if std::io::stdin().is_terminal() => Ok(Way::Interactive),
         (false, false) => script::text(std::io::stdin(), "standard input").map(Way::Script),
@@ -163,12 +203,14 @@ pub async fn client_of(address: Address, dialer: DialerOf) -> Result<RestClient,
 
 /// Creates an API client from the global flags. Errors are messages for the user.
 async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String> {
-    connect(globals, &dialer).await.map_err(|failure| match CommandError::from(failure) {
-        CommandError::Message(text) | CommandError::Finding(text) | CommandError::Usage(text) => {
-            text.trim_start_matches("creating configs: ").to_owned()
-        }
-        CommandError::OutputClosed | CommandError::Exit => String::new(),
-    })
+    connect(globals, &dialer)
+        .await
+        .map_err(|failure| match CommandError::from(failure) {
+            CommandError::Message(text)
+            | CommandError::Finding(text)
+            | CommandError::Usage(text) => text.trim_start_matches("creating configs: ").to_owned(),
+            CommandError::OutputClosed | CommandError::Exit => String::new(),
+        })
 }
 
 /// Returns a function that creates API clients for other peers' addresses, using the program's global flags.

@@ -82,14 +82,20 @@ pub struct Session {
 impl Session {
     /// Creates a session with one connection. No request is sent yet.
     pub fn new(args: SessionArgs) -> Self {
-        let host = Host::new(connect::FIRST_HOST_NAME.to_owned(), args.address, args.client);
+        let host = Host::new(
+            connect::FIRST_HOST_NAME.to_owned(),
+            args.address,
+            args.client,
+        );
         Self {
             app: catalog::app(),
             hosts: vec![host],
             current: 0,
             connector: args.connector,
             screen: args.screen,
-            confirm_policy: args.asks.map_or(ConfirmPolicy::Terminal, ConfirmPolicy::Automatic),
+            confirm_policy: args
+                .asks
+                .map_or(ConfirmPolicy::Terminal, ConfirmPolicy::Automatic),
             clock: args.clock,
             format: Format::default(),
             show_timing: false,
@@ -112,7 +118,10 @@ impl Session {
 
     /// Returns a helper that confirms risky commands, by asking the user or with the session's fixed reply.
     pub(crate) fn confirmer(&self) -> Confirmer<'_> {
-        Confirmer { policy: self.confirm_policy, screen: &self.screen }
+        Confirmer {
+            policy: self.confirm_policy,
+            screen: &self.screen,
+        }
     }
 
     /// Returns the prompt, which shows the selected connection and whether its peer is offline.
@@ -128,7 +137,11 @@ impl Session {
 
     /// Like [`Session::run`], but cancels the running command and returns `None` if `stop` completes first. The effects
     /// of the commands that already finished are kept.
-    pub(crate) async fn run_until(&mut self, text: &str, stop: impl AsyncFnMut()) -> Option<Option<u8>> {
+    pub(crate) async fn run_until(
+        &mut self,
+        text: &str,
+        stop: impl AsyncFnMut(),
+    ) -> Option<Option<u8>> {
         // Save the session state that `watch`, `each` and `source` change temporarily, because they cannot restore it
         // if they are cancelled.
         let before = (self.screen.clone(), self.confirm_policy, self.script_depth);
@@ -147,7 +160,10 @@ impl Session {
     pub async fn run(&mut self, text: &str) -> Option<u8> {
         // Parse the whole text first, so that a script with a syntax error runs no command.
         let spans: Vec<Range<usize>> = match parse::statements(text, &|_| Some(String::new())) {
-            Ok(statements) => statements.into_iter().map(|statement| statement.span).collect(),
+            Ok(statements) => statements
+                .into_iter()
+                .map(|statement| statement.span)
+                .collect(),
             Err(error) => {
                 self.print_error(&error.to_string());
                 return Some(2);
@@ -161,7 +177,8 @@ impl Session {
             let started_at = Instant::now();
             let done = self.expand_and_run(&text[span]).await;
             if self.show_timing {
-                self.screen.print(&format!("{}\n", took(started_at.elapsed())));
+                self.screen
+                    .print(&format!("{}\n", took(started_at.elapsed())));
             }
             let (text, found) = match done {
                 Ok(()) => continue,
@@ -199,8 +216,12 @@ impl Session {
                 .map_err(|error| CommandError::Message(format!("{line}: {error}")))?;
             return match program.wait() {
                 Ok(0) => Ok(()),
-                Ok(code) => Err(CommandError::Message(format!("the program ended with exit code {code}"))),
-                Err(error) => Err(CommandError::Message(format!("waiting for the program: {error}"))),
+                Ok(code) => Err(CommandError::Message(format!(
+                    "the program ended with exit code {code}"
+                ))),
+                Err(error) => Err(CommandError::Message(format!(
+                    "waiting for the program: {error}"
+                ))),
             };
         };
         let text = first.to_string();
@@ -208,14 +229,17 @@ impl Session {
             return self.command(statement, &statement.words).await;
         };
         if statement.words.len() < 2 {
-            return Err(CommandError::Usage(format!("{text} needs a command, as in {text} peers")));
+            return Err(CommandError::Usage(format!(
+                "{text} needs a command, as in {text} peers"
+            )));
         }
         let targets: Vec<usize> = match name {
             "all" => (0..self.hosts.len()).collect(),
             name => vec![self.host_index(name)?],
         };
         if name == "all" {
-            self.confirmer().confirm_all(&self.app, &statement.words[1..], self.hosts.len())?;
+            self.confirmer()
+                .confirm_all(&self.app, &statement.words[1..], self.hosts.len())?;
         }
         let before = self.current;
         let mut result = Ok(());
@@ -249,14 +273,17 @@ impl Session {
 
     /// Returns the index of the connection with the given name.
     fn host_index(&self, name: &str) -> Result<usize, CommandError> {
-        self.hosts.iter().position(|host| host.name == name).ok_or_else(|| {
-            let known: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
-            CommandError::Usage(format!(
-                "no peer is connected as {}; choose from {}",
-                excerpt(name, 40),
-                known.join(", ")
-            ))
-        })
+        self.hosts
+            .iter()
+            .position(|host| host.name == name)
+            .ok_or_else(|| {
+                let known: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
+                CommandError::Usage(format!(
+                    "no peer is connected as {}; choose from {}",
+                    excerpt(name, 40),
+                    known.join(", ")
+                ))
+            })
     }
 
     /// Runs the command in `words` and sends its output through the statement's pipeline.
@@ -265,7 +292,10 @@ impl Session {
         let mut stages = Vec::new();
         match &action {
             Action::Run(run) if run.path == ["watch"] => {
-                let statement = Statement { words: words.to_vec(), ..statement.clone() };
+                let statement = Statement {
+                    words: words.to_vec(),
+                    ..statement.clone()
+                };
                 return self.watch(run, &statement).await;
             }
             Action::Run(run) if run.path == ["pins"] => {
@@ -275,7 +305,9 @@ impl Session {
         }
         stages.extend(statement.stages.iter().cloned());
         // The stages after `each` apply to the output of the command that `each` runs.
-        let each_at = stages.iter().position(|stage| stage[0].to_string() == "each");
+        let each_at = stages
+            .iter()
+            .position(|stage| stage[0].to_string() == "each");
         let stages_after_each = each_at.map(|at| stages.split_off(at + 1));
         let needs_names = matches!(&action, Action::Run(run) if !catalog::is_session_command(run));
         if matches!(&action, Action::Run(run) if resolve::needs_member_names(run, words)) {
@@ -322,7 +354,15 @@ impl Session {
         }
         match (stages.last(), stages_after_each) {
             (Some(each), Some(stages)) => {
-                self.each(&each[1..], collected, Statement { stages, ..statement.clone() }).await
+                self.each(
+                    &each[1..],
+                    collected,
+                    Statement {
+                        stages,
+                        ..statement.clone()
+                    },
+                )
+                .await
             }
             _ => Ok(()),
         }
@@ -343,8 +383,12 @@ impl Session {
     /// Resolves the arguments of a command and calls its implementation with the state that it needs.
     async fn dispatch(&mut self, run: &Run, words: &[Word], pipe: &mut Pipe) -> CommandResult {
         let host = &mut self.hosts[self.current];
-        let confirmer = Confirmer { policy: self.confirm_policy, screen: &self.screen };
-        let run = &resolve::resolve_arguments(host, &local_paths::expand(run, words)?, pipe).await?;
+        let confirmer = Confirmer {
+            policy: self.confirm_policy,
+            screen: &self.screen,
+        };
+        let run =
+            &resolve::resolve_arguments(host, &local_paths::expand(run, words)?, pipe).await?;
         let args: Vec<_> = run.args.iter().map(|arg| arg.to_string_lossy()).collect();
         let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
         match run.path[..] {
@@ -360,22 +404,33 @@ impl Session {
             ["completion" | "man"] => {
                 let text = complete::answer(&self.app, run, true).transpose();
                 pipe.print_line(
-                    &text.map_err(|failure| CommandError::Usage(failure.line))?.unwrap_or_default(),
+                    &text
+                        .map_err(|failure| CommandError::Usage(failure.line))?
+                        .unwrap_or_default(),
                 );
                 Ok(())
             }
             ["top"] => top::run(host.client.clone(), &self.screen).await,
-            [name] if catalog::is_session_command(run) => self.session_command(name, &args, pipe).await,
+            [name] if catalog::is_session_command(run) => {
+                self.session_command(name, &args, pipe).await
+            }
             _ => {
                 guard::check_arguments(run)?;
-                confirmer.confirm_command(&host.client, run, &host.cache.snapshot().names).await?;
+                confirmer
+                    .confirm_command(&host.client, run, &host.cache.snapshot().names)
+                    .await?;
                 ctl::run(host, &self.screen, run, pipe).await
             }
         }
     }
 
     /// Runs a command that shows or changes the state of the session.
-    async fn session_command(&mut self, name: &str, args: &[&str], pipe: &mut Pipe) -> CommandResult {
+    async fn session_command(
+        &mut self,
+        name: &str,
+        args: &[&str],
+        pipe: &mut Pipe,
+    ) -> CommandResult {
         match (name, args) {
             ("exit", _) => return Err(CommandError::Exit),
             ("clear", _) => self.screen.clear(),
@@ -396,7 +451,8 @@ impl Session {
             }
             ("set", [name, value]) => settings::set_variable(&mut self.variables, name, value)?,
             ("source", [path, arguments @ ..]) => {
-                let arguments: Vec<String> = arguments.iter().map(|text| (*text).to_owned()).collect();
+                let arguments: Vec<String> =
+                    arguments.iter().map(|text| (*text).to_owned()).collect();
                 return self.source(path, &arguments).await;
             }
             ("history", _) => {
@@ -406,7 +462,11 @@ impl Session {
                 }
             }
             _ => {
-                let usage = self.app.commands.iter().find(|command| command.name == name);
+                let usage = self
+                    .app
+                    .commands
+                    .iter()
+                    .find(|command| command.name == name);
                 let usage = usage.map_or("", |command| command.args_usage);
                 return Err(CommandError::Usage(format!("usage: {name} {usage}")));
             }
@@ -417,7 +477,12 @@ impl Session {
     /// Runs a statement that starts with `watch`, capturing the output of each run of the watched command.
     async fn watch(&mut self, run: &Run, statement: &Statement) -> CommandResult {
         let view = self.view(false).await;
-        let args = WatchArgs { client: &self.host().client, screen: &self.screen, view, clock: self.clock };
+        let args = WatchArgs {
+            client: &self.host().client,
+            screen: &self.screen,
+            view,
+            clock: self.clock,
+        };
         let mut watch = Watch::start(run, statement, args)?;
         let outcome = loop {
             let (capture, memory) = self.screen.captured();
@@ -432,29 +497,47 @@ impl Session {
     }
 
     /// Runs the command of an `| each` stage on the collected CIDs. `statement` holds the rest of the pipeline.
-    async fn each(&mut self, command: &[Word], cids: Vec<String>, statement: Statement) -> CommandResult {
+    async fn each(
+        &mut self,
+        command: &[Word],
+        cids: Vec<String>,
+        statement: Statement,
+    ) -> CommandResult {
         let Some(first) = command.first() else {
-            return Err(CommandError::Usage("usage: | each COMMAND, as in | each pin rm".into()));
+            return Err(CommandError::Usage(
+                "usage: | each COMMAND, as in | each pin rm".into(),
+            ));
         };
         let mut words = command.to_vec();
         match catalog::resolve(&self.app, &words).map_err(CommandError::Usage)? {
             Action::Run(run) if catalog::is_session_command(&run) => {
-                return Err(CommandError::Usage(format!("each: {first} does not accept a CID")));
+                return Err(CommandError::Usage(format!(
+                    "each: {first} does not accept a CID"
+                )));
             }
-            Action::Run(run) => self.confirmer().confirm_each(&self.host().client, &run, &cids).await?,
-            Action::Help(_) => return Err(CommandError::Usage(format!("each: {first} needs a subcommand"))),
+            Action::Run(run) => {
+                self.confirmer()
+                    .confirm_each(&self.host().client, &run, &cids)
+                    .await?
+            }
+            Action::Help(_) => {
+                return Err(CommandError::Usage(format!(
+                    "each: {first} needs a subcommand"
+                )));
+            }
         }
         if cids.is_empty() {
             return Ok(());
         }
-        words.extend(
-            cids.iter().map(|cid| Word {
-                chars: cid.chars().map(|c| (c, true)).collect(),
-                empty_quotes: Vec::new(),
-            }),
-        );
+        words.extend(cids.iter().map(|cid| Word {
+            chars: cid.chars().map(|c| (c, true)).collect(),
+            empty_quotes: Vec::new(),
+        }));
         let policy = std::mem::replace(&mut self.confirm_policy, ConfirmPolicy::Automatic(true));
-        let statement = Statement { words: words.clone(), ..statement };
+        let statement = Statement {
+            words: words.clone(),
+            ..statement
+        };
         let done = Box::pin(self.command(&statement, &words)).await;
         self.confirm_policy = policy;
         done
@@ -463,8 +546,11 @@ impl Session {
     /// Returns the current display settings. With `needs_names`, waits briefly for the peer names.
     async fn view(&self, needs_names: bool) -> View {
         let host = self.host();
-        let names =
-            if needs_names { host.cache.names(&host.client).await } else { host.cache.snapshot().names };
+        let names = if needs_names {
+            host.cache.names(&host.client).await
+        } else {
+            host.cache.snapshot().names
+        };
         View {
             width: self.screen.columns(),
             colour: self.screen.colour,

@@ -1,7 +1,11 @@
 //! Checks that the shell streams a large pinset: its memory use is bounded and the first rows appear immediately.
 //!
 //! `PINS=1000000 cargo test --release -p cluster_repl --test large -- --nocapture` prints the measurements.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failed test may panic"
+)]
 
 use std::io::{BufRead as _, BufReader, Read as _, Write};
 use std::net::{TcpListener, TcpStream};
@@ -21,7 +25,9 @@ const MAX_KIB: u64 = 50 * 1024;
 
 /// In the child process, runs the shell and exits. In the parent process, returns immediately.
 fn run_shell_if_child() {
-    let Ok(host) = std::env::var(SHELL_HOST_VAR) else { return };
+    let Ok(host) = std::env::var(SHELL_HOST_VAR) else {
+        return;
+    };
     let env = |name: &str| std::env::var(name).ok();
     let dialer = |_| Dialer::new(|_| Box::pin(async { Err("nobody".into()) }));
     let line = "pins where status=error; !grep VmHWM /proc/$PPID/status";
@@ -36,9 +42,14 @@ fn run_shell_if_child() {
 fn serve_request(stream: TcpStream, n_pins: u64) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let first = lines.next().unwrap_or_else(|| Ok(String::new()))?;
-    while lines.next().is_some_and(|line| line.is_ok_and(|line| !line.is_empty())) {}
+    while lines
+        .next()
+        .is_some_and(|line| line.is_ok_and(|line| !line.is_empty()))
+    {}
     let mut out = std::io::BufWriter::with_capacity(1 << 16, stream);
-    out.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n")?;
+    out.write_all(
+        b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n",
+    )?;
     if !first.starts_with("GET /pins?") {
         return out.write_all(b"[]\n");
     }
@@ -69,7 +80,12 @@ fn large_list_is_streamed_in_bounded_memory() {
     });
     let started_at = Instant::now();
     let mut shell = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "large_list_is_streamed_in_bounded_memory", "--nocapture", "--quiet"])
+        .args([
+            "--exact",
+            "large_list_is_streamed_in_bounded_memory",
+            "--nocapture",
+            "--quiet",
+        ])
         .env(SHELL_HOST_VAR, format!("/ip4/127.0.0.1/tcp/{port}"))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -79,7 +95,11 @@ fn large_list_is_streamed_in_bounded_memory() {
     let mut line = String::new();
     while !line.contains("pin_error") {
         line.clear();
-        assert_ne!(output.read_line(&mut line).unwrap(), 0, "nothing was listed");
+        assert_ne!(
+            output.read_line(&mut line).unwrap(),
+            0,
+            "nothing was listed"
+        );
     }
     let first = started_at.elapsed();
     let (mut n_rows, mut memory) = (1, 0);
@@ -91,10 +111,16 @@ fn large_list_is_streamed_in_bounded_memory() {
         }
     }
     assert!(shell.wait().unwrap().success());
-    println!("{n_rows} pins: the first after {first:?}, all after {:?}, {memory} KiB", started_at.elapsed());
+    println!(
+        "{n_rows} pins: the first after {first:?}, all after {:?}, {memory} KiB",
+        started_at.elapsed()
+    );
     assert_eq!(n_rows, n_pins);
     assert!(memory > 0 && memory < MAX_KIB, "{memory} KiB");
     // The first row must not wait for the whole list. On a busy machine, starting the process can take seconds, but the
     // list then takes longer too.
-    assert!(first < Duration::from_secs(5).max(started_at.elapsed() / 2), "{first:?}");
+    assert!(
+        first < Duration::from_secs(5).max(started_at.elapsed() / 2),
+        "{first:?}"
+    );
 }

@@ -2,7 +2,11 @@
 //!
 //! Each test starts its own executable in the terminal, with an environment variable that makes the child run the
 //! shell.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failed test may panic"
+)]
 
 use std::io::{Read, Write};
 use std::num::NonZero;
@@ -33,7 +37,9 @@ const CHILD_ENTRY_TEST: &str = "shell_works_on_a_dumb_terminal";
 
 /// In a child process started by [`Terminal::start`], runs the shell and exits. Otherwise returns immediately.
 fn run_shell_if_child() {
-    let Ok(host) = std::env::var(SHELL_HOST_VAR) else { return };
+    let Ok(host) = std::env::var(SHELL_HOST_VAR) else {
+        return;
+    };
     let env = |name: &str| std::env::var(name).ok();
     let dialer = |_| Dialer::new(|_| Box::pin(async { Err("nobody".into()) }));
     std::process::exit(cluster_repl::main(vec!["--host".into(), host.into()], &env, dialer).into());
@@ -53,7 +59,12 @@ fn nonzero(n: u16) -> NonZero<u16> {
 }
 
 fn size(cols: u16, rows: u16) -> PtySize {
-    PtySize { rows, cols, pixel_width: 0, pixel_height: 0 }
+    PtySize {
+        rows,
+        cols,
+        pixel_width: 0,
+        pixel_height: 0,
+    }
 }
 
 impl Terminal {
@@ -68,7 +79,10 @@ impl Terminal {
         command.env_remove("NO_COLOR");
         let child = pair.slave.spawn_command(command).unwrap();
         drop(pair.slave);
-        let screen = Arc::new((Mutex::new(vt100::Parser::new(nonzero(30), nonzero(100), 0)), Condvar::new()));
+        let screen = Arc::new((
+            Mutex::new(vt100::Parser::new(nonzero(30), nonzero(100), 0)),
+            Condvar::new(),
+        ));
         let mut output = pair.master.try_clone_reader().unwrap();
         let shown = Arc::clone(&screen);
         std::thread::spawn(move || {
@@ -79,7 +93,13 @@ impl Terminal {
             }
         });
         let keys = pair.master.take_writer().unwrap();
-        Self { master: pair.master, keys, screen, child, state }
+        Self {
+            master: pair.master,
+            keys,
+            screen,
+            child,
+            state,
+        }
     }
 
     fn press(&mut self, keys: &str) {
@@ -99,7 +119,12 @@ impl Terminal {
             }
             let left = TIMEOUT.saturating_sub(started_at.elapsed());
             assert!(!left.is_zero(), "{what} was not seen:\n{text}");
-            screen = self.screen.1.wait_timeout(screen, left.min(Duration::from_millis(200))).unwrap().0;
+            screen = self
+                .screen
+                .1
+                .wait_timeout(screen, left.min(Duration::from_millis(200)))
+                .unwrap()
+                .0;
         }
     }
 
@@ -112,12 +137,21 @@ impl Terminal {
     #[track_caller]
     fn wait_for_prompt(&self, prompt: &str) {
         self.wait_until(prompt, |screen| {
-            screen.trim_end().lines().last().is_some_and(|line| line.trim_end() == prompt)
+            screen
+                .trim_end()
+                .lines()
+                .last()
+                .is_some_and(|line| line.trim_end() == prompt)
         });
     }
 
     fn resize(&self, cols: u16, rows: u16) {
-        self.screen.0.lock().unwrap().screen_mut().set_size(nonzero(rows), nonzero(cols));
+        self.screen
+            .0
+            .lock()
+            .unwrap()
+            .screen_mut()
+            .set_size(nonzero(rows), nonzero(cols));
         self.master.resize(size(cols, rows)).unwrap();
     }
 
@@ -133,7 +167,10 @@ impl Terminal {
                 assert!(status.success(), "{status:?}");
                 return;
             }
-            assert!(started_at.elapsed() < TIMEOUT, "Ctrl-D did not exit the shell");
+            assert!(
+                started_at.elapsed() < TIMEOUT,
+                "Ctrl-D did not exit the shell"
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -187,14 +224,19 @@ async fn completion_history_and_reverse_search_work() {
     terminal.wait_for_prompt("cluster>");
     // The Up key recalls `version`, because the later line contained a password and was not saved.
     terminal.press("\x1b[A");
-    terminal.wait_until("the last line", |screen| screen.trim_end().ends_with("cluster> version"));
+    terminal.wait_until("the last line", |screen| {
+        screen.trim_end().ends_with("cluster> version")
+    });
     terminal.press("\x15\x12stat");
     terminal.wait_for_text("reverse-i-search)`stat': status");
     terminal.press("\r");
     terminal.wait_for_prompt("cluster>");
     let history = terminal.state.path().join("ipfs-cluster/history");
     let text = std::fs::read_to_string(&history).unwrap();
-    assert!(text.contains("version") && !text.contains("password"), "{text}");
+    assert!(
+        text.contains("version") && !text.contains("password"),
+        "{text}"
+    );
     let mode = std::os::unix::fs::PermissionsExt::mode(&history.metadata().unwrap().permissions());
     assert_eq!(mode & 0o777, 0o600);
     terminal.exit();
@@ -204,7 +246,10 @@ async fn completion_history_and_reverse_search_work() {
 async fn ctrl_c_cancels_a_list_and_tables_adapt_to_resizing() {
     let cluster = cluster_with_pin();
     for n in 0..30_000_u64 {
-        let cid = Cid::new_v1(0x55, multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap());
+        let cid = Cid::new_v1(
+            0x55,
+            multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap(),
+        );
         cluster.insert_pin(Pin::new(cid));
     }
     let (host, _guard) = serve(&cluster, &any_port()).await;
@@ -218,14 +263,18 @@ async fn ctrl_c_cancels_a_list_and_tables_adapt_to_resizing() {
     terminal.press("clear\r");
     terminal.resize(60, 20);
     terminal.press("pins | tail 3\r");
-    let text = terminal.wait_until("three rows", |screen| screen.matches("bafkqac").count() == 3);
+    let text = terminal.wait_until("three rows", |screen| {
+        screen.matches("bafkqac").count() == 3
+    });
     // Exclude the prompt line from the width check, because it may have been drawn before the terminal was resized.
     let mut rows = text.lines().filter(|line| !line.starts_with("cluster>"));
     assert!(rows.all(|line| line.chars().count() <= 60), "{text}");
     terminal.press("top\r");
     terminal.wait_for_text("q quit");
     terminal.resize(100, 30);
-    terminal.wait_until("the new size", |screen| screen.lines().count() == 30 && screen.contains("PROBLEMS"));
+    terminal.wait_until("the new size", |screen| {
+        screen.lines().count() == 30 && screen.contains("PROBLEMS")
+    });
     terminal.press("q");
     terminal.wait_for_prompt("cluster>");
     terminal.exit();
@@ -246,7 +295,9 @@ async fn large_paste_asks_once_and_shell_survives_a_peer_restart() {
     terminal.press("y\r");
     terminal.wait_for_prompt("cluster>");
     terminal.press("clear; set | count\r");
-    terminal.wait_until("the number alone", |screen| screen.trim_end() == "33\ncluster>");
+    terminal.wait_until("the number alone", |screen| {
+        screen.trim_end() == "33\ncluster>"
+    });
     terminal.press("\x1b[200~pin\x07\x1b[31m\x00 ls\x1b[201~\r");
     terminal.wait_for_text("there is no command");
 
@@ -258,7 +309,11 @@ async fn large_paste_asks_once_and_shell_survives_a_peer_restart() {
     let (_, _guard) = serve(&cluster, &host).await;
     // Before each prompt, the shell waits only briefly for an offline peer. A busy machine needs several prompts.
     let started_at = Instant::now();
-    while !terminal.wait_for_text("cluster").trim_end().ends_with("cluster>") {
+    while !terminal
+        .wait_for_text("cluster")
+        .trim_end()
+        .ends_with("cluster>")
+    {
         assert!(started_at.elapsed() < TIMEOUT, "the shell stays offline");
         terminal.press("\r");
         std::thread::sleep(Duration::from_millis(200));
@@ -288,8 +343,11 @@ async fn completing_the_name_of_a_peer_runs_no_program() {
     let cluster = cluster_with_pin();
     cluster.insert_metric(Metric {
         name: "ping".into(),
-        peer: "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M".parse().ok(),
-        value: serde_json::json!({ "peer_name": format!("beta | !touch {}", marker.display()) }).to_string(),
+        peer: "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M"
+            .parse()
+            .ok(),
+        value: serde_json::json!({ "peer_name": format!("beta | !touch {}", marker.display()) })
+            .to_string(),
         valid: true,
         ..Metric::default()
     });
@@ -314,7 +372,10 @@ async fn completing_the_name_of_a_peer_runs_no_program() {
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_escapes_the_errors_of_the_peer() {
     let cluster = cluster_with_pin();
-    cluster.fail("version", cluster_compat::api::Error::bad_request("one\x1b[2Jtwo"));
+    cluster.fail(
+        "version",
+        cluster_compat::api::Error::bad_request("one\x1b[2Jtwo"),
+    );
     let (host, _guard) = serve(&cluster, &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
     terminal.wait_for_prompt("cluster>");

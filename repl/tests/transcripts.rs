@@ -1,7 +1,11 @@
 //! Replays the transcripts in `fixtures/repl` against in-memory clusters and compares the shell's output.
 //!
 //! `BLESS=1` rewrites the transcripts with the current output. Review the diff before you commit it.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failed test may panic"
+)]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +14,9 @@ use cluster_compat::api;
 use cluster_compat::client::RestClient;
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::testing::cluster::{FakeCluster, PEER};
-use cluster_compat::types::{Alert, GlobalPinInfo, Id, Metric, Pin, Summary, Why, parse_cid, parse_peer_id};
+use cluster_compat::types::{
+    Alert, GlobalPinInfo, Id, Metric, Pin, Summary, Why, parse_cid, parse_peer_id,
+};
 use cluster_repl::Address;
 use futures::FutureExt as _;
 use serde_json::json;
@@ -29,7 +35,9 @@ const BETA: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 const GAMMA: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 
 fn ago(seconds: i64) -> Time {
-    Time::now().add(Duration::from_secs(-seconds)).truncate_to_secs()
+    Time::now()
+        .add(Duration::from_secs(-seconds))
+        .truncate_to_secs()
 }
 
 /// Builds a cluster of three peers: alpha is the contacted peer, beta has a failed pin, and gamma is offline.
@@ -45,7 +53,11 @@ fn three_peer_cluster() -> FakeCluster {
             ..Id::default()
         });
     }
-    for (peer, name, free) in [(PEER, "alpha", 30_u64), (BETA, "beta", 20), (GAMMA, "gamma", 10)] {
+    for (peer, name, free) in [
+        (PEER, "alpha", 30_u64),
+        (BETA, "beta", 20),
+        (GAMMA, "gamma", 10),
+    ] {
         let metric = |name: &str, value: String, weight: u64| Metric {
             name: name.into(),
             peer: parse_peer_id(peer).ok(),
@@ -60,7 +72,11 @@ fn three_peer_cluster() -> FakeCluster {
         cluster.insert_metric(metric("freespace", (free << 30).to_string(), free << 30));
     }
     let pin = |at: usize, name: &str, days: i64, peers: &[&str], expires: i64| -> Pin {
-        let factor = if peers.is_empty() { -1 } else { i64::try_from(peers.len()).unwrap() };
+        let factor = if peers.is_empty() {
+            -1
+        } else {
+            i64::try_from(peers.len()).unwrap()
+        };
         serde_json::from_value(json!({
             "cid": CIDS[at], "name": name, "type": "pin", "max_depth": -1, "allocations": peers,
             "replication_factor_min": factor, "replication_factor_max": factor,
@@ -73,11 +89,21 @@ fn three_peer_cluster() -> FakeCluster {
     let pins = [
         pin(0, "nightly backup", 3, &[PEER, BETA], 0),
         pin(1, "photos", 40, &[PEER, BETA], 30),
-        pin(2, "\x1b[31mred\x1b[0m \u{202e}name\nof two lines", 9, &[], 0),
+        pin(
+            2,
+            "\x1b[31mred\x1b[0m \u{202e}name\nof two lines",
+            9,
+            &[],
+            0,
+        ),
         pin(3, "release 1.2", 400, &[BETA, GAMMA], 0),
     ];
     let states: [&[(&str, &str, &str, u64)]; 4] = [
-        &[(PEER, "pinned", "", 0), (BETA, "pinned", "", 0), (GAMMA, "remote", "", 0)],
+        &[
+            (PEER, "pinned", "", 0),
+            (BETA, "pinned", "", 0),
+            (GAMMA, "remote", "", 0),
+        ],
         &[
             (PEER, "pinned", "", 0),
             (BETA, "pin_error", "context deadline exceeded", 3),
@@ -88,7 +114,11 @@ fn three_peer_cluster() -> FakeCluster {
             (BETA, "pinning", "", 1),
             (GAMMA, "cluster_error", "dial backoff\x1b]0;x\x07", 0),
         ],
-        &[(PEER, "remote", "", 0), (BETA, "pinned", "", 0), (GAMMA, "cluster_error", "dial backoff", 0)],
+        &[
+            (PEER, "remote", "", 0),
+            (BETA, "pinned", "", 0),
+            (GAMMA, "cluster_error", "dial backoff", 0),
+        ],
     ];
     for (pin, states) in pins.into_iter().zip(states) {
         let named = |peer: &str| {
@@ -115,7 +145,11 @@ fn three_peer_cluster() -> FakeCluster {
         cluster.insert_info(info);
         cluster.insert_pin(pin);
     }
-    let stored = cluster.pins().into_iter().find(|pin| pin.cid == parse_cid(CIDS[1]).unwrap()).unwrap();
+    let stored = cluster
+        .pins()
+        .into_iter()
+        .find(|pin| pin.cid == parse_cid(CIDS[1]).unwrap())
+        .unwrap();
     let metric = |peer: &str, free: u64| json!({ "name": "freespace", "peer": peer, "weight": free << 30, "valid": true });
     let why: Why = serde_json::from_value(json!({
         "cid": CIDS[1], "pin": stored,
@@ -140,8 +174,16 @@ fn three_peer_cluster() -> FakeCluster {
         expire: ago(3 * 3600 + 60).unix_nanos(),
         ..Metric::default()
     };
-    cluster.insert_alert(Alert { metric: lost, triggered_at: ago(3 * 3600 + 30) });
-    cluster.set_summary(Summary { consensus: "crdt".into(), members: 3, pins: 4, ..Summary::default() });
+    cluster.insert_alert(Alert {
+        metric: lost,
+        triggered_at: ago(3 * 3600 + 30),
+    });
+    cluster.set_summary(Summary {
+        consensus: "crdt".into(),
+        members: 3,
+        pins: 4,
+        ..Summary::default()
+    });
     cluster
 }
 
@@ -179,9 +221,16 @@ async fn connect(address: Address) -> Result<RestClient, String> {
 /// Runs the commands of a transcript and returns the transcript with the current output.
 async fn replayed(transcript: &str) -> String {
     let head = Head::of(transcript);
-    let cluster = cluster(&head.cluster).unwrap_or_else(|| panic!("there is no cluster {}", head.cluster));
+    let cluster =
+        cluster(&head.cluster).unwrap_or_else(|| panic!("there is no cluster {}", head.cluster));
     let client = RestClient::over(Arc::new(cluster)).unwrap();
-    replay(transcript, &head, client, Arc::new(|address| connect(address).boxed())).await
+    replay(
+        transcript,
+        &head,
+        client,
+        Arc::new(|address| connect(address).boxed()),
+    )
+    .await
 }
 
 fn directory() -> PathBuf {
@@ -191,8 +240,10 @@ fn directory() -> PathBuf {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shell_output_matches_the_transcripts() {
     let mut wrong = Vec::new();
-    let mut names: Vec<PathBuf> =
-        std::fs::read_dir(directory()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut names: Vec<PathBuf> = std::fs::read_dir(directory())
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     names.sort();
     assert!(names.len() >= 8, "transcripts are missing");
     for path in names {
@@ -209,7 +260,11 @@ async fn shell_output_matches_the_transcripts() {
             std::fs::write(&path, &answered).unwrap();
             continue;
         }
-        wrong.push(format!("{}{}", path.display(), difference(&expected, &answered)));
+        wrong.push(format!(
+            "{}{}",
+            path.display(),
+            difference(&expected, &answered)
+        ));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }

@@ -50,11 +50,23 @@ const PASSED_ON: [&str; 34] = [
 
 /// Sets of variables with which a platform hands out temporary credentials. All variables of a set are needed.
 const PLATFORM_VARIABLES: [&[(&str, Key)]; 3] = [
-    &[("AWS_WEB_IDENTITY_TOKEN_FILE", Key::WebIdentityTokenFile), ("AWS_ROLE_ARN", Key::RoleArn)],
-    &[("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", Key::ContainerCredentialsRelativeUri)],
     &[
-        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", Key::ContainerCredentialsFullUri),
-        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", Key::ContainerAuthorizationTokenFile),
+        ("AWS_WEB_IDENTITY_TOKEN_FILE", Key::WebIdentityTokenFile),
+        ("AWS_ROLE_ARN", Key::RoleArn),
+    ],
+    &[(
+        "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+        Key::ContainerCredentialsRelativeUri,
+    )],
+    &[
+        (
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+            Key::ContainerCredentialsFullUri,
+        ),
+        (
+            "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+            Key::ContainerAuthorizationTokenFile,
+        ),
     ],
 ];
 
@@ -69,47 +81,74 @@ const STATIC_KEYS: [(&str, Key); 3] = [
 pub type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Returns the settings for a bucket, and the secrets that must not appear in output. Performs blocking I/O.
-pub(crate) fn configure(bucket: &str, env: Env<'_>) -> Result<(AmazonS3Builder, Vec<String>), String> {
+pub(crate) fn configure(
+    bucket: &str,
+    env: Env<'_>,
+) -> Result<(AmazonS3Builder, Vec<String>), String> {
     let env = |name: &str| env(name).filter(|value| !value.is_empty());
     let profile = read_profile(&env)?;
     let setting = |variables: &[&str], key: &str| {
-        variables.iter().find_map(|name| env(name)).or_else(|| profile.get(key).cloned())
+        variables
+            .iter()
+            .find_map(|name| env(name))
+            .or_else(|| profile.get(key).cloned())
     };
     let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
     if let Some(path) = setting(&["AWS_CA_BUNDLE"], "ca_bundle") {
-        let unreadable = |cause: &dyn std::fmt::Display| format!("cannot read the CA bundle {path}: {cause}");
+        let unreadable =
+            |cause: &dyn std::fmt::Display| format!("cannot read the CA bundle {path}: {cause}");
         let pem = std::fs::read(&path).map_err(|cause| unreadable(&cause))?;
-        let certificates = Certificate::from_pem_bundle(&pem).map_err(|cause| unreadable(&cause))?;
-        options = certificates.into_iter().fold(options, ClientOptions::with_root_certificate);
+        let certificates =
+            Certificate::from_pem_bundle(&pem).map_err(|cause| unreadable(&cause))?;
+        options = certificates
+            .into_iter()
+            .fold(options, ClientOptions::with_root_certificate);
     }
     // The client's own retries cannot tell a bad object from an outage, and ignore `Retry-After`.
-    let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
-    let mut builder =
-        AmazonS3Builder::new().with_bucket_name(bucket).with_retry(retry).with_disable_bulk_delete(true);
+    let retry = RetryConfig {
+        max_retries: 0,
+        ..RetryConfig::default()
+    };
+    let mut builder = AmazonS3Builder::new()
+        .with_bucket_name(bucket)
+        .with_retry(retry)
+        .with_disable_bulk_delete(true);
     if let Some(region) = setting(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region") {
         if !is_plain(&region, "-_.") {
             return Err(format!("the AWS region {region:?} is invalid"));
         }
         builder = builder.with_region(region);
     }
-    if let Some(url) = setting(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"], "endpoint_url") {
+    if let Some(url) = setting(
+        &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"],
+        "endpoint_url",
+    ) {
         // The value is not quoted, because it may contain a password.
-        let is_url =
-            url.parse::<http::Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https")));
+        let is_url = url
+            .parse::<http::Uri>()
+            .is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https")));
         if !is_url || url.contains('@') {
             return Err(
-                "the S3 endpoint must be a URL without credentials, such as https://s3.example.org".into()
+                "the S3 endpoint must be a URL without credentials, such as https://s3.example.org"
+                    .into(),
             );
         }
         options = options.with_allow_http(url.starts_with("http://"));
-        let is_on =
-            |value: String| ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str());
+        let is_on = |value: String| {
+            ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())
+        };
         let is_virtual = env("AWS_VIRTUAL_HOSTED_STYLE_REQUEST").is_some_and(is_on);
-        builder = builder.with_endpoint(if is_virtual { with_bucket(&url, bucket) } else { url });
+        builder = builder.with_endpoint(if is_virtual {
+            with_bucket(&url, bucket)
+        } else {
+            url
+        });
     }
     builder = builder.with_client_options(options);
-    let mut secrets: Vec<String> =
-        ["AWS_SSE_CUSTOMER_KEY_BASE64", "AWS_PROXY_URL"].into_iter().filter_map(env).collect();
+    let mut secrets: Vec<String> = ["AWS_SSE_CUSTOMER_KEY_BASE64", "AWS_PROXY_URL"]
+        .into_iter()
+        .filter_map(env)
+        .collect();
     for name in PASSED_ON.map(|name| format!("AWS_{name}")) {
         let Some(value) = env(&name) else { continue };
         if name.starts_with("AWS_SSE_") && env("AWS_SERVER_SIDE_ENCRYPTION").is_none() {
@@ -117,32 +156,50 @@ pub(crate) fn configure(bucket: &str, env: Env<'_>) -> Result<(AmazonS3Builder, 
                 "{name} has no effect unless AWS_SERVER_SIDE_ENCRYPTION is set, for example to aws:kms"
             ));
         }
-        let key = name.to_ascii_lowercase().parse().map_err(|cause| format!("cannot use {name}: {cause}"))?;
+        let key = name
+            .to_ascii_lowercase()
+            .parse()
+            .map_err(|cause| format!("cannot use {name}: {cause}"))?;
         builder = builder.with_config(key, value);
     }
 
     let of_variables = STATIC_KEYS.map(|(name, _)| env(&name.to_ascii_uppercase()));
     let of_profile = STATIC_KEYS.map(|(name, _)| profile.get(name).cloned());
-    if let Some(values) =
-        [of_variables, of_profile].into_iter().find(|[id, key, _]| id.is_some() || key.is_some())
+    if let Some(values) = [of_variables, of_profile]
+        .into_iter()
+        .find(|[id, key, _]| id.is_some() || key.is_some())
     {
         if values[0].is_none() || values[1].is_none() {
-            return Err("AWS credentials need both an access key ID and a secret access key".into());
+            return Err(
+                "AWS credentials need both an access key ID and a secret access key".into(),
+            );
         }
-        if values.iter().flatten().any(|value| value.chars().any(|c| !c.is_ascii() || c.is_ascii_control())) {
-            return Err("the AWS credentials contain a line break or another invalid character".into());
+        if values
+            .iter()
+            .flatten()
+            .any(|value| value.chars().any(|c| !c.is_ascii() || c.is_ascii_control()))
+        {
+            return Err(
+                "the AWS credentials contain a line break or another invalid character".into(),
+            );
         }
         for ((_, key), value) in STATIC_KEYS.into_iter().zip(&values) {
-            builder = value.iter().fold(builder, |builder, value| builder.with_config(key, value));
+            builder = value
+                .iter()
+                .fold(builder, |builder, value| builder.with_config(key, value));
         }
         secrets.extend(values.into_iter().flatten());
         return Ok((builder, secrets));
     }
     for variables in PLATFORM_VARIABLES {
-        let values: Option<Vec<_>> = variables.iter().map(|(name, key)| Some((*key, env(name)?))).collect();
+        let values: Option<Vec<_>> = variables
+            .iter()
+            .map(|(name, key)| Some((*key, env(name)?)))
+            .collect();
         if let Some(values) = values {
-            let builder =
-                values.into_iter().fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            let builder = values.into_iter().fold(builder, |builder, (key, value)| {
+                builder.with_config(key, value)
+            });
             return Ok((builder, secrets));
         }
     }
@@ -157,7 +214,9 @@ pub(crate) fn configure(bucket: &str, env: Env<'_>) -> Result<(AmazonS3Builder, 
 
 /// Returns the URL of a bucket with virtual-hosted addressing. The client expects it in place of the server's.
 fn with_bucket(url: &str, bucket: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return url.to_owned();
+    };
     let host = rest.split([':', '/']).next().unwrap_or_default();
     let is_domain = host.contains('.') && host.parse::<std::net::IpAddr>().is_err();
     let has_bucket = format!("{host}.").starts_with(&format!("{bucket}."));
@@ -171,7 +230,10 @@ fn with_bucket(url: &str, bucket: &str) -> String {
 
 /// Returns whether a name has only ASCII letters, digits and the `allowed` characters.
 pub(crate) fn is_plain(name: &str, allowed: &str) -> bool {
-    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || allowed.contains(c))
+    !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || allowed.contains(c))
 }
 
 /// Returns the settings of the chosen profile. The credentials file takes precedence over the config file.
@@ -179,9 +241,14 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
     let chosen = env("AWS_PROFILE").or_else(|| env("AWS_DEFAULT_PROFILE"));
     let name = chosen.as_deref().unwrap_or("default");
     let (mut settings, mut is_found) = (HashMap::new(), false);
-    for (variable, file) in [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")] {
+    for (variable, file) in [
+        ("AWS_CONFIG_FILE", "config"),
+        ("AWS_SHARED_CREDENTIALS_FILE", "credentials"),
+    ] {
         let in_home = || Some(PathBuf::from(env("HOME")?).join(".aws").join(file));
-        let Some(path) = env(variable).map(PathBuf::from).or_else(in_home) else { continue };
+        let Some(path) = env(variable).map(PathBuf::from).or_else(in_home) else {
+            continue;
+        };
         match std::fs::read_to_string(&path) {
             Ok(text) => is_found |= parse_profile(&text, name, &mut settings),
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
@@ -195,7 +262,12 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
             "the AWS profile {name:?} is neither in the credentials file nor in the config file"
         ));
     }
-    let unsupported = ["role_arn", "credential_process", "sso_session", "sso_start_url"];
+    let unsupported = [
+        "role_arn",
+        "credential_process",
+        "sso_session",
+        "sso_start_url",
+    ];
     match unsupported
         .into_iter()
         .find(|key| settings.contains_key(*key) && env("AWS_ACCESS_KEY_ID").is_none())
@@ -213,7 +285,12 @@ fn parse_profile(text: &str, name: &str, settings: &mut HashMap<String, String>)
     let (mut is_found, mut is_inside) = (false, false);
     for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
         if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            is_inside = section.trim().strip_prefix("profile ").unwrap_or(section).trim() == name;
+            is_inside = section
+                .trim()
+                .strip_prefix("profile ")
+                .unwrap_or(section)
+                .trim()
+                == name;
             is_found |= is_inside;
         } else if let Some((key, value)) = line.split_once('=')
             && is_inside
@@ -246,7 +323,10 @@ mod tests {
         std::fs::write(dir.join("config"), config).unwrap();
         let env = |name: &str| match name {
             "HOME" => Some(home.path().display().to_string()),
-            _ => variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned()),
+            _ => variables
+                .iter()
+                .find(|(key, _)| *key == name)
+                .map(|(_, value)| (*value).to_owned()),
         };
         let (builder, _) = configure("bucket", &env)?;
         Ok([Key::AccessKeyId, Key::Region, Key::Endpoint]
@@ -256,25 +336,49 @@ mod tests {
     #[test]
     fn variables_take_precedence_over_the_chosen_profile() {
         assert_eq!(settings(&[]).unwrap(), ["A", "", ""]);
-        assert_eq!(settings(&[("AWS_PROFILE", "cold")]).unwrap(), ["B", "eu-1", "http://127.0.0.1:1"]);
-        let keys = [("AWS_ACCESS_KEY_ID", "C"), ("AWS_SECRET_ACCESS_KEY", "c"), ("AWS_REGION", "us-2")];
+        assert_eq!(
+            settings(&[("AWS_PROFILE", "cold")]).unwrap(),
+            ["B", "eu-1", "http://127.0.0.1:1"]
+        );
+        let keys = [
+            ("AWS_ACCESS_KEY_ID", "C"),
+            ("AWS_SECRET_ACCESS_KEY", "c"),
+            ("AWS_REGION", "us-2"),
+        ];
         let variables = [&keys[..], &[("AWS_PROFILE", "cold")]].concat();
-        assert_eq!(settings(&variables).unwrap(), ["C", "us-2", "http://127.0.0.1:1"]);
+        assert_eq!(
+            settings(&variables).unwrap(),
+            ["C", "us-2", "http://127.0.0.1:1"]
+        );
     }
 
     #[test]
     fn other_settings_reach_the_client() {
         for name in PASSED_ON.map(|name| format!("AWS_{name}")) {
-            let given =
-                [&name[..], "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SERVER_SIDE_ENCRYPTION"];
+            let given = [
+                &name[..],
+                "AWS_ACCESS_KEY_ID",
+                "AWS_SECRET_ACCESS_KEY",
+                "AWS_SERVER_SIDE_ENCRYPTION",
+            ];
             let (builder, _) =
                 configure("bucket", &|name| given.contains(&name).then(|| "x".into())).unwrap();
             let key = name.to_ascii_lowercase().parse().unwrap();
-            assert_eq!(builder.get_config_value(&key).as_deref(), Some("x"), "{name}");
+            assert_eq!(
+                builder.get_config_value(&key).as_deref(),
+                Some("x"),
+                "{name}"
+            );
         }
         for url in ["https://s3.example.org/", "https://bucket.s3.example.org"] {
-            let variables = [("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"), ("AWS_ENDPOINT_URL", url)];
-            assert_eq!(settings(&variables).unwrap()[2], "https://bucket.s3.example.org");
+            let variables = [
+                ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"),
+                ("AWS_ENDPOINT_URL", url),
+            ];
+            assert_eq!(
+                settings(&variables).unwrap()[2],
+                "https://bucket.s3.example.org"
+            );
         }
     }
 
@@ -282,31 +386,64 @@ mod tests {
     fn unusable_settings_are_refused_without_quoting_secrets() {
         for (variable, expected) in [
             (("AWS_PROFILE", "typo"), "\"typo\" is neither"),
-            (("AWS_SSE_CUSTOMER_KEY_BASE64", "hunter2"), "AWS_SERVER_SIDE_ENCRYPTION"),
+            (
+                ("AWS_SSE_CUSTOMER_KEY_BASE64", "hunter2"),
+                "AWS_SERVER_SIDE_ENCRYPTION",
+            ),
             (("AWS_PROFILE", "sso"), "sso_session"),
             (("AWS_PROFILE", "empty"), "no AWS credentials"),
             (("AWS_SECRET_ACCESS_KEY", "hunter2"), "need both"),
-            (("AWS_ENDPOINT_URL", "https://me:hunter2@localhost"), "without credentials"),
+            (
+                ("AWS_ENDPOINT_URL", "https://me:hunter2@localhost"),
+                "without credentials",
+            ),
         ] {
             let message = settings(&[variable]).unwrap_err();
-            assert!(message.contains(expected) && !message.contains("hunter2"), "{message}");
+            assert!(
+                message.contains(expected) && !message.contains("hunter2"),
+                "{message}"
+            );
         }
     }
 
     #[test]
     fn settings_of_other_profiles_are_never_taken() {
-        let lines = ["[a]", "[profile a]", "[b]", "[ab]", "[", "=", "", "é", "#k=c", "k=", "k"];
+        let lines = [
+            "[a]",
+            "[profile a]",
+            "[b]",
+            "[ab]",
+            "[",
+            "=",
+            "",
+            "é",
+            "#k=c",
+            "k=",
+            "k",
+        ];
         let mut rng = StdRng::seed_from_u64(57);
         for _ in 0..500 {
             let (mut text, mut expected, mut is_inside) = (String::new(), None, false);
             for n in 0..rng.random_range(0..12) {
                 let line = lines[rng.random_range(0..lines.len())];
-                is_inside = if line.ends_with(']') { line.ends_with("a]") } else { is_inside };
-                expected = if is_inside { Some(n.to_string()) } else { expected };
+                is_inside = if line.ends_with(']') {
+                    line.ends_with("a]")
+                } else {
+                    is_inside
+                };
+                expected = if is_inside {
+                    Some(n.to_string())
+                } else {
+                    expected
+                };
                 text += &format!("{line}\n k = {n}\n");
             }
             let mut settings = HashMap::new();
-            assert_eq!(parse_profile(&text, "a", &mut settings), expected.is_some(), "{text}");
+            assert_eq!(
+                parse_profile(&text, "a", &mut settings),
+                expected.is_some(),
+                "{text}"
+            );
             assert_eq!(settings.get("k"), expected.as_ref(), "{text}");
         }
     }

@@ -29,9 +29,10 @@ impl Block {
         if section_len(&section)? != Some(section.len()) {
             return Err("a block has the wrong length".into());
         }
-        let (_, mut data) = unsigned_varint::decode::usize(&section).map_err(|cause| cause.to_string())?;
-        let cid =
-            Cid::read_bytes(&mut data).map_err(|cause| format!("a block has an invalid CID: {cause}"))?;
+        let (_, mut data) =
+            unsigned_varint::decode::usize(&section).map_err(|cause| cause.to_string())?;
+        let cid = Cid::read_bytes(&mut data)
+            .map_err(|cause| format!("a block has an invalid CID: {cause}"))?;
         ipld::hash::verify(&cid, data).map_err(|found| match found {
             Some(_) => format!("block {cid} does not match its hash"),
             None => format!("block {cid} has an unknown hash function"),
@@ -39,10 +40,18 @@ impl Block {
         let mut links = Vec::new();
         ipld::each_nested_link(&cid, data, &mut |link| match link.is_inline() {
             true => Ok(()),
-            false => link.cid.write_bytes(&mut links).map(drop).map_err(|cause| cause.to_string()),
+            false => link
+                .cid
+                .write_bytes(&mut links)
+                .map(drop)
+                .map_err(|cause| cause.to_string()),
         })
         .map_err(|cause| format!("block {cid} cannot be decoded: {cause}"))?;
-        Ok(Self { cid, section, links: links.into() })
+        Ok(Self {
+            cid,
+            section,
+            links: links.into(),
+        })
     }
 
     /// Like [`Self::verify`], but leaves this thread free while a large block is hashed.
@@ -50,7 +59,9 @@ impl Block {
         if section.len() < OFFLOADED_BYTES {
             return Self::verify(section);
         }
-        tokio::task::spawn_blocking(move || Self::verify(section)).await.map_err(|cause| cause.to_string())?
+        tokio::task::spawn_blocking(move || Self::verify(section))
+            .await
+            .map_err(|cause| cause.to_string())?
     }
 
     /// Returns whether this is the block of a CID of either version.
@@ -76,7 +87,9 @@ pub(crate) fn car_header(root: Cid) -> Bytes {
 pub(crate) fn section_len(bytes: &[u8]) -> Result<Option<usize>, String> {
     match unsigned_varint::decode::usize(bytes) {
         Ok((len, rest)) if len <= MAX_SECTION_BYTES => Ok(Some(bytes.len() - rest.len() + len)),
-        Ok((len, _)) => Err(format!("a block has {len} bytes, more than {MAX_SECTION_BYTES}")),
+        Ok((len, _)) => Err(format!(
+            "a block has {len} bytes, more than {MAX_SECTION_BYTES}"
+        )),
         Err(unsigned_varint::decode::Error::Insufficient) => Ok(None),
         Err(cause) => Err(format!("a block has an invalid length: {cause}")),
     }
@@ -84,7 +97,9 @@ pub(crate) fn section_len(bytes: &[u8]) -> Result<Option<usize>, String> {
 
 /// Reads the header of a CAR stream.
 pub(crate) async fn open_car(body: Items<Bytes>) -> Result<Sections<'static>, String> {
-    let body = body.map_err(|cause| api::Error::internal(cause.message)).boxed();
+    let body = body
+        .map_err(|cause| api::Error::internal(cause.message))
+        .boxed();
     let mut sections = Sections::new(body, car::MAX_SECTION_BYTES);
     sections.roots().await.map_err(|cause| cause.to_string())?;
     Ok(sections)

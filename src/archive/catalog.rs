@@ -48,7 +48,12 @@ impl Entry {
     fn encode(&self) -> [u8; ENTRY_BYTES] {
         let mut bytes = [0; ENTRY_BYTES];
         let mut out = &mut bytes[..];
-        for number in [self.pack as u32, self.offset, self.len, (self.links.end - self.links.start) as u32] {
+        for number in [
+            self.pack as u32,
+            self.offset,
+            self.len,
+            (self.links.end - self.links.start) as u32,
+        ] {
             out.put_u32(number);
         }
         out.put_u64(self.links.start);
@@ -108,7 +113,11 @@ pub(crate) struct Catalog {
 impl Catalog {
     pub(crate) fn new() -> Self {
         let (entries, links) = (Table::new(MAX_MEMORY_BYTES), Scratch::new(MAX_MEMORY_BYTES));
-        Self { entries: entries.into(), links: links.into(), packs: RefCell::default() }
+        Self {
+            entries: entries.into(),
+            links: links.into(),
+            packs: RefCell::default(),
+        }
     }
 
     /// Adds a pack, and returns its number.
@@ -144,25 +153,43 @@ impl Catalog {
     /// Records a copy of a block, unless the one that is known is as good.
     pub(crate) fn insert(&self, pack: usize, record: &Record) -> Result<()> {
         let rank = |pack: usize, is_lost: bool| (is_lost, self.pack(pack).is_retiring());
-        let Some(old) = self.get(&record.cid)? else { return self.replace(pack, record) };
+        let Some(old) = self.get(&record.cid)? else {
+            return self.replace(pack, record);
+        };
         let is_better = rank(pack, record.is_lost) < rank(old.pack, old.has(LOST));
         let may_exist = |pack: usize, is_lost: bool| !is_lost || self.pack(pack).is_unreadable;
         if may_exist(pack, record.is_lost) && may_exist(old.pack, old.has(LOST)) {
             self.packs.borrow_mut()[if is_better { pack } else { old.pack }].has_duplicates = true;
         }
-        if is_better { self.replace(pack, record) } else { Ok(()) }
+        if is_better {
+            self.replace(pack, record)
+        } else {
+            Ok(())
+        }
     }
 
     /// Records a copy of a block in place of any other.
     pub(crate) fn replace(&self, pack: usize, record: &Record) -> Result<()> {
         let at = self.links.borrow_mut().append(&record.links)?;
-        let (links, flags) = (at..at + record.links.len() as u64, if record.is_lost { LOST } else { 0 });
-        let entry = Entry { pack, offset: record.offset, len: record.len, links, flags: 0 };
+        let (links, flags) = (
+            at..at + record.links.len() as u64,
+            if record.is_lost { LOST } else { 0 },
+        );
+        let entry = Entry {
+            pack,
+            offset: record.offset,
+            len: record.len,
+            links,
+            flags: 0,
+        };
         self.set_flags(&record.cid, &entry, flags)
     }
 
     pub(crate) fn set_flags(&self, cid: &Cid, entry: &Entry, flags: u8) -> Result<()> {
-        let entry = Entry { flags: entry.flags | flags, ..entry.clone() };
+        let entry = Entry {
+            flags: entry.flags | flags,
+            ..entry.clone()
+        };
         self.entries.borrow_mut().insert(cid, entry.encode())?;
         Ok(())
     }

@@ -36,7 +36,11 @@ pub struct CreateOptions {
 }
 
 /// Archives the pins of a cluster. A pin that cannot be read is reported, and counted in the result.
-pub async fn create(context: &Context<'_>, client: &RestClient, options: CreateOptions) -> Result<Run> {
+pub async fn create(
+    context: &Context<'_>,
+    client: &RestClient,
+    options: CreateOptions,
+) -> Result<Run> {
     create_from(context, client, options).await
 }
 
@@ -48,18 +52,26 @@ pub(crate) async fn create_from(
     let progress = context.progress;
     match manifest::ids(context.archive).await {
         Err(Error::NoArchive(location)) if !options.requires_existing => {
-            progress.warn(&format!("beginning a new archive in {location}, because there is none yet"));
+            progress.warn(&format!(
+                "beginning a new archive in {location}, because there is none yet"
+            ));
         }
         Err(Error::Unfinished(location)) if !options.requires_existing => {
-            progress
-                .warn(&format!("beginning a new archive in {location}, with the files of an unfinished run"));
+            progress.warn(&format!(
+                "beginning a new archive in {location}, with the files of an unfinished run"
+            ));
         }
         // A run whose disk was unmounted leaves such files below the mount point.
         Err(Error::Unfinished(location)) => return Err(Error::NoArchive(location)),
         ids => drop(ids?),
     }
-    let attempt =
-        async || context.locked(Access::Add, async |lock| run(context, lock, source, options).await).await;
+    let attempt = async || {
+        context
+            .locked(Access::Add, async |lock| {
+                run(context, lock, source, options).await
+            })
+            .await
+    };
     match attempt().await {
         Err(full) if options.prune_if_full.is_some() && full.is_full_storage() => {
             progress.warn(&format!("pruning, because the storage is full: {full}"));
@@ -69,9 +81,10 @@ pub(crate) async fn create_from(
                 ..PruneOptions::default()
             };
             match prune(context, &old).await {
-                Ok(pruned) => {
-                    pruned.removed_runs.iter().for_each(|id| progress.warn(&format!("removed run {id}")))
-                }
+                Ok(pruned) => pruned
+                    .removed_runs
+                    .iter()
+                    .for_each(|id| progress.warn(&format!("removed run {id}"))),
                 Err(Error::Interrupted) => return Err(Error::Interrupted),
                 Err(cause) => {
                     progress.warn(&format!("cannot prune: {cause}"));
@@ -90,19 +103,24 @@ async fn run(
     source: &impl Source,
     options: CreateOptions,
 ) -> Result<Run> {
-    let Context { archive, progress, .. } = *context;
+    let Context {
+        archive, progress, ..
+    } = *context;
     let catalog = load(context, Purpose::Add).await?;
     let lines = Lines::list(archive).await?;
     let newest = lines.runs.keys().next_back().cloned().unwrap_or_default();
     if manifest::time_of(&newest).is_some_and(|time| time > jiff::Timestamp::now()) {
-        progress.warn(&format!("run {newest} is dated in the future, so this run is too; check the clock"));
+        progress.warn(&format!(
+            "run {newest} is dated in the future, so this run is too; check the clock"
+        ));
     }
     let id = manifest::new_id(&newest);
     // In the other order, a peer that catches up in between would vouch for runs whose pins the backup lacks.
     let state = source.state().await?;
     let mut backup = read_pinset(source).await?;
     if state.is_none() && backup.header.warning.is_empty() && !source.has_majority().await? {
-        backup.header.warning = "the peer reaches no majority of the members, so it may lack pins".into();
+        backup.header.warning =
+            "the peer reaches no majority of the members, so it may lack pins".into();
     }
     if !backup.header.warning.is_empty() {
         progress.warn(&backup.header.warning);
@@ -118,10 +136,18 @@ async fn run(
             place.line
         ));
     }
-    let never_stored: HashSet<Cid> = state.iter().flat_map(|state| &state.never_stored).copied().collect();
+    let never_stored: HashSet<Cid> = state
+        .iter()
+        .flat_map(|state| &state.never_stored)
+        .copied()
+        .collect();
     let (mut file_names, mut files) = (Texts::new(), source.file_names());
     while let Some((cid, file)) = files.try_next().await? {
-        let notes = Notes { file_name: file.name, other_file_names: file.other_names, ..Notes::default() };
+        let notes = Notes {
+            file_name: file.name,
+            other_file_names: file.other_names,
+            ..Notes::default()
+        };
         if !notes.file_name.is_empty() {
             file_names.insert(&cid, &cluster_compat::go::json::to_string(&notes))?;
         }
@@ -131,10 +157,18 @@ async fn run(
     let failures = RefCell::new(Texts::new());
     let ((), added_bytes) = writer::write(archive, &catalog, async |writer| {
         let requests = Semaphore::new(options.parallel);
-        let fetcher = Fetcher { source, catalog: &catalog, writer, progress, requests };
+        let fetcher = Fetcher {
+            source,
+            catalog: &catalog,
+            writer,
+            progress,
+            requests,
+        };
         let fetch = async |pin: Pin| {
             if find_gap(&catalog, &pin).await?.is_some()
-                && let Err(cause) = fetcher.fetch(&pin, !never_stored.contains(&pin.cid)).await?
+                && let Err(cause) = fetcher
+                    .fetch(&pin, !never_stored.contains(&pin.cid))
+                    .await?
             {
                 failures.borrow_mut().insert(&pin.cid, &cause)?;
             }
@@ -144,7 +178,10 @@ async fn run(
         // The shards of a sharded pin have its content, so its other pins need little once they are archived.
         let mut sharded = Vec::new();
         let pins = backup.lines().filter_map(|line| {
-            match line.map_err(Error::from).and_then(|line| manifest::parse::<Pin>(&line)) {
+            match line
+                .map_err(Error::from)
+                .and_then(|line| manifest::parse::<Pin>(&line))
+            {
                 Ok(pin) if matches!(pin.pin_type, PinType::Meta | PinType::ClusterDag) => {
                     sharded.push(Ok(pin));
                     None
@@ -152,20 +189,34 @@ async fn run(
                 pin => Some(pin),
             }
         });
-        stream::iter(pins).try_for_each_concurrent(options.parallel * 2, &fetch).await?;
-        stream::iter(sharded).try_for_each_concurrent(options.parallel, &fetch).await
+        stream::iter(pins)
+            .try_for_each_concurrent(options.parallel * 2, &fetch)
+            .await?;
+        stream::iter(sharded)
+            .try_for_each_concurrent(options.parallel, &fetch)
+            .await
     })
     .await?;
 
-    let never_stored = lines.never_saved(archive, excusable(&catalog, &backup, &never_stored).await?).await?;
+    let never_stored = lines
+        .never_saved(archive, excusable(&catalog, &backup, &never_stored).await?)
+        .await?;
     // Only this check decides whether a pin is complete, whatever the transfers have reported.
     let (mut lines, failures) = (Scratch::new(MAX_MEMORY_BYTES), failures.into_inner());
     let (id, unconfirmed) = (in_line(&id, &place.line), !backup.header.warning.is_empty());
-    let mut run = Run { id, pins: backup.n_pins, added_bytes, unconfirmed, ..Run::default() };
+    let mut run = Run {
+        id,
+        pins: backup.n_pins,
+        added_bytes,
+        unconfirmed,
+        ..Run::default()
+    };
     for line in backup.lines() {
         let mut line = line?;
         let pin: Pin = manifest::parse(&line)?;
-        let named = file_names.get(&pin.cid)?.map(|text| manifest::parse(text.as_bytes()));
+        let named = file_names
+            .get(&pin.cid)?
+            .map(|text| manifest::parse(text.as_bytes()));
         let mut notes: Notes = named.transpose()?.unwrap_or_default();
         if let Some(gap) = find_gap(&catalog, &pin).await? {
             notes.never_stored = never_stored.contains(&pin.cid);
@@ -188,7 +239,14 @@ async fn run(
     let mut header = backup.header;
     (header.recorded, header.includes, header.settings) =
         (recorded, place.includes, state.map(|state| state.settings));
-    commit(archive, lock, &catalog, &run.id, &Manifest::encode(header, run.clone(), &lines)?).await?;
+    commit(
+        archive,
+        lock,
+        &catalog,
+        &run.id,
+        &Manifest::encode(header, run.clone(), &lines)?,
+    )
+    .await?;
     if recorded && run.is_good() {
         record(source, progress, &run.id, true).await;
     }
@@ -237,7 +295,11 @@ async fn read_pinset(source: &impl Source) -> Result<Manifest> {
 
 /// Keeps a cluster that has lost its pinset from adding a run that looks like the latest.
 async fn refuse_after_pins(archive: &Archive, lines: &Lines, id: &str) -> Result<()> {
-    if lines.header(archive, id).await?.is_some_and(|header| header.run.pins == 0) {
+    if lines
+        .header(archive, id)
+        .await?
+        .is_some_and(|header| header.run.pins == 0)
+    {
         return Ok(());
     }
     Err(Error::Invalid(format!(
@@ -269,9 +331,16 @@ async fn commit(
 /// Fails if a pack that the run may rely on is gone or doomed. A prune on full storage has no lock, and a stalled one
 /// may have one that could not be deleted.
 async fn check_packs(archive: &Archive, catalog: &Catalog) -> Result<()> {
-    let (doomed, cars) = (doomed_packs(archive).await?, archive.list(CAR, pack::is_name).await?);
+    let (doomed, cars) = (
+        doomed_packs(archive).await?,
+        archive.list(CAR, pack::is_name).await?,
+    );
     let is_gone = |name: &String| doomed.contains(name) || !cars.contains_key(name);
-    match catalog.packs().into_iter().find(|pack| !pack.is_retiring() && is_gone(&pack.name)) {
+    match catalog
+        .packs()
+        .into_iter()
+        .find(|pack| !pack.is_retiring() && is_gone(&pack.name))
+    {
         Some(pack) => Err(Error::Invalid(format!(
             "{} was removed during this run; run the command again",
             CAR.file(&pack.name)
@@ -288,19 +357,25 @@ struct Texts {
 
 impl Texts {
     fn new() -> Self {
-        Self { places: Table::new(MAX_MEMORY_BYTES), texts: Scratch::new(MAX_MEMORY_BYTES) }
+        Self {
+            places: Table::new(MAX_MEMORY_BYTES),
+            texts: Scratch::new(MAX_MEMORY_BYTES),
+        }
     }
 
     fn insert(&mut self, cid: &Cid, text: &str) -> Result<()> {
         if !text.is_empty() {
-            let place = (u128::from(self.texts.append(text.as_bytes())?) << 64) | text.len() as u128;
+            let place =
+                (u128::from(self.texts.append(text.as_bytes())?) << 64) | text.len() as u128;
             self.places.insert(cid, place.to_be_bytes())?;
         }
         Ok(())
     }
 
     fn get(&self, cid: &Cid) -> Result<Option<String>> {
-        let Some(place) = self.places.get(cid)?.map(u128::from_be_bytes) else { return Ok(None) };
+        let Some(place) = self.places.get(cid)?.map(u128::from_be_bytes) else {
+            return Ok(None);
+        };
         let mut text = vec![0; place as u64 as usize];
         self.texts.read_at((place >> 64) as u64, &mut text)?;
         Ok(Some(String::from_utf8_lossy(&text).into_owned()))

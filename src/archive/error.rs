@@ -11,7 +11,9 @@ pub enum Error {
     #[error("{0} has no archive; check the location, or run \"archive create\"")]
     NoArchive(String),
     /// A first run has begun, and has been interrupted or is still running.
-    #[error("{0} has no finished run yet; if none is running, \"archive create\" continues the first one")]
+    #[error(
+        "{0} has no finished run yet; if none is running, \"archive create\" continues the first one"
+    )]
     Unfinished(String),
     /// Another command holds a lock that excludes this one.
     #[error("the archive is locked by {0}; wait for it, for example with --retry-lock 15m")]
@@ -42,13 +44,21 @@ pub enum Error {
 }
 
 /// How file systems and S3 servers say that they are full, in lower case and without spaces.
-const FULL: [&str; 6] =
-    ["nospaceleft", "quotaexceeded", "quotaisreached", "capexceeded", "storagefull", "insufficientstorage"];
+const FULL: [&str; 6] = [
+    "nospaceleft",
+    "quotaexceeded",
+    "quotaisreached",
+    "capexceeded",
+    "storagefull",
+    "insufficientstorage",
+];
 
 impl Error {
     /// Returns whether the storage has refused a write for lack of space.
     pub(crate) fn is_full_storage(&self) -> bool {
-        let (Self::Storage(cause) | Self::Outage(cause)) = self else { return false };
+        let (Self::Storage(cause) | Self::Outage(cause)) = self else {
+            return false;
+        };
         let cause = cause.to_lowercase().replace(' ', "");
         FULL.iter().any(|sign| cause.contains(sign))
     }

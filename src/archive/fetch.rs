@@ -66,7 +66,9 @@ impl<S: Source> Fetcher<'_, S> {
         if !has_arrived {
             return self.fetch_blocks(pin, no_pin()).await;
         }
-        let Err(cause) = self.fetch_blocks(pin, pin.cid).await? else { return Ok(Ok(())) };
+        let Err(cause) = self.fetch_blocks(pin, pin.cid).await? else {
+            return Ok(Ok(()));
+        };
         // If only Go peers hold the pin, the peer's daemon must fetch it. It does so for the root and for a whole DAG.
         if self.catalog.readable(&pin.cid)?.is_some() && self.request(pin.cid, &[]).await?.is_ok() {
             return Ok(Ok(()));
@@ -125,7 +127,9 @@ impl<S: Source> Fetcher<'_, S> {
 
     /// Notes the links of a block, unless all of its DAG is archived. Returns whether the archive has the block.
     fn push_links(&self, cid: &Cid, links: &mut Vec<Range<u64>>) -> Result<bool> {
-        let Some(entry) = self.catalog.readable(cid)? else { return Ok(false) };
+        let Some(entry) = self.catalog.readable(cid)? else {
+            return Ok(false);
+        };
         if !entry.has(COMPLETE) && !entry.links.is_empty() {
             links.push(entry.links);
         }
@@ -144,11 +148,17 @@ impl<S: Source> Fetcher<'_, S> {
                 && let Err(cause) = self.request(root, &[*cid]).await?
             {
                 // The peer has searched for the block, so asking again would only take as long again.
-                let is_final = cause.code == 404 || cause.code == 500 && began.elapsed() > SEARCH_DURATION;
+                let is_final =
+                    cause.code == 404 || cause.code == 500 && began.elapsed() > SEARCH_DURATION;
                 match pauses.next() {
                     Some(pause) if !is_final => sleep(pause).await,
                     None if wait_for_peer(self.source).await? => {}
-                    _ => return Ok(Err(format!("block {cid} cannot be read: {}", cause.message))),
+                    _ => {
+                        return Ok(Err(format!(
+                            "block {cid} cannot be read: {}",
+                            cause.message
+                        )));
+                    }
                 }
             }
         }
@@ -158,8 +168,16 @@ impl<S: Source> Fetcher<'_, S> {
     /// Archives the given blocks with one request. If none are given, it asks for the whole DAG.
     async fn request(&self, root: Cid, cids: &[Cid]) -> Result<client::Result<()>> {
         let _permit = self.requests.acquire().await;
-        let format = if cids.is_empty() { ContentFormat::Car } else { ContentFormat::Blocks(cids.to_vec()) };
-        let opened = async { block::open_car(self.source.read(root, format).await?).await.map_err(failure) };
+        let format = if cids.is_empty() {
+            ContentFormat::Car
+        } else {
+            ContentFormat::Blocks(cids.to_vec())
+        };
+        let opened = async {
+            block::open_car(self.source.read(root, format).await?)
+                .await
+                .map_err(failure)
+        };
         let mut sections = match in_time(opened).await {
             Ok(sections) => sections,
             Err(cause) => return Ok(Err(cause)),
@@ -169,7 +187,8 @@ impl<S: Source> Fetcher<'_, S> {
             let next = async {
                 let wanted = wanted.next();
                 let Some(section) = block::next_section(&mut sections).await? else {
-                    return wanted.map_or(Ok(None), |_| Err("the response has ended early".to_owned()));
+                    return wanted
+                        .map_or(Ok(None), |_| Err("the response has ended early".to_owned()));
                 };
                 let block = Block::verify_in_background(section).await?;
                 match wanted.is_none_or(|cid| block.is(cid)) {
@@ -193,6 +212,11 @@ const fn failure(message: String) -> client::Error {
 }
 
 pub(crate) async fn in_time<T>(work: impl Future<Output = client::Result<T>>) -> client::Result<T> {
-    let late = |_| Err(failure(format!("the peer sent nothing for {} seconds", BLOCK_TIMEOUT.as_secs())));
+    let late = |_| {
+        Err(failure(format!(
+            "the peer sent nothing for {} seconds",
+            BLOCK_TIMEOUT.as_secs()
+        )))
+    };
     timeout(BLOCK_TIMEOUT, work).await.unwrap_or_else(late)
 }

@@ -12,7 +12,9 @@ use crate::{Error, Result};
 
 /// Replaces what it can. The run does not depend on it, and the credentials may not allow deleting.
 pub(crate) async fn heal(context: &Context<'_>, lock: &Lock<'_>, catalog: &Catalog) -> Result<()> {
-    let Context { archive, progress, .. } = *context;
+    let Context {
+        archive, progress, ..
+    } = *context;
     let tolerate = |healed: Result<()>| match healed {
         Err(Error::Storage(cause)) => {
             progress.warn(&format!("a damaged file stays in the archive: {cause}"));
@@ -26,7 +28,11 @@ pub(crate) async fn heal(context: &Context<'_>, lock: &Lock<'_>, catalog: &Catal
             // Without an index, nobody knows which blocks the file has lost. A failed copy ends the run, because the
             // catalog already names the new pack.
             if pack.has_index
-                && writer::write(archive, catalog, async |writer| writer.copy_from(n, 0).await).await?.0
+                && writer::write(archive, catalog, async |writer| {
+                    writer.copy_from(n, 0).await
+                })
+                .await?
+                .0
             {
                 lock.check().await?;
                 progress.warn(&format!("replaced {file}, which {damage}"));
@@ -51,15 +57,25 @@ pub(crate) async fn heal(context: &Context<'_>, lock: &Lock<'_>, catalog: &Catal
 
 /// Completes a pack whose CAR file is intact or missing.
 async fn heal_index_and_mark(context: &Context<'_>, catalog: &Catalog, pack: &Pack) -> Result<()> {
-    let Context { archive, progress, .. } = *context;
+    let Context {
+        archive, progress, ..
+    } = *context;
     if pack.n_bytes.is_some()
         && !pack.has_index
-        && let Car { index, damage: None, .. } = read_car(archive, pack, None).await?
+        && let Car {
+            index,
+            damage: None,
+            ..
+        } = read_car(archive, pack, None).await?
     {
-        archive.put(INDEX, &pack.name, index.encode(&pack.name)).await?;
+        archive
+            .put(INDEX, &pack.name, index.encode(&pack.name))
+            .await?;
         progress.warn(&format!("rebuilt {}", INDEX.file(&pack.name)));
     }
-    if pack.is_marked && (pack.n_bytes.is_some() || has_all_blocks_of(archive, catalog, &pack.name).await?) {
+    if pack.is_marked
+        && (pack.n_bytes.is_some() || has_all_blocks_of(archive, catalog, &pack.name).await?)
+    {
         archive.delete(DAMAGE_MARK, &pack.name).await?;
     }
     Ok(())
@@ -71,7 +87,9 @@ async fn heal_manifest(context: &Context<'_>, id: &str) -> Result<()> {
     for (from, to) in COPIES.into_iter().zip(COPIES.into_iter().rev()) {
         if let Ok(manifest) = Manifest::read_copy(archive, from, id).await? {
             archive.upload(to, id, &manifest.text).await?;
-            context.progress.warn(&format!("both copies of the manifest of run {id} are intact again"));
+            context.progress.warn(&format!(
+                "both copies of the manifest of run {id} are intact again"
+            ));
             return archive.delete(DAMAGE_MARK, id).await;
         }
     }
@@ -80,7 +98,11 @@ async fn heal_manifest(context: &Context<'_>, id: &str) -> Result<()> {
 
 /// Returns whether other packs have all the blocks of one whose CAR file is missing.
 async fn has_all_blocks_of(archive: &Archive, catalog: &Catalog, name: &str) -> Result<bool> {
-    for record in read_index(archive, name).await?.into_iter().flat_map(|index| index.records) {
+    for record in read_index(archive, name)
+        .await?
+        .into_iter()
+        .flat_map(|index| index.records)
+    {
         if catalog.readable(&record.cid)?.is_none() {
             return Ok(false);
         }

@@ -29,7 +29,11 @@ pub fn line_of(id: &str) -> &str {
 
 /// Returns the ID of a run in a line.
 pub(crate) fn in_line(id: &str, line: &str) -> String {
-    if line == UNNAMED { id.to_owned() } else { format!("{id}-{line}") }
+    if line == UNNAMED {
+        id.to_owned()
+    } else {
+        format!("{id}-{line}")
+    }
 }
 
 /// The runs of an archive.
@@ -49,7 +53,9 @@ pub(crate) struct Place {
 
 impl Lines {
     pub(crate) async fn list(archive: &Archive) -> Result<Self> {
-        Ok(Self { runs: manifest::list(archive).await? })
+        Ok(Self {
+            runs: manifest::list(archive).await?,
+        })
     }
 
     /// Returns the IDs of each line, oldest first.
@@ -63,7 +69,11 @@ impl Lines {
 
     /// Returns the last run of each line, oldest first.
     fn last_runs(&self) -> Vec<&String> {
-        let mut ids: Vec<&String> = self.by_name().into_values().filter_map(|mut ids| ids.pop()).collect();
+        let mut ids: Vec<&String> = self
+            .by_name()
+            .into_values()
+            .filter_map(|mut ids| ids.pop())
+            .collect();
         ids.sort();
         ids
     }
@@ -80,12 +90,20 @@ impl Lines {
         if run == "latest" {
             return self.latest(archive).await;
         }
-        match self.runs.keys().filter(|id| id.starts_with(run)).collect::<Vec<_>>()[..] {
+        match self
+            .runs
+            .keys()
+            .filter(|id| id.starts_with(run))
+            .collect::<Vec<_>>()[..]
+        {
             [id] => Ok(id.clone()),
-            [] => Err(Error::Invalid(format!("the archive has no run {run:?}; see \"archive ls\""))),
-            ref ids => {
-                Err(Error::Invalid(format!("{} runs start with {run:?}; give more of the ID", ids.len())))
-            }
+            [] => Err(Error::Invalid(format!(
+                "the archive has no run {run:?}; see \"archive ls\""
+            ))),
+            ref ids => Err(Error::Invalid(format!(
+                "{} runs start with {run:?}; give more of the ID",
+                ids.len()
+            ))),
         }
     }
 
@@ -94,8 +112,9 @@ impl Lines {
         let (mut candidates, mut included) = (Vec::new(), Vec::new());
         for id in self.last_runs() {
             let header = self.header(archive, id).await?;
-            let pins =
-                header.as_ref().map_or("unreadable".into(), |header| format!("pins: {}", header.run.pins));
+            let pins = header.as_ref().map_or("unreadable".into(), |header| {
+                format!("pins: {}", header.run.pins)
+            });
             candidates.push((id, format!("{id} ({pins})")));
             included.extend(header.into_iter().flat_map(|header| header.includes));
         }
@@ -128,7 +147,9 @@ impl Lines {
             };
             for pin in run.pins() {
                 let (pin, notes) = pin?;
-                let is_as_deep = pins.get(&pin.cid).is_some_and(|needs| is_recursive(&pin) >= *needs);
+                let is_as_deep = pins
+                    .get(&pin.cid)
+                    .is_some_and(|needs| is_recursive(&pin) >= *needs);
                 // A run that has excused a pin has asked the runs before it.
                 if is_as_deep && (notes.never_stored || notes.archive_error.is_empty()) {
                     pins.remove(&pin.cid);
@@ -167,17 +188,29 @@ impl Lines {
         }
         let mut includes = [made, restored].concat();
         if includes.is_empty() {
-            return Ok(Place { line: format!("{:08x}", rand::random::<u32>()), parent: None, includes });
+            return Ok(Place {
+                line: format!("{:08x}", rand::random::<u32>()),
+                parent: None,
+                includes,
+            });
         }
         let parent = includes.remove(0);
         // What the last run includes stays included, although its pins may have been removed since.
-        let inherited =
-            self.header(context.archive, &parent).await?.into_iter().flat_map(|header| header.includes);
-        let inherited: Vec<String> =
-            inherited.filter(|id| self.last_runs().contains(&id) && !includes.contains(id)).collect();
+        let inherited = self
+            .header(context.archive, &parent)
+            .await?
+            .into_iter()
+            .flat_map(|header| header.includes);
+        let inherited: Vec<String> = inherited
+            .filter(|id| self.last_runs().contains(&id) && !includes.contains(id))
+            .collect();
         includes.extend(inherited);
         includes.truncate(MAX_INCLUDED);
-        Ok(Place { line: line_of(&parent).to_owned(), parent: Some(parent), includes })
+        Ok(Place {
+            line: line_of(&parent).to_owned(),
+            parent: Some(parent),
+            includes,
+        })
     }
 }
 
@@ -186,7 +219,8 @@ impl Lines {
 /// same identity, so its state must also be older than the run.
 fn has_made_unrecorded(state: Option<&ArchiveState>, run: &Header, now: &Header) -> bool {
     let made_at = Time::parse_rfc3339(&run.created_at).ok();
-    let is_older = |state: &ArchiveState| state.state_created_at.is_some_and(|at| Some(at) <= made_at);
+    let is_older =
+        |state: &ArchiveState| state.state_created_at.is_some_and(|at| Some(at) <= made_at);
     !run.recorded && run.peer == now.peer && state.is_none_or(is_older)
 }
 
@@ -200,10 +234,21 @@ pub(crate) struct Extent {
 
 impl Extent {
     pub(crate) fn of(pin: &Pin) -> Self {
-        let lasts = |claim: &Claim| !matches!(claim.party.kind(), PartyKind::Successor | PartyKind::Upload);
-        let ends = pin.claims().into_iter().filter(lasts).map(|claim| claim.options.expire_at.unix());
-        let kept_until = ends.map(|end| if end > 0 { end } else { i64::MAX }).max().unwrap_or(0);
-        Self { is_recursive: is_recursive(pin), kept_until }
+        let lasts =
+            |claim: &Claim| !matches!(claim.party.kind(), PartyKind::Successor | PartyKind::Upload);
+        let ends = pin
+            .claims()
+            .into_iter()
+            .filter(lasts)
+            .map(|claim| claim.options.expire_at.unix());
+        let kept_until = ends
+            .map(|end| if end > 0 { end } else { i64::MAX })
+            .max()
+            .unwrap_or(0);
+        Self {
+            is_recursive: is_recursive(pin),
+            kept_until,
+        }
     }
 
     /// Returns whether a cluster's pin is at least as deep and as long-lived as the archived one.
@@ -220,13 +265,20 @@ impl Extent {
     }
 
     const fn decode([is_recursive, kept_until @ ..]: [u8; 9]) -> Self {
-        Self { is_recursive: is_recursive != 0, kept_until: i64::from_be_bytes(kept_until) }
+        Self {
+            is_recursive: is_recursive != 0,
+            kept_until: i64::from_be_bytes(kept_until),
+        }
     }
 }
 
 /// Returns whether the cluster has every pin that a restore of a run would bring, however it has got them. `pinset`
 /// caches the [`Extent`] of each of the cluster's pins.
-async fn has_all_pins(backup: &Manifest, pinset: &mut Option<Table<9>>, run: &Manifest) -> Result<bool> {
+async fn has_all_pins(
+    backup: &Manifest,
+    pinset: &mut Option<Table<9>>,
+    run: &Manifest,
+) -> Result<bool> {
     let pinset = match pinset {
         Some(pinset) => pinset,
         None => {
@@ -239,11 +291,18 @@ async fn has_all_pins(backup: &Manifest, pinset: &mut Option<Table<9>>, run: &Ma
             pinset.insert(table)
         }
     };
-    let is_upload = |pin: &Pin| pin.claims().iter().all(|claim| claim.party.kind() == PartyKind::Upload);
+    let is_upload = |pin: &Pin| {
+        pin.claims()
+            .iter()
+            .all(|claim| claim.party.kind() == PartyKind::Upload)
+    };
     let (now, mut has_any) = (Time::now(), false);
     for pin in run.pins() {
         let (pin, _) = pin?;
-        if pinset.get(&pin.cid)?.is_some_and(|own| Extent::decode(own).covers(&pin)) {
+        if pinset
+            .get(&pin.cid)?
+            .is_some_and(|own| Extent::decode(own).covers(&pin))
+        {
             has_any = true;
         } else if !pin.is_expired_at(now) && !is_upload(&pin) {
             return Ok(false);

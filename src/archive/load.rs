@@ -33,17 +33,30 @@ pub(crate) async fn load(context: &Context<'_>, purpose: Purpose) -> Result<Cata
     loop {
         let catalog = load_once(context, purpose, &suspects).await?;
         let n_before = suspects.len();
-        suspects.extend(catalog.packs().into_iter().filter(|pack| pack.has_duplicates).map(|pack| pack.name));
+        suspects.extend(
+            catalog
+                .packs()
+                .into_iter()
+                .filter(|pack| pack.has_duplicates)
+                .map(|pack| pack.name),
+        );
         // A run deletes a damaged pack once other packs have its blocks, so it must be sure of those.
-        let heals = purpose == Purpose::Add && catalog.packs().iter().any(|pack| pack.damage.is_some());
+        let heals =
+            purpose == Purpose::Add && catalog.packs().iter().any(|pack| pack.damage.is_some());
         if !(purpose == Purpose::Read || heals) || suspects.len() == n_before {
             return Ok(catalog);
         }
     }
 }
 
-async fn load_once(context: &Context<'_>, purpose: Purpose, suspects: &BTreeSet<String>) -> Result<Catalog> {
-    let Context { archive, progress, .. } = *context;
+async fn load_once(
+    context: &Context<'_>,
+    purpose: Purpose,
+    suspects: &BTreeSet<String>,
+) -> Result<Catalog> {
+    let Context {
+        archive, progress, ..
+    } = *context;
     // An index is written before its CAR file, so each CAR file that is listed first has its index listed too.
     let cars = archive.list(CAR, pack::is_name).await?;
     let indexes = archive.list(INDEX, pack::is_name).await?;
@@ -52,7 +65,11 @@ async fn load_once(context: &Context<'_>, purpose: Purpose, suspects: &BTreeSet<
     let mut names: BTreeSet<&String> = cars.keys().chain(indexes.keys()).collect();
     names.retain(|name| purpose != Purpose::Add || !doomed.contains(*name));
 
-    let phase = if purpose == Purpose::Verify { "Reading CAR files" } else { "Reading indexes" };
+    let phase = if purpose == Purpose::Verify {
+        "Reading CAR files"
+    } else {
+        "Reading indexes"
+    };
     progress.begin(phase, names.len() as u64);
     let (catalog, hashing) = (Catalog::new(), tokio::sync::Semaphore::new(MAX_HASHING));
     let read = async |name: &String| {
@@ -72,7 +89,8 @@ async fn load_once(context: &Context<'_>, purpose: Purpose, suspects: &BTreeSet<
         if !is_trusted && pack.n_bytes.is_some() {
             let _permit = hashing.acquire().await;
             let car = read_car(archive, &pack, index).await?;
-            (index, pack.damage, pack.is_unreadable) = (Some(car.index), car.damage, car.is_unreadable);
+            (index, pack.damage, pack.is_unreadable) =
+                (Some(car.index), car.damage, car.is_unreadable);
             progress.advance(0, pack.n_bytes.unwrap_or_default());
         }
         Ok::<_, Error>((pack, index))
@@ -94,7 +112,11 @@ async fn load_once(context: &Context<'_>, purpose: Purpose, suspects: &BTreeSet<
 
 /// Returns `None` if the index is missing, unreadable or damaged.
 pub(crate) async fn read_index(archive: &Archive, name: &str) -> Result<Option<Index>> {
-    Ok(archive.get(INDEX, name, MAX_FILE_BYTES).await?.present().and_then(|file| Index::decode(name, &file)))
+    Ok(archive
+        .get(INDEX, name, MAX_FILE_BYTES)
+        .await?
+        .present()
+        .and_then(|file| Index::decode(name, &file)))
 }
 
 /// A CAR file whose blocks have been hashed.
@@ -111,7 +133,10 @@ pub(crate) async fn read_car(archive: &Archive, pack: &Pack, index: Option<Index
     let (bytes, fault) = match archive.get(CAR, &pack.name, MAX_FILE_BYTES).await? {
         Found::Unreadable(fault) => {
             let n_bytes = pack.n_bytes.unwrap_or_default().min(MAX_FILE_BYTES);
-            (archive.salvage(CAR, &pack.name, 0..n_bytes).await?, Some(fault))
+            (
+                archive.salvage(CAR, &pack.name, 0..n_bytes).await?,
+                Some(fault),
+            )
         }
         found => (found.present().unwrap_or_default(), None),
     };
@@ -124,7 +149,12 @@ pub(crate) async fn read_car(archive: &Archive, pack: &Pack, index: Option<Index
             None => Index::rebuild(&bytes),
         };
         let fault = fault.filter(|_| damage.is_some());
-        Car { bytes, index, is_unreadable: fault.is_some(), damage: fault.or(damage) }
+        Car {
+            bytes,
+            index,
+            is_unreadable: fault.is_some(),
+            damage: fault.or(damage),
+        }
     });
     hashed.await.map_err(|_| Error::Interrupted)
 }
@@ -133,7 +163,11 @@ pub(crate) async fn read_car(archive: &Archive, pack: &Pack, index: Option<Index
 pub(crate) async fn doomed_packs(archive: &Archive) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for list in archive.list(DELETION_LIST, pack::is_name).await?.keys() {
-        let text = archive.get(DELETION_LIST, list, MAX_FILE_BYTES).await?.present().unwrap_or_default();
+        let text = archive
+            .get(DELETION_LIST, list, MAX_FILE_BYTES)
+            .await?
+            .present()
+            .unwrap_or_default();
         names.extend(String::from_utf8_lossy(&text).lines().map(str::to_owned));
     }
     Ok(names)

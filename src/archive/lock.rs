@@ -75,7 +75,11 @@ impl Owner {
             ))
         };
         let host = gethostname::gethostname().to_string_lossy().into_owned();
-        Self { host, pid: std::process::id(), process_table: process_table().unwrap_or_default() }
+        Self {
+            host,
+            pid: std::process::id(),
+            process_table: process_table().unwrap_or_default(),
+        }
     }
 
     fn has_exited(&self) -> bool {
@@ -100,14 +104,23 @@ impl Context<'_> {
         access: Access,
         work: impl AsyncFnOnce(&Lock<'_>) -> Result<T>,
     ) -> Result<T> {
-        let kind = if access == Access::Delete { EXCLUSIVE } else { SHARED };
+        let kind = if access == Access::Delete {
+            EXCLUSIVE
+        } else {
+            SHARED
+        };
         let name = format!("{:016x}{kind}", rand::random::<u64>());
-        let lock = Lock { archive: self.archive, name, is_held: Cell::new(false) };
+        let lock = Lock {
+            archive: self.archive,
+            name,
+            is_held: Cell::new(false),
+        };
         let run = async {
             match (lock.acquire(self.lock_timeout, access).await?, access) {
                 (Some(cause), Access::Read) => {
-                    self.progress
-                        .warn(&format!("continuing without a lock, so do not prune meanwhile: {cause}"));
+                    self.progress.warn(&format!(
+                        "continuing without a lock, so do not prune meanwhile: {cause}"
+                    ));
                 }
                 (Some(cause), Access::Add) => return Err(Error::Storage(cause)),
                 (None, _) | (_, Access::Delete) => {}
@@ -117,7 +130,11 @@ impl Context<'_> {
                 lost = lock.keep_alive() => Err(lost),
             }
         };
-        let result = self.stop.run_until_cancelled(Box::pin(run)).await.unwrap_or(Err(Error::Interrupted));
+        let result = self
+            .stop
+            .run_until_cancelled(Box::pin(run))
+            .await
+            .unwrap_or(Err(Error::Interrupted));
         // A lock that stays behind becomes stale.
         let _ = tokio::time::timeout(RELEASE_TIMEOUT, lock.end(&lock.name)).await;
         result
@@ -134,19 +151,28 @@ impl Lock<'_> {
         let files = self.archive.list(LOCK, |_| true).await?;
         let is_valid =
             files.contains_key(&self.name) && !files.contains_key(&format!("{}{ENDED}", self.name));
-        if is_valid { Ok(()) } else { Err(Error::LockLost) }
+        if is_valid {
+            Ok(())
+        } else {
+            Err(Error::LockLost)
+        }
     }
 
     /// Waits until no live lock excludes this one. Returns the cause if the lock file cannot be written.
     async fn acquire(&self, timeout: Duration, access: Access) -> Result<Option<String>> {
-        let (began, owner) = (Instant::now(), serde_json::to_vec(&Owner::this_process()).unwrap_or_default());
+        let (began, owner) = (
+            Instant::now(),
+            serde_json::to_vec(&Owner::this_process()).unwrap_or_default(),
+        );
         loop {
             let refusal = match self.archive.put(LOCK, &self.name, owner.clone()).await {
                 Err(Error::Storage(cause)) if !self.is_held.get() => Some(cause),
                 written => written.map(|()| None)?,
             };
             self.is_held.set(refusal.is_none());
-            let Some(holder) = self.conflict().await? else { return Ok(refusal) };
+            let Some(holder) = self.conflict().await? else {
+                return Ok(refusal);
+            };
             if self.is_held.get() {
                 match self.archive.delete(LOCK, &self.name).await {
                     // A shared lock may stay while it waits, because it does not disturb a prune that is running.
@@ -192,10 +218,13 @@ impl Lock<'_> {
             if is_recent(heartbeat.modified_at) || is_recent(file.modified_at) {
                 let owner = match self.archive.get(LOCK, name, MAX_LOCK_BYTES).await? {
                     Found::Missing => continue,
-                    found => found.present().and_then(|json| serde_json::from_slice::<Owner>(&json).ok()),
+                    found => found
+                        .present()
+                        .and_then(|json| serde_json::from_slice::<Owner>(&json).ok()),
                 };
                 if !owner.as_ref().is_some_and(Owner::has_exited) {
-                    let owner = owner.map(|owner| format!("process {} on {}", owner.pid, owner.host));
+                    let owner =
+                        owner.map(|owner| format!("process {} on {}", owner.pid, owner.host));
                     return Ok(Some(format!(
                         "{}, whose lock {} ends {} minutes after it stops",
                         owner.as_deref().unwrap_or("another command"),
@@ -223,20 +252,29 @@ impl Lock<'_> {
             if matches!(self.check().await, Err(Error::LockLost)) {
                 return Error::LockLost;
             }
-            let _ = self.archive.put(LOCK, &format!("{}{HEARTBEAT}", self.name), Vec::new()).await;
+            let _ = self
+                .archive
+                .put(LOCK, &format!("{}{HEARTBEAT}", self.name), Vec::new())
+                .await;
         }
     }
 
     async fn end(&self, name: &str) -> Result<()> {
         match self.delete(name, &["", HEARTBEAT]).await {
-            Err(Error::Storage(_)) => self.archive.put(LOCK, &format!("{name}{ENDED}"), Vec::new()).await,
+            Err(Error::Storage(_)) => {
+                self.archive
+                    .put(LOCK, &format!("{name}{ENDED}"), Vec::new())
+                    .await
+            }
             deleted => deleted,
         }
     }
 
     async fn delete(&self, name: &str, suffixes: &[&str]) -> Result<()> {
         for suffix in suffixes {
-            self.archive.delete(LOCK, &format!("{name}{suffix}")).await?;
+            self.archive
+                .delete(LOCK, &format!("{name}{suffix}"))
+                .await?;
         }
         Ok(())
     }

@@ -107,19 +107,28 @@ pub(crate) struct Notes {
 impl Notes {
     /// Returns the name by which a user knows a pin.
     pub(crate) fn label<'a>(&'a self, pin: &'a Pin) -> &'a str {
-        if pin.options.name.is_empty() { &self.file_name } else { &pin.options.name }
+        if pin.options.name.is_empty() {
+            &self.file_name
+        } else {
+            &pin.options.name
+        }
     }
 
     /// Returns the file names, the oldest first.
     pub(crate) fn file_names(&self) -> Vec<&str> {
         let names = std::iter::once(&self.file_name).chain(&self.other_file_names);
-        names.map(String::as_str).filter(|name| !name.is_empty()).collect()
+        names
+            .map(String::as_str)
+            .filter(|name| !name.is_empty())
+            .collect()
     }
 
     /// Adds the notes to a JSON object that is not empty.
     pub(crate) fn add_to(&self, line: &mut Vec<u8>) {
-        if let Some([b'{', rest @ ..]) =
-            serde_json::to_vec(self).ok().as_deref().filter(|json| json.len() > 2)
+        if let Some([b'{', rest @ ..]) = serde_json::to_vec(self)
+            .ok()
+            .as_deref()
+            .filter(|json| json.len() > 2)
         {
             line.pop();
             line.push(b',');
@@ -138,15 +147,25 @@ pub(crate) struct Manifest {
 /// Returns the ID of a run that begins now, without its line. It sorts after `newest` even if a clock is wrong, because
 /// `restore` and `prune` take the last ID for the latest run.
 pub(crate) fn new_id(newest: &str) -> String {
-    let next = time_of(newest).and_then(|time| Timestamp::from_millisecond(time.as_millisecond() + 1).ok());
+    let next = time_of(newest)
+        .and_then(|time| Timestamp::from_millisecond(time.as_millisecond() + 1).ok());
     let now = Timestamp::now().max(next.unwrap_or(Timestamp::MIN));
-    format!("{}.{:03}-{:04x}", now.strftime(ID_TIME), now.subsec_millisecond(), rand::random::<u16>())
+    format!(
+        "{}.{:03}-{:04x}",
+        now.strftime(ID_TIME),
+        now.subsec_millisecond(),
+        rand::random::<u16>()
+    )
 }
 
 /// Returns when a run began, or `None` if the text is no run's ID.
 pub(crate) fn time_of(id: &str) -> Option<Timestamp> {
-    let (time, rest) = id.split_once('.').filter(|(_, rest)| crate::aws::is_plain(rest, "-"))?;
-    let second = Offset::UTC.to_timestamp(jiff::civil::DateTime::strptime(ID_TIME, time).ok()?).ok()?;
+    let (time, rest) = id
+        .split_once('.')
+        .filter(|(_, rest)| crate::aws::is_plain(rest, "-"))?;
+    let second = Offset::UTC
+        .to_timestamp(jiff::civil::DateTime::strptime(ID_TIME, time).ok()?)
+        .ok()?;
     Timestamp::from_millisecond(second.as_millisecond() + rest.get(..3)?.parse::<i64>().ok()?).ok()
 }
 
@@ -168,7 +187,11 @@ pub(crate) async fn list(archive: &Archive) -> Result<BTreeMap<String, [Option<u
 /// Returns the IDs of all runs, oldest first. Fails if there is none.
 pub(crate) async fn ids(archive: &Archive) -> Result<Vec<String>> {
     let ids: Vec<String> = list(archive).await?.into_keys().collect();
-    if ids.is_empty() { Err(no_run(archive).await) } else { Ok(ids) }
+    if ids.is_empty() {
+        Err(no_run(archive).await)
+    } else {
+        Ok(ids)
+    }
 }
 
 /// Returns the error for an archive without a manifest.
@@ -193,10 +216,18 @@ pub async fn ls(archive: &Archive) -> Result<Vec<Result<Run, String>>> {
             is_intact = is_intact || Manifest::read_copy(archive, kind, &id).await?.is_ok();
         }
         runs.push(
-            read_header(archive, &id, sizes).await?.filter(|_| is_intact).map(|header| header.run).ok_or(id),
+            read_header(archive, &id, sizes)
+                .await?
+                .filter(|_| is_intact)
+                .map(|header| header.run)
+                .ok_or(id),
         );
     }
-    if runs.is_empty() { Err(no_run(archive).await) } else { Ok(runs) }
+    if runs.is_empty() {
+        Err(no_run(archive).await)
+    } else {
+        Ok(runs)
+    }
 }
 
 /// Reads the first line of a manifest, without checking the rest.
@@ -206,11 +237,22 @@ pub(crate) async fn read_header(
     sizes: [Option<u64>; 2],
 ) -> Result<Option<Header>> {
     for (kind, size) in COPIES.into_iter().zip(sizes) {
-        let Some(size) = size.filter(|size| *size > 0) else { continue };
-        let start =
-            archive.get_range(kind, id, 0..size.min(MAX_HEADER_BYTES)).await?.present().unwrap_or_default();
-        let line = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        if let Some(header) = Header::parse(line).ok().filter(|header| header.run.id == id) {
+        let Some(size) = size.filter(|size| *size > 0) else {
+            continue;
+        };
+        let start = archive
+            .get_range(kind, id, 0..size.min(MAX_HEADER_BYTES))
+            .await?
+            .present()
+            .unwrap_or_default();
+        let line = start
+            .split(|byte| *byte == b'\n')
+            .next()
+            .unwrap_or_default();
+        if let Some(header) = Header::parse(line)
+            .ok()
+            .filter(|header| header.run.id == id)
+        {
             return Ok(Some(header));
         }
     }
@@ -247,25 +289,34 @@ impl Manifest {
             header.get_or_insert_with(|| Header::parse(&line));
         }
         Ok(match (verifier.finish(), header) {
-            (Ok(summary), Some(Ok(header))) => Ok(Self { header, n_pins: summary.n_pins, text }),
+            (Ok(summary), Some(Ok(header))) => Ok(Self {
+                header,
+                n_pins: summary.n_pins,
+                text,
+            }),
             (Err(cause), _) => Err(cause.to_string()),
             _ => Err("its first line cannot be read".into()),
         })
     }
 
     /// Reads one copy of a manifest. The inner error says what is wrong with the file.
-    pub(crate) async fn read_copy(archive: &Archive, kind: Kind, id: &str) -> Result<Result<Self, String>> {
+    pub(crate) async fn read_copy(
+        archive: &Archive,
+        kind: Kind,
+        id: &str,
+    ) -> Result<Result<Self, String>> {
         let text = match archive.download(kind, id, MAX_MEMORY_BYTES).await? {
             Found::Present(text) => text,
             Found::Missing => return Ok(Err("is missing".into())),
             Found::Unreadable(fault) => return Ok(Err(fault)),
         };
         match Self::verify(text)? {
-            Ok(Self { header: Header { archive_format, .. }, .. }) if archive_format != FORMAT => {
-                Err(Error::Invalid(format!(
-                    "run {id} has format {archive_format}, and this program reads format {FORMAT}; use a newer release"
-                )))
-            }
+            Ok(Self {
+                header: Header { archive_format, .. },
+                ..
+            }) if archive_format != FORMAT => Err(Error::Invalid(format!(
+                "run {id} has format {archive_format}, and this program reads format {FORMAT}; use a newer release"
+            ))),
             verified => Ok(verified.map_err(|cause| format!("has changed ({cause})"))),
         }
     }
@@ -279,12 +330,18 @@ impl Manifest {
                 Err(fault) => faults.push(format!("{} {fault}", kind.file(id))),
             }
         }
-        Err(Error::Invalid(format!("run {id} cannot be read: {}", faults.join(", and "))))
+        Err(Error::Invalid(format!(
+            "run {id} cannot be read: {}",
+            faults.join(", and ")
+        )))
     }
 
     /// Returns the JSON of each pin.
     pub(crate) fn lines(&self) -> impl Iterator<Item = io::Result<Vec<u8>>> {
-        self.text.lines(MAX_LINE_BYTES).skip(1).take(self.n_pins as usize)
+        self.text
+            .lines(MAX_LINE_BYTES)
+            .skip(1)
+            .take(self.n_pins as usize)
     }
 
     pub(crate) fn pins(&self) -> impl Iterator<Item = Result<(Pin, Notes)>> {
@@ -298,9 +355,18 @@ impl Manifest {
     pub(crate) fn encode(mut header: Header, run: Run, pins: &Scratch) -> Result<Scratch> {
         let warning = header.warning.chars().take(1000).collect();
         let settings = header.settings.map(shortened);
-        header = Header { archive_format: FORMAT, run, warning, settings, ..header };
+        header = Header {
+            archive_format: FORMAT,
+            run,
+            warning,
+            settings,
+            ..header
+        };
         let first = serde_json::to_vec(&header).map_err(io::Error::other)?;
-        let (mut encoder, mut text) = (Encoder::after_header(&first), Scratch::new(MAX_MEMORY_BYTES));
+        let (mut encoder, mut text) = (
+            Encoder::after_header(&first),
+            Scratch::new(MAX_MEMORY_BYTES),
+        );
         text.append(&[&first[..], b"\n"].concat())?;
         for line in pins.lines(MAX_LINE_BYTES) {
             encoder.count_pin(&line?);
@@ -308,11 +374,18 @@ impl Manifest {
         for chunk in pins.chunks() {
             text.append(&chunk?)?;
         }
-        text.append(&[encoder.finish().map_err(io::Error::other)?.as_bytes(), b"\n"].concat())?;
+        text.append(
+            &[
+                encoder.finish().map_err(io::Error::other)?.as_bytes(),
+                b"\n",
+            ]
+            .concat(),
+        )?;
         Ok(text)
     }
 }
 
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(line: &[u8]) -> Result<T> {
-    serde_json::from_slice(line).map_err(|cause| Error::Invalid(format!("a pin cannot be read: {cause}")))
+    serde_json::from_slice(line)
+        .map_err(|cause| Error::Invalid(format!("a pin cannot be read: {cause}")))
 }

@@ -53,13 +53,22 @@ fn checksum(bytes: &[u8]) -> Vec<u8> {
 
 impl Index {
     pub(crate) fn new() -> Self {
-        Self { records: Vec::new(), n_bytes: header().len() as u32 }
+        Self {
+            records: Vec::new(),
+            n_bytes: header().len() as u32,
+        }
     }
 
     /// Appends a block, and returns its record.
     pub(crate) fn push(&mut self, block: &Block) -> Record {
         let (offset, len) = (self.n_bytes, block.section.len() as u32);
-        let record = Record { cid: block.cid, offset, len, links: block.links.clone(), is_lost: false };
+        let record = Record {
+            cid: block.cid,
+            offset,
+            len,
+            links: block.links.clone(),
+            is_lost: false,
+        };
         self.records.push(record.clone());
         self.n_bytes += len;
         record
@@ -90,7 +99,13 @@ impl Index {
             let cid = Cid::read_bytes(&mut rest).ok()?;
             let (links, after) = rest.split_at_checked(n_link_bytes as usize)?;
             let (offset, links) = (index.n_bytes, file.slice_ref(links));
-            index.records.push(Record { cid, offset, len, links, is_lost: false });
+            index.records.push(Record {
+                cid,
+                offset,
+                len,
+                links,
+                is_lost: false,
+            });
             (index.n_bytes, rest) = (offset.checked_add(len)?, after);
         }
         (u64::from(index.n_bytes) <= MAX_FILE_BYTES).then_some(index)
@@ -100,14 +115,23 @@ impl Index {
     pub(crate) fn compare(&mut self, car: &Bytes) -> Option<String> {
         for record in &mut self.records {
             let range = record.offset as usize..record.offset as usize + record.len as usize;
-            let block = (range.end <= car.len()).then(|| Block::verify(car.slice(range)).ok()).flatten();
+            let block = (range.end <= car.len())
+                .then(|| Block::verify(car.slice(range)).ok())
+                .flatten();
             record.is_lost =
                 !block.is_some_and(|block| block.cid == record.cid && block.links == record.links);
         }
         let n_lost = self.records.iter().filter(|record| record.is_lost).count();
-        let lost = format!("{n_lost} of its {} blocks cannot be read", self.records.len());
+        let lost = format!(
+            "{n_lost} of its {} blocks cannot be read",
+            self.records.len()
+        );
         if car.len() != self.n_bytes as usize {
-            Some(format!("has {} bytes instead of {}, and {lost}", car.len(), self.n_bytes))
+            Some(format!(
+                "has {} bytes instead of {}, and {lost}",
+                car.len(),
+                self.n_bytes
+            ))
         } else if n_lost > 0 || !car.starts_with(&header()) {
             Some(format!("has changed, and {lost}"))
         } else {
@@ -118,8 +142,15 @@ impl Index {
     /// Finds the valid blocks of a CAR file that has no index. Also returns what is wrong with the file.
     pub(crate) fn rebuild(car: &Bytes) -> (Self, Option<String>) {
         let (mut index, mut is_sound) = (Self::new(), car.starts_with(&header()));
-        while let Some(rest) = car.get(index.n_bytes as usize..).filter(|rest| !rest.is_empty()) {
-            let Some(section) = section_len(rest).ok().flatten().and_then(|len| rest.get(..len)) else {
+        while let Some(rest) = car
+            .get(index.n_bytes as usize..)
+            .filter(|rest| !rest.is_empty())
+        {
+            let Some(section) = section_len(rest)
+                .ok()
+                .flatten()
+                .and_then(|len| rest.get(..len))
+            else {
                 break;
             };
             match Block::verify(car.slice_ref(section)) {
@@ -128,7 +159,10 @@ impl Index {
             }
         }
         is_sound &= index.n_bytes as usize == car.len();
-        let damage = format!("has changed, and {} blocks can still be read", index.records.len());
+        let damage = format!(
+            "has changed, and {} blocks can still be read",
+            index.records.len()
+        );
         (index, (!is_sound).then_some(damage))
     }
 }
@@ -143,7 +177,12 @@ mod tests {
 
     #[test]
     fn any_changed_byte_or_cut_is_found_and_costs_only_the_blocks_that_it_touches() {
-        let blocks = [raw(b"one"), raw(&[2; 300]), node(&[raw(b"one").cid, raw(b"x").cid]), raw(b"")];
+        let blocks = [
+            raw(b"one"),
+            raw(&[2; 300]),
+            node(&[raw(b"one").cid, raw(b"x").cid]),
+            raw(b""),
+        ];
         let (mut index, mut car, name) = (Index::new(), header().to_vec(), new_name());
         for block in &blocks {
             index.push(block);
@@ -165,10 +204,19 @@ mod tests {
             assert_eq!(Index::decode(&name, &encoded.slice(..at)), None, "{at}");
         }
         for at in 0..car.len() {
-            for (damaged, is_cut) in [(changed(&car, at), false), (Bytes::from(car[..at].to_vec()), true)] {
+            for (damaged, is_cut) in [
+                (changed(&car, at), false),
+                (Bytes::from(car[..at].to_vec()), true),
+            ] {
                 let mut compared = index.clone();
                 assert!(compared.compare(&damaged).is_some(), "{at}");
-                for Record { offset, len, is_lost, .. } in compared.records {
+                for Record {
+                    offset,
+                    len,
+                    is_lost,
+                    ..
+                } in compared.records
+                {
                     assert_eq!(
                         is_lost,
                         (at as u32) < offset + len && (is_cut || at as u32 >= offset),
@@ -176,8 +224,8 @@ mod tests {
                     );
                 }
                 for record in Index::rebuild(&damaged).0.records {
-                    let section =
-                        damaged.slice(record.offset as usize..(record.offset + record.len) as usize);
+                    let section = damaged
+                        .slice(record.offset as usize..(record.offset + record.len) as usize);
                     assert_eq!(Block::verify(section).unwrap().cid, record.cid);
                 }
             }

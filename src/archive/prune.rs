@@ -59,8 +59,14 @@ pub struct Pruned {
 /// Removes the runs that the options do not keep, and frees their space.
 pub async fn prune(context: &Context<'_>, options: &PruneOptions) -> Result<Pruned> {
     manifest::ids(context.archive).await?;
-    let access = if options.is_dry_run { Access::Read } else { Access::Delete };
-    context.locked(access, async |lock| run(context, lock, options).await).await
+    let access = if options.is_dry_run {
+        Access::Read
+    } else {
+        Access::Delete
+    };
+    context
+        .locked(access, async |lock| run(context, lock, options).await)
+        .await
 }
 
 /// Returns how many runs of a line the options remove. The IDs are sorted, and the oldest are removed.
@@ -71,19 +77,30 @@ fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
     let millis = |id: &&String| manifest::time_of(id).map_or(0, |time| time.as_millisecond());
     // A run that a wrong clock has dated in the future must not make all others old.
     let now = jiff::Timestamp::now().as_millisecond();
-    let newest = if options.counts_from_now { now } else { ids.last().map_or(0, millis).min(now) };
+    let newest = if options.counts_from_now {
+        now
+    } else {
+        ids.last().map_or(0, millis).min(now)
+    };
     let is_old = |id: &&&String| {
         let age = u128::try_from(newest - millis(id)).unwrap_or(0);
-        options.keep_within.is_none_or(|span| age > span.as_millis())
+        options
+            .keep_within
+            .is_none_or(|span| age > span.as_millis())
     };
-    ids.iter().take_while(is_old).count().min(ids.len().saturating_sub(options.keep_last.max(1)))
+    ids.iter()
+        .take_while(is_old)
+        .count()
+        .min(ids.len().saturating_sub(options.keep_last.max(1)))
 }
 
 /// Sorts the runs into those to keep and those to remove.
 async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) -> Result<Pruned> {
     let (mut pruned, by_name) = (Pruned::default(), lines.by_name());
-    if let Some(name) =
-        options.dropped_line.as_deref().filter(|name| !by_name.contains_key(name) || by_name.len() == 1)
+    if let Some(name) = options
+        .dropped_line
+        .as_deref()
+        .filter(|name| !by_name.contains_key(name) || by_name.len() == 1)
     {
         let names: Vec<&str> = by_name.into_keys().collect();
         return Err(Error::Invalid(format!(
@@ -101,12 +118,21 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
         for (n, id) in ids.iter().copied().enumerate().rev() {
             let mut is_kept = n >= n_removed;
             if !has_confirmed && n_removed > 0 {
-                let is_confirmed =
-                    lines.header(context.archive, id).await?.map(|header| !header.run.unconfirmed);
-                (has_confirmed, is_kept) =
-                    (is_confirmed == Some(true), is_kept || is_confirmed != Some(false));
+                let is_confirmed = lines
+                    .header(context.archive, id)
+                    .await?
+                    .map(|header| !header.run.unconfirmed);
+                (has_confirmed, is_kept) = (
+                    is_confirmed == Some(true),
+                    is_kept || is_confirmed != Some(false),
+                );
             }
-            (if is_kept { &mut pruned.kept_runs } else { &mut pruned.removed_runs }).push(id.clone());
+            (if is_kept {
+                &mut pruned.kept_runs
+            } else {
+                &mut pruned.removed_runs
+            })
+            .push(id.clone());
         }
     }
     if by_name.len() > 1 && options.dropped_line.is_none() {
@@ -122,7 +148,9 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
 }
 
 async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> Result<Pruned> {
-    let Context { archive, progress, .. } = *context;
+    let Context {
+        archive, progress, ..
+    } = *context;
     let lines = Lines::list(archive).await?;
     let mut pruned = choose(context, &lines, options).await?;
     let earlier_lists = archive.list(DELETION_LIST, pack::is_name).await?;
@@ -157,7 +185,12 @@ async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> 
         return Ok(pruned);
     }
 
-    let sweeper = Sweeper { context, lock, lines: &lines, catalog: &catalog };
+    let sweeper = Sweeper {
+        context,
+        lock,
+        lines: &lines,
+        catalog: &catalog,
+    };
     sweeper.check().await?;
     archive.delete_unfinished()?;
     for id in &pruned.removed_runs {
@@ -174,13 +207,25 @@ async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> 
 
 /// Flags the blocks that a run needs, and adds their sizes to those of their packs. Returns whether the archive
 /// lacks one that the cluster once had.
-async fn mark(archive: &Archive, catalog: &Catalog, id: &str, needed_bytes: &mut [u64]) -> Result<bool> {
+async fn mark(
+    archive: &Archive,
+    catalog: &Catalog,
+    id: &str,
+    needed_bytes: &mut [u64],
+) -> Result<bool> {
     let mut lacks_blocks = false;
     for pin in Manifest::read(archive, id).await?.pins() {
         let (pin, notes) = pin?;
-        let flags = if is_recursive(&pin) { NEEDED | ALL_NEEDED } else { NEEDED };
+        let flags = if is_recursive(&pin) {
+            NEEDED | ALL_NEEDED
+        } else {
+            NEEDED
+        };
         // A pin that was never complete must not hide a gap from a pin that shares its blocks and should be.
-        let (mut walk, mut has_gap) = (Walk::new(catalog, pin.cid, is_recursive(&pin), ALL_NEEDED), false);
+        let (mut walk, mut has_gap) = (
+            Walk::new(catalog, pin.cid, is_recursive(&pin), ALL_NEEDED),
+            false,
+        );
         while let Some((cid, entry)) = walk.next().await? {
             let Some(entry) = entry else {
                 if notes.archive_error.is_empty() {
@@ -216,7 +261,11 @@ struct Doomed {
 impl Pruned {
     fn count(&mut self, Doomed { pack, needed, .. }: &Doomed) {
         let Some(n_bytes) = pack.n_bytes else { return };
-        *(if *needed == 0 { &mut self.deleted_files } else { &mut self.rewritten_files }) += 1;
+        *(if *needed == 0 {
+            &mut self.deleted_files
+        } else {
+            &mut self.rewritten_files
+        }) += 1;
         self.freed_bytes += n_bytes.saturating_sub(*needed);
     }
 }
@@ -235,20 +284,27 @@ impl Sweeper<'_> {
     async fn check(&self) -> Result<()> {
         self.lock.check().await?;
         let runs = manifest::list(self.context.archive).await?;
-        if runs.keys().all(|id| self.lines.runs.contains_key(id)) { Ok(()) } else { Err(Error::LockLost) }
+        if runs.keys().all(|id| self.lines.runs.contains_key(id)) {
+            Ok(())
+        } else {
+            Err(Error::LockLost)
+        }
     }
 
     /// Deletes the unneeded packs, and then rewrites the others, a few at a time. `packs` are sorted by their needed
     /// bytes. Returns whether all of them are gone.
     async fn sweep(&self, packs: &[Doomed], pruned: &mut Pruned) -> Result<bool> {
-        let Context { archive, progress, .. } = *self.context;
+        let Context {
+            archive, progress, ..
+        } = *self.context;
         if !packs.is_empty() {
             // Credentials that cannot delete would leave a deletion list, and later runs would store its packs again.
             archive.delete(CAR, &pack::new_name()).await?;
         }
         let (unneeded, mut rest) = packs.split_at(packs.partition_point(|pack| pack.needed == 0));
         progress.begin("Deleting and rewriting CAR files", packs.len() as u64);
-        self.delete(&unneeded.iter().collect::<Vec<_>>(), pruned).await?;
+        self.delete(&unneeded.iter().collect::<Vec<_>>(), pruned)
+            .await?;
         let mut is_complete = true;
         while !rest.is_empty() {
             // What has been freed is the only space that is known to exist.
@@ -283,7 +339,9 @@ impl Sweeper<'_> {
                     copied.push(doomed);
                 } else {
                     let file = CAR.file(&doomed.pack.name);
-                    self.context.progress.warn(&format!("{file} is damaged; see \"archive verify\""));
+                    self.context
+                        .progress
+                        .warn(&format!("{file} is damaged; see \"archive verify\""));
                 }
             }
             Ok(copied)
@@ -295,9 +353,17 @@ impl Sweeper<'_> {
     /// over sees the announcement, and does not rely on them. While there is no space for the announcement, the packs
     /// are deleted one by one, each right after a check.
     async fn delete(&self, mut packs: &[&Doomed], pruned: &mut Pruned) -> Result<()> {
-        let (Context { archive, progress, .. }, list) = (self.context, pack::new_name());
+        let (
+            Context {
+                archive, progress, ..
+            },
+            list,
+        ) = (self.context, pack::new_name());
         while !packs.is_empty() {
-            let names: Vec<&str> = packs.iter().map(|doomed| doomed.pack.name.as_str()).collect();
+            let names: Vec<&str> = packs
+                .iter()
+                .map(|doomed| doomed.pack.name.as_str())
+                .collect();
             let is_announced = match archive.put(DELETION_LIST, &list, names.join("\n")).await {
                 Err(Error::Storage(_)) => false,
                 written => written.map(|()| true)?,
@@ -305,9 +371,14 @@ impl Sweeper<'_> {
             self.check().await?;
             let (now, later) = packs.split_at(if is_announced { packs.len() } else { 1 });
             let delete = async |doomed: &&Doomed| {
-                delete_pack(archive, &doomed.pack).await.map(|()| progress.advance(1, 0))
+                delete_pack(archive, &doomed.pack)
+                    .await
+                    .map(|()| progress.advance(1, 0))
             };
-            stream::iter(now).map(Ok).try_for_each_concurrent(MAX_DELETING, &delete).await?;
+            stream::iter(now)
+                .map(Ok)
+                .try_for_each_concurrent(MAX_DELETING, &delete)
+                .await?;
             now.iter().for_each(|doomed| pruned.count(doomed));
             if is_announced {
                 archive.delete(DELETION_LIST, &list).await?;
@@ -324,13 +395,23 @@ mod tests {
 
     #[test]
     fn either_rule_keeps_a_run_and_the_newest_always_stays() {
-        let ids: Vec<String> =
-            [1, 5, 8, 9].iter().map(|day| format!("2020010{day}-120000.000-0000")).collect();
-        for (keep_last, days, n_kept) in
-            [(0, None, 1), (2, None, 2), (9, None, 4), (0, Some(4), 3), (3, Some(1), 3)]
-        {
+        let ids: Vec<String> = [1, 5, 8, 9]
+            .iter()
+            .map(|day| format!("2020010{day}-120000.000-0000"))
+            .collect();
+        for (keep_last, days, n_kept) in [
+            (0, None, 1),
+            (2, None, 2),
+            (9, None, 4),
+            (0, Some(4), 3),
+            (3, Some(1), 3),
+        ] {
             let keep_within = days.map(|days: u64| Duration::from_secs(days * 86400));
-            let options = PruneOptions { keep_last, keep_within, ..PruneOptions::default() };
+            let options = PruneOptions {
+                keep_last,
+                keep_within,
+                ..PruneOptions::default()
+            };
             assert_eq!(
                 n_removed(&ids.iter().collect::<Vec<_>>(), &options),
                 4 - n_kept,

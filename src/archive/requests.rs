@@ -72,7 +72,8 @@ impl Requests {
         request: impl AsyncFn(&Cell<bool>) -> Result<T, Error>,
     ) -> Result<T, Failed> {
         self.pause_until(Instant::now()).await;
-        let (began, mut retries, mut could_read_another) = (Instant::now(), Retries::default(), None);
+        let (began, mut retries, mut could_read_another) =
+            (Instant::now(), Retries::default(), None);
         loop {
             let has_begun = Cell::new(false);
             let error = match request(&has_begun).await {
@@ -84,7 +85,8 @@ impl Requests {
                 Err(error) => error,
             };
             let (fault, retry_after) = Fault::of(&error, has_begun.get());
-            self.has_responded.set(self.has_responded.get() || fault != Fault::Silent);
+            self.has_responded
+                .set(self.has_responded.get() || fault != Fault::Silent);
             if fault == Fault::Permanent {
                 return Err(self.blame(read, error).await);
             }
@@ -101,20 +103,27 @@ impl Requests {
                 Next::Retry(pause) => pause,
                 Next::GiveUp => return Err(Failed::Outage(error)),
                 Next::Unreadable => {
-                    self.unreadable.borrow_mut().extend(read.map(|path| (path.clone(), fault)));
+                    self.unreadable
+                        .borrow_mut()
+                        .extend(read.map(|path| (path.clone(), fault)));
                     return Err(Failed::Unreadable(error));
                 }
             };
             if pause == retry_after && could_read_another != Some(true) {
-                self.not_before.set(self.not_before.get().max(Instant::now() + pause));
+                self.not_before
+                    .set(self.not_before.get().max(Instant::now() + pause));
             }
-            let is_due = self.warned_at.get().is_none_or(|at| at.elapsed() >= WARN_EVERY);
+            let is_due = self
+                .warned_at
+                .get()
+                .is_none_or(|at| at.elapsed() >= WARN_EVERY);
             if is_due && began.elapsed() + pause >= WARN_AFTER {
                 self.warned_at.set(Some(Instant::now()));
                 (self.warn)(&error);
             }
             // The jitter keeps concurrent requests from returning all at once.
-            self.pause_until(Instant::now() + pause.mul_f64(rand::random_range(1.0..1.1))).await;
+            self.pause_until(Instant::now() + pause.mul_f64(rand::random_range(1.0..1.1)))
+                .await;
             if let Some(path) = read {
                 could_read_another = Some(self.probe(path).await);
             }
@@ -143,7 +152,8 @@ impl Requests {
 
     /// Returns whether one other file can be read. After a failure, the next call tries another one.
     async fn probe(&self, except: &Path) -> bool {
-        let is_other = |path: &&Path| *path != except && !self.unreadable.borrow().contains_key(*path);
+        let is_other =
+            |path: &&Path| *path != except && !self.unreadable.borrow().contains_key(*path);
         let other = self.probes.borrow().iter().find(is_other).cloned();
         let Some(other) = other else {
             // No other file is known, so it must be enough that the storage responds.

@@ -103,7 +103,9 @@ pub(crate) async fn restore_to(
 ) -> Result<Restored> {
     manifest::ids(context.archive).await?;
     target.probe().await?;
-    context.locked(Access::Read, async |_| run(context, target, options).await).await
+    context
+        .locked(Access::Read, async |_| run(context, target, options).await)
+        .await
 }
 
 /// Calls `visit` with each pin of a run, its name, and the reason why its content was not archived, if there is one.
@@ -123,14 +125,26 @@ pub async fn each_pin(
 }
 
 async fn read_run(archive: &Archive, run: &str) -> Result<Manifest> {
-    Manifest::read(archive, &Lines::list(archive).await?.find(archive, run).await?).await
+    Manifest::read(
+        archive,
+        &Lines::list(archive).await?.find(archive, run).await?,
+    )
+    .await
 }
 
-async fn run(context: &Context<'_>, target: &impl Target, options: &RestoreOptions) -> Result<Restored> {
-    let Context { archive, progress, .. } = *context;
+async fn run(
+    context: &Context<'_>,
+    target: &impl Target,
+    options: &RestoreOptions,
+) -> Result<Restored> {
+    let Context {
+        archive, progress, ..
+    } = *context;
     let manifest = read_run(archive, &options.run).await?;
     let (header, state) = (&manifest.header, target.state().await?);
-    let is_recorded = state.as_ref().is_some_and(|state| state.runs.contains(&header.run.id));
+    let is_recorded = state
+        .as_ref()
+        .is_some_and(|state| state.runs.contains(&header.run.id));
     let own = state.map(|state| state.settings);
     if !options.allows_public {
         let [old, new] = [&header.settings, &own].map(|settings| settings.as_ref()?.private);
@@ -141,21 +155,34 @@ async fn run(context: &Context<'_>, target: &impl Target, options: &RestoreOptio
     let restorer = Restorer {
         target,
         selection,
-        reader: Reader { context, catalog: &catalog, damaged: RefCell::default() },
+        reader: Reader {
+            context,
+            catalog: &catalog,
+            damaged: RefCell::default(),
+        },
         parts: RefCell::default(),
         awaited: RefCell::default(),
-        counts: RefCell::new(Restored { run: header.run.id.clone(), ..Restored::default() }),
+        counts: RefCell::new(Restored {
+            run: header.run.id.clone(),
+            ..Restored::default()
+        }),
     };
     progress.begin("Restoring pins", restorer.selection.n_pins);
-    for phase in
-        [Phase::Content, Phase::Sharded, Phase::OldVersions, Phase::Incomplete, Phase::IncompleteSharded]
-    {
+    for phase in [
+        Phase::Content,
+        Phase::Sharded,
+        Phase::OldVersions,
+        Phase::Incomplete,
+        Phase::IncompleteSharded,
+    ] {
         // Each phase reads the whole manifest, and most runs need only the first.
         if phase != Phase::Content && !restorer.awaited.borrow().contains(&phase) {
             continue;
         }
         let visit = |(pin, notes)| restorer.visit(phase, pin, notes);
-        stream::iter(manifest.pins()).try_for_each_concurrent(options.parallel, visit).await?;
+        stream::iter(manifest.pins())
+            .try_for_each_concurrent(options.parallel, visit)
+            .await?;
     }
     for name in restorer.reader.damaged.take() {
         mark_as_damaged(context, &name).await;
@@ -204,7 +231,11 @@ impl<T: Target> Restorer<'_, T> {
         }
         let gap = find_gap(self.reader.catalog, &pin).await?;
         let is_current = versions.has_current(&pin);
-        let first_phase = if pin.pin_type == PinType::Meta { Phase::Sharded } else { Phase::Content };
+        let first_phase = if pin.pin_type == PinType::Meta {
+            Phase::Sharded
+        } else {
+            Phase::Content
+        };
         let own_phase = match gap {
             Some(_) if !is_current && pin.pin_type == PinType::Meta => Phase::IncompleteSharded,
             Some(_) if !is_current => Phase::Incomplete,
@@ -216,7 +247,11 @@ impl<T: Target> Restorer<'_, T> {
         if phase != own_phase && !(is_current && phase == first_phase) {
             return Ok(());
         }
-        for name in versions.hold_back(&mut pin).into_iter().filter(|_| phase == own_phase) {
+        for name in versions
+            .hold_back(&mut pin)
+            .into_iter()
+            .filter(|_| phase == own_phase)
+        {
             progress.warn(&format!(
                 "{} is restored as a plain pin, because it is an old version of {name}, whose current one is not restored",
                 pin.cid
@@ -236,7 +271,12 @@ impl<T: Target> Restorer<'_, T> {
                 Err(error) => match pauses.next() {
                     Some(pause) if error.code != 400 => tokio::time::sleep(pause).await,
                     _ if wait_for_peer(self.target).await? => {}
-                    _ => break Outcome::Failed(format!("the peer has refused it: {}", error.message)),
+                    _ => {
+                        break Outcome::Failed(format!(
+                            "the peer has refused it: {}",
+                            error.message
+                        ));
+                    }
                 },
             }
         };
@@ -249,7 +289,10 @@ impl<T: Target> Restorer<'_, T> {
     fn count(&self, pin: &Pin, notes: &Notes, outcome: Outcome) {
         let (progress, mut counts) = (self.reader.context.progress, self.counts.borrow_mut());
         if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) {
-            self.parts.borrow_mut().insert(pin.cid, matches!(outcome, Outcome::Restored | Outcome::Present));
+            self.parts.borrow_mut().insert(
+                pin.cid,
+                matches!(outcome, Outcome::Restored | Outcome::Present),
+            );
         }
         match outcome {
             Outcome::Restored => counts.restored_pins += 1,
@@ -265,12 +308,19 @@ impl<T: Target> Restorer<'_, T> {
 
     /// Describes the first part of a sharded pin that has failed, or that the cluster has no pin for.
     async fn find_missing_part(&self, meta: &Pin) -> Result<Option<String>> {
-        let Some(index) = meta.reference else { return Ok(None) };
+        let Some(index) = meta.reference else {
+            return Ok(None);
+        };
         for part in self.selection.parts_of(self.reader.catalog, index)? {
             let has_succeeded = self.parts.borrow().get(&part).copied();
             let is_stored = match has_succeeded {
                 Some(has_succeeded) => has_succeeded,
-                None => self.target.existing_pin(part).await.map_err(cluster_error)?.is_some(),
+                None => self
+                    .target
+                    .existing_pin(part)
+                    .await
+                    .map_err(cluster_error)?
+                    .is_some(),
             };
             if !is_stored {
                 return Ok(Some(format!("its part {part} is not restored")));
@@ -291,9 +341,9 @@ impl<T: Target> Restorer<'_, T> {
             Err(error) => return Ok(Err(error)),
         };
         let is_sharded = |pin: &Pin| pin.pin_type == PinType::Meta;
-        let is_reshaped = existing
-            .as_ref()
-            .is_some_and(|own| (is_sharded(pin) || is_sharded(own)) && own.reference != pin.reference);
+        let is_reshaped = existing.as_ref().is_some_and(|own| {
+            (is_sharded(pin) || is_sharded(own)) && own.reference != pin.reference
+        });
         if is_reshaped && (!is_present || self.read_back(pin).await?.is_some()) {
             let cause = "the cluster keeps it in other shards or as another kind of pin, without all of the content; \
                          remove that pin first";
@@ -306,20 +356,26 @@ impl<T: Target> Restorer<'_, T> {
             PinType::Meta => Vec::new(),
             PinType::ClusterDag => {
                 let nodes = self.selection.index_nodes(catalog, pin.cid)?;
-                nodes.into_iter().map(|node| Walk::new(catalog, node, false, 0)).collect()
+                nodes
+                    .into_iter()
+                    .map(|node| Walk::new(catalog, node, false, 0))
+                    .collect()
             }
             _ => vec![Walk::new(catalog, pin.cid, pin.max_depth != 0, 0)],
         };
         // One chunk waits while the next is read. If reading fails, the request is dropped before its body ends.
         let (chunks, mut queue) = mpsc::channel(1);
-        let car = stream::poll_fn(move |cx| queue.poll_recv(cx)).map(Ok).boxed();
+        let car = stream::poll_fn(move |cx| queue.poll_recv(cx))
+            .map(Ok)
+            .boxed();
         let sending = async move { self.reader.send(pin.cid, walks, &chunks).await };
         let request = async { Ok(self.target.write(pin, car).await) };
         let (left_out, written) = futures::try_join!(sending, request)?;
         let finished = async {
             let written = written?;
             self.selection.versions.on_written(&written);
-            self.finish(pin, notes, &written, existing.is_some(), is_present).await
+            self.finish(pin, notes, &written, existing.is_some(), is_present)
+                .await
         };
         if let Err(error) = finished.await {
             return Ok(Err(error));
@@ -327,7 +383,9 @@ impl<T: Target> Restorer<'_, T> {
         if is_reshaped {
             return Ok(Ok(Outcome::Present));
         }
-        Ok(Ok(self.judge(pin, notes, left_out.or(gap), is_present).await?))
+        Ok(Ok(self
+            .judge(pin, notes, left_out.or(gap), is_present)
+            .await?))
     }
 
     /// Decides how a pin that the peer has accepted has fared. `gap` is what the archive could not supply.
@@ -339,9 +397,14 @@ impl<T: Target> Restorer<'_, T> {
         is_present: bool,
     ) -> Result<Outcome> {
         let is_sharded = pin.pin_type == PinType::Meta;
-        let missing_part = if is_sharded { self.find_missing_part(pin).await? } else { None };
+        let missing_part = if is_sharded {
+            self.find_missing_part(pin).await?
+        } else {
+            None
+        };
         // A daemon may keep the corrupt copy that it has. The content of a sharded pin is read with its shards.
-        let is_covered = gap.is_none() && matches!(pin.pin_type, PinType::Meta | PinType::ClusterDag);
+        let is_covered =
+            gap.is_none() && matches!(pin.pin_type, PinType::Meta | PinType::ClusterDag);
         if is_present && !is_covered {
             match self.read_back(pin).await? {
                 None => gap = None,
@@ -356,7 +419,9 @@ impl<T: Target> Restorer<'_, T> {
         }
         Ok(match gap.or(missing_part) {
             Some(_) if notes.never_stored => Outcome::NeverStored,
-            Some(gap) => Outcome::Failed(format!("it is pinned, but its content is incomplete: {gap}")),
+            Some(gap) => Outcome::Failed(format!(
+                "it is pinned, but its content is incomplete: {gap}"
+            )),
             None if is_present => Outcome::Present,
             None => Outcome::Restored,
         })
@@ -364,10 +429,12 @@ impl<T: Target> Restorer<'_, T> {
 
     /// Returns the cluster's pin, and whether it claims to have all the content that the archived pin asks for.
     async fn look_up(&self, pin: &Pin) -> client::Result<(Option<Pin>, bool)> {
-        let Some(existing) = self.target.existing_pin(pin.cid).await? else { return Ok((None, false)) };
+        let Some(existing) = self.target.existing_pin(pin.cid).await? else {
+            return Ok((None, false));
+        };
         let is_recursive = |pin: &Pin| pin.max_depth != 0 || pin.pin_type == PinType::Meta;
-        let is_present =
-            (is_recursive(&existing) || !is_recursive(pin)) && self.target.has_replica(&existing).await?;
+        let is_present = (is_recursive(&existing) || !is_recursive(pin))
+            && self.target.has_replica(&existing).await?;
         Ok((Some(existing), is_present))
     }
 
@@ -385,7 +452,8 @@ impl<T: Target> Restorer<'_, T> {
                 return Ok(None);
             }
             let read = async {
-                let mut body = in_time(self.target.read(pin.cid, ContentFormat::Blocks(cids))).await?;
+                let mut body =
+                    in_time(self.target.read(pin.cid, ContentFormat::Blocks(cids))).await?;
                 while in_time(body.try_next()).await?.is_some() {}
                 client::Result::Ok(())
             };
@@ -405,17 +473,22 @@ impl<T: Target> Restorer<'_, T> {
         is_present: bool,
     ) -> client::Result<()> {
         if !notes.file_name.is_empty() {
-            self.target.name_file(pin.cid, &notes.file_names(), !existed).await?;
+            self.target
+                .name_file(pin.cid, &notes.file_names(), !existed)
+                .await?;
         }
         if existed && !is_present {
             // Peers that have failed to find the content would wait before they try again.
             self.target.retry(pin.cid).await?;
         }
-        if written.options.expire_at.is_zero() && pin.is_expired_at(Time::now()) && !pin.is_internal() {
-            self.reader
-                .context
-                .progress
-                .warn(&format!("{} had expired, and now has no expiry time", pin.cid));
+        if written.options.expire_at.is_zero()
+            && pin.is_expired_at(Time::now())
+            && !pin.is_internal()
+        {
+            self.reader.context.progress.warn(&format!(
+                "{} had expired, and now has no expiry time",
+                pin.cid
+            ));
         }
         if !Extent::of(written).covers(pin) {
             self.counts.borrow_mut().shorter_pins += 1;

@@ -26,7 +26,12 @@ const MIN_STRIKES: u32 = 2;
 const PAUSE_BOUNDS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(8)];
 
 /// The error codes that S3 sends with the status 400 or 200, although a retry can succeed.
-const TRANSIENT_CODES: [&str; 4] = ["RequestTimeout", "InternalError", "SlowDown", "OperationAborted"];
+const TRANSIENT_CODES: [&str; 4] = [
+    "RequestTimeout",
+    "InternalError",
+    "SlowDown",
+    "OperationAborted",
+];
 
 /// What kind of failure a request has had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,8 +51,11 @@ pub(crate) enum Fault {
 impl Fault {
     /// Classifies an error. Also returns how long the server has asked to wait.
     pub(crate) fn of(error: &object_store::Error, has_begun: bool) -> (Self, Duration) {
-        let causes =
-            || std::iter::successors(Some::<&(dyn StdError + 'static)>(error), |&cause| cause.source());
+        let causes = || {
+            std::iter::successors(Some::<&(dyn StdError + 'static)>(error), |&cause| {
+                cause.source()
+            })
+        };
         if let Some(response) = causes().find_map(|cause| cause.downcast_ref::<Unavailable>()) {
             let fault = match response.status.as_u16() {
                 429 => Self::Throttled,
@@ -57,11 +65,17 @@ impl Fault {
             return (fault, response.retry_after.unwrap_or_default());
         }
         let text = error.to_string();
-        let fault = match causes().find_map(|cause| cause.downcast_ref::<HttpError>()).map(HttpError::kind) {
+        let fault = match causes()
+            .find_map(|cause| cause.downcast_ref::<HttpError>())
+            .map(HttpError::kind)
+        {
             Some(HttpErrorKind::InvalidRequest) => Self::Permanent,
             Some(_) if has_begun => Self::Object,
             Some(_) => Self::Silent,
-            None if TRANSIENT_CODES.iter().any(|code| text.contains(&format!("<Code>{code}<"))) => {
+            None if TRANSIENT_CODES
+                .iter()
+                .any(|code| text.contains(&format!("<Code>{code}<"))) =>
+            {
                 Self::Unavailable
             }
             None => Self::Permanent,
@@ -104,7 +118,14 @@ pub(crate) struct Retries {
 
 impl Retries {
     pub(crate) fn on_failure(&mut self, failure: Failure) -> Next {
-        let Failure { fault, retry_after, elapsed, could_read_another, is_suspect, has_responded } = failure;
+        let Failure {
+            fault,
+            retry_after,
+            elapsed,
+            could_read_another,
+            is_suspect,
+            has_responded,
+        } = failure;
         if could_read_another == Some(true) && fault != Fault::Throttled {
             self.n_strikes += 1;
         } else {
@@ -113,11 +134,19 @@ impl Retries {
         let backoff = (PAUSE_BOUNDS[0] * (1 << self.n_failures.min(8))).min(PAUSE_BOUNDS[1]);
         self.n_failures += 1;
         // MinIO asks for a minute's pause even if only one object is corrupt.
-        let pause =
-            if is_suspect && could_read_another != Some(false) { backoff } else { backoff.max(retry_after) };
-        let limit = if has_responded { RETRY_TIMEOUT } else { FIRST_CONTACT_TIMEOUT };
+        let pause = if is_suspect && could_read_another != Some(false) {
+            backoff
+        } else {
+            backoff.max(retry_after)
+        };
+        let limit = if has_responded {
+            RETRY_TIMEOUT
+        } else {
+            FIRST_CONTACT_TIMEOUT
+        };
         let is_late = elapsed.saturating_add(pause) > limit;
-        let has_persisted = is_suspect || elapsed.saturating_sub(self.strikes_since) >= UNREADABLE_AFTER;
+        let has_persisted =
+            is_suspect || elapsed.saturating_sub(self.strikes_since) >= UNREADABLE_AFTER;
         match self.n_strikes {
             MIN_STRIKES.. if has_persisted => Next::Unreadable,
             1.. if is_late => Next::Unreadable,

@@ -17,7 +17,12 @@ pub(crate) struct Scratch {
 
 impl Scratch {
     pub(crate) const fn new(max_memory_bytes: u64) -> Self {
-        Self { memory: Vec::new(), file: None, len: 0, max_memory_bytes }
+        Self {
+            memory: Vec::new(),
+            file: None,
+            len: 0,
+            max_memory_bytes,
+        }
     }
 
     pub(crate) const fn len(&self) -> u64 {
@@ -27,7 +32,9 @@ impl Scratch {
     /// Appends zeros.
     pub(crate) fn grow(&mut self, n_bytes: u64) -> io::Result<()> {
         self.reserve(n_bytes)?;
-        self.file.as_ref().map_or(Ok(()), |file| file.set_len(self.len))
+        self.file
+            .as_ref()
+            .map_or(Ok(()), |file| file.set_len(self.len))
     }
 
     /// Appends bytes, and returns their position.
@@ -54,7 +61,10 @@ impl Scratch {
             return file.write_all_at(bytes, at);
         }
         let range = at as usize..at as usize + bytes.len();
-        self.memory.get_mut(range).ok_or(io::ErrorKind::UnexpectedEof)?.copy_from_slice(bytes);
+        self.memory
+            .get_mut(range)
+            .ok_or(io::ErrorKind::UnexpectedEof)?
+            .copy_from_slice(bytes);
         Ok(())
     }
 
@@ -79,13 +89,22 @@ impl Scratch {
     /// kind `InvalidData`.
     pub(crate) fn lines(&self, max_bytes: u64) -> impl Iterator<Item = io::Result<Vec<u8>>> {
         use io::{BufRead as _, Read as _};
-        let mut reader = io::BufReader::with_capacity(CHUNK_BYTES as usize, Reader { scratch: self, at: 0 });
+        let mut reader = io::BufReader::with_capacity(
+            CHUNK_BYTES as usize,
+            Reader {
+                scratch: self,
+                at: 0,
+            },
+        );
         std::iter::from_fn(move || {
             let mut line = Vec::new();
             match (&mut reader).take(max_bytes).read_until(b'\n', &mut line) {
                 Ok(0) => None,
                 Ok(_) if line.pop() == Some(b'\n') => Some(Ok(line)),
-                Ok(_) => Some(Err(io::Error::new(io::ErrorKind::InvalidData, "a line has no end"))),
+                Ok(_) => Some(Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "a line has no end",
+                ))),
                 Err(cause) => Some(Err(cause)),
             }
         })

@@ -49,14 +49,18 @@ impl Selection {
     ) -> Result<Self> {
         let mut this = Self {
             terms: terms.iter().cloned().collect(),
-            cids: terms.iter().filter_map(|term| Some((parse_cid(term).ok()?, term.clone()))).collect(),
+            cids: terms
+                .iter()
+                .filter_map(|term| Some((parse_cid(term).ok()?, term.clone())))
+                .collect(),
             now: Time::now(),
             shards: HashSet::new(),
             parts: HashMap::new(),
             versions: Versions::new(&[], &[]),
             n_pins: 0,
         };
-        let (mut unmatched, mut sharded, mut published) = (this.terms.clone(), Vec::new(), Vec::new());
+        let (mut unmatched, mut sharded, mut published) =
+            (this.terms.clone(), Vec::new(), Vec::new());
         for pin in manifest.pins() {
             let (pin, notes) = pin?;
             for term in this.matches(&pin, &notes) {
@@ -79,7 +83,8 @@ impl Selection {
             )));
         }
         if !published.is_empty() {
-            this.versions = Versions::new(&published, &target.names().await.map_err(cluster_error)?);
+            this.versions =
+                Versions::new(&published, &target.names().await.map_err(cluster_error)?);
         }
         for (root, index, choice) in sharded {
             let Some(index) = index else { continue };
@@ -107,9 +112,17 @@ impl Selection {
         if self.terms.is_empty() || is_part(pin) {
             return Vec::new();
         }
-        let mut names = notes.file_names().into_iter().map(str::to_owned).collect::<Vec<_>>();
+        let mut names = notes
+            .file_names()
+            .into_iter()
+            .map(str::to_owned)
+            .collect::<Vec<_>>();
         names.extend(pin.claims().into_iter().map(|claim| claim.options.name));
-        names.extend(PublishedName::from_pins(std::slice::from_ref(pin)).into_iter().map(|name| name.name));
+        names.extend(
+            PublishedName::from_pins(std::slice::from_ref(pin))
+                .into_iter()
+                .map(|name| name.name),
+        );
         names.retain(|name| !name.is_empty() && self.terms.contains(name));
         names.extend(self.cids.get(&pin.cid).cloned());
         names
@@ -122,20 +135,31 @@ impl Selection {
             _ if is_part(pin) => {
                 self.terms.is_empty()
                     && !pin.is_expired_at(self.now)
-                    && pin.claims().iter().all(|claim| claim.party.kind() != PartyKind::Upload)
+                    && pin
+                        .claims()
+                        .iter()
+                        .all(|claim| claim.party.kind() != PartyKind::Upload)
             }
             _ if !self.terms.is_empty() => !self.matches(pin, notes).is_empty(),
             _ if pin.is_expired_at(self.now) => return Choice::Expired,
             _ => true,
         };
-        if is_wanted { Choice::Restore } else { Choice::Skip }
+        if is_wanted {
+            Choice::Restore
+        } else {
+            Choice::Skip
+        }
     }
 
     /// Returns the CIDs of the pins that a sharded pin needs: its cluster DAG and its shards.
     pub(crate) fn parts_of(&self, catalog: &Catalog, index: Cid) -> Result<Vec<Cid>> {
         let (mut parts, nodes) = (vec![index], self.index_nodes(catalog, index)?);
         for node in &nodes {
-            parts.extend(links(catalog, node)?.into_iter().filter(|link| !nodes.contains(link)));
+            parts.extend(
+                links(catalog, node)?
+                    .into_iter()
+                    .filter(|link| !nodes.contains(link)),
+            );
         }
         Ok(parts)
     }

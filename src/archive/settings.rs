@@ -7,7 +7,11 @@ use cluster_compat::types::ClusterSettings;
 use crate::{Error, Progress, Result};
 
 /// Fails if the content was private, and the cluster is not known to be. `old` and `new` are `None` if they are unknown.
-pub(crate) fn check_privacy(old: Option<bool>, new: Option<bool>, progress: &dyn Progress) -> Result<()> {
+pub(crate) fn check_privacy(
+    old: Option<bool>,
+    new: Option<bool>,
+    progress: &dyn Progress,
+) -> Result<()> {
     let state = match (old, new) {
         (Some(true), Some(false)) => "is public, so anyone who knows a CID could fetch it",
         (Some(true), None) => {
@@ -39,7 +43,7 @@ pub(crate) fn lacking(
     }
     let (mut old, mut new) = (old.unwrap_or_default(), new.unwrap_or_default());
     let lists = old.lists().into_iter().zip(new.lists());
-    let lacking =
-        lists.map(|((kind, old), (_, new))| (kind, old.difference(new).cloned().collect::<Vec<_>>()));
+    let lacking = lists
+        .map(|((kind, old), (_, new))| (kind, old.difference(new).cloned().collect::<Vec<_>>()));
     lacking.filter(|(_, names)| !names.is_empty()).collect()
 }

@@ -43,7 +43,10 @@ impl Source for RestClient {
 
     fn file_names(&self) -> BoxStream<'_, Result<(Cid, FileInfo)>> {
         let files = self.every_file(&FileQuery::default());
-        files.map_ok(|file| (file.pin.cid, file.file)).map_err(cluster_error).boxed()
+        files
+            .map_ok(|file| (file.pin.cid, file.file))
+            .map_err(cluster_error)
+            .boxed()
     }
 
     async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>> {
@@ -75,8 +78,15 @@ pub(crate) fn no_pin() -> Cid {
 }
 
 /// Adds a run to the cluster's record, and returns whether that has worked.
-pub(crate) async fn record(source: &impl Source, progress: &dyn Progress, id: &str, is_good: bool) -> bool {
-    let Err(error) = source.record_run(id, is_good).await else { return true };
+pub(crate) async fn record(
+    source: &impl Source,
+    progress: &dyn Progress,
+    id: &str,
+    is_good: bool,
+) -> bool {
+    let Err(error) = source.record_run(id, is_good).await else {
+        return true;
+    };
     progress.warn(&format!(
         "the cluster has not recorded this run, which needs the scope write, so it cannot report the archive's age: {}",
         error.message

@@ -97,10 +97,16 @@ impl Archive {
         http: impl HttpConnector,
     ) -> Result<Self> {
         // A remote location of another tool, such as `sftp:host:/path`, must not become a local directory.
-        let scheme =
-            location.split_once(':').filter(|(scheme, rest)| !scheme.contains('/') || rest.starts_with("//"));
-        let Some((scheme, rest)) = scheme else { return Self::open_dir(location, creates) };
-        let address = rest.strip_prefix("//").filter(|_| scheme == "s3").unwrap_or_default();
+        let scheme = location
+            .split_once(':')
+            .filter(|(scheme, rest)| !scheme.contains('/') || rest.starts_with("//"));
+        let Some((scheme, rest)) = scheme else {
+            return Self::open_dir(location, creates);
+        };
+        let address = rest
+            .strip_prefix("//")
+            .filter(|_| scheme == "s3")
+            .unwrap_or_default();
         let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
         // The location is not quoted, because it may contain credentials.
         let is_valid = aws::is_plain(bucket, "-_.") && !prefix.contains(['@', '?']);
@@ -125,8 +131,9 @@ impl Archive {
     }
 
     fn open_dir(location: &str, creates: bool) -> Result<Self> {
-        let failed =
-            |cause: &dyn std::fmt::Display| Error::Storage(format!("cannot open {location}: {cause}"));
+        let failed = |cause: &dyn std::fmt::Display| {
+            Error::Storage(format!("cannot open {location}: {cause}"))
+        };
         let dir = PathBuf::from(location);
         if creates {
             std::fs::DirBuilder::new()
@@ -137,7 +144,9 @@ impl Archive {
         } else if !dir.try_exists().map_err(|cause| failed(&cause))? {
             return Err(Error::NoArchive(location.to_owned()));
         }
-        let store = LocalFileSystem::new_with_prefix(&dir).map_err(|cause| failed(&cause))?.with_fsync(true);
+        let store = LocalFileSystem::new_with_prefix(&dir)
+            .map_err(|cause| failed(&cause))?
+            .with_fsync(true);
         Ok(Self {
             requests: Requests::new(Arc::new(store)),
             location: location.to_owned(),
@@ -160,7 +169,11 @@ impl Archive {
     }
 
     fn describe(&self, doing: &str, file: &str, cause: &dyn std::fmt::Display) -> String {
-        format!("cannot {doing} {file} in {}: {}", self.location, redact(&cause.to_string(), &self.secrets))
+        format!(
+            "cannot {doing} {file} in {}: {}",
+            self.location,
+            redact(&cause.to_string(), &self.secrets)
+        )
     }
 
     fn failed(&self, doing: &str, file: &str, failure: Failed) -> Error {
@@ -179,18 +192,30 @@ impl Archive {
         is_valid: fn(&str) -> bool,
     ) -> Result<BTreeMap<String, Listed>> {
         let listing = self.requests.run(None, async |_| {
-            let (mut files, mut found) =
-                (self.requests.store.list(Some(&Path::from(kind.0))), BTreeMap::new());
+            let (mut files, mut found) = (
+                self.requests.store.list(Some(&Path::from(kind.0))),
+                BTreeMap::new(),
+            );
             while let Some(file) = files.try_next().await? {
-                let name = file.location.filename().and_then(|name| name.strip_suffix(kind.1));
-                if let Some(name) = name.filter(|name| is_valid(name) && kind.path(name) == file.location) {
-                    let listed = Listed { n_bytes: file.size, modified_at: file.last_modified.timestamp() };
+                let name = file
+                    .location
+                    .filename()
+                    .and_then(|name| name.strip_suffix(kind.1));
+                if let Some(name) =
+                    name.filter(|name| is_valid(name) && kind.path(name) == file.location)
+                {
+                    let listed = Listed {
+                        n_bytes: file.size,
+                        modified_at: file.last_modified.timestamp(),
+                    };
                     found.insert(name.to_owned(), listed);
                 }
             }
             Ok(found)
         });
-        let found = listing.await.map_err(|failure| self.failed("list", kind.0, failure))?;
+        let found = listing
+            .await
+            .map_err(|failure| self.failed("list", kind.0, failure))?;
         if let Some((name, _)) = found.iter().rfind(|(_, file)| file.n_bytes > 0) {
             self.requests.add_probe(kind.path(name));
         }
@@ -206,7 +231,10 @@ impl Archive {
     ) -> Result<Found<T>> {
         let path = kind.path(name);
         let read = self.requests.run(Some(&path), async |has_begun| {
-            let options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
+            let options = GetOptions {
+                range: range.clone().map(Into::into),
+                ..GetOptions::default()
+            };
             let file = self.requests.store.get_opts(&path, options).await?;
             has_begun.set(true);
             receive(file).await
@@ -225,27 +253,49 @@ impl Archive {
     /// Reads a file. One with more than `max_bytes` counts as empty.
     pub(crate) async fn get(&self, kind: Kind, name: &str, max_bytes: u64) -> Result<Found<Bytes>> {
         self.read((kind, name), None, async |file| {
-            if file.meta.size > max_bytes { Ok(Bytes::new()) } else { file.bytes().await }
+            if file.meta.size > max_bytes {
+                Ok(Bytes::new())
+            } else {
+                file.bytes().await
+            }
         })
         .await
     }
 
     /// Reads a part of a file. The range must start within the file.
-    pub(crate) async fn get_range(&self, kind: Kind, name: &str, range: Range<u64>) -> Result<Found<Bytes>> {
-        self.read((kind, name), Some(range), async |file| file.bytes().await).await
+    pub(crate) async fn get_range(
+        &self,
+        kind: Kind,
+        name: &str,
+        range: Range<u64>,
+    ) -> Result<Found<Bytes>> {
+        self.read((kind, name), Some(range), async |file| file.bytes().await)
+            .await
     }
 
     /// Reads a part of an unreadable file in pieces, because a bad sector spares the rest. A piece that fails is zeros.
     pub(crate) async fn salvage(&self, kind: Kind, name: &str, range: Range<u64>) -> Result<Bytes> {
         let step = (range.end - range.start).div_ceil(SALVAGED_PIECES).max(1);
-        let pieces = range.clone().step_by(step as usize).map(|start| async move {
-            let end = range.end.min(start + step);
-            let mut piece =
-                self.get_range(kind, name, start..end).await?.present().unwrap_or_default().to_vec();
-            piece.resize((end - start) as usize, 0);
-            Ok::<_, Error>(piece)
-        });
-        Ok(futures::StreamExt::buffered(futures::stream::iter(pieces), 8).try_concat().await?.into())
+        let pieces = range
+            .clone()
+            .step_by(step as usize)
+            .map(|start| async move {
+                let end = range.end.min(start + step);
+                let mut piece = self
+                    .get_range(kind, name, start..end)
+                    .await?
+                    .present()
+                    .unwrap_or_default()
+                    .to_vec();
+                piece.resize((end - start) as usize, 0);
+                Ok::<_, Error>(piece)
+            });
+        Ok(
+            futures::StreamExt::buffered(futures::stream::iter(pieces), 8)
+                .try_concat()
+                .await?
+                .into(),
+        )
     }
 
     /// Reads a file of any size, of which at most `max_memory_bytes` stay in memory.
@@ -271,11 +321,20 @@ impl Archive {
         })
     }
 
-    pub(crate) async fn put(&self, kind: Kind, name: &str, content: impl Into<PutPayload>) -> Result<()> {
+    pub(crate) async fn put(
+        &self,
+        kind: Kind,
+        name: &str,
+        content: impl Into<PutPayload>,
+    ) -> Result<()> {
         let (path, content) = (kind.path(name), content.into());
-        let written =
-            self.requests.run(None, async |_| self.requests.store.put(&path, content.clone()).await);
-        written.await.map(drop).map_err(|failure| self.failed("write", &kind.file(name), failure))
+        let written = self.requests.run(None, async |_| {
+            self.requests.store.put(&path, content.clone()).await
+        });
+        written
+            .await
+            .map(drop)
+            .map_err(|failure| self.failed("write", &kind.file(name), failure))
     }
 
     /// Writes a file of any size.
@@ -291,19 +350,29 @@ impl Archive {
             }
             // The writer wraps the error of the storage.
             let unwrap = |cause: std::io::Error| {
-                cause.downcast().unwrap_or_else(|cause| object_store::Error::Generic {
-                    store: "upload",
-                    source: cause.into(),
-                })
+                cause
+                    .downcast()
+                    .unwrap_or_else(|cause| object_store::Error::Generic {
+                        store: "upload",
+                        source: cause.into(),
+                    })
             };
             writer.shutdown().await.map(Ok).map_err(unwrap)
         });
-        Ok(written.await.map_err(|failure| self.failed("write", &kind.file(name), failure))??)
+        Ok(written
+            .await
+            .map_err(|failure| self.failed("write", &kind.file(name), failure))??)
     }
 
     /// Deletes a file if it exists.
     pub(crate) async fn delete(&self, kind: Kind, name: &str) -> Result<()> {
-        match self.requests.run(None, async |_| self.requests.store.delete(&kind.path(name)).await).await {
+        match self
+            .requests
+            .run(None, async |_| {
+                self.requests.store.delete(&kind.path(name)).await
+            })
+            .await
+        {
             Ok(()) | Err(Failed::Missing(_)) => Ok(()),
             Err(failure) => Err(self.failed("delete", &kind.file(name), failure)),
         }
@@ -314,7 +383,11 @@ impl Archive {
     pub(crate) fn delete_unfinished(&self) -> Result<()> {
         let Some(dir) = &self.dir else { return Ok(()) };
         for Kind(subdir, suffix) in [CAR, INDEX, MANIFEST, MANIFEST_COPY, DELETION_LIST] {
-            for file in std::fs::read_dir(dir.join(subdir)).into_iter().flatten().flatten() {
+            for file in std::fs::read_dir(dir.join(subdir))
+                .into_iter()
+                .flatten()
+                .flatten()
+            {
                 let name = file.file_name().to_string_lossy().into_owned();
                 if name
                     .rsplit_once('#')
@@ -334,8 +407,14 @@ impl Archive {
 fn redact(text: &str, secrets: &[String]) -> String {
     let field = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
     let fields: Vec<&str> = ["Code", "Message"].into_iter().filter_map(field).collect();
-    let text = format!("{}{}", text.split('<').next().unwrap_or_default(), fields.join(": "));
-    secrets.iter().fold(text, |text, secret| text.replace(secret, "***"))
+    let text = format!(
+        "{}{}",
+        text.split('<').next().unwrap_or_default(),
+        fields.join(": ")
+    );
+    secrets
+        .iter()
+        .fold(text, |text, secret| text.replace(secret, "***"))
 }
 
 #[cfg(test)]
@@ -346,12 +425,24 @@ mod tests {
     fn errors_do_not_repeat_credentials() {
         let text = "403 Forbidden: <?xml?><Error><Code>Denied</Code><Message>key KEYID is bad</Message>\
                     <CanonicalRequest>x-amz-security-token:TOKEN</CanonicalRequest></Error>";
-        assert_eq!(redact(text, &["KEYID".into()]), "403 Forbidden: Denied: key *** is bad");
-        for location in
-            ["s3://me:hunter2@bucket", "s3:https://me:hunter2@host/b", "gs://hunter2", "s3://a/hunter2@b"]
-        {
-            let message = Archive::open(location, true, &|_| None).err().unwrap().to_string();
-            assert!(message.contains("s3://BUCKET/PREFIX") && !message.contains("hunter2"), "{message}");
+        assert_eq!(
+            redact(text, &["KEYID".into()]),
+            "403 Forbidden: Denied: key *** is bad"
+        );
+        for location in [
+            "s3://me:hunter2@bucket",
+            "s3:https://me:hunter2@host/b",
+            "gs://hunter2",
+            "s3://a/hunter2@b",
+        ] {
+            let message = Archive::open(location, true, &|_| None)
+                .err()
+                .unwrap()
+                .to_string();
+            assert!(
+                message.contains("s3://BUCKET/PREFIX") && !message.contains("hunter2"),
+                "{message}"
+            );
         }
     }
 
@@ -359,10 +450,16 @@ mod tests {
     fn remote_location_of_another_tool_is_not_taken_for_a_directory() {
         for location in ["sftp:ann@host:/srv", "ann@host:archive", "b2:bucket"] {
             assert!(
-                matches!(Archive::open(location, false, &|_| None), Err(Error::Invalid(_))),
+                matches!(
+                    Archive::open(location, false, &|_| None),
+                    Err(Error::Invalid(_))
+                ),
                 "{location}"
             );
         }
-        assert!(matches!(Archive::open("./b2:bucket", false, &|_| None), Err(Error::NoArchive(_))));
+        assert!(matches!(
+            Archive::open("./b2:bucket", false, &|_| None),
+            Err(Error::NoArchive(_))
+        ));
     }
 }

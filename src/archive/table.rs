@@ -33,11 +33,21 @@ impl<const N: usize> Table<N> {
     pub(crate) fn new(max_memory_bytes: u64) -> Self {
         const { assert!(KEY_BYTES + N <= MAX_SLOT_BYTES) };
         let slots = Scratch::new(max_memory_bytes);
-        Self { slots, n_slots: 0, n_entries: 0, seeds: Default::default(), max_memory_bytes }
+        Self {
+            slots,
+            n_slots: 0,
+            n_entries: 0,
+            seeds: Default::default(),
+            max_memory_bytes,
+        }
     }
 
     pub(crate) fn get(&self, cid: &Cid) -> io::Result<Option<[u8; N]>> {
-        if self.n_slots == 0 { Ok(None) } else { Ok(self.find(&self.key(cid))?.1) }
+        if self.n_slots == 0 {
+            Ok(None)
+        } else {
+            Ok(self.find(&self.key(cid))?.1)
+        }
     }
 
     /// Sets the value of a CID, and returns whether the CID is new.
@@ -58,7 +68,10 @@ impl<const N: usize> Table<N> {
     /// Returns the key of a CID. It is never zero, which marks an empty slot.
     fn key(&self, cid: &Cid) -> Key {
         let name = (cid.codec(), cid.hash().code(), cid.hash().digest());
-        let [high, low] = self.seeds.each_ref().map(|seed| u128::from(seed.hash_one(name)));
+        let [high, low] = self
+            .seeds
+            .each_ref()
+            .map(|seed| u128::from(seed.hash_one(name)));
         ((high << 64) | low | 1).to_be_bytes()
     }
 
@@ -113,7 +126,11 @@ mod tests {
         }
         assert!(!table.insert(&cid(7), [9; 4]).unwrap());
         for n in 0..6000_u32 {
-            let expected = if n == 7 { Some([9; 4]) } else { (n < 5000).then(|| n.to_le_bytes()) };
+            let expected = if n == 7 {
+                Some([9; 4])
+            } else {
+                (n < 5000).then(|| n.to_le_bytes())
+            };
             assert_eq!(table.get(&cid(n)).unwrap(), expected);
         }
     }

@@ -32,7 +32,9 @@ impl Target for RestClient {
 
     async fn has_replica(&self, pin: &Pin) -> Result<bool> {
         let counts = self.count_replicas(&[pin], Purpose::Release).await?;
-        Ok(counts.iter().any(|count| count.has(Threshold::One) || count.is_unsupported()))
+        Ok(counts
+            .iter()
+            .any(|count| count.has(Threshold::One) || count.is_unsupported()))
     }
 
     async fn write(&self, pin: &Pin, car: Items<Bytes>) -> Result<Pin> {

@@ -22,15 +22,23 @@ use crate::block::Block;
 use crate::create::create_from;
 use crate::restore::restore_to;
 use crate::{
-    Archive, Context, CreateOptions, Error, Progress, PruneOptions, Pruned, RestoreOptions, Restored, Result,
-    Run,
+    Archive, Context, CreateOptions, Error, Progress, PruneOptions, Pruned, RestoreOptions,
+    Restored, Result, Run,
 };
 
-const OPTIONS: CreateOptions =
-    CreateOptions { parallel: 4, allows_empty: false, requires_existing: false, prune_if_full: None };
+const OPTIONS: CreateOptions = CreateOptions {
+    parallel: 4,
+    allows_empty: false,
+    requires_existing: false,
+    prune_if_full: None,
+};
 
 fn block(codec: u64, data: &[u8]) -> Block {
-    Block::new(&Cid::new_v1(codec, ipld::hash::digest(0x12, 32, data).unwrap()), data).unwrap()
+    Block::new(
+        &Cid::new_v1(codec, ipld::hash::digest(0x12, 32, data).unwrap()),
+        data,
+    )
+    .unwrap()
 }
 
 pub(crate) fn raw(data: &[u8]) -> Block {
@@ -38,7 +46,9 @@ pub(crate) fn raw(data: &[u8]) -> Block {
 }
 
 fn list(links: &[Cid]) -> Vec<u8> {
-    ipld::encode_cbor(&Value::List(links.iter().map(|link| Value::link(*link, None)).collect()))
+    ipld::encode_cbor(&Value::List(
+        links.iter().map(|link| Value::link(*link, None)).collect(),
+    ))
 }
 
 pub(crate) fn node(links: &[Cid]) -> Block {
@@ -90,7 +100,10 @@ impl World {
     }
 
     fn on(bucket: &Bucket) -> Self {
-        Self { bucket: Some(bucket.clone()), ..Self::new() }
+        Self {
+            bucket: Some(bucket.clone()),
+            ..Self::new()
+        }
     }
 
     /// Returns an empty cluster with the same peer ID and the same archive.
@@ -122,7 +135,8 @@ impl World {
 
     /// Stores a file of four blocks, which takes about 3 KiB.
     fn file(&self, n: u32) -> Cid {
-        let leaves = [0, 1, 2].map(|leaf| self.store(raw(&(n * 3 + leaf).to_le_bytes().repeat(250))));
+        let leaves =
+            [0, 1, 2].map(|leaf| self.store(raw(&(n * 3 + leaf).to_le_bytes().repeat(250))));
         self.store(node(&leaves))
     }
 
@@ -131,7 +145,8 @@ impl World {
     }
 
     fn set_pins(&self, cids: &[Cid]) {
-        self.pins.replace(cids.iter().map(|cid| Pin::new(*cid)).collect());
+        self.pins
+            .replace(cids.iter().map(|cid| Pin::new(*cid)).collect());
     }
 
     fn cids(&self) -> Vec<Cid> {
@@ -145,7 +160,12 @@ impl World {
     }
 
     fn context<'a>(&'a self, archive: &'a Archive) -> Context<'a> {
-        Context { archive, progress: self, lock_timeout: Duration::ZERO, stop: Default::default() }
+        Context {
+            archive,
+            progress: self,
+            lock_timeout: Duration::ZERO,
+            stop: Default::default(),
+        }
     }
 
     async fn create(&self) -> Result<Run> {
@@ -154,7 +174,12 @@ impl World {
 
     async fn restore(&self, run: &str, pins: &[Cid]) -> Result<Restored> {
         let pins = pins.iter().map(Cid::to_string).collect();
-        let options = RestoreOptions { run: run.into(), pins, parallel: 4, allows_public: false };
+        let options = RestoreOptions {
+            run: run.into(),
+            pins,
+            parallel: 4,
+            allows_public: false,
+        };
         restore_to(&self.context(&self.archive()), self, &options).await
     }
 
@@ -165,7 +190,12 @@ impl World {
     /// Makes a complete run, and returns the number of blocks that it has transferred.
     async fn n_transferred(&self) -> usize {
         self.n_sent.set(0);
-        assert_eq!(self.create().await.unwrap().failed_pins, 0, "{}", self.reports.borrow());
+        assert_eq!(
+            self.create().await.unwrap().failed_pins,
+            0,
+            "{}",
+            self.reports.borrow()
+        );
         self.n_sent.get()
     }
 
@@ -177,18 +207,28 @@ impl World {
     }
 
     async fn prune(&self, is_dry_run: bool) -> Result<Pruned> {
-        self.prune_with(PruneOptions { keep_last: 1, is_dry_run, ..PruneOptions::default() }).await
+        self.prune_with(PruneOptions {
+            keep_last: 1,
+            is_dry_run,
+            ..PruneOptions::default()
+        })
+        .await
     }
 
     fn files(&self, dir: &str) -> Vec<PathBuf> {
-        let files = fs::read_dir(self.dir.path().join(dir)).into_iter().flatten();
+        let files = fs::read_dir(self.dir.path().join(dir))
+            .into_iter()
+            .flatten();
         let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
         files.sort();
         files
     }
 
     fn n_bytes(&self) -> u64 {
-        self.files("cars").iter().map(|file| file.metadata().unwrap().len()).sum()
+        self.files("cars")
+            .iter()
+            .map(|file| file.metadata().unwrap().len())
+            .sum()
     }
 
     fn stall_after(&self, n_requests: usize) {
@@ -199,7 +239,8 @@ impl World {
     fn make_locks_stale(&self) {
         for lock in self.files("locks") {
             let file = fs::File::options().write(true).open(lock).unwrap();
-            file.set_modified(SystemTime::now() - Duration::from_secs(3600)).unwrap();
+            file.set_modified(SystemTime::now() - Duration::from_secs(3600))
+                .unwrap();
         }
     }
 }
@@ -207,11 +248,16 @@ impl World {
 #[tokio::test]
 async fn run_transfers_only_the_blocks_that_the_archive_lacks() {
     let world = World::new();
-    let inlined =
-        Cid::new_v1(ipld::DAG_CBOR, cid::multihash::Multihash::wrap(0, &list(&[world.file(900)])).unwrap());
+    let inlined = Cid::new_v1(
+        ipld::DAG_CBOR,
+        cid::multihash::Multihash::wrap(0, &list(&[world.file(900)])).unwrap(),
+    );
     let (first, direct) = (world.directory(0..100), world.file(901));
     world.set_pins(&[first, world.store(node(&[inlined])), inlined]);
-    world.pins.borrow_mut().push(Pin { max_depth: 0, ..Pin::new(direct) });
+    world.pins.borrow_mut().push(Pin {
+        max_depth: 0,
+        ..Pin::new(direct)
+    });
     world.n_transferred().await;
     assert_eq!(world.n_transferred().await, 0);
     // The new version has one more file, and the direct pin has become recursive.
@@ -221,14 +267,20 @@ async fn run_transfers_only_the_blocks_that_the_archive_lacks() {
     assert_eq!(crate::ls(&world.archive()).await.unwrap().len(), 3);
 
     world.set_pins(&[]);
-    assert!(matches!(world.create().await, Err(Error::Invalid(text)) if text.contains("--allow-empty")));
+    assert!(
+        matches!(world.create().await, Err(Error::Invalid(text)) if text.contains("--allow-empty"))
+    );
 }
 
 #[tokio::test]
 async fn pins_with_a_missing_or_wrong_block_are_named_and_the_rest_is_archived() {
     let world = World::new();
     let (absent, forged) = (raw(b"absent"), raw(b"forged"));
-    let pins = [world.store(node(&[absent.cid])), world.store(node(&[forged.cid])), world.file(0)];
+    let pins = [
+        world.store(node(&[absent.cid])),
+        world.store(node(&[forged.cid])),
+        world.file(0),
+    ];
     let mut section = forged.section.to_vec();
     *section.last_mut().unwrap() ^= 1;
     world.blocks.borrow_mut().insert(forged.cid, section.into());
@@ -253,14 +305,20 @@ async fn pin_that_only_go_peers_hold_is_read_as_a_whole() {
     let world = World::new();
     world.has_only_go_holders.set(true);
     world.set_pins(&[world.directory(0..3)]);
-    assert_eq!((world.n_transferred().await, world.verify().await), (1 + 13, (0, 0)));
+    assert_eq!(
+        (world.n_transferred().await, world.verify().await),
+        (1 + 13, (0, 0))
+    );
 }
 
 #[tokio::test]
 async fn interrupted_run_is_not_listed_and_resumes() {
     let world = World::new();
     world.set_pins(&[world.directory(0..100)]);
-    assert!(matches!(crate::ls(&world.archive()).await, Err(Error::NoArchive(_))));
+    assert!(matches!(
+        crate::ls(&world.archive()).await,
+        Err(Error::NoArchive(_))
+    ));
     world.stall_after(5);
     let is_stuck = async {
         while world.files("cars").len() < 20 {
@@ -271,8 +329,14 @@ async fn interrupted_run_is_not_listed_and_resumes() {
         run = world.create() => panic!("{run:?}"),
         () = is_stuck => {}
     }
-    assert!(matches!(crate::ls(&world.archive()).await, Err(Error::Unfinished(_))));
-    assert!(matches!(world.prune(false).await, Err(Error::Unfinished(_))));
+    assert!(matches!(
+        crate::ls(&world.archive()).await,
+        Err(Error::Unfinished(_))
+    ));
+    assert!(matches!(
+        world.prune(false).await,
+        Err(Error::Unfinished(_))
+    ));
     world.stall_after(1 << 20);
     assert!((1..401 - 40).contains(&world.n_transferred().await));
     assert_eq!(world.verify().await, (0, 0));
@@ -302,9 +366,23 @@ async fn damage_to_any_file_is_found_and_healed_by_the_next_run() {
                 dir == "index" || crate::has_known_damage(&world.archive()).await.unwrap(),
                 "{dir} {damage}"
             );
-            assert!(world.reports.take().contains(file.file_name().unwrap().to_str().unwrap()));
-            assert_eq!(world.n_transferred().await > 0, dir == "cars", "{dir} {damage}");
-            assert_eq!(world.verify().await, (0, 0), "{dir} {damage}: {}", world.reports.borrow());
+            assert!(
+                world
+                    .reports
+                    .take()
+                    .contains(file.file_name().unwrap().to_str().unwrap())
+            );
+            assert_eq!(
+                world.n_transferred().await > 0,
+                dir == "cars",
+                "{dir} {damage}"
+            );
+            assert_eq!(
+                world.verify().await,
+                (0, 0),
+                "{dir} {damage}: {}",
+                world.reports.borrow()
+            );
             assert!(world.files("damaged").is_empty());
         }
     }
@@ -321,7 +399,10 @@ async fn run_that_verify_has_found_unreadable_is_not_listed_as_intact() {
         let bytes = fs::read(&file).unwrap();
         fs::write(&file, &bytes[..bytes.len() - 20]).unwrap();
         world.verify().await;
-        assert_eq!(crate::ls(&world.archive()).await.unwrap()[0].is_ok(), is_readable);
+        assert_eq!(
+            crate::ls(&world.archive()).await.unwrap()[0].is_ok(),
+            is_readable
+        );
         assert!(crate::has_known_damage(&world.archive()).await.unwrap());
     }
 }
@@ -340,9 +421,15 @@ async fn prune_frees_what_only_removed_runs_need() {
 
     fs::write(&unfinished, "half").unwrap();
     let pruned = world.prune(false).await.unwrap();
-    assert_eq!((pruned.removed_runs, pruned.freed_bytes), (planned.removed_runs, planned.freed_bytes));
+    assert_eq!(
+        (pruned.removed_runs, pruned.freed_bytes),
+        (planned.removed_runs, planned.freed_bytes)
+    );
     assert!(world.n_bytes() < before * 6 / 10 && !unfinished.exists());
-    assert_eq!((world.verify().await, world.n_transferred().await), ((0, 0), 0));
+    assert_eq!(
+        (world.verify().await, world.n_transferred().await),
+        ((0, 0), 0)
+    );
     assert!(world.files("deleting").is_empty() && world.files("locks").is_empty());
 }
 
@@ -352,10 +439,17 @@ async fn run_with_a_date_in_the_future_displaces_no_other_run() {
     world.set_pins(&[world.file(0)]);
     let first = world.create().await.unwrap().id;
     let future = format!("29990101-000000.000-0000-{}", crate::line_of(&first));
-    fs::copy(&world.files("runs")[0], world.dir.path().join(format!("runs/{future}.jsonl"))).unwrap();
+    fs::copy(
+        &world.files("runs")[0],
+        world.dir.path().join(format!("runs/{future}.jsonl")),
+    )
+    .unwrap();
     let latest = world.create().await.unwrap().id;
     assert!(world.reports.take().contains("check the clock"));
-    let options = PruneOptions { keep_within: Some(Duration::from_secs(3600)), ..PruneOptions::default() };
+    let options = PruneOptions {
+        keep_within: Some(Duration::from_secs(3600)),
+        ..PruneOptions::default()
+    };
     let pruned = world.prune_with(options).await.unwrap();
     assert_eq!(pruned.kept_runs, [first, future, latest]);
 }
@@ -390,8 +484,14 @@ async fn prune_waits_for_a_run_and_a_stalled_run_that_has_lost_its_lock_is_not_l
         assert_eq!(world.prune(false).await.unwrap().deleted_files, 1);
         world.stall_after(1 << 20);
     };
-    assert!(matches!(tokio::join!(world.create(), pruning).0, Err(Error::LockLost)));
-    assert_eq!((world.files("runs").len(), world.verify().await), (1, (0, 0)));
+    assert!(matches!(
+        tokio::join!(world.create(), pruning).0,
+        Err(Error::LockLost)
+    ));
+    assert_eq!(
+        (world.files("runs").len(), world.verify().await),
+        (1, (0, 0))
+    );
 }
 
 #[tokio::test]
@@ -400,9 +500,16 @@ async fn run_does_not_rely_on_packs_that_a_stalled_prune_may_still_delete() {
     world.set_pins(&[world.file(0)]);
     world.n_transferred().await;
     let doomed = world.files("cars").remove(0);
-    let (list, lock) = (world.dir.path().join("deleting"), world.dir.path().join("locks/other.exclusive"));
+    let (list, lock) = (
+        world.dir.path().join("deleting"),
+        world.dir.path().join("locks/other.exclusive"),
+    );
     fs::create_dir(&list).unwrap();
-    fs::write(list.join(format!("{:032}.txt", 0)), doomed.file_stem().unwrap().to_str().unwrap()).unwrap();
+    fs::write(
+        list.join(format!("{:032}.txt", 0)),
+        doomed.file_stem().unwrap().to_str().unwrap(),
+    )
+    .unwrap();
     fs::write(lock, "").unwrap();
     assert!(matches!(world.create().await, Err(Error::Locked(_))));
     world.make_locks_stale();

@@ -12,8 +12,8 @@ use http_body_util::BodyExt as _;
 use md5::{Digest as _, Md5};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
-    HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
+    HttpResponse, HttpService,
 };
 
 /// How much of an error document is read.
@@ -49,7 +49,10 @@ impl<T: HttpConnector> HttpConnector for Transport<T> {
 impl HttpService for Transport<HttpClient> {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         // Object Lock requires a checksum. Not every provider knows `x-amz-checksum-*`, but `Content-MD5` is as old as S3.
-        let has_checksum = request.headers().keys().any(|name| name.as_str().starts_with("x-amz-checksum-"));
+        let has_checksum = request
+            .headers()
+            .keys()
+            .any(|name| name.as_str().starts_with("x-amz-checksum-"));
         if request.method() == Method::PUT && !has_checksum {
             let checksum = md5_of(request.body().clone()).await?;
             request.headers_mut().insert("content-md5", checksum);
@@ -60,7 +63,10 @@ impl HttpService for Transport<HttpClient> {
         if !matches!(status.as_u16(), 408 | 429 | 500 | 502..=506 | 508..) {
             return Ok(response);
         }
-        let retry_after = response.headers().get(RETRY_AFTER).and_then(parse_retry_after);
+        let retry_after = response
+            .headers()
+            .get(RETRY_AFTER)
+            .and_then(parse_retry_after);
         let (mut chunks, mut body) = (response.into_body().bytes_stream(), Vec::new());
         while body.len() < MAX_ERROR_BYTES
             && let Some(Ok(chunk)) = chunks.next().await
@@ -68,7 +74,14 @@ impl HttpService for Transport<HttpClient> {
             body.extend(chunk.iter().take(MAX_ERROR_BYTES));
         }
         let body = String::from_utf8_lossy(&body).into_owned();
-        Err(HttpError::new(HttpErrorKind::Unknown, Unavailable { status, retry_after, body }))
+        Err(HttpError::new(
+            HttpErrorKind::Unknown,
+            Unavailable {
+                status,
+                retry_after,
+                body,
+            },
+        ))
     }
 }
 
@@ -88,7 +101,10 @@ fn parse_retry_after(value: &HeaderValue) -> Option<Duration> {
         let date = jiff::fmt::rfc2822::parse(text).ok()?.timestamp();
         Duration::try_from(date.duration_since(jiff::Timestamp::now())).ok()
     };
-    text.parse().map(Duration::from_secs).ok().or_else(until_date)
+    text.parse()
+        .map(Duration::from_secs)
+        .ok()
+        .or_else(until_date)
 }
 
 #[cfg(test)]
@@ -100,6 +116,13 @@ mod tests {
         let parse = |text| parse_retry_after(&HeaderValue::from_static(text));
         assert_eq!(parse("120"), Some(Duration::from_secs(120)));
         assert!(parse("Tue, 31 Dec 2999 23:59:59 GMT") > Some(Duration::from_secs(86400)));
-        assert_eq!([parse("Fri, 31 Dec 1999 23:59:59 GMT"), parse("-1"), parse("soon")], [None; 3]);
+        assert_eq!(
+            [
+                parse("Fri, 31 Dec 1999 23:59:59 GMT"),
+                parse("-1"),
+                parse("soon")
+            ],
+            [None; 3]
+        );
     }
 }

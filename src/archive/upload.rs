@@ -69,11 +69,17 @@ impl Reader<'_> {
                 for ((cid, entry), section) in batch.iter().zip(self.read(&batch).await?) {
                     match section {
                         Some(section) => out.extend_from_slice(&section),
-                        None => _ = gap.get_or_insert_with(|| describe_lost(self.catalog, cid, entry)),
+                        None => {
+                            _ = gap.get_or_insert_with(|| describe_lost(self.catalog, cid, entry))
+                        }
                     }
                 }
                 self.context.progress.advance(0, out.len() as u64);
-                for chunk in header.take_if(|_| !out.is_empty()).into_iter().chain([Bytes::from(out)]) {
+                for chunk in header
+                    .take_if(|_| !out.is_empty())
+                    .into_iter()
+                    .chain([Bytes::from(out)])
+                {
                     // If the request has ended, its error says why.
                     if !chunk.is_empty() && to.send(chunk).await.is_err() {
                         return Ok(gap);
@@ -86,7 +92,9 @@ impl Reader<'_> {
 
     /// Returns the section of each block, or `None` if it is damaged.
     async fn read(&self, batch: &[(Cid, Entry)]) -> Result<Vec<Option<Bytes>>> {
-        let mut order: Vec<usize> = (0..batch.len()).filter(|n| !batch[*n].1.has(LOST)).collect();
+        let mut order: Vec<usize> = (0..batch.len())
+            .filter(|n| !batch[*n].1.has(LOST))
+            .collect();
         order.sort_unstable_by_key(|n| (batch[*n].1.pack, batch[*n].1.offset));
         let are_close = |a: &usize, b: &usize| {
             let (a, b) = (&batch[*a].1, &batch[*b].1);
@@ -94,25 +102,39 @@ impl Reader<'_> {
         };
         let read_together = async |group: &[usize]| {
             let entries = || group.iter().map(|n| &batch[*n].1);
-            let start = entries().map(|entry| entry.offset).min().unwrap_or_default();
-            let end = entries().map(|entry| entry.offset + entry.len).max().unwrap_or_default();
+            let start = entries()
+                .map(|entry| entry.offset)
+                .min()
+                .unwrap_or_default();
+            let end = entries()
+                .map(|entry| entry.offset + entry.len)
+                .max()
+                .unwrap_or_default();
             let name = self.catalog.pack(batch[group[0]].1.pack).name.clone();
-            let (archive, range, mut sections) =
-                (self.context.archive, u64::from(start)..end.into(), Vec::new());
-            let (bytes, mut n_single_reads) = match archive.get_range(CAR, &name, range.clone()).await? {
-                Found::Unreadable(_) if group.len() > MAX_SINGLE_READS => {
-                    (archive.salvage(CAR, &name, range).await?, MAX_SINGLE_READS)
-                }
-                Found::Unreadable(_) if group.len() > 1 => (Bytes::new(), MAX_SINGLE_READS),
-                found => (found.present().unwrap_or_default(), 0),
-            };
+            let (archive, range, mut sections) = (
+                self.context.archive,
+                u64::from(start)..end.into(),
+                Vec::new(),
+            );
+            let (bytes, mut n_single_reads) =
+                match archive.get_range(CAR, &name, range.clone()).await? {
+                    Found::Unreadable(_) if group.len() > MAX_SINGLE_READS => {
+                        (archive.salvage(CAR, &name, range).await?, MAX_SINGLE_READS)
+                    }
+                    Found::Unreadable(_) if group.len() > 1 => (Bytes::new(), MAX_SINGLE_READS),
+                    found => (found.present().unwrap_or_default(), 0),
+                };
             for &n in group {
                 let (cid, entry) = &batch[n];
                 let verify = async |section: Bytes| {
-                    Block::verify_in_background(section).await.ok().filter(|block| block.is(cid))
+                    Block::verify_in_background(section)
+                        .await
+                        .ok()
+                        .filter(|block| block.is(cid))
                 };
-                let section =
-                    bytes.get((entry.offset - start) as usize..(entry.offset - start + entry.len) as usize);
+                let section = bytes.get(
+                    (entry.offset - start) as usize..(entry.offset - start + entry.len) as usize,
+                );
                 let mut block = verify(Bytes::copy_from_slice(section.unwrap_or_default())).await;
                 if block.is_none() {
                     self.damaged.borrow_mut().insert(name.clone());
@@ -120,16 +142,23 @@ impl Reader<'_> {
                 if block.is_none() && n_single_reads > 0 {
                     n_single_reads -= 1;
                     let own = u64::from(entry.offset)..u64::from(entry.offset + entry.len);
-                    block =
-                        verify(archive.get_range(CAR, &name, own).await?.present().unwrap_or_default()).await;
+                    block = verify(
+                        archive
+                            .get_range(CAR, &name, own)
+                            .await?
+                            .present()
+                            .unwrap_or_default(),
+                    )
+                    .await;
                 }
                 sections.extend(block.map(|block| (n, block.section)));
             }
             Ok::<_, Error>(sections)
         };
         let mut sections = vec![None; batch.len()];
-        let mut groups =
-            stream::iter(order.chunk_by(are_close)).map(&read_together).buffer_unordered(MAX_READING);
+        let mut groups = stream::iter(order.chunk_by(are_close))
+            .map(&read_together)
+            .buffer_unordered(MAX_READING);
         while let Some(group) = groups.try_next().await? {
             for (n, section) in group {
                 sections[n] = Some(section);

@@ -27,15 +27,25 @@ pub struct Verified {
 /// Reads the whole archive. Damaged files get a mark, so that the next run does not rely on them.
 pub async fn verify(context: &Context<'_>) -> Result<Verified> {
     manifest::ids(context.archive).await?;
-    context.locked(Access::Read, async |_| run(context).await).await
+    context
+        .locked(Access::Read, async |_| run(context).await)
+        .await
 }
 
 async fn run(context: &Context<'_>) -> Result<Verified> {
-    let Context { archive, progress, .. } = *context;
+    let Context {
+        archive, progress, ..
+    } = *context;
     // A run that ends later may need packs that the catalog lacks.
     let ids = manifest::ids(archive).await?;
     let catalog = load(context, Purpose::Verify).await?;
-    let (mut verified, mut marks) = (Verified { runs: ids.len() as u64, ..Verified::default() }, Vec::new());
+    let (mut verified, mut marks) = (
+        Verified {
+            runs: ids.len() as u64,
+            ..Verified::default()
+        },
+        Vec::new(),
+    );
 
     progress.begin("Checking runs", verified.runs);
     for id in ids {
@@ -61,8 +71,9 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
             }
         }
         if n_never_archived > 0 {
-            progress
-                .warn(&format!("run {id} could not read {n_never_archived} of its pins when it was made"));
+            progress.warn(&format!(
+                "run {id} could not read {n_never_archived} of its pins when it was made"
+            ));
         }
         progress.advance(1, 0);
     }
@@ -78,7 +89,10 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
             marks.push(pack.name.clone());
         }
         if pack.n_bytes.is_some() && !pack.has_index {
-            report(INDEX.file(&pack.name), "is missing, cannot be read or has changed");
+            report(
+                INDEX.file(&pack.name),
+                "is missing, cannot be read or has changed",
+            );
         }
         if let Some(damage) = &pack.damage {
             report(CAR.file(&pack.name), damage);
@@ -101,6 +115,8 @@ pub async fn has_known_damage(archive: &Archive) -> Result<bool> {
 /// Makes later commands hash a pack or a manifest before they rely on it.
 pub(crate) async fn mark_as_damaged(context: &Context<'_>, name: &str) {
     if let Err(cause) = context.archive.put(DAMAGE_MARK, name, Vec::new()).await {
-        context.progress.warn(&format!("the next run may not notice this damage: {cause}"));
+        context
+            .progress
+            .warn(&format!("the next run may not notice this damage: {cause}"));
     }
 }

@@ -19,17 +19,29 @@ pub(crate) struct Versions {
 impl Versions {
     /// Takes the pins of the run that are versions, and the names of the cluster.
     pub(crate) fn new(pins: &[Pin], live: &[PublishedName]) -> Self {
-        let current =
-            |name: &PublishedName| name.current.as_ref().map(|one| (name.name.clone(), (one.cid, one.stamp)));
-        let live = live.iter().filter_map(current).map(|(name, (_, stamp))| (name, stamp)).collect();
+        let current = |name: &PublishedName| {
+            name.current
+                .as_ref()
+                .map(|one| (name.name.clone(), (one.cid, one.stamp)))
+        };
+        let live = live
+            .iter()
+            .filter_map(current)
+            .map(|(name, (_, stamp))| (name, stamp))
+            .collect();
         Self {
-            archived: PublishedName::from_pins(pins).iter().filter_map(current).collect(),
+            archived: PublishedName::from_pins(pins)
+                .iter()
+                .filter_map(current)
+                .collect(),
             live: RefCell::new(live),
         }
     }
 
     fn is_old(&self, pin: &Pin, claim: &VersionClaim) -> bool {
-        self.archived.get(&claim.name).is_some_and(|(cid, stamp)| *cid != pin.cid && claim.stamp <= *stamp)
+        self.archived
+            .get(&claim.name)
+            .is_some_and(|(cid, stamp)| *cid != pin.cid && claim.stamp <= *stamp)
     }
 
     /// Returns whether a pin is an older version of some name.
@@ -39,8 +51,11 @@ impl Versions {
 
     /// Returns whether a pin is the current version of some name.
     pub(crate) fn has_current(&self, pin: &Pin) -> bool {
-        pin.version_claims()
-            .any(|claim| self.archived.get(&claim.name).is_some_and(|(cid, _)| *cid == pin.cid))
+        pin.version_claims().any(|claim| {
+            self.archived
+                .get(&claim.name)
+                .is_some_and(|(cid, _)| *cid == pin.cid)
+        })
     }
 
     /// Records a pin that the cluster has accepted.
@@ -59,14 +74,25 @@ impl Versions {
             return Vec::new();
         }
         let live = self.live.borrow();
-        let would_win =
-            |claim: &VersionClaim| self.is_old(pin, claim) && live.get(&claim.name) < Some(&claim.stamp);
+        let would_win = |claim: &VersionClaim| {
+            self.is_old(pin, claim) && live.get(&claim.name) < Some(&claim.stamp)
+        };
         let version = |claim: &Claim| VersionClaim::of(&claim.party, &pin.cid).filter(would_win);
-        let (mut held, mut claims): (Vec<Claim>, Vec<Claim>) =
-            pin.claims().into_iter().partition(|claim| version(claim).is_some());
-        let names = held.iter().filter_map(version).map(|claim| claim.name).collect();
+        let (mut held, mut claims): (Vec<Claim>, Vec<Claim>) = pin
+            .claims()
+            .into_iter()
+            .partition(|claim| version(claim).is_some());
+        let names = held
+            .iter()
+            .filter_map(version)
+            .map(|claim| claim.name)
+            .collect();
         if let Some(claim) = held.pop() {
-            claims.extend(claims.is_empty().then(|| Claim::new(Party::users(), claim.options)));
+            claims.extend(
+                claims
+                    .is_empty()
+                    .then(|| Claim::new(Party::users(), claim.options)),
+            );
             pin.set_claims(claims);
         }
         names

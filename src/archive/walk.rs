@@ -34,7 +34,15 @@ pub(crate) struct Walk<'a> {
 impl<'a> Walk<'a> {
     pub(crate) fn new(catalog: &'a Catalog, root: Cid, is_recursive: bool, skipped: u8) -> Self {
         let seen = Table::new(MAX_SEEN_BYTES);
-        Self { catalog, root, is_recursive, skipped, has_begun: false, path: Vec::new(), seen }
+        Self {
+            catalog,
+            root,
+            is_recursive,
+            skipped,
+            has_begun: false,
+            path: Vec::new(),
+            seen,
+        }
     }
 
     /// Returns the next block, with its entry if the catalog has one. The links of a lost block are followed too.
@@ -69,7 +77,10 @@ impl<'a> Walk<'a> {
 
 /// Checks that the archive has all blocks of a pin. Otherwise describes the first one that it lacks.
 pub(crate) async fn find_gap(catalog: &Catalog, pin: &Pin) -> Result<Option<String>> {
-    let (mut walk, mut gap) = (Walk::new(catalog, pin.cid, is_recursive(pin), COMPLETE), None);
+    let (mut walk, mut gap) = (
+        Walk::new(catalog, pin.cid, is_recursive(pin), COMPLETE),
+        None,
+    );
     while let Some((cid, entry)) = walk.next().await? {
         match entry {
             Some(entry) if entry.has(LOST) => {
@@ -77,7 +88,9 @@ pub(crate) async fn find_gap(catalog: &Catalog, pin: &Pin) -> Result<Option<Stri
                 gap.get_or_insert_with(|| describe_lost(catalog, &cid, &entry));
             }
             // Children come first, so no block below this one is lacking.
-            Some(entry) if gap.is_none() && is_recursive(pin) => catalog.set_flags(&cid, &entry, COMPLETE)?,
+            Some(entry) if gap.is_none() && is_recursive(pin) => {
+                catalog.set_flags(&cid, &entry, COMPLETE)?
+            }
             Some(_) => {}
             None => _ = gap.get_or_insert_with(|| format!("the archive lacks block {cid}")),
         }
@@ -86,5 +99,8 @@ pub(crate) async fn find_gap(catalog: &Catalog, pin: &Pin) -> Result<Option<Stri
 }
 
 pub(crate) fn describe_lost(catalog: &Catalog, cid: &Cid, entry: &Entry) -> String {
-    format!("block {cid} cannot be read from {}", CAR.file(&catalog.pack(entry.pack).name))
+    format!(
+        "block {cid} cannot be read from {}",
+        CAR.file(&catalog.pack(entry.pack).name)
+    )
 }

@@ -47,18 +47,36 @@ pub(crate) async fn write<T>(
 ) -> Result<(T, u64)> {
     let (full, mut queue) = mpsc::channel(1);
     let filling = async {
-        let writer = Writer { archive, catalog, open: RefCell::default(), full, n_bytes: Cell::default() };
+        let writer = Writer {
+            archive,
+            catalog,
+            open: RefCell::default(),
+            full,
+            n_bytes: Cell::default(),
+        };
         let value = work(&writer).await?;
         if let Some(last) = writer.open.take() {
-            writer.full.send(last).await.map_err(|_| Error::Interrupted)?;
+            writer
+                .full
+                .send(last)
+                .await
+                .map_err(|_| Error::Interrupted)?;
         }
         Ok::<_, Error>((value, writer.n_bytes.get()))
     };
     let packs = stream::poll_fn(|cx| queue.poll_recv(cx)).map(Ok);
     let writing = packs.try_for_each_concurrent(MAX_WRITING, |pack: OpenPack| async move {
         // In this order, a CAR file without an index is always damage, and never the trace of a killed command.
-        archive.put(INDEX, &pack.name, pack.index.encode(&pack.name)).await?;
-        archive.put(CAR, &pack.name, pack.sections.into_iter().collect::<PutPayload>()).await
+        archive
+            .put(INDEX, &pack.name, pack.index.encode(&pack.name))
+            .await?;
+        archive
+            .put(
+                CAR,
+                &pack.name,
+                pack.sections.into_iter().collect::<PutPayload>(),
+            )
+            .await
     });
     // The writes come first, so that their error is reported instead of the closed queue.
     Ok(futures::try_join!(writing, filling)?.1)
@@ -77,7 +95,12 @@ impl Writer<'_> {
         }
         let mut open = self.open.take().unwrap_or_else(|| {
             let name = pack::new_name();
-            let pack = Pack { name: name.clone(), n_bytes: Some(0), has_index: true, ..Pack::default() };
+            let pack = Pack {
+                name: name.clone(),
+                n_bytes: Some(0),
+                has_index: true,
+                ..Pack::default()
+            };
             OpenPack {
                 name,
                 n: self.catalog.add_pack(pack),
@@ -86,7 +109,8 @@ impl Writer<'_> {
             }
         });
         self.catalog.replace(open.n, &open.index.push(&block))?;
-        self.n_bytes.set(self.n_bytes.get() + block.section.len() as u64);
+        self.n_bytes
+            .set(self.n_bytes.get() + block.section.len() as u64);
         open.sections.push(block.section);
         if open.index.n_bytes >= PACK_BYTES || open.index.records.len() >= PACK_BLOCKS {
             permit.send(open);
@@ -102,24 +126,48 @@ impl Writer<'_> {
         let pack = self.catalog.pack(n).clone();
         let index = read_index(self.archive, &pack.name).await?;
         let has_index = index.is_some();
-        let Car { bytes: car, index, damage, .. } = read_car(self.archive, &pack, index).await?;
+        let Car {
+            bytes: car,
+            index,
+            damage,
+            ..
+        } = read_car(self.archive, &pack, index).await?;
         // Without an index, nobody knows which blocks a damaged file has lost.
-        let (mut wanted, mut has_loss) =
-            (Vec::new(), !has_index && damage.is_some() && damage != pack.damage);
+        let (mut wanted, mut has_loss) = (
+            Vec::new(),
+            !has_index && damage.is_some() && damage != pack.damage,
+        );
         for record in index.records {
-            match self.catalog.get(&record.cid)?.filter(|entry| entry.flags & flags == flags) {
+            match self
+                .catalog
+                .get(&record.cid)?
+                .filter(|entry| entry.flags & flags == flags)
+            {
                 Some(entry) if entry.pack == n && !record.is_lost => wanted.push(record),
                 Some(entry) => has_loss |= entry.pack == n || entry.has(LOST),
                 None => {}
             }
         }
         if has_loss {
-            return self.archive.put(DAMAGE_MARK, &pack.name, Vec::new()).await.map(|()| false);
+            return self
+                .archive
+                .put(DAMAGE_MARK, &pack.name, Vec::new())
+                .await
+                .map(|()| false);
         }
         for record in wanted {
             // A slice would keep the whole file in memory.
-            let section = Bytes::copy_from_slice(&car[record.offset as usize..][..record.len as usize]);
-            self.put(Block { cid: record.cid, section, links: record.links.to_vec().into() }, true).await?;
+            let section =
+                Bytes::copy_from_slice(&car[record.offset as usize..][..record.len as usize]);
+            self.put(
+                Block {
+                    cid: record.cid,
+                    section,
+                    links: record.links.to_vec().into(),
+                },
+                true,
+            )
+            .await?;
         }
         Ok(true)
     }
@@ -129,5 +177,9 @@ impl Writer<'_> {
 pub(crate) async fn delete_pack(archive: &Archive, pack: &Pack) -> Result<()> {
     archive.delete(CAR, &pack.name).await?;
     archive.delete(INDEX, &pack.name).await?;
-    if pack.is_marked { archive.delete(DAMAGE_MARK, &pack.name).await } else { Ok(()) }
+    if pack.is_marked {
+        archive.delete(DAMAGE_MARK, &pack.name).await
+    } else {
+        Ok(())
+    }
 }

@@ -16,12 +16,18 @@ pub struct Memory {
 impl Memory {
     /// Creates a budget of `limit_bytes`; 0 means unlimited.
     pub fn new(limit_bytes: u64) -> Self {
-        Self { pool: (limit_bytes > 0).then(|| Pool::new("memory", limit_bytes)) }
+        Self {
+            pool: (limit_bytes > 0).then(|| Pool::new("memory", limit_bytes)),
+        }
     }
 
     /// Returns this budget if it is limited, and otherwise a new budget of `limit_bytes`.
     pub fn or_limit(&self, limit_bytes: u64) -> Self {
-        if self.is_limited() { self.clone() } else { Self::new(limit_bytes) }
+        if self.is_limited() {
+            self.clone()
+        } else {
+            Self::new(limit_bytes)
+        }
     }
 
     /// Whether the budget has a limit, so that requests may have to wait.
@@ -57,12 +63,23 @@ mod tests {
         let mut large = std::pin::pin!(memory.take(u64::MAX));
         assert!(large.as_mut().now_or_never().is_none());
         let mut small = std::pin::pin!(memory.take(1));
-        assert!(small.as_mut().now_or_never().is_none(), "requests are served in arrival order");
+        assert!(
+            small.as_mut().now_or_never().is_none(),
+            "requests are served in arrival order"
+        );
         drop(first);
-        drop(large.as_mut().now_or_never().expect("an oversized request is admitted"));
+        drop(
+            large
+                .as_mut()
+                .now_or_never()
+                .expect("an oversized request is admitted"),
+        );
         assert!(small.now_or_never().is_some());
         let unlimited = Memory::new(0);
-        let shares = [unlimited.take(u64::MAX).await, unlimited.take(u64::MAX).await];
+        let shares = [
+            unlimited.take(u64::MAX).await,
+            unlimited.take(u64::MAX).await,
+        ];
         assert_eq!(shares.len(), 2);
     }
 }

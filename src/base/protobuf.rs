@@ -56,9 +56,14 @@ impl<'a> Fields<'a> {
     }
 
     /// The next field's number and value, or `None` at the end of the message.
-    #[allow(clippy::should_implement_trait, reason = "`Result<Option<_>>` lets callers use `?` in a loop")]
+    #[allow(
+        clippy::should_implement_trait,
+        reason = "`Result<Option<_>>` lets callers use `?` in a loop"
+    )]
     pub fn next(&mut self) -> Result<Option<(u32, Value<'a>)>, Error> {
-        let Some((number, wire_type)) = self.tag()? else { return Ok(None) };
+        let Some((number, wire_type)) = self.tag()? else {
+            return Ok(None);
+        };
         Ok(Some((number, self.value(number, wire_type)?)))
     }
 
@@ -68,8 +73,13 @@ impl<'a> Fields<'a> {
             return Ok(None);
         }
         let tag = self.varint()?;
-        let number = u32::try_from(tag >> 3).ok().filter(|n| (1..1 << 29).contains(n));
-        Ok(Some((number.ok_or(Error::Number(tag >> 3))?, (tag & 7) as u8)))
+        let number = u32::try_from(tag >> 3)
+            .ok()
+            .filter(|n| (1..1 << 29).contains(n));
+        Ok(Some((
+            number.ok_or(Error::Number(tag >> 3))?,
+            (tag & 7) as u8,
+        )))
     }
 
     /// Reads the field value that follows a tag.
@@ -77,7 +87,12 @@ impl<'a> Fields<'a> {
         self.value_within(number, wire_type, 0)
     }
 
-    fn value_within(&mut self, number: u32, wire_type: u8, depth: usize) -> Result<Value<'a>, Error> {
+    fn value_within(
+        &mut self,
+        number: u32,
+        wire_type: u8,
+        depth: usize,
+    ) -> Result<Value<'a>, Error> {
         match wire_type {
             0 => Ok(Value::Varint(self.varint()?)),
             1 => Ok(Value::Fixed(self.take(8)?)),
@@ -122,7 +137,11 @@ impl<'a> Fields<'a> {
                 return Ok(number);
             }
         }
-        Err(if self.rest.len() < 10 { Error::Cut } else { Error::Overflow })
+        Err(if self.rest.len() < 10 {
+            Error::Cut
+        } else {
+            Error::Overflow
+        })
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
@@ -223,7 +242,15 @@ mod tests {
 
     #[test]
     fn bad_messages_are_errors() {
-        for bad in ["00", "0a05aa", "08", "08ffffffffffffffffff02", "0f", "13", "0affffffffffffffffff01"] {
+        for bad in [
+            "00",
+            "0a05aa",
+            "08",
+            "08ffffffffffffffffff02",
+            "0f",
+            "13",
+            "0affffffffffffffffff01",
+        ] {
             assert!(fields(&hex::decode(bad).unwrap()).is_err(), "{bad}");
         }
         assert!(fields(&[0x0b; 1000]).is_err());

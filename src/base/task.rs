@@ -74,7 +74,13 @@ impl Tasks {
 
     fn with_token(stop: CancellationToken) -> Self {
         let (panicked, _) = watch::channel(None);
-        Self { inner: Arc::new(Inner { stop, running: Mutex::default(), panicked }) }
+        Self {
+            inner: Arc::new(Inner {
+                stop,
+                running: Mutex::default(),
+                panicked,
+            }),
+        }
     }
 
     /// Returns the token that is cancelled when the tasks must stop.
@@ -88,8 +94,15 @@ impl Tasks {
     }
 
     /// Spawns `future` as a named task. The future must watch [`Tasks::token`] itself.
-    #[allow(clippy::disallowed_methods, reason = "all other code spawns through this method")]
-    pub fn spawn(&self, name: impl Into<String>, future: impl Future<Output = ()> + Send + 'static) {
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "all other code spawns through this method"
+    )]
+    pub fn spawn(
+        &self,
+        name: impl Into<String>,
+        future: impl Future<Output = ()> + Send + 'static,
+    ) {
         let name = name.into();
         let inner = Arc::clone(&self.inner);
         let mut running = self.lock();
@@ -97,7 +110,11 @@ impl Tasks {
         running.next += 1;
         let task_name = name.clone();
         let task = async move {
-            let _deregister = Deregister { inner: &inner, id, name: &task_name };
+            let _deregister = Deregister {
+                inner: &inner,
+                id,
+                name: &task_name,
+            };
             future.await;
         };
         let handle = tokio::spawn(wake_order::apply(Box::pin(task)));
@@ -141,7 +158,8 @@ impl Tasks {
                 () = tx.closed() => {}
             }
         });
-        stream::poll_fn(move |cx| ready!(rx.poll_recv(cx)).map_or(Poll::Pending, Poll::Ready)).boxed()
+        stream::poll_fn(move |cx| ready!(rx.poll_recv(cx)).map_or(Poll::Pending, Poll::Ready))
+            .boxed()
     }
 
     /// Runs `job` periodically until the group stops, starting immediately if `at_once` is set. The interval `every`
@@ -169,7 +187,10 @@ impl Tasks {
     /// Returns a guard that makes [`Tasks::panicked`] report a panic in a task that a library spawns. That task must
     /// own the guard or a clone of it.
     pub fn panic_guard(&self, name: &'static str) -> PanicGuard {
-        PanicGuard { panicked: self.inner.panicked.clone(), name }
+        PanicGuard {
+            panicked: self.inner.panicked.clone(),
+            name,
+        }
     }
 
     /// Waits until a task of the group panics, and returns that task's name.
@@ -194,7 +215,9 @@ impl Tasks {
                 let id = running.tasks.keys().next().copied();
                 id.and_then(|id| running.tasks.remove(&id))
             };
-            let Some((name, mut handle)) = next else { return };
+            let Some((name, mut handle)) = next else {
+                return;
+            };
             match tokio::time::timeout_at(deadline, &mut handle).await {
                 Ok(Ok(())) => {}
                 Ok(Err(failure)) => error!(target: "cluster", task = name, %failure, "task failed"),

@@ -8,7 +8,10 @@ static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Options of jemalloc. A background thread returns free pages to the operating system within two seconds, even while
 /// the peer is idle. Every arena and thread cache retains some memory, so arenas are few and caches are small.
-#[allow(unsafe_code, reason = "jemalloc reads its options from the C string of this name")]
+#[allow(
+    unsafe_code,
+    reason = "jemalloc reads its options from the C string of this name"
+)]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static OPTIONS: &u8 =
     &c"background_thread:true,max_background_threads:1,dirty_decay_ms:2000,narenas:2,tcache_max:16384"

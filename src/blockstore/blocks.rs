@@ -76,7 +76,8 @@ pub enum Lookup {
 impl Entry {
     /// Returns whether the block is known to have no links if it is decoded with a codec.
     pub fn is_leaf(&self, codec: u64) -> bool {
-        codec == ipld::RAW || LEAF_CODECS.get(usize::from(self.leaf_flags).wrapping_sub(1)) == Some(&codec)
+        codec == ipld::RAW
+            || LEAF_CODECS.get(usize::from(self.leaf_flags).wrapping_sub(1)) == Some(&codec)
     }
 }
 
@@ -93,17 +94,24 @@ impl Blocks {
         is_new: bool,
     ) -> io::Result<Self> {
         let (index, summary) = Index::open(&dir.join("index"))?;
-        let others = others.into_iter().map(|(dir, limit)| Disk::new(dir, limit, Some(owner.to_owned())));
+        let others = others
+            .into_iter()
+            .map(|(dir, limit)| Disk::new(dir, limit, Some(owner.to_owned())));
         let leases = Leases::new(summary.map_or(0, |summary| summary.stamp).max(LEGACY_PACK));
         let store = Self {
-            disks: std::iter::once(Disk::new(dir.to_owned(), max_bytes, None)).chain(others).collect(),
+            disks: std::iter::once(Disk::new(dir.to_owned(), max_bytes, None))
+                .chain(others)
+                .collect(),
             index,
             writer: Mutex::default(),
             jobs: GroupCommit::new(),
             reclaiming: Mutex::new(()),
             legacy: RwLock::new(legacy.map(Arc::new)),
             ballast,
-            health: Health::new(leases.clone(), summary.map(|summary| summary.doubt).unwrap_or_default()),
+            health: Health::new(
+                leases.clone(),
+                summary.map(|summary| summary.doubt).unwrap_or_default(),
+            ),
             leases,
         };
         recovery::start(&store, summary, is_new)?;
@@ -112,12 +120,18 @@ impl Blocks {
 
     /// Returns the number and total size of the stored blocks.
     pub(crate) fn stat(&self) -> Stat {
-        self.index.packs().live.values().fold(Stat::default(), |sum, disk| sum + *disk)
+        self.index
+            .packs()
+            .live
+            .values()
+            .fold(Stat::default(), |sum, disk| sum + *disk)
     }
 
     /// Returns the sum of the configured limits.
     pub fn max_bytes(&self) -> u64 {
-        self.disks.iter().fold(0, |sum, disk| disk.max_bytes.saturating_add(sum))
+        self.disks
+            .iter()
+            .fold(0, |sum, disk| disk.max_bytes.saturating_add(sum))
     }
 
     /// Returns how many more bytes of blocks the limits and the file systems allow.
@@ -126,34 +140,58 @@ impl Blocks {
     }
 
     fn used_on(&self, disk: usize) -> u64 {
-        self.index.packs().live.get(&disk).map_or(0, |live| live.n_bytes)
+        self.index
+            .packs()
+            .live
+            .get(&disk)
+            .map_or(0, |live| live.n_bytes)
     }
 
     fn space_on(&self, disk: usize) -> u64 {
-        let below_limit = self.disks[disk].max_bytes.saturating_sub(self.used_on(disk));
-        below_limit.min(self.disks[disk].free_bytes().saturating_sub(DISK_RESERVE_BYTES))
+        let below_limit = self.disks[disk]
+            .max_bytes
+            .saturating_sub(self.used_on(disk));
+        below_limit.min(
+            self.disks[disk]
+                .free_bytes()
+                .saturating_sub(DISK_RESERVE_BYTES),
+        )
     }
 
     fn space_with_reserve_on(&self, disk: usize) -> u64 {
         let max_bytes = self.disks[disk].max_bytes;
-        let below_limit =
-            max_bytes.saturating_add(max_bytes / RESERVE_DIVISOR).saturating_sub(self.used_on(disk));
-        below_limit.min(self.disks[disk].free_bytes().saturating_sub(DISK_RESERVE_BYTES / 2))
+        let below_limit = max_bytes
+            .saturating_add(max_bytes / RESERVE_DIVISOR)
+            .saturating_sub(self.used_on(disk));
+        below_limit.min(
+            self.disks[disk]
+                .free_bytes()
+                .saturating_sub(DISK_RESERVE_BYTES / 2),
+        )
     }
 
     /// Returns the size of the blocks that are still in the LMDB file of an earlier release.
     pub fn unconverted_bytes(&self) -> u64 {
-        self.index.pack(LEGACY_PACK).map_or(0, |pack| pack.live.n_bytes)
+        self.index
+            .pack(LEGACY_PACK)
+            .map_or(0, |pack| pack.live.n_bytes)
     }
 
     /// Describes the failed write of the index, unless one has succeeded since.
     pub(crate) fn index_fault(&self) -> Option<String> {
-        self.index.checkpoint_fault.get().or_else(|| self.index.merge_fault.get())
+        self.index
+            .checkpoint_fault
+            .get()
+            .or_else(|| self.index.merge_fault.get())
     }
 
     /// Returns a fault if every directory that takes new blocks is out of use. Freeing space does not help then.
     pub(crate) fn outage(&self) -> Option<String> {
-        let outages = self.disks.iter().filter(|disk| disk.max_bytes > 0).map(Disk::outage);
+        let outages = self
+            .disks
+            .iter()
+            .filter(|disk| disk.max_bytes > 0)
+            .map(Disk::outage);
         outages.collect::<Option<Vec<_>>>()?.into_iter().next()
     }
 
@@ -170,12 +208,21 @@ impl Blocks {
             }
         }
         let packs = self.index.packs();
-        faults.extend(packs.by_id.values().find_map(|pack| pack.open_fault.clone()));
-        if let Some(pack) =
-            packs.by_id.values().find(|pack| pack.unindexed.is_some() || !pack.unreadable.is_empty())
+        faults.extend(
+            packs
+                .by_id
+                .values()
+                .find_map(|pack| pack.open_fault.clone()),
+        );
+        if let Some(pack) = packs
+            .by_id
+            .values()
+            .find(|pack| pack.unindexed.is_some() || !pack.unreadable.is_empty())
         {
             let dir = self.disks[pack.disk].dir.display();
-            faults.push(format!("The disk of {dir} reports read errors. Check or replace it."));
+            faults.push(format!(
+                "The disk of {dir} reports read errors. Check or replace it."
+            ));
         }
         faults
     }
@@ -205,9 +252,14 @@ impl Blocks {
 
     /// Looks up a block without waiting. It misses blocks while the index is incomplete or damaged.
     pub(crate) fn peek(&self, key: &[u8]) -> Option<Entry> {
-        let indexed = self.entry(key).ok().flatten().filter(|entry| self.is_present(entry));
-        indexed
-            .or_else(|| (self.health.coverage() < Coverage::Complete).then(|| conversion::find(self, key))?)
+        let indexed = self
+            .entry(key)
+            .ok()
+            .flatten()
+            .filter(|entry| self.is_present(entry));
+        indexed.or_else(|| {
+            (self.health.coverage() < Coverage::Complete).then(|| conversion::find(self, key))?
+        })
     }
 
     /// Reads a block, and verifies it by its checksum, or by its hash if it has none.
@@ -244,20 +296,30 @@ impl Blocks {
 
     /// Stores blocks durably, or returns why there is no space for them. A stored copy is compared with the new one, and
     /// is replaced if it differs.
-    pub(crate) fn put(&self, blocks: &[Block], uses_reserve: bool) -> Result<Option<NoSpace>, Error> {
+    pub(crate) fn put(
+        &self,
+        blocks: &[Block],
+        uses_reserve: bool,
+    ) -> Result<Option<NoSpace>, Error> {
         let generation = self.health.generation();
         match self.try_put(blocks, uses_reserve) {
             Err(_)
-                if self.health.coverage() == Coverage::Damaged || self.health.generation() != generation =>
+                if self.health.coverage() == Coverage::Damaged
+                    || self.health.generation() != generation =>
             {
-                self.wait_for(Coverage::Partial).and_then(|()| self.try_put(blocks, uses_reserve))
+                self.wait_for(Coverage::Partial)
+                    .and_then(|()| self.try_put(blocks, uses_reserve))
             }
             stored => stored,
         }
     }
 
     fn try_put(&self, blocks: &[Block], uses_reserve: bool) -> Result<Option<NoSpace>, Error> {
-        let mut job = Job { blocks: Vec::with_capacity(blocks.len()), home: None, uses_reserve };
+        let mut job = Job {
+            blocks: Vec::with_capacity(blocks.len()),
+            home: None,
+            uses_reserve,
+        };
         for Block { cid, data, .. } in blocks {
             if data.len() > MAX_DATA_BYTES {
                 return Err(Error::message(format!(
@@ -265,16 +327,25 @@ impl Blocks {
                 )));
             }
             let key = key(cid);
-            if let Some(Entry { location, .. }) = self.entry(&key)?.filter(|entry| self.is_present(entry)) {
+            if let Some(Entry { location, .. }) =
+                self.entry(&key)?.filter(|entry| self.is_present(entry))
+            {
                 match self.read(location) {
                     Ok(stored) if stored == *data => {}
                     read => drop(self.drop_damaged(&key, location, read.err())?),
                 }
             }
             let (leaf_flags, checksum) = (leaf_flags(cid.codec(), data), crc32fast::hash(data));
-            job.blocks.push(NewBlock { key, data: data.clone(), leaf_flags, checksum, moved_from: None });
+            job.blocks.push(NewBlock {
+                key,
+                data: data.clone(),
+                leaf_flags,
+                checksum,
+                moved_from: None,
+            });
         }
-        self.jobs.submit(job, &self.writer, |writer, jobs| writer.commit(self, &jobs))
+        self.jobs
+            .submit(job, &self.writer, |writer, jobs| writer.commit(self, &jobs))
     }
 
     /// Records in the index that blocks are leaves, without storing them. Those that it lacks count as lost.
@@ -284,12 +355,30 @@ impl Blocks {
             return Err(index_incomplete());
         }
         for Block { cid, data, .. } in leaves {
-            let (key, stamp, leaf_flags) =
-                (key(cid), self.leases.next_stamp(), leaf_flags(cid.codec(), data));
-            let location = Location { pack: NO_PACK, offset: 0, n_bytes: data.len() as u32 };
-            let lost = Entry { location, created: stamp, touched: stamp, leaf_flags, checksum: None };
+            let (key, stamp, leaf_flags) = (
+                key(cid),
+                self.leases.next_stamp(),
+                leaf_flags(cid.codec(), data),
+            );
+            let location = Location {
+                pack: NO_PACK,
+                offset: 0,
+                n_bytes: data.len() as u32,
+            };
+            let lost = Entry {
+                location,
+                created: stamp,
+                touched: stamp,
+                leaf_flags,
+                checksum: None,
+            };
             let old = self.entry(&key)?;
-            writer.set(self, &key, old, Some(old.map_or(lost, |old| Entry { leaf_flags, ..old })));
+            writer.set(
+                self,
+                &key,
+                old,
+                Some(old.map_or(lost, |old| Entry { leaf_flags, ..old })),
+            );
         }
         writer.checkpoint_if_due(self);
         Ok(())
@@ -298,8 +387,15 @@ impl Blocks {
     /// Returns a page of the entries after a multihash, including those of lost blocks.
     pub(crate) fn entries_after(&self, after: &[u8]) -> Result<Vec<(Vec<u8>, Entry)>, Error> {
         self.wait_for(Coverage::Complete)?;
-        let page = self.index.page(after).map_err(|cause| self.index_failed(&cause))?;
-        if self.health.coverage() == Coverage::Complete { Ok(page) } else { Err(index_incomplete()) }
+        let page = self
+            .index
+            .page(after)
+            .map_err(|cause| self.index_failed(&cause))?;
+        if self.health.coverage() == Coverage::Complete {
+            Ok(page)
+        } else {
+            Err(index_incomplete())
+        }
     }
 
     pub(crate) fn is_present(&self, entry: &Entry) -> bool {
@@ -325,21 +421,34 @@ impl Blocks {
         let guard = self.reclaiming.lock();
         let is_current =
             self.health.coverage() == Coverage::Complete && self.health.generation() == generation;
-        if is_current { Ok(guard) } else { Err(index_incomplete()) }
+        if is_current {
+            Ok(guard)
+        } else {
+            Err(index_incomplete())
+        }
     }
 
     /// Fails if the node is stopping.
     pub fn check_running(&self) -> Result<(), Error> {
-        if self.health.is_stopping() { Err(Error::Stopped) } else { Ok(()) }
+        if self.health.is_stopping() {
+            Err(Error::Stopped)
+        } else {
+            Ok(())
+        }
     }
 
     fn entry(&self, key: &[u8]) -> Result<Option<Entry>, Error> {
-        self.index.get(key).map_err(|cause| self.index_failed(&cause))
+        self.index
+            .get(key)
+            .map_err(|cause| self.index_failed(&cause))
     }
 
     /// Schedules a rebuild if an error shows that the index is damaged.
     fn index_failed(&self, cause: &io::Error) -> Error {
-        let message = format!("reading the block index in {}: {cause}", self.index.dir.display());
+        let message = format!(
+            "reading the block index in {}: {cause}",
+            self.index.dir.display()
+        );
         if files::is_damage(cause) && self.health.coverage() != Coverage::Damaged {
             error!(target: "node", "{message}");
             self.health.set_coverage(Coverage::Damaged);
@@ -349,7 +458,12 @@ impl Blocks {
     }
 
     fn pack_path(&self, id: u64) -> PathBuf {
-        let disk = self.index.packs().by_id.get(&id).map_or(0, |pack| pack.disk);
+        let disk = self
+            .index
+            .packs()
+            .by_id
+            .get(&id)
+            .map_or(0, |pack| pack.disk);
         self.disks[disk].pack_path(id)
     }
 
@@ -375,7 +489,9 @@ impl Blocks {
     /// Makes all blocks of a pack missing until its file can be opened again.
     fn record_failed_open(&self, id: u64, cause: &io::Error) {
         let (fault, mut is_new) = (disk::unreadable_pack(&self.pack_path(id), cause), false);
-        self.index.edit_pack(id, |pack| is_new = pack.open_fault.replace(fault.clone()).is_none());
+        self.index.edit_pack(id, |pack| {
+            is_new = pack.open_fault.replace(fault.clone()).is_none()
+        });
         if is_new {
             error!(target: "node", "{fault}");
             self.health.record_loss(0);
@@ -384,13 +500,21 @@ impl Blocks {
 
     /// Makes a block missing after a read has failed or, without a `cause`, has returned wrong bytes. Returns false if
     /// the block has been moved or removed meanwhile.
-    fn drop_damaged(&self, key: &[u8], location: Location, cause: Option<io::Error>) -> Result<bool, Error> {
+    fn drop_damaged(
+        &self,
+        key: &[u8],
+        location: Location,
+        cause: Option<io::Error>,
+    ) -> Result<bool, Error> {
         let path = self.pack_path(location.pack);
         let name = Multihash::from_bytes(key)
             .map(|hash| Cid::new_v1(ipld::RAW, hash).to_string())
             .unwrap_or_default();
         if let Some(cause) = cause.as_ref().filter(|cause| !files::is_damage(cause)) {
-            return Err(Error::message(format!("reading block {name} from {}: {cause}", path.display())));
+            return Err(Error::message(format!(
+                "reading block {name} from {}: {cause}",
+                path.display()
+            )));
         }
         // An incomplete index may point to a place from which the block was moved before a crash.
         if location.pack == LEGACY_PACK && self.health.coverage() < Coverage::Complete {
@@ -406,7 +530,8 @@ impl Blocks {
                     self.record_failed_open(location.pack, &cause);
                     return Ok(true);
                 }
-                self.index.edit_pack(location.pack, |pack| pack.unreadable.push(location));
+                self.index
+                    .edit_pack(location.pack, |pack| pack.unreadable.push(location));
             }
             // The file or its whole disk is missing. Its entries stay, because it may come back.
             Some(cause) if cause.kind() == io::ErrorKind::NotFound => {
@@ -418,11 +543,20 @@ impl Blocks {
                     .is_none_or(|_| !self.pack_path(location.pack).exists()));
             }
             _ => {
-                let lost = Entry { location: Location { pack: NO_PACK, ..location }, ..old };
+                let lost = Entry {
+                    location: Location {
+                        pack: NO_PACK,
+                        ..location
+                    },
+                    ..old
+                };
                 writer.set(self, key, Some(old), Some(lost));
             }
         }
-        let reason = cause.map_or_else(|| "it does not match its hash".to_owned(), |cause| cause.to_string());
+        let reason = cause.map_or_else(
+            || "it does not match its hash".to_owned(),
+            |cause| cause.to_string(),
+        );
         error!(target: "node", "block {name} in {} is corrupt and was dropped: {reason}", path.display());
         self.health.record_loss(1);
         Ok(true)
@@ -435,7 +569,12 @@ fn index_incomplete() -> Error {
 
 /// Returns whether data has the multihash `key`. A hash function that this program lacks cannot be checked.
 fn is_intact(key: &[u8], data: &[u8]) -> bool {
-    let verify = |hash| !matches!(ipld::hash::verify(&Cid::new_v1(ipld::RAW, hash), data), Err(Some(_)));
+    let verify = |hash| {
+        !matches!(
+            ipld::hash::verify(&Cid::new_v1(ipld::RAW, hash), data),
+            Err(Some(_))
+        )
+    };
     Multihash::from_bytes(key).is_ok_and(verify)
 }
 
@@ -449,7 +588,10 @@ pub(crate) fn is_encoded_leaf(Block { cid, data, .. }: &Block) -> bool {
 /// Computes the flags of a block's record. Blocks are also linked under other codecs than they are stored with, so a
 /// raw block is tried as DAG-PB.
 fn leaf_flags(codec: u64, data: &[u8]) -> u8 {
-    let position = LEAF_CODECS.iter().position(|known| *known == codec).unwrap_or(0);
+    let position = LEAF_CODECS
+        .iter()
+        .position(|known| *known == codec)
+        .unwrap_or(0);
     let cid = Cid::new_v1(LEAF_CODECS[position], Multihash::default());
     let is_leaf = ipld::each_link(&cid, data, &mut |_| Err(String::new())).is_ok();
     if is_leaf { position as u8 + 1 } else { 0 }

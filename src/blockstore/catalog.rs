@@ -75,7 +75,9 @@ pub(crate) struct Transaction<'a> {
 
 impl Transaction<'_> {
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        self.latest.get(key).map_or_else(|| self.catalog.get(key), |i| Ok(self.changes[*i].1.clone()))
+        self.latest
+            .get(key)
+            .map_or_else(|| self.catalog.get(key), |i| Ok(self.changes[*i].1.clone()))
     }
 
     pub(crate) fn set(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
@@ -102,9 +104,25 @@ impl Catalog {
             fault.record("catalog", dir, Some(&cause));
         }
         let has_loss = AtomicBool::new(rows.get(LOSS_KEY)?.is_some());
-        let (rows, journal, jobs) = (RwLock::new(Arc::new(rows)), Mutex::new(journal), GroupCommit::new());
+        let (rows, journal, jobs) = (
+            RwLock::new(Arc::new(rows)),
+            Mutex::new(journal),
+            GroupCommit::new(),
+        );
         let (dir, needs_reload) = (dir.to_owned(), AtomicBool::new(false));
-        Ok((Self { dir, rows, journal, jobs, needs_reload, has_loss, ballast, fault }, is_new))
+        Ok((
+            Self {
+                dir,
+                rows,
+                journal,
+                jobs,
+                needs_reload,
+                has_loss,
+                ballast,
+                fault,
+            },
+            is_new,
+        ))
     }
 
     /// Returns whether records were lost from both copies. It does not block.
@@ -113,13 +131,18 @@ impl Catalog {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        self.rows().get(key).map_err(|cause| self.unreadable(&cause))
+        self.rows()
+            .get(key)
+            .map_err(|cause| self.unreadable(&cause))
     }
 
     /// Returns a page of the rows whose keys start with `prefix` and are greater than `prefix` followed by `after`. The
     /// returned keys lack the prefix.
     pub(crate) fn page(&self, prefix: &[u8], after: &[u8]) -> Result<Vec<Row>, Error> {
-        let rows = self.rows().page(&[prefix, after].concat()).map_err(|cause| self.unreadable(&cause))?;
+        let rows = self
+            .rows()
+            .page(&[prefix, after].concat())
+            .map_err(|cause| self.unreadable(&cause))?;
         Ok(rows
             .into_iter()
             .map_while(|(key, value)| Some((key.strip_prefix(prefix)?.to_vec(), value)))
@@ -131,18 +154,29 @@ impl Catalog {
         &self,
         job: impl FnOnce(&mut Transaction<'_>) -> Result<(), Error> + Send + 'static,
     ) -> Result<(), Error> {
-        self.jobs.submit(Box::new(job), &self.journal, |journal, jobs| {
-            let mut transaction = Transaction { catalog: self, changes: Vec::new(), latest: BTreeMap::new() };
-            let results: Vec<Result<(), Error>> = jobs.into_iter().map(|job| job(&mut transaction)).collect();
-            let committed = self.commit(journal, transaction.changes);
-            results.into_iter().map(|result| committed.clone().and(result)).collect()
-        })
+        self.jobs
+            .submit(Box::new(job), &self.journal, |journal, jobs| {
+                let mut transaction = Transaction {
+                    catalog: self,
+                    changes: Vec::new(),
+                    latest: BTreeMap::new(),
+                };
+                let results: Vec<Result<(), Error>> =
+                    jobs.into_iter().map(|job| job(&mut transaction)).collect();
+                let committed = self.commit(journal, transaction.changes);
+                results
+                    .into_iter()
+                    .map(|result| committed.clone().and(result))
+                    .collect()
+            })
     }
 
     /// Sets or deletes rows durably.
     pub(crate) fn set(&self, changes: Vec<Change>) -> Result<(), Error> {
         self.write(move |transaction| {
-            changes.into_iter().for_each(|(key, value)| transaction.set(key, value));
+            changes
+                .into_iter()
+                .for_each(|(key, value)| transaction.set(key, value));
             Ok(())
         })
     }
@@ -158,9 +192,16 @@ impl Catalog {
             }
             journal.append(&changes)
         });
-        self.fault.record("catalog", &self.dir, appended.as_ref().map_or_else(Some, Option::as_ref));
+        self.fault.record(
+            "catalog",
+            &self.dir,
+            appended.as_ref().map_or_else(Some, Option::as_ref),
+        );
         appended.map_err(|cause| {
-            Error::Write(format!("writing the catalog in {}: {cause}", self.dir.display()))
+            Error::Write(format!(
+                "writing the catalog in {}: {cause}",
+                self.dir.display()
+            ))
         })?;
         for (key, value) in changes {
             if key == LOSS_KEY {
@@ -184,21 +225,26 @@ impl Catalog {
             self.needs_reload.store(false, Ordering::Relaxed);
         }
         let written = self.write_what_is_due(&mut journal);
-        self.fault.record("catalog", &self.dir, written.as_ref().err());
+        self.fault
+            .record("catalog", &self.dir, written.as_ref().err());
         written
     }
 
     /// After a fault, it succeeds only if both copies have been written.
     fn write_what_is_due(&self, journal: &mut Journal) -> io::Result<()> {
-        let is_intact = !journal.needs_rewrite && journal.has_its_length(0) && journal.has_its_length(1);
+        let is_intact =
+            !journal.needs_rewrite && journal.has_its_length(0) && journal.has_its_length(1);
         if !is_intact || journal.ends[0] > journal.compact_at_bytes {
             journal.rewrite(&self.rows())?;
         } else if self.fault.get().is_some() {
-            journal.append(&[(PROBE_KEY.to_vec(), None)])?.map_or(Ok(()), Err)?;
+            journal
+                .append(&[(PROBE_KEY.to_vec(), None)])?
+                .map_or(Ok(()), Err)?;
         }
         if !journal.is_mirror_synced {
             // A second sync would succeed without writing what the first has lost.
-            files::sync(&File::open(&journal.paths[1])?).inspect_err(|_| journal.needs_rewrite = true)?;
+            files::sync(&File::open(&journal.paths[1])?)
+                .inspect_err(|_| journal.needs_rewrite = true)?;
             journal.is_mirror_synced = true;
         }
         Ok(())
@@ -222,7 +268,10 @@ impl Catalog {
 
     fn unreadable(&self, cause: &io::Error) -> Error {
         self.needs_reload.store(true, Ordering::Relaxed);
-        Error::message(format!("reading the catalog in {}: {cause}", self.dir.display()))
+        Error::message(format!(
+            "reading the catalog in {}: {cause}",
+            self.dir.display()
+        ))
     }
 }
 
@@ -242,7 +291,10 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
     while let Some(number) = heads.iter().flatten().map(|(header, _)| header.stamp).min() {
         let mut record = None;
         for (head, copy) in heads.iter_mut().zip(&mut copies) {
-            match head.as_ref().is_some_and(|(header, _)| header.stamp == number) {
+            match head
+                .as_ref()
+                .is_some_and(|(header, _)| header.stamp == number)
+            {
                 true => record = record.or(std::mem::replace(head, copy.next())),
                 false => differ = true,
             }
@@ -269,7 +321,10 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
         paths,
         next_number,
         compact_at_bytes: MIN_COMPACTED_BYTES.max(2 * live_bytes),
-        needs_rewrite: differ || has_loss || next_number == 0 || copies.iter().any(|copy| copy.is_damaged),
+        needs_rewrite: differ
+            || has_loss
+            || next_number == 0
+            || copies.iter().any(|copy| copy.is_damaged),
         is_mirror_synced: false,
     };
     Ok((rows, journal, has_loss))
@@ -287,7 +342,8 @@ struct Copy {
 
 impl Copy {
     fn open(path: &Path) -> io::Result<Self> {
-        let opened = File::open(path).and_then(|file| Scanner::new(file, SALT, 0, u64::MAX, 256 << 10));
+        let opened =
+            File::open(path).and_then(|file| Scanner::new(file, SALT, 0, u64::MAX, 256 << 10));
         let (scanner, open_error) = match opened {
             Ok(scanner) => (Some(scanner), None),
             Err(cause) if cause.kind() == ErrorKind::NotFound => (None, None),
@@ -297,7 +353,12 @@ impl Copy {
             }
             Err(cause) => return Err(cause),
         };
-        Ok(Self { is_damaged: scanner.is_none(), scanner, open_error, end: 0 })
+        Ok(Self {
+            is_damaged: scanner.is_none(),
+            scanner,
+            open_error,
+            end: 0,
+        })
     }
 
     /// Fails if a shortage has hidden records, which must not count as lost.
@@ -307,8 +368,13 @@ impl Copy {
 
     /// Returns why the copy, or a part of it, cannot be read.
     fn read_error(&mut self) -> Option<io::Error> {
-        let unreadable = self.scanner.as_ref().and_then(|scanner| scanner.unreadable.as_ref());
-        self.open_error.take().or_else(|| unreadable.map(|_| io::Error::other("the catalog cannot be read")))
+        let unreadable = self
+            .scanner
+            .as_ref()
+            .and_then(|scanner| scanner.unreadable.as_ref());
+        self.open_error
+            .take()
+            .or_else(|| unreadable.map(|_| io::Error::other("the catalog cannot be read")))
     }
 
     fn next(&mut self) -> Option<(Header, Vec<u8>)> {
@@ -331,7 +397,12 @@ impl Copy {
 
 /// Appends a record to `out`, whose first byte belongs at the offset `start`.
 fn encode(number: u64, flags: u8, key: &[u8], value: &[u8], start: u64, out: &mut Vec<u8>) {
-    let header = Header { key: key.to_vec(), stamp: number, flags, n_bytes: value.len() as u32 + 4 };
+    let header = Header {
+        key: key.to_vec(),
+        stamp: number,
+        flags,
+        n_bytes: value.len() as u32 + 4,
+    };
     header.encode(SALT, start + out.len() as u64, out);
     out.extend_from_slice(value);
     out.extend(checksum(SALT, number, value));
@@ -339,12 +410,17 @@ fn encode(number: u64, flags: u8, key: &[u8], value: &[u8], start: u64, out: &mu
 
 impl Journal {
     fn has_its_length(&self, copy: usize) -> bool {
-        self.paths[copy].metadata().is_ok_and(|file| file.len() == self.ends[copy])
+        self.paths[copy]
+            .metadata()
+            .is_ok_and(|file| file.len() == self.ends[copy])
     }
 
     /// Fails if the first copy does. Returns the error of the second, without which the changes are durable too.
     fn append(&mut self, changes: &[Change]) -> io::Result<Option<io::Error>> {
-        assert!(!self.needs_rewrite && self.next_number > 0, "records follow an intact journal");
+        assert!(
+            !self.needs_rewrite && self.next_number > 0,
+            "records follow an intact journal"
+        );
         self.append_to(0, changes)?;
         let of_mirror = self.append_to(1, changes).err();
         self.needs_rewrite |= of_mirror.is_some();
@@ -357,12 +433,23 @@ impl Journal {
         let (start, mut bytes) = (self.ends[copy], Vec::new());
         for (number, (key, value)) in (self.next_number..).zip(changes) {
             let flags = if value.is_some() { PUT } else { DELETE };
-            encode(number, flags, key, value.as_deref().unwrap_or_default(), start, &mut bytes);
+            encode(
+                number,
+                flags,
+                key,
+                value.as_deref().unwrap_or_default(),
+                start,
+                &mut bytes,
+            );
         }
         let file = File::options().write(true).open(&self.paths[copy])?;
-        let written = file
-            .write_all_at(&bytes, start)
-            .and_then(|()| if copy == 0 { files::sync(&file) } else { Ok(()) });
+        let written = file.write_all_at(&bytes, start).and_then(|()| {
+            if copy == 0 {
+                files::sync(&file)
+            } else {
+                Ok(())
+            }
+        });
         match written {
             Ok(()) => self.ends[copy] += bytes.len() as u64,
             Err(_) => self.needs_rewrite |= file.set_len(start).is_err(),
@@ -380,10 +467,20 @@ impl Journal {
             files::replace(&self.paths[copy], |file| {
                 let (mut out, mut bytes) = (BufWriter::new(file), Vec::new());
                 let start = [Ok((Vec::new(), Vec::new()))];
-                for row in start.into_iter().chain(paged(Vec::new(), |after| rows.page(after))) {
+                for row in start
+                    .into_iter()
+                    .chain(paged(Vec::new(), |after| rows.page(after)))
+                {
                     let (key, value) = row?;
                     bytes.clear();
-                    encode(number, if number == first { START } else { PUT }, &key, &value, end, &mut bytes);
+                    encode(
+                        number,
+                        if number == first { START } else { PUT },
+                        &key,
+                        &value,
+                        end,
+                        &mut bytes,
+                    );
                     out.write_all(&bytes)?;
                     (number, end) = (number + 1, end + bytes.len() as u64);
                 }

@@ -19,13 +19,22 @@ pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)?;
     sync_parent(dir)
 }
 
 /// Creates or empties a file that only this user can read.
 pub(crate) fn create(path: &Path) -> io::Result<File> {
-    File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)
+    File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
 }
 
 /// Locks a directory until the returned handle is dropped. A repository that is just closing gets a moment to finish.
@@ -33,8 +42,12 @@ pub(crate) fn lock(dir: &Path) -> io::Result<File> {
     let (handle, until) = (File::open(dir)?, Instant::now() + LOCK_TIMEOUT);
     loop {
         match handle.try_lock() {
-            Err(TryLockError::WouldBlock) if Instant::now() < until => std::thread::sleep(LOCK_TIMEOUT / 200),
-            Err(TryLockError::WouldBlock) => return Err(io::Error::other("another IPFS node is using it")),
+            Err(TryLockError::WouldBlock) if Instant::now() < until => {
+                std::thread::sleep(LOCK_TIMEOUT / 200)
+            }
+            Err(TryLockError::WouldBlock) => {
+                return Err(io::Error::other("another IPFS node is using it"));
+            }
             // Some network file systems cannot lock a directory. The lock of the configuration directory remains.
             Ok(()) | Err(TryLockError::Error(_)) => return Ok(handle),
         }
@@ -52,16 +65,24 @@ pub(crate) fn sync(file: &File) -> io::Result<()> {
 
 /// Makes the name of a file durable.
 pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
-    let dir = File::open(path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new(".")))?;
+    let dir = File::open(
+        path.parent()
+            .filter(|dir| !dir.as_os_str().is_empty())
+            .unwrap_or(Path::new(".")),
+    )?;
     #[cfg(test)]
     super::tests::power_cut::on_sync(&dir);
     dir.sync_all()
 }
 
 /// Atomically and durably replaces a file with what `fill` writes.
-pub(crate) fn replace(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+pub(crate) fn replace(
+    path: &Path,
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
     let temporary = path.with_added_extension("new");
-    let written = create(&temporary).and_then(|mut file| fill(&mut file).and_then(|()| sync(&file)));
+    let written =
+        create(&temporary).and_then(|mut file| fill(&mut file).and_then(|()| sync(&file)));
     if let Err(cause) = written.and_then(|()| fs::rename(&temporary, path)) {
         let _ = fs::remove_file(&temporary);
         return Err(cause);
@@ -76,20 +97,32 @@ pub(crate) fn free_bytes(dir: &Path) -> u64 {
 
 /// Returns whether a write failed for lack of space.
 pub(crate) fn is_full(cause: &io::Error) -> bool {
-    matches!(cause.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+    matches!(
+        cause.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
 }
 
 /// Returns whether an error is about this process or the machine, such as too many open files. It says nothing about a
 /// file or its disk.
 pub(crate) fn is_shortage(cause: &io::Error) -> bool {
-    let errors = [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::NOBUFS, Errno::INTR, Errno::AGAIN];
+    let errors = [
+        Errno::MFILE,
+        Errno::NFILE,
+        Errno::NOMEM,
+        Errno::NOBUFS,
+        Errno::INTR,
+        Errno::AGAIN,
+    ];
     is_full(cause) || Errno::from_io_error(cause).is_some_and(|errno| errors.contains(&errno))
 }
 
 /// Returns whether a read failed because the file is missing, has the wrong content or cannot be delivered.
 pub(crate) fn is_damage(cause: &io::Error) -> bool {
-    matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound)
-        || is_disk_error(cause)
+    matches!(
+        cause.kind(),
+        ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound
+    ) || is_disk_error(cause)
 }
 
 /// Returns whether the system cannot deliver a file that exists. File systems report this with many error numbers, so
@@ -97,19 +130,28 @@ pub(crate) fn is_damage(cause: &io::Error) -> bool {
 pub(crate) fn is_disk_error(cause: &io::Error) -> bool {
     cause.raw_os_error().is_some()
         && !is_shortage(cause)
-        && !matches!(cause.kind(), ErrorKind::NotFound | ErrorKind::ReadOnlyFilesystem)
+        && !matches!(
+            cause.kind(),
+            ErrorKind::NotFound | ErrorKind::ReadOnlyFilesystem
+        )
 }
 
 /// Returns whether the file system of a directory is mounted read-only.
 pub(crate) fn is_read_only(dir: &Path) -> bool {
-    rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
+    rustix::fs::statvfs(dir)
+        .is_ok_and(|stat| stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
 }
 
 /// Returns a range of a file to the file system. The range reads as zeros afterwards.
 #[cfg(target_os = "linux")]
 pub(crate) fn punch_hole(file: &File, offset: u64, n_bytes: u64) -> io::Result<()> {
     use rustix::fs::{FallocateFlags, fallocate};
-    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, n_bytes)?)
+    Ok(fallocate(
+        file,
+        FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+        offset,
+        n_bytes,
+    )?)
 }
 
 /// Fails as a file system without holes does.
@@ -121,8 +163,12 @@ pub(crate) fn punch_hole(_file: &File, _offset: u64, _n_bytes: u64) -> io::Resul
 /// Drops a range of a file from the page cache, so that the next read comes from the disk.
 #[cfg(target_os = "linux")]
 pub(crate) fn evict(file: &File, offset: u64, n_bytes: u64) {
-    let _ =
-        rustix::fs::fadvise(file, offset, std::num::NonZeroU64::new(n_bytes), rustix::fs::Advice::DontNeed);
+    let _ = rustix::fs::fadvise(
+        file,
+        offset,
+        std::num::NonZeroU64::new(n_bytes),
+        rustix::fs::Advice::DontNeed,
+    );
 }
 
 /// Does nothing, because this system has no such call.
@@ -156,18 +202,26 @@ pub(crate) struct Ballast {
 
 impl Ballast {
     pub(crate) fn new(dir: &Path, n_bytes: u64) -> Self {
-        Self { path: dir.join("reserve"), n_bytes }
+        Self {
+            path: dir.join("reserve"),
+            n_bytes,
+        }
     }
 
     /// Creates the file if it is missing and the disk has ample space.
     pub(crate) fn restore(&self) {
-        let has_space = self.path.parent().is_some_and(|dir| free_bytes(dir) > 3 * self.n_bytes);
+        let has_space = self
+            .path
+            .parent()
+            .is_some_and(|dir| free_bytes(dir) > 3 * self.n_bytes);
         if self.path.exists() || !has_space {
             return;
         }
         let fill = |mut file: File| {
             rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, self.n_bytes)
-                .or_else(|_| (0..self.n_bytes / 4096).try_for_each(|_| file.write_all(&[0xff; 4096])))
+                .or_else(|_| {
+                    (0..self.n_bytes / 4096).try_for_each(|_| file.write_all(&[0xff; 4096]))
+                })
         };
         if create(&self.path).and_then(fill).is_err() {
             let _ = fs::remove_file(&self.path);

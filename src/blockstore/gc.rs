@@ -106,20 +106,33 @@ pub fn protect(repo: &Repo, root: Cid) -> Result<(), Error> {
     if !repo.leases().is_collecting() {
         return Ok(());
     }
-    let mut walk = LocalWalk::new(repo, false, |cid: &Cid, (): &(), _| repo.leases().mark([cid]));
+    let mut walk = LocalWalk::new(repo, false, |cid: &Cid, (): &(), _| {
+        repo.leases().mark([cid])
+    });
     walk.add(root, ()).and_then(|()| walk.finish())
 }
 
 /// Converts a block's storage key to the raw-codec CID that garbage collection and `refs/local` report.
 pub fn raw_cid(key: &[u8]) -> Option<Cid> {
-    Multihash::from_bytes(key).ok().map(|hash| Cid::new_v1(ipld::RAW, hash))
+    Multihash::from_bytes(key)
+        .ok()
+        .map(|hash| Cid::new_v1(ipld::RAW, hash))
 }
 
 /// Names the pins that lack DAG nodes, and tells the operator what to do. Returns `None` if there are none.
 pub fn describe_obstacles(pins: impl IntoIterator<Item = Cid>) -> Option<String> {
     let mut pins = pins.into_iter();
-    let named = Vec::from_iter(pins.by_ref().take(MAX_NAMED_PINS).map(|pin| pin.to_string())).join(", ");
-    let others = if pins.next().is_some() { " and others" } else { "" };
+    let named = Vec::from_iter(
+        pins.by_ref()
+            .take(MAX_NAMED_PINS)
+            .map(|pin| pin.to_string()),
+    )
+    .join(", ");
+    let others = if pins.next().is_some() {
+        " and others"
+    } else {
+        ""
+    };
     (!named.is_empty()).then(|| {
         format!(
             "Older garbage cannot be collected while these pins lack DAG nodes: {named}{others}. If no other node has \
@@ -132,7 +145,9 @@ pub fn describe_obstacles(pins: impl IntoIterator<Item = Cid>) -> Option<String>
 fn compact_packs(repo: &Repo, waste_divisor: u64) {
     match compact(repo.blocks(), Some(waste_divisor)) {
         Ok(()) | Err(Error::Stopped) => {}
-        Err(cause) => warn!(target: "node", "the space of some removed blocks is not returned yet: {cause}"),
+        Err(cause) => {
+            warn!(target: "node", "the space of some removed blocks is not returned yet: {cause}")
+        }
     }
 }
 
@@ -163,15 +178,33 @@ impl<'a> Collection<'a> {
     fn mark(repo: &'a Repo, unpinned_since: Option<u64>) -> Result<Self, Error> {
         repo.blocks().wait_for(Coverage::Complete)?;
         let start = repo.leases().start_collection().ok_or(Error::Collecting)?;
-        repo.collector().n_collections.fetch_add(1, Ordering::Relaxed);
+        repo.collector()
+            .n_collections
+            .fetch_add(1, Ordering::Relaxed);
         let (marks, mut gap) = (Lsm::temporary(&repo.scratch_dir()), None::<(u64, String)>);
         let mut obstacles = BTreeSet::new();
         let mark = |cid: &Cid, until: u64| {
-            marks.set_and_spill([&key(cid)[..], &until.to_be_bytes()].concat(), Some(Vec::new()))
+            marks.set_and_spill(
+                [&key(cid)[..], &until.to_be_bytes()].concat(),
+                Some(Vec::new()),
+            )
         };
         let mut walk = LocalWalk::new(repo, false, |cid: &Cid, root: &Rc<Root>, found| {
-            mark(cid, if let Root::Unpinned(stamp) = **root { stamp } else { FOREVER });
-            let Found::Missing { was_stored, may_have_links: true } = found else { return };
+            mark(
+                cid,
+                if let Root::Unpinned(stamp) = **root {
+                    stamp
+                } else {
+                    FOREVER
+                },
+            );
+            let Found::Missing {
+                was_stored,
+                may_have_links: true,
+            } = found
+            else {
+                return;
+            };
             let (stamp, what) = match **root {
                 Root::Pin(pin, stamp) => {
                     obstacles.extend((obstacles.len() <= MAX_NAMED_PINS).then_some(pin));
@@ -194,17 +227,26 @@ impl<'a> Collection<'a> {
             let pin = pin?;
             match pin.pin.kind {
                 PinKind::Direct => mark(&pin.cid, FOREVER),
-                PinKind::Recursive => walk.add(pin.cid, Rc::new(Root::Pin(pin.cid, pin.complete_at)))?,
+                PinKind::Recursive => {
+                    walk.add(pin.cid, Rc::new(Root::Pin(pin.cid, pin.complete_at)))?
+                }
             }
         }
         // A DAG node is visited once, so each kind of root must be done before a weaker kind starts.
         walk.finish()?;
         if let Some(mfs) = repo.mfs_root()? {
-            walk.add(mfs, Rc::new(Root::Mfs(mfs, repo.mfs_stamp()?))).and_then(|()| walk.finish())?;
+            walk.add(mfs, Rc::new(Root::Mfs(mfs, repo.mfs_stamp()?)))
+                .and_then(|()| walk.finish())?;
         }
-        start.roots.iter().try_for_each(|root| walk.add(*root, Rc::new(Root::Leased)))?;
+        start
+            .roots
+            .iter()
+            .try_for_each(|root| walk.add(*root, Rc::new(Root::Leased)))?;
         walk.finish()?;
-        for unpin in unpinned_since.into_iter().flat_map(|_| repo.pins().unpins()) {
+        for unpin in unpinned_since
+            .into_iter()
+            .flat_map(|_| repo.pins().unpins())
+        {
             let (cid, stamp) = unpin?;
             if Some(stamp) < unpinned_since {
                 break;
@@ -213,32 +255,54 @@ impl<'a> Collection<'a> {
         }
         walk.finish()?;
         drop(walk);
-        let pins = describe_obstacles(obstacles).map(|text| format!(". {text}")).unwrap_or_default();
+        let pins = describe_obstacles(obstacles)
+            .map(|text| format!(". {text}"))
+            .unwrap_or_default();
         let repaired_until = repo.blocks().health.repaired_until();
-        let gap = gap.map(|(stamp, message)| (stamp.max(repaired_until), Error::message(message + &pins)));
-        Ok(Self { repo, start, marks, gap })
+        let gap = gap
+            .map(|(stamp, message)| (stamp.max(repaired_until), Error::message(message + &pins)));
+        Ok(Self {
+            repo,
+            start,
+            marks,
+            gap,
+        })
     }
 
     /// Removes the unmarked blocks that were last written or unpinned before a stamp.
     fn sweep(&self, before: u64, removed: &mut dyn FnMut(Cid)) -> Result<(), Error> {
-        assert!(self.repo.leases().is_collecting(), "other operations mark their blocks during a sweep");
+        assert!(
+            self.repo.leases().is_collecting(),
+            "other operations mark their blocks during a sweep"
+        );
         let (blocks, horizon) = (self.repo.blocks(), self.start.horizon.min(before));
         let is_old = |entry: &Entry| {
-            entry.touched < horizon && self.gap.as_ref().is_none_or(|(gap, _)| entry.created > *gap)
+            entry.touched < horizon
+                && self
+                    .gap
+                    .as_ref()
+                    .is_none_or(|(gap, _)| entry.created > *gap)
         };
         let mut remover = Remover::new(blocks)?;
         let mut remove = |keys: Vec<Vec<u8>>| {
-            for (key, n_bytes) in remover.remove(keys, |entry, is_marked| !is_marked && is_old(entry))? {
-                self.repo.collector().collected_bytes.fetch_add(n_bytes, Ordering::Relaxed);
+            for (key, n_bytes) in
+                remover.remove(keys, |entry, is_marked| !is_marked && is_old(entry))?
+            {
+                self.repo
+                    .collector()
+                    .collected_bytes
+                    .fetch_add(n_bytes, Ordering::Relaxed);
                 raw_cid(&key).map(&mut *removed);
             }
             Ok::<_, Error>(())
         };
         let mut marks = paged(Vec::new(), |after| self.marks.page(after)).peekable();
         let (mut garbage, mut previous) = (Vec::new(), Vec::new());
-        for row in
-            paged(Vec::new(), |after| blocks.check_running().and_then(|()| blocks.entries_after(after)))
-        {
+        for row in paged(Vec::new(), |after| {
+            blocks
+                .check_running()
+                .and_then(|()| blocks.entries_after(after))
+        }) {
             let (key, entry) = row?;
             assert!(previous < key, "the merge join needs the index in order");
             previous.clone_from(&key);
@@ -249,8 +313,9 @@ impl<'a> Collection<'a> {
                 marks.next_if(|mark| mark.as_ref().ok().is_none_or(|(mark, _)| is_reached(mark)))
             {
                 let mark = mark.map_err(scratch_failed)?.0;
-                is_kept |=
-                    mark.strip_prefix(&key[..]).is_some_and(|until| until >= &before.to_be_bytes()[..]);
+                is_kept |= mark
+                    .strip_prefix(&key[..])
+                    .is_some_and(|until| until >= &before.to_be_bytes()[..]);
             }
             garbage.extend((!is_kept).then_some(key));
             if garbage.len() == BATCH {
@@ -263,7 +328,10 @@ impl<'a> Collection<'a> {
 
     /// Ends the collection, and returns the error about a missing DAG node.
     fn end(self) -> Option<Error> {
-        self.repo.collector().has_kept_garbage.store(self.gap.is_some(), Ordering::Relaxed);
+        self.repo
+            .collector()
+            .has_kept_garbage
+            .store(self.gap.is_some(), Ordering::Relaxed);
         let (_, error) = self.gap?;
         // The repair may not know about the block yet.
         if !self.repo.blocks().health.needs_pin_check() {

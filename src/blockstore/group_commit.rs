@@ -15,7 +15,9 @@ type Reply<R> = SyncSender<Result<R, Error>>;
 
 impl<J, R> GroupCommit<J, R> {
     pub(crate) fn new() -> Self {
-        Self { waiting: Mutex::default() }
+        Self {
+            waiting: Mutex::default(),
+        }
     }
 
     /// Returns the result of `job`. `commit` gets a batch of jobs and must return their results in order.
@@ -31,8 +33,9 @@ impl<J, R> GroupCommit<J, R> {
         if let Ok(result) = result.try_recv() {
             return result;
         }
-        let (jobs, replies): (Vec<J>, Vec<Reply<R>>) =
-            std::mem::take(&mut *self.waiting.lock()).into_iter().unzip();
+        let (jobs, replies): (Vec<J>, Vec<Reply<R>>) = std::mem::take(&mut *self.waiting.lock())
+            .into_iter()
+            .unzip();
         let results = commit(&mut writer, jobs);
         assert_eq!(results.len(), replies.len(), "each job has one result");
         for (reply, result) in replies.into_iter().zip(results) {

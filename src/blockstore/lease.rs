@@ -90,13 +90,19 @@ pub fn stamp_before(age: Duration) -> u64 {
 /// Returns the last 64 bits of a multihash, which identify a block in the garbage collector's set of live blocks. A
 /// collision is harmless, because it only keeps a garbage block from being removed.
 fn mark_of(key: &[u8]) -> u64 {
-    key.last_chunk::<8>().map_or(0, |bytes| u64::from_le_bytes(*bytes))
+    key.last_chunk::<8>()
+        .map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
 impl Leases {
     pub(crate) fn new(stamp: u64) -> Self {
-        let inner = Inner { stamp: AtomicU64::new(stamp), state: Mutex::default() };
-        Self { inner: Arc::new(inner) }
+        let inner = Inner {
+            stamp: AtomicU64::new(stamp),
+            state: Mutex::default(),
+        };
+        Self {
+            inner: Arc::new(inner),
+        }
     }
 
     /// Returns the latest stamp.
@@ -122,21 +128,46 @@ impl Leases {
         let id = state.next_id;
         state.next_id += 1;
         let first_stamp = self.stamp() + 1;
-        state.leases.insert(id, LeaseEntry { first_stamp, root, is_gc_lock: false });
-        Lease { inner: Arc::clone(&self.inner), id }
+        state.leases.insert(
+            id,
+            LeaseEntry {
+                first_stamp,
+                root,
+                is_gc_lock: false,
+            },
+        );
+        Lease {
+            inner: Arc::clone(&self.inner),
+            id,
+        }
     }
 
     /// Acquires a lease that also delays the collections that are requested from now on, as Kubo's GC lock does.
     pub fn lock_gc(&self) -> Lease {
         let lease = self.acquire(None);
-        self.inner.state.lock().leases.entry(lease.id).and_modify(|entry| entry.is_gc_lock = true);
+        self.inner
+            .state
+            .lock()
+            .leases
+            .entry(lease.id)
+            .and_modify(|entry| entry.is_gc_lock = true);
         lease
     }
 
     /// Waits until the GC locks that are held now have ended, but at most a minute.
     pub async fn wait_for_gc_locks(&self) {
-        let (next_id, until) = (self.inner.state.lock().next_id, Instant::now() + MAX_LOCK_WAIT);
-        let is_locked = || self.inner.state.lock().leases.range(..next_id).any(|(_, lease)| lease.is_gc_lock);
+        let (next_id, until) = (
+            self.inner.state.lock().next_id,
+            Instant::now() + MAX_LOCK_WAIT,
+        );
+        let is_locked = || {
+            self.inner
+                .state
+                .lock()
+                .leases
+                .range(..next_id)
+                .any(|(_, lease)| lease.is_gc_lock)
+        };
         while is_locked() && Instant::now() < until {
             sleep(LOCK_POLL_EVERY).await;
         }
@@ -144,7 +175,13 @@ impl Leases {
 
     /// Returns the first stamp that the oldest lease protects.
     pub(crate) fn oldest(&self) -> Option<u64> {
-        self.inner.state.lock().leases.values().next().map(|lease| lease.first_stamp)
+        self.inner
+            .state
+            .lock()
+            .leases
+            .values()
+            .next()
+            .map(|lease| lease.first_stamp)
     }
 
     /// Starts a garbage collection. Returns `None` if one is already running.
@@ -153,10 +190,24 @@ impl Leases {
         if state.collection.is_some() {
             return None;
         }
-        let horizon = state.leases.values().map(|lease| lease.first_stamp).fold(self.stamp() + 1, u64::min);
-        let roots = state.leases.values().filter_map(|lease| lease.root).collect();
+        let horizon = state
+            .leases
+            .values()
+            .map(|lease| lease.first_stamp)
+            .fold(self.stamp() + 1, u64::min);
+        let roots = state
+            .leases
+            .values()
+            .filter_map(|lease| lease.root)
+            .collect();
         state.collection = Some(HashSet::new());
-        Some(CollectionStart { horizon, roots, _guard: CollectionGuard { inner: Arc::clone(&self.inner) } })
+        Some(CollectionStart {
+            horizon,
+            roots,
+            _guard: CollectionGuard {
+                inner: Arc::clone(&self.inner),
+            },
+        })
     }
 
     /// Marks blocks as live for the running garbage collection, if there is one.
@@ -180,7 +231,10 @@ impl Leases {
 impl SweepGuard<'_> {
     /// Returns whether a block is marked as live.
     pub(crate) fn is_marked(&self, key: &[u8]) -> bool {
-        self.0.collection.as_ref().is_some_and(|marks| marks.contains(&mark_of(key)))
+        self.0
+            .collection
+            .as_ref()
+            .is_some_and(|marks| marks.contains(&mark_of(key)))
     }
 }
 

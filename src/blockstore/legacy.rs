@@ -17,7 +17,8 @@ use crate::Error;
 const DATA_FILE: &str = "data.mdb";
 /// The content of the file that takes the database's place. An earlier release fails to open it, and so does not start
 /// with an empty repository.
-const NOTICE: &str = "This repository keeps its blocks in pack files. Earlier releases cannot open it.\n";
+const NOTICE: &str =
+    "This repository keeps its blocks in pack files. Earlier releases cannot open it.\n";
 /// An LMDB file has at least two pages.
 const MIN_DATABASE_BYTES: u64 = 8192;
 /// A row of the catalog that exists once the pins have been imported.
@@ -36,7 +37,10 @@ pub(crate) fn open(dir: &Path) -> Result<Option<Reader>, Error> {
             ))
         })
     };
-    if path.metadata().is_ok_and(|file| file.len() >= MIN_DATABASE_BYTES) {
+    if path
+        .metadata()
+        .is_ok_and(|file| file.len() >= MIN_DATABASE_BYTES)
+    {
         if aside.join(DATA_FILE).exists() {
             return Err(failed(io::Error::other(format!(
                 "{} holds another database; move one away",
@@ -45,7 +49,9 @@ pub(crate) fn open(dir: &Path) -> Result<Option<Reader>, Error> {
         }
         open(dir)?;
         info!(target: "node", "converting the blocks in {} to pack files in the background", path.display());
-        files::create_dir(&aside).and_then(|()| fs::rename(&path, aside.join(DATA_FILE))).map_err(failed)?;
+        files::create_dir(&aside)
+            .and_then(|()| fs::rename(&path, aside.join(DATA_FILE)))
+            .map_err(failed)?;
         files::sync_parent(&aside.join(DATA_FILE))
             .and_then(|()| files::sync_parent(&path))
             .map_err(failed)?;
@@ -60,7 +66,11 @@ pub(crate) fn open(dir: &Path) -> Result<Option<Reader>, Error> {
         // On a full disk, the notice is written at a later start.
         let _ = files::replace(&path, |file| file.write_all(NOTICE.as_bytes()));
     }
-    aside.join(DATA_FILE).exists().then(|| open(&aside)).transpose()
+    aside
+        .join(DATA_FILE)
+        .exists()
+        .then(|| open(&aside))
+        .transpose()
 }
 
 /// Returns whether the pins of the database in `legacy/` have been imported.
@@ -85,7 +95,9 @@ pub(crate) fn import(reader: Option<&Reader>, catalog: &Catalog, stamp: u64) -> 
             };
             for row in rows {
                 let is_kept = row.key.len() <= 255
-                    && [MFS_ROOT, NAMES, LIFETIMES].iter().any(|prefix| row.key.starts_with(prefix));
+                    && [MFS_ROOT, NAMES, LIFETIMES]
+                        .iter()
+                        .any(|prefix| row.key.starts_with(prefix));
                 let change = match (table, reader.value(&row)) {
                     (Table::Pins, Ok(value)) => pins::import(&row.key, &value, stamp),
                     (_, Ok(value)) if is_kept => Some((row.key, Some(value))),
@@ -95,7 +107,11 @@ pub(crate) fn import(reader: Option<&Reader>, catalog: &Catalog, stamp: u64) -> 
                 is_damaged |= change.is_none();
                 changes.extend(change);
             }
-            if changes.len() >= BATCH { catalog.set(std::mem::take(&mut changes)) } else { Ok(()) }
+            if changes.len() >= BATCH {
+                catalog.set(std::mem::take(&mut changes))
+            } else {
+                Ok(())
+            }
         })?;
     }
     if is_damaged {

@@ -83,7 +83,10 @@ impl std::ops::Add for Stat {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self { n_objects: self.n_objects + other.n_objects, n_bytes: self.n_bytes + other.n_bytes }
+        Self {
+            n_objects: self.n_objects + other.n_objects,
+            n_bytes: self.n_bytes + other.n_bytes,
+        }
     }
 }
 
@@ -101,9 +104,20 @@ pub struct RepoArgs {
 }
 
 impl RepoArgs {
-    pub fn new(config: &Embedded, blockstore: Blockstore, config_dir: &Path, owner: PeerId) -> Self {
+    pub fn new(
+        config: &Embedded,
+        blockstore: Blockstore,
+        config_dir: &Path,
+        owner: PeerId,
+    ) -> Self {
         let (dir, max_bytes) = (config.path(config_dir), config.storage_max_bytes);
-        Self { dir, max_bytes, blockstore, config_dir: config_dir.to_owned(), owner: owner.to_string() }
+        Self {
+            dir,
+            max_bytes,
+            blockstore,
+            config_dir: config_dir.to_owned(),
+            owner: owner.to_string(),
+        }
     }
 }
 
@@ -140,11 +154,14 @@ impl Repo {
     pub fn open(args: &RepoArgs) -> Result<Self, Error> {
         let mut inner = Inner::open(args, false)?;
         let (blocks, catalog) = (Arc::clone(&inner.blocks), Arc::clone(&inner.catalog));
-        let thread =
-            std::thread::Builder::new().name("block index".into()).spawn(move || maintain(&blocks, &catalog));
+        let thread = std::thread::Builder::new()
+            .name("block index".into())
+            .spawn(move || maintain(&blocks, &catalog));
         inner.maintenance =
             Some(thread.map_err(|cause| Error::Start(format!("starting a thread: {cause}")))?);
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self {
+            inner: Arc::new(inner),
+        })
     }
 
     /// Discards the index of a repository that is not open, and builds it again from the packs.
@@ -152,9 +169,9 @@ impl Repo {
         let inner = Inner::open(args, true)?;
         recovery::maintain(&inner.blocks, false)?;
         match inner.blocks.faults().first() {
-            Some(fault) => {
-                Err(Error::message(format!("the index was rebuilt, but lacks some blocks. {fault}")))
-            }
+            Some(fault) => Err(Error::message(format!(
+                "the index was rebuilt, but lacks some blocks. {fault}"
+            ))),
             None => Ok(inner.blocks.stat()),
         }
     }
@@ -213,7 +230,11 @@ impl Repo {
 
     /// Looks up a block in the index. The block of an identity CID is not there.
     pub fn lookup(&self, cid: &Cid) -> Result<Lookup, Error> {
-        if inline_block(cid).is_some() { Ok(Lookup::Absent) } else { self.blocks().lookup(&key(cid)) }
+        if inline_block(cid).is_some() {
+            Ok(Lookup::Absent)
+        } else {
+            self.blocks().lookup(&key(cid))
+        }
     }
 
     /// Returns the size of a block without reading the block.
@@ -227,7 +248,9 @@ impl Repo {
     /// Like [`Repo::size`], but does not wait for an incomplete index, and may then miss a block.
     pub fn peek_size(&self, cid: &Cid) -> Option<u64> {
         let indexed = || self.blocks().peek(&key(cid)).map(|entry| entry.n_bytes());
-        inline_block(cid).map(|block| block.len() as u64).or_else(indexed)
+        inline_block(cid)
+            .map(|block| block.len() as u64)
+            .or_else(indexed)
     }
 
     /// Stores blocks durably. The caller must have verified them against their CIDs. If they do not fit and automatic
@@ -252,11 +275,16 @@ impl Repo {
 
     fn put_within(&self, blocks: &[Block], uses_reserve: bool) -> Result<(), Error> {
         let mut all = Vec::with_capacity(blocks.len());
-        for block in blocks.iter().filter(|block| inline_block(&block.cid).is_none()) {
+        for block in blocks
+            .iter()
+            .filter(|block| inline_block(&block.cid).is_none())
+        {
             all.extend(ipld::stored_apart(block));
             all.push(block.clone());
         }
-        let Some(refusal) = self.blocks().put(&all, uses_reserve)? else { return Ok(()) };
+        let Some(refusal) = self.blocks().put(&all, uses_reserve)? else {
+            return Ok(());
+        };
         gc::make_space(self, refusal.n_bytes);
         match self.blocks().put(&all, uses_reserve)? {
             Some(refusal) if self.collector().has_kept_garbage() => Err(Error::Write(format!(
@@ -280,11 +308,16 @@ impl Repo {
         let mut after = after.unwrap_or_default().to_vec();
         loop {
             let mut page = self.blocks().entries_after(&after)?;
-            let Some((last, _)) = page.last() else { return Ok(Vec::new()) };
+            let Some((last, _)) = page.last() else {
+                return Ok(Vec::new());
+            };
             after.clone_from(last);
             page.retain(|(_, entry)| self.blocks().is_present(entry));
             if !page.is_empty() {
-                return Ok(page.into_iter().map(|(key, entry)| (key, entry.n_bytes())).collect());
+                return Ok(page
+                    .into_iter()
+                    .map(|(key, entry)| (key, entry.n_bytes()))
+                    .collect());
             }
         }
     }
@@ -292,22 +325,28 @@ impl Repo {
     /// Returns the root CID of the mutable file system, or `None` if it was never edited.
     pub fn mfs_root(&self) -> Result<Option<Cid>, Error> {
         let decode = |row: Vec<u8>| {
-            Cid::try_from(row).map_err(|cause| Error::message(format!("the MFS root is damaged: {cause}")))
+            Cid::try_from(row)
+                .map_err(|cause| Error::message(format!("the MFS root is damaged: {cause}")))
         };
         self.inner.catalog.get(MFS_ROOT)?.map(decode).transpose()
     }
 
     /// Returns the stamp of the last change of the mutable file system. That of an earlier release is 1.
     pub(crate) fn mfs_stamp(&self) -> Result<u64, Error> {
-        Ok(self.inner.catalog.get(MFS_STAMP)?.map_or(1, |row| u64_of(&row)))
+        Ok(self
+            .inner
+            .catalog
+            .get(MFS_STAMP)?
+            .map_or(1, |row| u64_of(&row)))
     }
 
     /// Replaces the root CID of the mutable file system.
     pub fn set_mfs_root(&self, root: Cid) -> Result<(), Error> {
         let stamp = self.leases().next_stamp().to_be_bytes().to_vec();
-        self.inner
-            .catalog
-            .set(vec![(MFS_STAMP.to_vec(), Some(stamp)), (MFS_ROOT.to_vec(), Some(root.to_bytes()))])
+        self.inner.catalog.set(vec![
+            (MFS_STAMP.to_vec(), Some(stamp)),
+            (MFS_ROOT.to_vec(), Some(root.to_bytes())),
+        ])
     }
 
     /// Returns the stored IPNS record of a name.
@@ -317,20 +356,37 @@ impl Repo {
 
     /// Returns the lifetime with which the IPNS record of a name is republished, if one was stored.
     pub fn name_lifetime(&self, name: &[u8]) -> Result<Option<Duration>, Error> {
-        Ok(self.inner.catalog.get(&[LIFETIMES, name].concat())?.map(|row| Duration::from_nanos(u64_of(&row))))
+        Ok(self
+            .inner
+            .catalog
+            .get(&[LIFETIMES, name].concat())?
+            .map(|row| Duration::from_nanos(u64_of(&row))))
     }
 
     /// Replaces the stored IPNS record of a name and its lifetime.
-    pub fn set_name_record(&self, name: &[u8], record: Vec<u8>, lifetime: Duration) -> Result<(), Error> {
-        let lifetime = u64::try_from(lifetime.as_nanos()).unwrap_or(u64::MAX).to_be_bytes().to_vec();
-        self.inner
-            .catalog
-            .set(vec![([LIFETIMES, name].concat(), Some(lifetime)), ([NAMES, name].concat(), Some(record))])
+    pub fn set_name_record(
+        &self,
+        name: &[u8],
+        record: Vec<u8>,
+        lifetime: Duration,
+    ) -> Result<(), Error> {
+        let lifetime = u64::try_from(lifetime.as_nanos())
+            .unwrap_or(u64::MAX)
+            .to_be_bytes()
+            .to_vec();
+        self.inner.catalog.set(vec![
+            ([LIFETIMES, name].concat(), Some(lifetime)),
+            ([NAMES, name].concat(), Some(record)),
+        ])
     }
 
     /// Describes the failed write of the catalog or the index, unless one has succeeded since. It does not block.
     pub fn write_fault(&self) -> Option<String> {
-        self.inner.catalog.fault.get().or_else(|| self.blocks().index_fault())
+        self.inner
+            .catalog
+            .fault
+            .get()
+            .or_else(|| self.blocks().index_fault())
     }
 
     /// Returns whether pins may be missing, because the catalog was damaged beyond repair.
@@ -340,7 +396,11 @@ impl Repo {
 
     /// Accepts the present pins as complete.
     pub(crate) fn forget_lost_pins(&self) -> Result<(), Error> {
-        if self.has_lost_pins() { self.inner.catalog.set(vec![(LOSS_KEY.to_vec(), None)]) } else { Ok(()) }
+        if self.has_lost_pins() {
+            self.inner.catalog.set(vec![(LOSS_KEY.to_vec(), None)])
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the saved progress of the scrub.
@@ -349,7 +409,9 @@ impl Repo {
     }
 
     pub(crate) fn set_scrub_progress(&self, progress: Vec<u8>) -> Result<(), Error> {
-        self.inner.catalog.set(vec![(SCRUB.to_vec(), Some(progress))])
+        self.inner
+            .catalog
+            .set(vec![(SCRUB.to_vec(), Some(progress))])
     }
 
     /// Reads the whole catalog and the whole index. Whichever is damaged is then rebuilt.
@@ -358,8 +420,11 @@ impl Repo {
             .catalog
             .scrub()
             .map_err(|cause| Error::message(format!("reading the catalog: {cause}")))?;
-        let page =
-            |after: &[u8]| self.blocks().check_running().and_then(|()| self.blocks().entries_after(after));
+        let page = |after: &[u8]| {
+            self.blocks()
+                .check_running()
+                .and_then(|()| self.blocks().entries_after(after))
+        };
         lsm::paged(Vec::new(), page).try_for_each(|row| row.map(drop))
     }
 
@@ -372,49 +437,114 @@ impl Repo {
 impl Inner {
     fn open(args: &RepoArgs, discards_index: bool) -> Result<Self, Error> {
         let dir = args.dir.join("blocks");
-        let failed =
-            |cause: io::Error| Error::Start(format!("opening the block store in {}: {cause}", dir.display()));
+        let failed = |cause: io::Error| {
+            Error::Start(format!(
+                "opening the block store in {}: {cause}",
+                dir.display()
+            ))
+        };
         files::create_dir(&dir).map_err(failed)?;
         let _lock = files::lock(&dir).map_err(failed)?;
         if discards_index && dir.join("index").exists() {
             std::fs::remove_dir_all(dir.join("index")).map_err(failed)?;
         }
         let reader = legacy::open(&dir)?;
-        let ballast = Ballast::new(&dir, if cfg!(test) { 4096 } else { files::BALLAST_BYTES });
-        let mut other_dirs =
-            args.blockstore.directories.iter().map(|other| args.config_dir.join(&other.path));
-        other_dirs.clone().try_for_each(|other| disk::claim(&other, &args.owner)).map_err(Error::Start)?;
+        let ballast = Ballast::new(
+            &dir,
+            if cfg!(test) {
+                4096
+            } else {
+                files::BALLAST_BYTES
+            },
+        );
+        let mut other_dirs = args
+            .blockstore
+            .directories
+            .iter()
+            .map(|other| args.config_dir.join(&other.path));
+        other_dirs
+            .clone()
+            .try_for_each(|other| disk::claim(&other, &args.owner))
+            .map_err(Error::Start)?;
         // A directory that cannot be created is reported as offline. If it is damaged, it may hide packs.
-        let may_hide_packs = disk::initialize(&dir).is_err_and(|cause| files::is_disk_error(&cause));
-        let has_packs =
-            may_hide_packs || disk::has_packs(&dir) || other_dirs.any(|other| disk::has_packs(&other));
-        let (catalog, is_first_start) = Catalog::open(&dir, has_packs, ballast.clone()).map_err(failed)?;
+        let may_hide_packs =
+            disk::initialize(&dir).is_err_and(|cause| files::is_disk_error(&cause));
+        let has_packs = may_hide_packs
+            || disk::has_packs(&dir)
+            || other_dirs.any(|other| disk::has_packs(&other));
+        let (catalog, is_first_start) =
+            Catalog::open(&dir, has_packs, ballast.clone()).map_err(failed)?;
         let catalog = Arc::new(catalog);
-        let others = args.blockstore.directories.iter().map(|other| prepare(args, other, &catalog));
+        let others = args
+            .blockstore
+            .directories
+            .iter()
+            .map(|other| prepare(args, other, &catalog));
         let others = others.collect::<Result<_, _>>()?;
-        legacy::import(reader.as_ref(), &catalog, lease::stamp_before(Duration::ZERO))?;
+        legacy::import(
+            reader.as_ref(),
+            &catalog,
+            lease::stamp_before(Duration::ZERO),
+        )?;
         let is_new = is_first_start && !has_packs && reader.is_none();
         let blocks = Arc::new(
-            Blocks::open(&dir, args.max_bytes, others, &args.owner, reader, ballast, is_first_start)
-                .map_err(failed)?,
+            Blocks::open(
+                &dir,
+                args.max_bytes,
+                others,
+                &args.owner,
+                reader,
+                ballast,
+                is_first_start,
+            )
+            .map_err(failed)?,
         );
-        let pins = Pins::new(Arc::clone(&catalog), blocks.leases.clone(), args.blockstore.auto_gc);
+        let pins = Pins::new(
+            Arc::clone(&catalog),
+            blocks.leases.clone(),
+            args.blockstore.auto_gc,
+        );
         let collector = Collector::new(&args.blockstore);
         let (dir, opened_at) = (args.dir.clone(), blocks.leases.next_stamp());
-        Ok(Self { dir, is_new, opened_at, blocks, catalog, pins, collector, maintenance: None, _lock })
+        Ok(Self {
+            dir,
+            is_new,
+            opened_at,
+            blocks,
+            catalog,
+            pins,
+            collector,
+            maintenance: None,
+            _lock,
+        })
     }
 }
 
 /// Initializes a further directory at its first use, and returns its path and limit. Later it is never created again,
 /// because its disk may just not be mounted.
-fn prepare(args: &RepoArgs, directory: &BlockDirectory, catalog: &Catalog) -> Result<(PathBuf, u64), Error> {
+fn prepare(
+    args: &RepoArgs,
+    directory: &BlockDirectory,
+    catalog: &Catalog,
+) -> Result<(PathBuf, u64), Error> {
     use sha2::Digest as _;
     let dir = args.config_dir.join(&directory.path);
-    let key = [DIRECTORIES, &sha2::Sha256::digest(directory.path.as_os_str().as_encoded_bytes())].concat();
-    let is_same =
-        |other: PathBuf| matches!((other.canonicalize(), dir.canonicalize()), (Ok(a), Ok(b)) if a == b);
-    let earlier = args.blockstore.directories.iter().take_while(|other| other.path != directory.path);
-    if earlier.map(|other| args.config_dir.join(&other.path)).chain([args.dir.join("blocks")]).any(is_same) {
+    let key = [
+        DIRECTORIES,
+        &sha2::Sha256::digest(directory.path.as_os_str().as_encoded_bytes()),
+    ]
+    .concat();
+    let is_same = |other: PathBuf| matches!((other.canonicalize(), dir.canonicalize()), (Ok(a), Ok(b)) if a == b);
+    let earlier = args
+        .blockstore
+        .directories
+        .iter()
+        .take_while(|other| other.path != directory.path);
+    if earlier
+        .map(|other| args.config_dir.join(&other.path))
+        .chain([args.dir.join("blocks")])
+        .any(is_same)
+    {
         return Err(Error::Start(format!(
             "blockstore.directories: {} is already in use by this node",
             dir.display()
@@ -422,7 +552,10 @@ fn prepare(args: &RepoArgs, directory: &BlockDirectory, catalog: &Catalog) -> Re
     }
     if catalog.get(&key)?.is_none() {
         disk::initialize(&dir).map_err(|cause| {
-            Error::Start(format!("creating the block directory {}: {cause}", dir.display()))
+            Error::Start(format!(
+                "creating the block directory {}: {cause}",
+                dir.display()
+            ))
         })?;
         disk::claim(&dir, &args.owner).map_err(Error::Start)?;
         catalog.set(vec![(key, Some(Vec::new()))])?;
@@ -439,12 +572,18 @@ fn maintain(blocks: &Blocks, catalog: &Catalog) {
         if probes {
             probed_at = Instant::now();
         }
-        let of_catalog =
-            catalog.maintain().map_err(|cause| Error::message(format!("writing the catalog: {cause}")));
+        let of_catalog = catalog
+            .maintain()
+            .map_err(|cause| Error::message(format!("writing the catalog: {cause}")));
         let result = recovery::maintain(blocks, probes).and(of_catalog);
-        let error =
-            result.err().filter(|cause| !matches!(cause, Error::Stopped)).map(|cause| cause.to_string());
-        if let Some(error) = error.as_ref().filter(|error| last_error.as_ref() != Some(*error)) {
+        let error = result
+            .err()
+            .filter(|cause| !matches!(cause, Error::Stopped))
+            .map(|cause| cause.to_string());
+        if let Some(error) = error
+            .as_ref()
+            .filter(|error| last_error.as_ref() != Some(*error))
+        {
             warn!(target: "node", "maintaining the block store: {error}");
         }
         last_error = error;
@@ -465,7 +604,8 @@ impl Drop for Inner {
 }
 
 fn u64_of(row: &[u8]) -> u64 {
-    row.first_chunk::<8>().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+    row.first_chunk::<8>()
+        .map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
 #[cfg(test)]

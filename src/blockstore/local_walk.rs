@@ -21,7 +21,10 @@ pub enum Found {
     /// The block is stored, or it is a raw block that was not looked up.
     Present,
     /// `was_stored` tells a lost block from one that was never fetched, as far as the index remembers.
-    Missing { was_stored: bool, may_have_links: bool },
+    Missing {
+        was_stored: bool,
+        may_have_links: bool,
+    },
 }
 
 /// Returns the value for the links of a DAG node, given its CID, its block and its own value. `None` skips the links.
@@ -44,7 +47,15 @@ impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
     pub fn new(repo: &Repo, looks_up_raw_blocks: bool, visit: V) -> Self {
         let (repo, visited) = (repo.clone(), Arc::new(Lsm::temporary(&repo.scratch_dir())));
         let follow: Follow<R> = |_, _, root| Some(root.clone());
-        Self { repo, looks_up_raw_blocks, visit, follow, visited, links: Vec::new(), nodes: Vec::new() }
+        Self {
+            repo,
+            looks_up_raw_blocks,
+            visit,
+            follow,
+            visited,
+            links: Vec::new(),
+            nodes: Vec::new(),
+        }
     }
 
     pub fn following(self, follow: Follow<R>) -> Self {
@@ -59,7 +70,11 @@ impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
     /// Adds a DAG. It has been traversed at the latest when [`LocalWalk::finish`] returns.
     pub fn add(&mut self, cid: Cid, root: R) -> Result<(), Error> {
         self.links.push((cid, root));
-        if self.links.len() >= BATCH { self.finish() } else { Ok(()) }
+        if self.links.len() >= BATCH {
+            self.finish()
+        } else {
+            Ok(())
+        }
     }
 
     /// Traverses the DAGs that have been added.
@@ -80,10 +95,19 @@ impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
             self.repo.blocks().check_running()?;
             let Some(block) = self.repo.get(&cid)? else {
                 self.visited.set_and_spill(cid.to_bytes(), None);
-                (self.visit)(&cid, &root, Found::Missing { was_stored: true, may_have_links: true });
+                (self.visit)(
+                    &cid,
+                    &root,
+                    Found::Missing {
+                        was_stored: true,
+                        may_have_links: true,
+                    },
+                );
                 continue;
             };
-            let Some(root) = (self.follow)(&cid, &block, &root) else { continue };
+            let Some(root) = (self.follow)(&cid, &block, &root) else {
+                continue;
+            };
             // The block matches its CID, so if it cannot be decoded, nobody can follow further links of it.
             let _ = ipld::each_link(&cid, &block, &mut |link| {
                 self.links.push((link.cid, root.clone()));
@@ -96,23 +120,39 @@ impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
     /// Visits the pending links, and keeps those that must be read.
     fn look_up(&mut self) -> Result<(), Error> {
         self.repo.blocks().check_running()?;
-        self.links.sort_by(|(a, _), (b, _)| a.hash().digest().cmp(b.hash().digest()));
+        self.links
+            .sort_by(|(a, _), (b, _)| a.hash().digest().cmp(b.hash().digest()));
         for (cid, root) in self.links.drain(..) {
             let is_raw = cid.codec() == ipld::RAW;
-            let (found, is_node) = match inline_block(&cid).is_some() || (is_raw && !self.looks_up_raw_blocks)
-            {
-                true => (Found::Present, !is_raw),
-                false => match self.repo.lookup(&cid)? {
-                    Lookup::Present(entry) => (Found::Present, !entry.is_leaf(cid.codec())),
-                    Lookup::Lost(entry) => (
-                        Found::Missing { was_stored: true, may_have_links: !entry.is_leaf(cid.codec()) },
-                        false,
-                    ),
-                    Lookup::Absent => (Found::Missing { was_stored: false, may_have_links: !is_raw }, false),
-                },
-            };
+            let (found, is_node) =
+                match inline_block(&cid).is_some() || (is_raw && !self.looks_up_raw_blocks) {
+                    true => (Found::Present, !is_raw),
+                    false => match self.repo.lookup(&cid)? {
+                        Lookup::Present(entry) => (Found::Present, !entry.is_leaf(cid.codec())),
+                        Lookup::Lost(entry) => (
+                            Found::Missing {
+                                was_stored: true,
+                                may_have_links: !entry.is_leaf(cid.codec()),
+                            },
+                            false,
+                        ),
+                        Lookup::Absent => (
+                            Found::Missing {
+                                was_stored: false,
+                                may_have_links: !is_raw,
+                            },
+                            false,
+                        ),
+                    },
+                };
             (self.visit)(&cid, &root, found);
-            if is_node && self.visited.get(&cid.to_bytes()).map_err(scratch_failed)?.is_none() {
+            if is_node
+                && self
+                    .visited
+                    .get(&cid.to_bytes())
+                    .map_err(scratch_failed)?
+                    .is_none()
+            {
                 self.visited.set_and_spill(cid.to_bytes(), Some(Vec::new()));
                 self.nodes.push((cid, root));
             }

@@ -53,15 +53,25 @@ pub(crate) fn run_path(dir: &Path, id: u64) -> PathBuf {
 impl Lsm {
     /// Creates an empty map that spills into nameless files in `dir`.
     pub fn temporary(dir: &Path) -> Self {
-        Self { dir: dir.to_owned(), is_temporary: true, state: RwLock::default() }
+        Self {
+            dir: dir.to_owned(),
+            is_temporary: true,
+            state: RwLock::default(),
+        }
     }
 
     /// Opens the map that consists of the given runs, oldest first.
     pub(crate) fn open(dir: &Path, ids: &[u64]) -> io::Result<Self> {
         let open = |id: &u64| Run::open(File::open(run_path(dir, *id))?, *id).map(Arc::new);
-        let state =
-            State { memtable: BTreeMap::new(), runs: ids.iter().map(open).collect::<io::Result<_>>()? };
-        Ok(Self { dir: dir.to_owned(), is_temporary: false, state: RwLock::new(state) })
+        let state = State {
+            memtable: BTreeMap::new(),
+            runs: ids.iter().map(open).collect::<io::Result<_>>()?,
+        };
+        Ok(Self {
+            dir: dir.to_owned(),
+            is_temporary: false,
+            state: RwLock::new(state),
+        })
     }
 
     pub(crate) fn run_ids(&self) -> Vec<u64> {
@@ -80,7 +90,12 @@ impl Lsm {
             }
             Arc::clone(&state.runs)
         };
-        Ok(runs.iter().rev().find_map(|run| run.get(key).transpose()).transpose()?.flatten())
+        Ok(runs
+            .iter()
+            .rev()
+            .find_map(|run| run.get(key).transpose())
+            .transpose()?
+            .flatten())
     }
 
     /// Sets or deletes a row in memory, and returns whether a flush is due.
@@ -93,7 +108,10 @@ impl Lsm {
     /// Sets or deletes a row of a temporary map. If the disk is full, the rows stay in memory, because the map may be
     /// needed to free space.
     pub fn set_and_spill(&self, key: Vec<u8>, value: Option<Vec<u8>>) {
-        assert!(self.is_temporary, "the runs of the index change only in a checkpoint");
+        assert!(
+            self.is_temporary,
+            "the runs of the index change only in a checkpoint"
+        );
         if self.set(key, value)
             && let Err(cause) = self.flush().and_then(|()| self.merge(&|| false))
         {
@@ -107,9 +125,13 @@ impl Lsm {
         loop {
             let (recent, runs) = {
                 let state = self.state.read();
-                let range = state.memtable.range::<[u8], _>((Bound::Excluded(&after[..]), Bound::Unbounded));
-                let recent: Vec<Change> =
-                    range.take(PAGE).map(|(key, value)| (key.clone(), value.clone())).collect();
+                let range = state
+                    .memtable
+                    .range::<[u8], _>((Bound::Excluded(&after[..]), Bound::Unbounded));
+                let recent: Vec<Change> = range
+                    .take(PAGE)
+                    .map(|(key, value)| (key.clone(), value.clone()))
+                    .collect();
                 (recent, Arc::clone(&state.runs))
             };
             // The page must end before the first change in memory that was not copied.
@@ -136,7 +158,10 @@ impl Lsm {
             if state.memtable.is_empty() {
                 return Ok(());
             }
-            let rows = state.memtable.iter().map(|(key, value)| Ok((key.clone(), value.clone())));
+            let rows = state
+                .memtable
+                .iter()
+                .map(|(key, value)| Ok((key.clone(), value.clone())));
             self.write_run(rows, state.runs.is_empty())?
         };
         let mut state = self.state.write();
@@ -152,15 +177,29 @@ impl Lsm {
         let bytes_from = |i: usize| runs[i..].iter().map(|run| run.n_bytes).sum::<u64>();
         let first = (0..runs.len()).find(|i| runs[*i].n_bytes <= bytes_from(i + 1));
         // The merged run must not take the space that other writes need.
-        let is_due =
-            |i: &usize| runs.len() - i >= MIN_MERGED && bytes_from(*i) < files::free_bytes(&self.dir) / 2;
-        let Some(first) = first.filter(is_due) else { return Ok(Vec::new()) };
+        let is_due = |i: &usize| {
+            runs.len() - i >= MIN_MERGED && bytes_from(*i) < files::free_bytes(&self.dir) / 2
+        };
+        let Some(first) = first.filter(is_due) else {
+            return Ok(Vec::new());
+        };
         let rows = merged(&runs[first..], Vec::new(), &[]);
-        let rows = rows.map(|row| if is_stopped() { Err(ErrorKind::Interrupted.into()) } else { row });
+        let rows = rows.map(|row| {
+            if is_stopped() {
+                Err(ErrorKind::Interrupted.into())
+            } else {
+                row
+            }
+        });
         let run = self.write_run(rows, first == 0)?;
         let mut state = self.state.write();
         let newer = state.runs.iter().skip(runs.len()).cloned();
-        state.runs = runs[..first].iter().cloned().chain([run]).chain(newer).collect();
+        state.runs = runs[..first]
+            .iter()
+            .cloned()
+            .chain([run])
+            .chain(newer)
+            .collect();
         Ok(runs[first..].iter().map(|run| run.id).collect())
     }
 
@@ -179,9 +218,13 @@ impl Lsm {
         let rows = rows.filter(|row| !(is_oldest && matches!(row, Ok((_, None)))));
         let written = Run::write(file, id, rows).and_then(|run| match self.is_temporary {
             true => Ok(run),
-            false => files::sync(run.file()).and_then(|()| files::sync_parent(&path)).map(|()| run),
+            false => files::sync(run.file())
+                .and_then(|()| files::sync_parent(&path))
+                .map(|()| run),
         });
-        written.map(Arc::new).inspect_err(|_| drop(fs::remove_file(&path)))
+        written
+            .map(Arc::new)
+            .inspect_err(|_| drop(fs::remove_file(&path)))
     }
 }
 
@@ -212,15 +255,22 @@ fn merged<'a>(
 ) -> impl Iterator<Item = io::Result<Change>> {
     type Rows<'a> = Box<dyn Iterator<Item = io::Result<Change>> + 'a>;
     let newest: Rows<'a> = Box::new(recent.into_iter().map(Ok));
-    let older = runs.iter().rev().map(|run| Box::new(run.rows_after(after)) as Rows<'a>);
-    let mut sources: Vec<Peekable<Rows<'a>>> =
-        [newest].into_iter().chain(older).map(Iterator::peekable).collect();
+    let older = runs
+        .iter()
+        .rev()
+        .map(|run| Box::new(run.rows_after(after)) as Rows<'a>);
+    let mut sources: Vec<Peekable<Rows<'a>>> = [newest]
+        .into_iter()
+        .chain(older)
+        .map(Iterator::peekable)
+        .collect();
     std::iter::from_fn(move || {
         // An error has no key, so it sorts first.
-        let heads = sources
-            .iter_mut()
-            .enumerate()
-            .filter_map(|(i, source)| source.peek().map(|row| (row.as_ref().ok().map(|(key, _)| key), i)));
+        let heads = sources.iter_mut().enumerate().filter_map(|(i, source)| {
+            source
+                .peek()
+                .map(|row| (row.as_ref().ok().map(|(key, _)| key), i))
+        });
         let (_, first) = heads.min()?;
         let row = sources[first].next()?;
         if let Ok((key, _)) = &row {
@@ -246,8 +296,9 @@ mod tests {
             for round in 0..3000 {
                 let key = (1 + chance.below(900)).to_string().into_bytes();
                 assert_eq!(lsm.get(&key).unwrap().as_ref(), model.get(&key));
-                let value =
-                    chance.one_in(if round / 700 == 2 { 20 } else { 1 }).then(|| vec![7; chance.below(200)]);
+                let value = chance
+                    .one_in(if round / 700 == 2 { 20 } else { 1 })
+                    .then(|| vec![7; chance.below(200)]);
                 match value.clone() {
                     Some(value) => model.insert(key.clone(), value),
                     None => model.remove(&key),
@@ -258,7 +309,10 @@ mod tests {
                     assert!(rows.eq(model.clone()));
                 }
             }
-            assert!((1..12).contains(&lsm.run_ids().len()), "runs are written and merged");
+            assert!(
+                (1..12).contains(&lsm.run_ids().len()),
+                "runs are written and merged"
+            );
             assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
         });
     }

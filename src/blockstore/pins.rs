@@ -54,7 +54,13 @@ pub struct Pins {
 impl Pins {
     pub(crate) fn new(catalog: Arc<Catalog>, leases: Leases, records_unpins: bool) -> Self {
         let new_roots = broadcast::Sender::new(MAX_UNREAD_PINS);
-        Self { catalog, leases, records_unpins, n_unpins: AtomicU64::new(0), new_roots }
+        Self {
+            catalog,
+            leases,
+            records_unpins,
+            n_unpins: AtomicU64::new(0),
+            new_roots,
+        }
     }
 
     /// Subscribes to the CIDs that are pinned recursively from now on.
@@ -64,13 +70,20 @@ impl Pins {
 
     /// Returns the direct or recursive pin of a CID. Indirect pins are not considered.
     pub fn get(&self, cid: &Cid) -> Result<Option<Pin>, Error> {
-        self.catalog.get(&key(cid))?.map(|row| Ok(decode(&row)?.1)).transpose()
+        self.catalog
+            .get(&key(cid))?
+            .map(|row| Ok(decode(&row)?.1))
+            .transpose()
     }
 
     /// Returns one page of pins, starting after the given CID.
     pub fn after(&self, after: Option<&Cid>) -> Result<Vec<(Cid, Pin)>, Error> {
-        let page = self.catalog.page(PINS, &after.map(Cid::to_bytes).unwrap_or_default())?;
-        page.iter().map(|(key, row)| Ok((cid_of(key)?, decode(row)?.1))).collect()
+        let page = self
+            .catalog
+            .page(PINS, &after.map(Cid::to_bytes).unwrap_or_default())?;
+        page.iter()
+            .map(|(key, row)| Ok((cid_of(key)?, decode(row)?.1)))
+            .collect()
     }
 
     /// Iterates over all pins, reading one page at a time. The iterator ends after an error.
@@ -83,7 +96,11 @@ impl Pins {
         paged(Vec::new(), |after| self.catalog.page(PINS, after)).map(|row| {
             let (key, row) = row?;
             let (complete_at, pin) = decode(&row)?;
-            Ok(StampedPin { cid: cid_of(&key)?, pin, complete_at })
+            Ok(StampedPin {
+                cid: cid_of(&key)?,
+                pin,
+                complete_at,
+            })
         })
     }
 
@@ -107,8 +124,14 @@ impl Pins {
     /// Pins `to` with the same pin name as `from`, which must be pinned recursively. If `unpins` is set, then unpins
     /// `from`.
     pub fn update(&self, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
-        let (stamp, removal) =
-            (self.leases.next_stamp(), if unpins { self.removal(&from) } else { Vec::new() });
+        let (stamp, removal) = (
+            self.leases.next_stamp(),
+            if unpins {
+                self.removal(&from)
+            } else {
+                Vec::new()
+            },
+        );
         self.catalog.write(move |transaction| {
             let pin = is_recursive(transaction, &from)?.ok_or(Error::UpdateFrom)?;
             if from == to {
@@ -118,7 +141,9 @@ impl Pins {
                 return Err(Error::UpdateTo);
             }
             transaction.set(key(&to), Some(encode(stamp, &pin)));
-            removal.into_iter().for_each(|(key, value)| transaction.set(key, value));
+            removal
+                .into_iter()
+                .for_each(|(key, value)| transaction.set(key, value));
             Ok(())
         })?;
         self.n_unpins.fetch_add(unpins.into(), Ordering::Relaxed);
@@ -134,7 +159,9 @@ impl Pins {
             if decode(&row)?.1.kind == PinKind::Recursive && !recursive {
                 return Err(Error::IsPinnedRecursively(cid));
             }
-            removal.into_iter().for_each(|(key, value)| transaction.set(key, value));
+            removal
+                .into_iter()
+                .for_each(|(key, value)| transaction.set(key, value));
             Ok(())
         })?;
         self.n_unpins.fetch_add(1, Ordering::Relaxed);
@@ -142,7 +169,12 @@ impl Pins {
     }
 
     fn removal(&self, cid: &Cid) -> Vec<Change> {
-        let unpin = [UNPINS, &(!self.leases.next_stamp()).to_be_bytes(), &cid.to_bytes()].concat();
+        let unpin = [
+            UNPINS,
+            &(!self.leases.next_stamp()).to_be_bytes(),
+            &cid.to_bytes(),
+        ]
+        .concat();
         self.records_unpins
             .then_some((unpin, Some(Vec::new())))
             .into_iter()
@@ -171,7 +203,11 @@ impl Pins {
             if page.is_empty() {
                 return Ok(());
             }
-            self.catalog.set(page.into_iter().map(|(key, _)| ([UNPINS, &key].concat(), None)).collect())?;
+            self.catalog.set(
+                page.into_iter()
+                    .map(|(key, _)| ([UNPINS, &key].concat(), None))
+                    .collect(),
+            )?;
         }
     }
 }
@@ -184,8 +220,13 @@ pub(crate) fn import(cid: &[u8], row: &[u8], stamp: u64) -> Option<Change> {
 }
 
 fn is_recursive(transaction: &Transaction<'_>, cid: &Cid) -> Result<Option<Pin>, Error> {
-    let pin = transaction.get(&key(cid))?.map(|row| decode(&row)).transpose()?;
-    Ok(pin.map(|(_, pin)| pin).filter(|pin| pin.kind == PinKind::Recursive))
+    let pin = transaction
+        .get(&key(cid))?
+        .map(|row| decode(&row))
+        .transpose()?;
+    Ok(pin
+        .map(|(_, pin)| pin)
+        .filter(|pin| pin.kind == PinKind::Recursive))
 }
 
 fn key(cid: &Cid) -> Vec<u8> {
@@ -197,7 +238,12 @@ fn cid_of(bytes: &[u8]) -> Result<Cid, Error> {
 }
 
 fn encode(stamp: u64, pin: &Pin) -> Vec<u8> {
-    [&stamp.to_be_bytes()[..], &[u8::from(pin.kind == PinKind::Recursive)], pin.name.as_bytes()].concat()
+    [
+        &stamp.to_be_bytes()[..],
+        &[u8::from(pin.kind == PinKind::Recursive)],
+        pin.name.as_bytes(),
+    ]
+    .concat()
 }
 
 fn decode(row: &[u8]) -> Result<(u64, Pin), Error> {
@@ -206,7 +252,13 @@ fn decode(row: &[u8]) -> Result<(u64, Pin), Error> {
         Some((stamp, [1, name @ ..])) => (stamp, PinKind::Recursive, name),
         _ => return Err(damaged()),
     };
-    Ok((u64::from_be_bytes(*stamp), Pin { kind, name: String::from_utf8_lossy(name).into_owned() }))
+    Ok((
+        u64::from_be_bytes(*stamp),
+        Pin {
+            kind,
+            name: String::from_utf8_lossy(name).into_owned(),
+        },
+    ))
 }
 
 fn damaged() -> Error {

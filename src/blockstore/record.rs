@@ -40,8 +40,14 @@ impl Header {
 
     /// Appends the header of a record that starts at `offset`. Keys are CIDs or shorter, so their length fits a byte.
     pub(crate) fn encode(&self, salt: u64, offset: u64, out: &mut Vec<u8>) {
-        assert!(self.key.len() <= usize::from(u8::MAX), "the length of a key fits a byte");
-        assert!(self.n_bytes as usize <= MAX_DATA_BYTES, "a scanner accepts the record");
+        assert!(
+            self.key.len() <= usize::from(u8::MAX),
+            "the length of a key fits a byte"
+        );
+        assert!(
+            self.n_bytes as usize <= MAX_DATA_BYTES,
+            "a scanner accepts the record"
+        );
         let start = out.len();
         out.extend_from_slice(MAGIC);
         out.extend_from_slice(&[0; 4]);
@@ -51,7 +57,10 @@ impl Header {
         out.extend_from_slice(&self.key);
         let sum = checksum(salt, offset, &out[start + 8..]);
         out[start + 4..start + 8].copy_from_slice(&sum);
-        debug_assert_eq!(Self::decode(salt, offset, &out[start..]).as_ref(), Some(self));
+        debug_assert_eq!(
+            Self::decode(salt, offset, &out[start..]).as_ref(),
+            Some(self)
+        );
     }
 
     fn decode(salt: u64, offset: u64, bytes: &[u8]) -> Option<Self> {
@@ -108,7 +117,8 @@ impl Scanner {
         read_ahead_bytes: usize,
     ) -> io::Result<Self> {
         let end = end.min(file.metadata()?.len());
-        let (buffer, buffer_at, has_gaps, unreadable, shortage) = (Vec::new(), 0, false, None, None);
+        let (buffer, buffer_at, has_gaps, unreadable, shortage) =
+            (Vec::new(), 0, false, None, None);
         Ok(Self {
             file,
             salt,
@@ -141,7 +151,8 @@ impl Scanner {
     pub(crate) fn next_header(&mut self) -> Option<(Header, u64)> {
         while self.at < self.end && self.shortage.is_none() {
             let (salt, at) = (self.salt, self.at);
-            if let Some(header) = Header::decode(salt, at, self.read(at, FIXED_BYTES + usize::from(u8::MAX)))
+            if let Some(header) =
+                Header::decode(salt, at, self.read(at, FIXED_BYTES + usize::from(u8::MAX)))
             {
                 let offset = at + Header::size(&header.key);
                 self.at = offset + u64::from(header.n_bytes);
@@ -149,7 +160,8 @@ impl Scanner {
             }
             self.has_gaps = true;
             let searched = self.read(at + 1, SEARCH_BYTES);
-            let skipped = memchr::memmem::find(searched, MAGIC).unwrap_or(SEARCH_BYTES - MAGIC.len());
+            let skipped =
+                memchr::memmem::find(searched, MAGIC).unwrap_or(SEARCH_BYTES - MAGIC.len());
             self.at += 1 + skipped as u64;
         }
         None
@@ -159,19 +171,21 @@ impl Scanner {
     pub(crate) fn read(&mut self, offset: u64, n_bytes: usize) -> &[u8] {
         let n_left = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
         let n_bytes = n_bytes.min(n_left);
-        let is_buffered =
-            offset >= self.buffer_at && offset + n_bytes as u64 <= self.buffer_at + self.buffer.len() as u64;
+        let is_buffered = offset >= self.buffer_at
+            && offset + n_bytes as u64 <= self.buffer_at + self.buffer.len() as u64;
         if !is_buffered {
             self.buffer_at = offset;
             // A bad sector in the part that is read ahead must not cost this record.
-            if let Err(cause) =
-                self.fill(n_bytes.max(self.read_ahead_bytes).min(n_left)).or_else(|_| self.fill(n_bytes))
+            if let Err(cause) = self
+                .fill(n_bytes.max(self.read_ahead_bytes).min(n_left))
+                .or_else(|_| self.fill(n_bytes))
             {
                 self.buffer.fill(0);
                 if files::is_shortage(&cause) {
                     self.shortage = Some(cause);
                 } else {
-                    self.unreadable.get_or_insert(offset..offset + n_bytes as u64);
+                    self.unreadable
+                        .get_or_insert(offset..offset + n_bytes as u64);
                 }
             }
         }
@@ -202,8 +216,12 @@ mod tests {
             for stamp in 0..20 {
                 // The data is a copy of earlier records, which must not be found a second time.
                 let data = bytes[..chance.below(bytes.len().min(90_000) + 1)].to_vec();
-                let header =
-                    Header { key: vec![7; chance.below(90)], stamp, flags: 1, n_bytes: data.len() as u32 };
+                let header = Header {
+                    key: vec![7; chance.below(90)],
+                    stamp,
+                    flags: 1,
+                    n_bytes: data.len() as u32,
+                };
                 let start = bytes.len();
                 header.encode(seed, start as u64, &mut bytes);
                 records.push((start..bytes.len(), header));
@@ -211,7 +229,9 @@ mod tests {
             }
             let start = records[chance.below(20)].0.start + chance.below(FIXED_BYTES);
             let hit = start..(start + 1 + chance.below(5000)).min(bytes.len());
-            bytes[hit.clone()].iter_mut().for_each(|byte| *byte ^= 1 + chance.below(255) as u8);
+            bytes[hit.clone()]
+                .iter_mut()
+                .for_each(|byte| *byte ^= 1 + chance.below(255) as u8);
             let mut file = tempfile::tempfile().unwrap();
             file.write_all(&bytes).unwrap();
 
@@ -220,7 +240,11 @@ mod tests {
             records.retain(|(range, _)| range.end <= hit.start || range.start >= hit.end);
             assert_eq!(
                 found,
-                Vec::from_iter(records.into_iter().map(|(range, header)| (header, range.end as u64)))
+                Vec::from_iter(
+                    records
+                        .into_iter()
+                        .map(|(range, header)| (header, range.end as u64))
+                )
             );
             assert!(scanner.has_gaps);
         });

@@ -22,13 +22,23 @@ pub(super) fn repo() -> (tempfile::TempDir, Repo) {
 /// Returns the arguments of a repository with default settings.
 pub(super) fn args(dir: &Path, max_bytes: u64) -> RepoArgs {
     let (dir, config_dir) = (dir.to_owned(), dir.to_owned());
-    RepoArgs { dir, max_bytes, blockstore: Blockstore::default(), config_dir, owner: "test".into() }
+    RepoArgs {
+        dir,
+        max_bytes,
+        blockstore: Blockstore::default(),
+        config_dir,
+        owner: "test".into(),
+    }
 }
 
 /// Opens a repository and waits for its index.
 pub(super) fn open(args: &RepoArgs) -> Repo {
     let repo = Repo::open(args).unwrap();
-    assert!(repo.blocks().health.wait_for_within(Coverage::Complete, Duration::from_secs(120)));
+    assert!(
+        repo.blocks()
+            .health
+            .wait_for_within(Coverage::Complete, Duration::from_secs(120))
+    );
     repo
 }
 
@@ -46,5 +56,9 @@ pub(super) fn node(links: &[Cid]) -> Block {
 /// Creates a block with the given codec and a SHA2-256 CIDv1.
 pub(super) fn block_with_codec(codec: u64, data: &[u8]) -> Block {
     let cid = Cid::new_v1(codec, Code::Sha2_256.digest(data));
-    Block { cid, data: Bytes::copy_from_slice(data), is_spare: false }
+    Block {
+        cid,
+        data: Bytes::copy_from_slice(data),
+        is_spare: false,
+    }
 }

@@ -12,22 +12,38 @@ use super::*;
 use crate::testing::{args, block, block_with_codec, open, repo};
 
 fn pin(kind: PinKind, name: &str) -> Pin {
-    Pin { kind, name: name.into() }
+    Pin {
+        kind,
+        name: name.into(),
+    }
 }
 
 /// Creates a raw block of pseudo-random bytes.
 pub(crate) fn noise(seed: u64, n_bytes: usize) -> Block {
     let mut chance = cluster_compat::testing::chance::Chance::new(seed);
-    let pattern: Vec<u8> =
-        seed.to_be_bytes().into_iter().chain((0..53).map(|_| chance.below(256) as u8)).collect();
+    let pattern: Vec<u8> = seed
+        .to_be_bytes()
+        .into_iter()
+        .chain((0..53).map(|_| chance.below(256) as u8))
+        .collect();
     block(&pattern.repeat(n_bytes.div_ceil(pattern.len()))[..n_bytes])
 }
 
 /// Lists the files below a directory, sorted.
 pub(crate) fn files_in(dir: &Path) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(dir).into_iter().flatten().map(|file| file.unwrap().path());
-    let mut files: Vec<PathBuf> =
-        paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect();
+    let paths = std::fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .map(|file| file.unwrap().path());
+    let mut files: Vec<PathBuf> = paths
+        .flat_map(|path| {
+            if path.is_dir() {
+                files_in(&path)
+            } else {
+                vec![path]
+            }
+        })
+        .collect();
     files.sort();
     files
 }
@@ -35,15 +51,27 @@ pub(crate) fn files_in(dir: &Path) -> Vec<PathBuf> {
 /// Returns the disk space that the files below a directory take.
 pub(crate) fn allocated_bytes(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
-    files_in(dir).iter().filter_map(|path| path.metadata().ok()).map(|file| file.blocks() * 512).sum()
+    files_in(dir)
+        .iter()
+        .filter_map(|path| path.metadata().ok())
+        .map(|file| file.blocks() * 512)
+        .sum()
 }
 
 /// Changes one bit of a stored block.
 pub(crate) fn corrupt(dir: &Path, block: &Block) {
     use std::os::unix::fs::FileExt as _;
-    let find = |path: PathBuf| Some((memchr::memmem::find(&std::fs::read(&path).ok()?, &block.data)?, path));
-    let (at, path) =
-        files_in(&dir.join("blocks/packs")).into_iter().rev().find_map(find).expect("the block is stored");
+    let find = |path: PathBuf| {
+        Some((
+            memchr::memmem::find(&std::fs::read(&path).ok()?, &block.data)?,
+            path,
+        ))
+    };
+    let (at, path) = files_in(&dir.join("blocks/packs"))
+        .into_iter()
+        .rev()
+        .find_map(find)
+        .expect("the block is stored");
     std::fs::File::options()
         .write(true)
         .open(path)
@@ -54,7 +82,9 @@ pub(crate) fn corrupt(dir: &Path, block: &Block) {
 
 /// Opens a repository without its maintenance thread, so that all writes come from the calling thread.
 fn open_paused(args: &RepoArgs) -> Repo {
-    let repo = Repo { inner: Arc::new(Inner::open(args, false).unwrap()) };
+    let repo = Repo {
+        inner: Arc::new(Inner::open(args, false).unwrap()),
+    };
     maintain_once(&repo);
     repo
 }
@@ -62,7 +92,9 @@ fn open_paused(args: &RepoArgs) -> Repo {
 fn maintain_once(repo: &Repo) {
     repo.inner.catalog.maintain().unwrap();
     // The first round may only discover that the index is damaged.
-    recovery::maintain(repo.blocks(), true).or_else(|_| recovery::maintain(repo.blocks(), true)).unwrap();
+    recovery::maintain(repo.blocks(), true)
+        .or_else(|_| recovery::maintain(repo.blocks(), true))
+        .unwrap();
 }
 
 /// Runs a whole round of the scrub.
@@ -78,7 +110,12 @@ fn scrub(repo: &Repo) -> Result<(), Error> {
 /// Asserts that the counters equal the sum of the listed blocks.
 fn assert_counted(repo: &Repo) {
     let listed = lsm::paged(Vec::new(), |after| repo.blocks_after(Some(after)));
-    let sum = listed.fold(Stat::default(), |sum, row| sum + Stat { n_objects: 1, n_bytes: row.unwrap().1 });
+    let sum = listed.fold(Stat::default(), |sum, row| {
+        sum + Stat {
+            n_objects: 1,
+            n_bytes: row.unwrap().1,
+        }
+    });
     assert_eq!(repo.stat(), sum);
 }
 
@@ -91,7 +128,13 @@ fn duplicate_block_is_stored_and_counted_once() {
     // Blocks are keyed by multihash, so the same bytes under another codec are the same block.
     let other = block_with_codec(ipld::DAG_PB, b"hello");
     repo.put(std::slice::from_ref(&other)).unwrap();
-    assert_eq!(repo.stat(), Stat { n_objects: 1, n_bytes: 5 });
+    assert_eq!(
+        repo.stat(),
+        Stat {
+            n_objects: 1,
+            n_bytes: 5
+        }
+    );
     assert_eq!(repo.get(&other.cid).unwrap().unwrap(), "hello");
     assert_eq!(repo.size(&one.cid).unwrap(), Some(5));
     repo.remove(&[one.cid, one.cid]).unwrap();
@@ -105,7 +148,12 @@ fn identity_cid_block_is_not_stored() {
     let cid = Cid::new_v1(ipld::RAW, multihash::Multihash::wrap(0, b"tiny").unwrap());
     assert_eq!(repo.get(&cid).unwrap().unwrap(), "tiny");
     assert_eq!(repo.size(&cid).unwrap(), Some(4));
-    repo.put(&[Block { cid, data: Bytes::from_static(b"tiny"), is_spare: false }]).unwrap();
+    repo.put(&[Block {
+        cid,
+        data: Bytes::from_static(b"tiny"),
+        is_spare: false,
+    }])
+    .unwrap();
     assert_eq!(repo.stat(), Stat::default());
 }
 
@@ -115,13 +163,18 @@ fn blocks_pins_and_counts_survive_reopening() {
     let one = block(&vec![7; 300_000]);
     let repo = open(&args(dir.path(), 1 << 30));
     repo.put(std::slice::from_ref(&one)).unwrap();
-    repo.pins().set(one.cid, pin(PinKind::Recursive, "name")).unwrap();
+    repo.pins()
+        .set(one.cid, pin(PinKind::Recursive, "name"))
+        .unwrap();
     let stat = repo.stat();
     drop(repo);
     let repo = open(&args(dir.path(), 1 << 30));
     assert_eq!(repo.stat(), stat);
     assert_eq!(repo.get(&one.cid).unwrap().unwrap(), one.data);
-    assert_eq!(repo.pins().get(&one.cid).unwrap(), Some(pin(PinKind::Recursive, "name")));
+    assert_eq!(
+        repo.pins().get(&one.cid).unwrap(),
+        Some(pin(PinKind::Recursive, "name"))
+    );
     assert_eq!(repo.pins().after(None).unwrap().len(), 1);
     assert!(repo.pins().after(Some(&one.cid)).unwrap().is_empty());
 }
@@ -134,12 +187,23 @@ fn put_over_the_storage_limit_is_rejected_atomically() {
     repo.put(std::slice::from_ref(&small)).unwrap();
     let refused = repo.put(&[block(&[3; 30]), large.clone()]).unwrap_err();
     let text = refused.to_string();
-    assert!(text.starts_with("maximum storage limit exceeded. Try to unpin some files"), "{text}");
     assert!(
-        text.contains("raise ipfs_connector.embedded.storage_max_bytes (the limit is 100 B, 60 B are used"),
+        text.starts_with("maximum storage limit exceeded. Try to unpin some files"),
         "{text}"
     );
-    assert_eq!(repo.stat(), Stat { n_objects: 1, n_bytes: 60 });
+    assert!(
+        text.contains(
+            "raise ipfs_connector.embedded.storage_max_bytes (the limit is 100 B, 60 B are used"
+        ),
+        "{text}"
+    );
+    assert_eq!(
+        repo.stat(),
+        Stat {
+            n_objects: 1,
+            n_bytes: 60
+        }
+    );
     // Putting an existing block again needs no space and succeeds.
     repo.put(std::slice::from_ref(&small)).unwrap();
     repo.remove(&[small.cid]).unwrap();
@@ -151,19 +215,34 @@ fn pins_follow_kubos_rules() {
     let (_dir, repo) = repo();
     let (a, b) = (block(b"a").cid, block(b"b").cid);
     let error_text = |result: Result<(), Error>| result.unwrap_err().to_string();
-    assert_eq!(error_text(repo.pins().remove(a, true)), "not pinned or pinned indirectly");
+    assert_eq!(
+        error_text(repo.pins().remove(a, true)),
+        "not pinned or pinned indirectly"
+    );
     repo.pins().set(a, pin(PinKind::Direct, "")).unwrap();
-    assert_eq!(error_text(repo.pins().update(a, b, true)), "'from' cid was not recursively pinned already");
+    assert_eq!(
+        error_text(repo.pins().update(a, b, true)),
+        "'from' cid was not recursively pinned already"
+    );
     repo.pins().set(a, pin(PinKind::Recursive, "n")).unwrap();
     assert_eq!(
         error_text(repo.pins().set(a, pin(PinKind::Direct, ""))),
         format!("{a} already pinned recursively")
     );
-    assert_eq!(error_text(repo.pins().remove(a, false)), format!("{a} is pinned recursively"));
+    assert_eq!(
+        error_text(repo.pins().remove(a, false)),
+        format!("{a} is pinned recursively")
+    );
     repo.pins().update(a, a, true).unwrap();
     repo.pins().update(a, b, false).unwrap();
-    assert_eq!(repo.pins().get(&b).unwrap(), Some(pin(PinKind::Recursive, "n")));
-    assert_eq!(error_text(repo.pins().update(a, b, true)), "'to' cid was already recursively pinned");
+    assert_eq!(
+        repo.pins().get(&b).unwrap(),
+        Some(pin(PinKind::Recursive, "n"))
+    );
+    assert_eq!(
+        error_text(repo.pins().update(a, b, true)),
+        "'to' cid was already recursively pinned"
+    );
     repo.pins().remove(b, true).unwrap();
     repo.pins().update(a, b, true).unwrap();
     assert_eq!(repo.pins().get(&a).unwrap(), None);

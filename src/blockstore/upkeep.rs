@@ -50,7 +50,10 @@ async fn run<R: Send + 'static>(
         sleep(CHECK_SPACE_EVERY).await;
     }
     let repo = repo.clone();
-    match tokio::task::spawn_blocking(move || job(&repo)).await.unwrap_or(Err(Error::Stopped)) {
+    match tokio::task::spawn_blocking(move || job(&repo))
+        .await
+        .unwrap_or(Err(Error::Stopped))
+    {
         Ok(result) => return Some(result),
         Err(Error::Stopped) => {}
         Err(cause) => {
@@ -79,16 +82,30 @@ struct Round {
 
 impl Round {
     fn encode(self) -> Vec<u8> {
-        let cursor = self.cursor.into_iter().flat_map(|cursor| [cursor.pack, cursor.offset]);
-        [self.began_at].into_iter().chain(cursor).flat_map(u64::to_be_bytes).collect()
+        let cursor = self
+            .cursor
+            .into_iter()
+            .flat_map(|cursor| [cursor.pack, cursor.offset]);
+        [self.began_at]
+            .into_iter()
+            .chain(cursor)
+            .flat_map(u64::to_be_bytes)
+            .collect()
     }
 
     fn decode(row: &[u8]) -> Option<Self> {
-        let mut numbers = row.as_chunks().0.iter().map(|number| u64::from_be_bytes(*number));
+        let mut numbers = row
+            .as_chunks()
+            .0
+            .iter()
+            .map(|number| u64::from_be_bytes(*number));
         let began_at = numbers.next()?;
         Some(Self {
             began_at,
-            cursor: numbers.next().zip(numbers.next()).map(|(pack, offset)| Cursor { pack, offset }),
+            cursor: numbers
+                .next()
+                .zip(numbers.next())
+                .map(|(pack, offset)| Cursor { pack, offset }),
         })
     }
 
@@ -100,8 +117,14 @@ impl Round {
 /// Scrubs the store once per `interval`, at a rate that spreads the reads over it.
 async fn scrub_rounds(repo: Repo, interval: Duration) {
     let now = || stamp_before(Duration::ZERO);
-    let saved = run(&repo, Repo::scrub_progress).await.flatten().and_then(|row| Round::decode(&row));
-    let mut round = saved.unwrap_or(Round { began_at: now(), cursor: None });
+    let saved = run(&repo, Repo::scrub_progress)
+        .await
+        .flatten()
+        .and_then(|row| Round::decode(&row));
+    let mut round = saved.unwrap_or(Round {
+        began_at: now(),
+        cursor: None,
+    });
     if saved.is_none() {
         round.save(&repo).await;
     }
@@ -110,7 +133,10 @@ async fn scrub_rounds(repo: Repo, interval: Duration) {
         let Some(cursor) = round.cursor else {
             let elapsed = Duration::from_micros(now().saturating_sub(round.began_at));
             sleep(interval.saturating_sub(elapsed)).await;
-            round = Round { began_at: now(), cursor: Some(Cursor::default()) };
+            round = Round {
+                began_at: now(),
+                cursor: Some(Cursor::default()),
+            };
             run(&repo, Repo::scrub_metadata).await;
             continue;
         };
@@ -124,7 +150,8 @@ async fn scrub_rounds(repo: Repo, interval: Duration) {
             round.save(&repo).await;
             saved_at = Instant::now();
         }
-        let rate = (repo.stat().n_bytes as f64 / interval.as_secs_f64()).max(MIN_SCRUB_BYTES_PER_SECOND);
+        let rate =
+            (repo.stat().n_bytes as f64 / interval.as_secs_f64()).max(MIN_SCRUB_BYTES_PER_SECOND);
         let n_bytes = step.map_or(0, |(_, n_bytes)| n_bytes);
         tokio::time::sleep_until(started_at + Duration::from_secs_f64(n_bytes as f64 / rate)).await;
     }

@@ -27,7 +27,9 @@ pub fn main() -> ExitCode {
     let mut args: Vec<_> = std::env::args_os().skip(1).collect();
     // Scripts get the help page for a bare `health`, as from the Go implementation.
     if std::io::stdout().is_terminal()
-        && app().globals(args.clone(), &env).is_ok_and(|(_, rest)| rest == ["health"])
+        && app()
+            .globals(args.clone(), &env)
+            .is_ok_and(|(_, rest)| rest == ["health"])
     {
         args.push("summary".into());
     }
@@ -44,11 +46,20 @@ pub fn main() -> ExitCode {
     let is_shell = run.path == ["shell"];
     start_log(&env, run.globals.bool("debug"), is_shell);
     if is_shell {
-        return ExitCode::from(cluster_repl::shell(&run.globals, &run.flags, run.args, &env, dialer));
+        return ExitCode::from(cluster_repl::shell(
+            &run.globals,
+            &run.flags,
+            run.args,
+            &env,
+            dialer,
+        ));
     }
     let mut stdout = std::io::stdout().lock();
     let mut output = Output::new(run.globals.string("encoding") == "json", &mut stdout);
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+    let runtime = match tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+    {
         Ok(runtime) => runtime,
         Err(error) => return ExitCode::from(output.finish(Err(Failure::new("starting", error)))),
     };
@@ -67,12 +78,19 @@ pub fn main() -> ExitCode {
 
 /// Sets up logging. The interactive shell draws on the terminal, so it logs only if the user asks for a log.
 pub(in crate::cli) fn start_log(env: &dyn Fn(&str) -> Option<String>, debug: bool, is_shell: bool) {
-    let is_asked_for =
-        ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"].into_iter().filter_map(env).any(|text| !text.is_empty());
+    let is_asked_for = ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"]
+        .into_iter()
+        .filter_map(env)
+        .any(|text| !text.is_empty());
     if is_shell && !debug && !is_asked_for {
         return;
     }
     // The command can still run if logging cannot be set up.
-    let _ = log::init(&log::LogArgs { program: log::Program::Client, levels: "", debug, env });
+    let _ = log::init(&log::LogArgs {
+        program: log::Program::Client,
+        levels: "",
+        debug,
+        env,
+    });
     tracing::debug!(target: "cluster-ctl", "debug level enabled");
 }

@@ -32,7 +32,10 @@ mod tests;
 /// with links for the other programs.
 pub fn main() -> ExitCode {
     let called = std::env::args_os().next().unwrap_or_default();
-    match Path::new(&called).file_name().and_then(|name| name.to_str()) {
+    match Path::new(&called)
+        .file_name()
+        .and_then(|name| name.to_str())
+    {
         Some("ipfs-cluster-ctl") => ctl::main(),
         Some("ipfs-cluster-follow") => follow::main(),
         Some("ipfs-cluster-repl") => repl::main(),

@@ -4,8 +4,12 @@ use std::path::{Component, Path, PathBuf};
 
 /// Returns the path `name` under the user's home directory, for use as the default configuration directory.
 pub(super) fn home(name: &str) -> PathBuf {
-    let home = std::env::var_os("HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
-    home.or_else(std::env::home_dir).unwrap_or_default().join(name)
+    let home = std::env::var_os("HOME")
+        .filter(|home| !home.is_empty())
+        .map(PathBuf::from);
+    home.or_else(std::env::home_dir)
+        .unwrap_or_default()
+        .join(name)
 }
 
 /// Converts `text` to an absolute path without `.` and `..`. An empty `text` yields the working directory.

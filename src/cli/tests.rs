@@ -9,11 +9,14 @@ use super::{follow, service};
 /// Returns the flags as they are typed, under all their names.
 fn flag_names(flags: &[Flag]) -> Vec<String> {
     let names = flags.iter().flat_map(|flag| &flag.names);
-    names.map(|name| format!("{}{name}", if name.len() == 1 { "-" } else { "--" })).collect()
+    names
+        .map(|name| format!("{}{name}", if name.len() == 1 { "-" } else { "--" }))
+        .collect()
 }
 
 fn has_word(text: &str, word: &str) -> bool {
-    text.split(|c: char| !c.is_alphanumeric() && c != '-').any(|other| other == word)
+    text.split(|c: char| !c.is_alphanumeric() && c != '-')
+        .any(|other| other == word)
 }
 
 /// The manual page and the bash completion script of a program, and a function that returns its help pages.
@@ -28,20 +31,42 @@ impl Documents<'_> {
     fn check(&self, path: &[&str], flags: &[Flag], commands: &[Command]) {
         let page = (self.help)(path);
         // `commands` is a tool for developers, which the Go implementation hides too.
-        let commands: Vec<&Command> = commands.iter().filter(|command| command.name != "commands").collect();
+        let commands: Vec<&Command> = commands
+            .iter()
+            .filter(|command| command.name != "commands")
+            .collect();
         let manual = self.manual.replace("\\-", "-");
-        for name in
-            flag_names(flags).into_iter().chain(commands.iter().map(|command| command.name.to_owned()))
+        for name in flag_names(flags)
+            .into_iter()
+            .chain(commands.iter().map(|command| command.name.to_owned()))
         {
-            let mut rows = page.lines().map(|line| line.trim_start().split("  ").next().unwrap());
-            assert!(rows.any(|row| has_word(row, &name)), "the help of {path:?} lacks {name}");
-            assert!(has_word(&manual, &name), "the manual page lacks {name} of {path:?}");
-            assert!(has_word(&self.completion, &name), "the completion lacks {name} of {path:?}");
+            let mut rows = page
+                .lines()
+                .map(|line| line.trim_start().split("  ").next().unwrap());
+            assert!(
+                rows.any(|row| has_word(row, &name)),
+                "the help of {path:?} lacks {name}"
+            );
+            assert!(
+                has_word(&manual, &name),
+                "the manual page lacks {name} of {path:?}"
+            );
+            assert!(
+                has_word(&self.completion, &name),
+                "the completion lacks {name} of {path:?}"
+            );
         }
-        assert!(flags.iter().all(|flag| !flag.hidden), "{path:?} has a hidden flag");
+        assert!(
+            flags.iter().all(|flag| !flag.hidden),
+            "{path:?} has a hidden flag"
+        );
         for command in commands {
             assert!(!command.hidden, "{} of {path:?} is hidden", command.name);
-            self.check(&[path, &[command.name][..]].concat(), &command.flags, &command.commands);
+            self.check(
+                &[path, &[command.name][..]].concat(),
+                &command.flags,
+                &command.commands,
+            );
         }
     }
 }
@@ -63,7 +88,8 @@ fn ctl_and_service_document_every_command_and_flag() {
         let documents = Documents {
             help: &|path| help_page(&app, help_args(path)),
             manual: super::man::page(&app),
-            completion: super::complete::script(&app.name, &super::complete::levels(&app), "bash").unwrap(),
+            completion: super::complete::script(&app.name, &super::complete::levels(&app), "bash")
+                .unwrap(),
         };
         documents.check(&[], &app.flags, &app.commands);
     }
@@ -72,7 +98,11 @@ fn ctl_and_service_document_every_command_and_flag() {
 #[test]
 fn follower_documents_every_command_and_flag() {
     let home = Path::new("/x");
-    let output = |args: Vec<OsString>| follow::app::parse(home, args, &|_| None).unwrap_err().stdout;
+    let output = |args: Vec<OsString>| {
+        follow::app::parse(home, args, &|_| None)
+            .unwrap_err()
+            .stdout
+    };
     let documents = Documents {
         help: &|path| output(help_args(path)),
         manual: output(vec!["--man".into()]),
@@ -84,6 +114,9 @@ fn follower_documents_every_command_and_flag() {
 
 #[test]
 fn help_on_a_group_lists_its_commands() {
-    let page = help_page(&cluster_repl::cli::ctl::app(), vec!["help".into(), "peers".into()]);
+    let page = help_page(
+        &cluster_repl::cli::ctl::app(),
+        vec!["help".into(), "peers".into()],
+    );
     assert!(page.contains("\n   drain "), "{page}");
 }

@@ -165,16 +165,27 @@ impl Schedule {
     fn new(rebroadcast_interval: Duration, now: Instant, random: f64) -> Self {
         let rebroadcast_at = now + jittered(rebroadcast_interval, random);
         let seen = HashSet::new();
-        Self { rebroadcast_interval, changed_at: None, repeat: None, rebroadcast_at, last_at: None, seen }
+        Self {
+            rebroadcast_interval,
+            changed_at: None,
+            repeat: None,
+            rebroadcast_at,
+            last_at: None,
+            seen,
+        }
     }
 
     fn next(&self) -> Instant {
         let repeat_at = self.repeat.map(|(at, _)| at);
-        [self.changed_at, repeat_at].into_iter().flatten().fold(self.rebroadcast_at, Instant::min)
+        [self.changed_at, repeat_at]
+            .into_iter()
+            .flatten()
+            .fold(self.rebroadcast_at, Instant::min)
     }
 
     fn announce_soon(&mut self, now: Instant) {
-        self.changed_at.get_or_insert(self.last_at.map_or(now, |at| now.max(at + MIN_INTERVAL)));
+        self.changed_at
+            .get_or_insert(self.last_at.map_or(now, |at| now.max(at + MIN_INTERVAL)));
     }
 
     /// Advances the schedule to `now` and returns the heads to announce, which may be none.
@@ -188,12 +199,15 @@ impl Schedule {
         } else if let Some((at, pause)) = self.repeat
             && at <= now
         {
-            self.repeat =
-                (pause < self.rebroadcast_interval).then_some((now + pause, pause * BACKOFF_FACTOR));
+            self.repeat = (pause < self.rebroadcast_interval)
+                .then_some((now + pause, pause * BACKOFF_FACTOR));
             due = heads;
         } else if self.rebroadcast_at <= now {
             self.rebroadcast_at = now + jittered(self.rebroadcast_interval, random);
-            due = heads.into_iter().filter(|head| !self.seen.contains(head)).collect();
+            due = heads
+                .into_iter()
+                .filter(|head| !self.seen.contains(head))
+                .collect();
             self.seen.clear();
         }
         self.mark_seen(&due);
@@ -241,7 +255,11 @@ mod tests {
 
     fn fixture(heads: Vec<Cid>) -> Fixture {
         let started = Instant::now();
-        Fixture { schedule: Schedule::new(REBROADCAST, started, 0.5), started, heads }
+        Fixture {
+            schedule: Schedule::new(REBROADCAST, started, 0.5),
+            started,
+            heads,
+        }
     }
 
     impl Fixture {
@@ -273,7 +291,11 @@ mod tests {
         let (last, heads) = fixture.next();
         assert_eq!((last, heads), (Duration::from_secs(1), vec![head(999)]));
         let repeats: Vec<_> = (0..3).map(|_| fixture.next().0.as_secs()).collect();
-        assert_eq!(repeats, [2, 6, 20], "after 1 s, after 4 s, then the second rebroadcast");
+        assert_eq!(
+            repeats,
+            [2, 6, 20],
+            "after 1 s, after 4 s, then the second rebroadcast"
+        );
     }
 
     #[test]
@@ -288,7 +310,9 @@ mod tests {
         let mut fixture = fixture(vec![head(1)]);
         fixture.schedule.announce_soon(fixture.started);
         assert_eq!(fixture.next().0, Duration::ZERO);
-        fixture.schedule.on_announced(&[head(1), head(2)], &[head(1)]);
+        fixture
+            .schedule
+            .on_announced(&[head(1), head(2)], &[head(1)]);
         assert_eq!(fixture.next().0.as_secs(), 20);
     }
 
@@ -307,7 +331,10 @@ mod tests {
         let (subscribers, subscribers_rx) = watch::channel(0);
         let (sink, mut sent) = mpsc::channel(8);
         let announcer = Announcer {
-            publish: Arc::new(move |data| sink.try_send(crdt_pb::decode_heads(&data).unwrap()).unwrap()),
+            publish: Arc::new(move |data| {
+                sink.try_send(crdt_pb::decode_heads(&data).unwrap())
+                    .unwrap()
+            }),
             heads: heads_rx,
             n_created: n_created_rx,
             gossip: gossip_rx,

@@ -13,9 +13,16 @@ use super::core::{Event, Replacement};
 /// A request to the worker thread, which performs all writes to the CRDT.
 pub(super) enum Cmd {
     /// Writes a key, or deletes the key if `value` is `None`.
-    Write { key: String, value: Option<Vec<u8>>, respond_to: oneshot::Sender<Result<(), Error>> },
+    Write {
+        key: String,
+        value: Option<Vec<u8>>,
+        respond_to: oneshot::Sender<Result<(), Error>>,
+    },
     /// Writes each value if its key still has the value that the caller read. Responds with one success flag per item.
-    Replace { items: Vec<OwnedReplacement>, respond_to: oneshot::Sender<Result<Vec<bool>, Error>> },
+    Replace {
+        items: Vec<OwnedReplacement>,
+        respond_to: oneshot::Sender<Result<Vec<bool>, Error>>,
+    },
     /// Applies a user's edit of a pin, if the pin still has the value that the caller read ([`Event::Edit`]).
     Edit {
         item: OwnedReplacement,
@@ -24,9 +31,15 @@ pub(super) enum Cmd {
     },
     /// Resolves a conflict between a repair or edit of a pin and a concurrent write or delete of the same pin
     /// ([`Event::Settle`]).
-    ResolveConflict { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
+    ResolveConflict {
+        key: String,
+        respond_to: oneshot::Sender<Result<(), Error>>,
+    },
     /// Commits the pending batch if it writes `key`, or unconditionally if `key` is `None`.
-    Flush { key: Option<String>, respond_to: oneshot::Sender<Result<(), Error>> },
+    Flush {
+        key: Option<String>,
+        respond_to: oneshot::Sender<Result<(), Error>>,
+    },
     /// Signals that the pending batch of writes has reached its maximum age. The field is the batch's deadline, so that
     /// a late signal for an earlier batch can be ignored.
     BatchAge(Instant),
@@ -51,7 +64,10 @@ pub(super) enum HistoryCmd {
     Prune(Plan),
     /// Writes DAG nodes that correct the outdated pins of Go peers which were offline during a history compaction
     /// ([`Event::Reconcile`]). Missing old blocks are requested from `go_peers` first.
-    Reconcile { heads: Vec<Cid>, go_peers: Vec<PeerId> },
+    Reconcile {
+        heads: Vec<Cid>,
+        go_peers: Vec<PeerId>,
+    },
 }
 
 impl HistoryCmd {
@@ -76,13 +92,21 @@ pub(super) struct OwnedReplacement {
 
 impl From<consensus::Replacement> for OwnedReplacement {
     fn from(consensus::Replacement { read, pin }: consensus::Replacement) -> Self {
-        Self { key: key::of_cid(&pin.cid), read: read.bytes, value: pin_pb::encode(&pin) }
+        Self {
+            key: key::of_cid(&pin.cid),
+            read: read.bytes,
+            value: pin_pb::encode(&pin),
+        }
     }
 }
 
 impl OwnedReplacement {
     pub(super) fn borrowed(&self) -> Replacement<'_> {
-        Replacement { key: &self.key, read: &self.read, value: &self.value }
+        Replacement {
+            key: &self.key,
+            read: &self.read,
+            value: &self.value,
+        }
     }
 }
 
@@ -106,7 +130,10 @@ pub(super) fn respond(
 }
 
 /// Sends [`Cmd::BatchAge`] to the worker thread whenever the pending batch of writes reaches its maximum age.
-pub(super) async fn watch_age(mut due: watch::Receiver<Option<Instant>>, commands: mpsc::Sender<Cmd>) {
+pub(super) async fn watch_age(
+    mut due: watch::Receiver<Option<Instant>>,
+    commands: mpsc::Sender<Cmd>,
+) {
     loop {
         let at = *due.borrow_and_update();
         let is_due = async {

@@ -73,8 +73,12 @@ pub(super) struct AnnouncedHeads(
 impl AnnouncedHeads {
     pub(super) fn record(&self, peer: PeerId, heads: &[Cid]) {
         let mut announced = self.0.lock();
-        if !heads.is_empty() && (announced.len() < MAX_ANNOUNCERS || announced.contains_key(&peer)) {
-            announced.insert(peer, heads.iter().take(MAX_ANNOUNCED_HEADS).copied().collect());
+        if !heads.is_empty() && (announced.len() < MAX_ANNOUNCERS || announced.contains_key(&peer))
+        {
+            announced.insert(
+                peer,
+                heads.iter().take(MAX_ANNOUNCED_HEADS).copied().collect(),
+            );
         }
     }
 }
@@ -103,8 +107,11 @@ impl CompactionPolicy {
     pub(super) fn awaits_checkpoint(&self) -> Box<dyn Fn(usize) -> bool + Send + Sync> {
         let (network, db) = (self.network.clone(), self.db.clone());
         Box::new(move |n_subscribers| {
-            let n_rust_peers =
-                network.connected_peers().iter().filter(|peer| network.speaks(peer, PROTOCOL)).count();
+            let n_rust_peers = network
+                .connected_peers()
+                .iter()
+                .filter(|peer| network.speaks(peer, PROTOCOL))
+                .count();
             // A database read error can be ignored here, because the CRDT's worker thread reports database failures.
             n_subscribers > n_rust_peers && kv::read(&db, core::needs_checkpoint).unwrap_or(false)
         })
@@ -113,7 +120,11 @@ impl CompactionPolicy {
     /// Returns how long a new Go member may have to wait for a checkpoint (DAG nodes that contain the whole pinset):
     /// the time until its first ping arrives, plus two compaction rounds.
     pub(super) fn checkpoint_delay(&self) -> Duration {
-        self.config.check_interval.to_std().saturating_mul(2).saturating_add(FIRST_PING_TIMEOUT)
+        self.config
+            .check_interval
+            .to_std()
+            .saturating_mul(2)
+            .saturating_add(FIRST_PING_TIMEOUT)
     }
 
     /// Spawns the task that runs one compaction round per `check_interval`.
@@ -131,14 +142,22 @@ impl CompactionPolicy {
 
     async fn run_round(&self, round: &mut RoundState) -> Result<(), core::Error> {
         let confirmed = round.confirmed.take();
-        let live: Vec<PeerId> = (self.members)().into_iter().filter(|peer| *peer != self.me).collect();
-        let (rust_peers, others): (Vec<_>, Vec<_>) =
-            live.iter().copied().partition(|peer| self.network.speaks(peer, PROTOCOL));
+        let live: Vec<PeerId> = (self.members)()
+            .into_iter()
+            .filter(|peer| *peer != self.me)
+            .collect();
+        let (rust_peers, others): (Vec<_>, Vec<_>) = live
+            .iter()
+            .copied()
+            .partition(|peer| self.network.speaks(peer, PROTOCOL));
         // A peer advertises its protocols only shortly after connecting. So it counts as a Go peer only if it lacks the
         // snapshot protocol in two consecutive compaction rounds.
         let connected = self.network.connected_peers();
-        let without_protocol: Vec<_> =
-            others.iter().copied().filter(|peer| connected.contains(peer)).collect();
+        let without_protocol: Vec<_> = others
+            .iter()
+            .copied()
+            .filter(|peer| connected.contains(peer))
+            .collect();
         let go_peers = without_protocol
             .iter()
             .copied()
@@ -164,7 +183,9 @@ impl CompactionPolicy {
             // Only the trusted Rust peer with the lowest ID writes checkpoints. The writer must be trusted, or the
             // other peers would ignore its DAG nodes.
             if go_peers.is_empty()
-                || rust_peers.iter().any(|peer| *peer < self.me && self.trust.is_trusted(peer))
+                || rust_peers
+                    .iter()
+                    .any(|peer| *peer < self.me && self.trust.is_trusted(peer))
             {
                 return Ok(());
             }
@@ -173,7 +194,11 @@ impl CompactionPolicy {
                 self.send(HistoryCmd::Checkpoint).await;
             } else {
                 let mut announced = std::mem::take(&mut *self.announced.0.lock());
-                let heads = others.iter().filter_map(|peer| announced.remove(peer)).flatten().collect();
+                let heads = others
+                    .iter()
+                    .filter_map(|peer| announced.remove(peer))
+                    .flatten()
+                    .collect();
                 self.send(HistoryCmd::Reconcile { heads, go_peers }).await;
             }
             return Ok(());
@@ -187,7 +212,10 @@ impl CompactionPolicy {
             info!(target: "crdt", "history compaction is enabled, because all members are Rust peers");
             self.send(HistoryCmd::EnableCompaction).await;
         } else {
-            self.send(HistoryCmd::Compact { n_kept: ROUNDS_KEPT }).await;
+            self.send(HistoryCmd::Compact {
+                n_kept: ROUNDS_KEPT,
+            })
+            .await;
             self.release_free_space().await;
             // Pruning removes old versions of pins with tombstones, but a Go peer unpins at every tombstone, even if a
             // newer version remains. So pruning waits until compaction has deleted blocks. A Go peer that joins after
@@ -216,10 +244,13 @@ impl CompactionPolicy {
                 Ok::<_, core::Error>((prune::find(&mut next, view)?, members::all(view)?, next))
             })
         });
-        let (plan, members, next) =
-            found.await.map_err(|cause| store::Error::Database(cause.to_string()))??;
+        let (plan, members, next) = found
+            .await
+            .map_err(|cause| store::Error::Database(cause.to_string()))??;
         *cursor = next;
-        let Some(mut plan) = plan else { return Ok(None) };
+        let Some(mut plan) = plan else {
+            return Ok(None);
+        };
         peers.extend(members.into_iter().map(|member| member.peer));
         peers.retain(|peer| *peer != self.me && self.trust.is_trusted(peer));
         peers.sort_unstable();
@@ -239,8 +270,13 @@ impl CompactionPolicy {
 
     fn is_history_long(&self) -> Result<bool, store::Error> {
         let tables = [Table::Blocks, Table::Adds, Table::Tombs].into_iter();
-        let n_bytes: u64 = tables.map(|table| self.db.bytes_of(table)).sum::<Result<_, _>>()?;
-        let allowed = self.config.history_ratio.saturating_mul(self.db.bytes_of(Table::Values)?);
+        let n_bytes: u64 = tables
+            .map(|table| self.db.bytes_of(table))
+            .sum::<Result<_, _>>()?;
+        let allowed = self
+            .config
+            .history_ratio
+            .saturating_mul(self.db.bytes_of(Table::Values)?);
         Ok(n_bytes > self.config.min_history_bytes.max(allowed))
     }
 
@@ -254,8 +290,13 @@ impl CompactionPolicy {
         let db = self.db.clone();
         let released = tokio::task::spawn_blocking(move || {
             let free = db.free_bytes()?;
-            let is_worthwhile = free >= MIN_FREE_BYTES && free >= db.size_bytes()? / MIN_FREE_DIVISOR;
-            if is_worthwhile { db.punch_holes() } else { Ok(0) }
+            let is_worthwhile =
+                free >= MIN_FREE_BYTES && free >= db.size_bytes()? / MIN_FREE_DIVISOR;
+            if is_worthwhile {
+                db.punch_holes()
+            } else {
+                Ok(0)
+            }
         });
         if let Ok(Err(cause)) = released.await {
             error!(target: "crdt", "error giving back room on disk: {cause}");
@@ -274,19 +315,32 @@ fn update_rust_members(
     let (known, members) = kv::read(db, |view| {
         let mut known = Vec::new();
         view.scan(Table::Meta, RUST_PEER_PREFIX, None, &mut |key, _| {
-            known.extend(key.strip_prefix(RUST_PEER_PREFIX).and_then(|id| PeerId::from_bytes(id).ok()));
+            known.extend(
+                key.strip_prefix(RUST_PEER_PREFIX)
+                    .and_then(|id| PeerId::from_bytes(id).ok()),
+            );
             std::ops::ControlFlow::Continue(())
         })?;
         let members = members::all(view)?.into_iter().map(|member| member.peer);
         Ok::<_, store::Error>((known, members.collect::<Vec<_>>()))
     })?;
-    let forgotten: Vec<PeerId> =
-        known.iter().copied().filter(|peer| !live.contains(peer) && !members.contains(peer)).collect();
-    let new: Vec<PeerId> = rust_peers.iter().copied().filter(|peer| !known.contains(peer)).collect();
+    let forgotten: Vec<PeerId> = known
+        .iter()
+        .copied()
+        .filter(|peer| !live.contains(peer) && !members.contains(peer))
+        .collect();
+    let new: Vec<PeerId> = rust_peers
+        .iter()
+        .copied()
+        .filter(|peer| !known.contains(peer))
+        .collect();
     if !forgotten.is_empty() || !new.is_empty() {
         kv::write(db, |t| {
-            forgotten.iter().try_for_each(|peer| t.delete(Table::Meta, &row(peer)).map(drop))?;
-            new.iter().try_for_each(|peer| t.put(Table::Meta, &row(peer), b""))
+            forgotten
+                .iter()
+                .try_for_each(|peer| t.delete(Table::Meta, &row(peer)).map(drop))?;
+            new.iter()
+                .try_for_each(|peer| t.put(Table::Meta, &row(peer), b""))
         })?;
     }
     let is_offline = |peer: &PeerId| peer != me && !live.contains(peer) && !known.contains(peer);
@@ -303,13 +357,21 @@ mod tests {
         let db = Db::open(dir.path(), 1 << 24).unwrap();
         let [me, rust_peers, unknown] = std::array::from_fn(|_| PeerId::random());
         let remember = |peer| {
-            let member = members::Member { peer, name: String::new(), seen_at: 1 };
+            let member = members::Member {
+                peer,
+                name: String::new(),
+                seen_at: 1,
+            };
             kv::write(&db, |t| members::put(t, &member)).unwrap();
         };
         [me, rust_peers, unknown].into_iter().for_each(remember);
-        let update_rust_members =
-            |rust_peers: &[PeerId], live: &[PeerId]| update_rust_members(&db, &me, rust_peers, live).unwrap();
-        assert_eq!(update_rust_members(&[rust_peers], &[rust_peers, unknown]), []);
+        let update_rust_members = |rust_peers: &[PeerId], live: &[PeerId]| {
+            update_rust_members(&db, &me, rust_peers, live).unwrap()
+        };
+        assert_eq!(
+            update_rust_members(&[rust_peers], &[rust_peers, unknown]),
+            []
+        );
         assert_eq!(update_rust_members(&[], &[]), [unknown]);
         kv::write(&db, |t| members::remove(t, &unknown)).unwrap();
         assert_eq!(update_rust_members(&[], &[]), []);

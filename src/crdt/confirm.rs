@@ -24,7 +24,10 @@ const MAX_QUEUED_REQUESTS: usize = 16;
 
 /// Limits on concurrently served requests to confirm that DAG heads have been merged. A peer sends at most one such
 /// request per compaction round.
-const REQUESTS: Quota = Quota { per_peer: 1, total: 8 };
+const REQUESTS: Quota = Quota {
+    per_peer: 1,
+    total: 8,
+};
 
 /// Maximum size of a confirmation request or response: about 6,000 heads.
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
@@ -41,12 +44,22 @@ pub(super) fn serve(
     let streams = network.accept(&[CONFIRM_PROTOCOL], MAX_QUEUED_REQUESTS)?;
     let admission = (network.clone(), Admission::new(REQUESTS, REQUESTS));
     let respond = move |peer, stream| {
-        let (is_trusted, responding) =
-            (trust.is_trusted(&peer), respond(stream, db.clone(), commands.clone()));
-        async move { if is_trusted { responding.await } else { Err(io::Error::other("the peer is not trusted")) } }
+        let (is_trusted, responding) = (
+            trust.is_trusted(&peer),
+            respond(stream, db.clone(), commands.clone()),
+        );
+        async move {
+            if is_trusted {
+                responding.await
+            } else {
+                Err(io::Error::other("the peer is not trusted"))
+            }
+        }
     };
-    tasks
-        .spawn("crdt confirmations", answer_each(streams, "confirmation", admission, respond, tasks.clone()));
+    tasks.spawn(
+        "crdt confirmations",
+        answer_each(streams, "confirmation", admission, respond, tasks.clone()),
+    );
     Ok(())
 }
 
@@ -59,9 +72,17 @@ async fn respond(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io:
         // a delete may still be in the uncommitted batch, so commit the batch before reading the heads for the
         // response.
         let (respond_to, flushed) = oneshot::channel();
-        let sent = commands.send(Cmd::Flush { key: None, respond_to }).await;
+        let sent = commands
+            .send(Cmd::Flush {
+                key: None,
+                respond_to,
+            })
+            .await;
         sent.map_err(|_| io::Error::other("the peer is stopping"))?;
-        flushed.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
+        flushed
+            .await
+            .map_err(io::Error::other)?
+            .map_err(io::Error::other)?;
         heads = complete_heads(&db, Vec::new()).await?;
     }
     timeout(IO_TIMEOUT, stream.write_all(&encode_heads(&heads))).await??;
@@ -70,8 +91,9 @@ async fn respond(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io:
 
 async fn complete_heads(db: &Db, merged: Vec<Cid>) -> io::Result<Vec<Cid>> {
     let db = db.clone();
-    let read =
-        tokio::task::spawn_blocking(move || kv::read(&db, |view| prune::complete_heads(&merged, view)));
+    let read = tokio::task::spawn_blocking(move || {
+        kv::read(&db, |view| prune::complete_heads(&merged, view))
+    });
     let heads: Result<_, core::Error> = read.await.map_err(io::Error::other)?;
     Ok(heads.map_err(io::Error::other)?.unwrap_or_default())
 }
@@ -83,12 +105,16 @@ pub(super) async fn request_confirmation(
     heads: &[Cid],
 ) -> io::Result<Vec<Cid>> {
     let exchange = async {
-        let (mut stream, _) = network.open(peer, &[CONFIRM_PROTOCOL]).await.map_err(io::Error::other)?;
+        let (mut stream, _) = network
+            .open(peer, &[CONFIRM_PROTOCOL])
+            .await
+            .map_err(io::Error::other)?;
         stream.write_all(&encode_heads(heads)).await?;
         stream.close().await?;
         read_request(&mut stream, MAX_MESSAGE_BYTES).await
     };
-    let remote_heads = decode_heads(&timeout(IO_TIMEOUT, exchange).await??).map_err(io::Error::other)?;
+    let remote_heads =
+        decode_heads(&timeout(IO_TIMEOUT, exchange).await??).map_err(io::Error::other)?;
     if remote_heads.is_empty() {
         Err(io::Error::other("it has not merged all updates yet"))
     } else {

@@ -9,7 +9,14 @@ use super::core::Change;
 /// If a change gave an existing pin different allocations, returns the event that reports the reallocation. It is sent
 /// in addition to the ordinary pin event.
 pub(super) fn reallocated(change: &Change) -> Option<PinsetEvent> {
-    let Change::Put { key, value, before: Some(before) } = change else { return None };
+    let Change::Put {
+        key,
+        value,
+        before: Some(before),
+    } = change
+    else {
+        return None;
+    };
     let cid = key::to_cid(key.as_bytes())?;
     let pin = |value| pin_pb::decode_as(cid, value).ok();
     PinsetEvent::of_peers(&pin(before)?, &pin(value)?)
@@ -53,14 +60,33 @@ mod tests {
     #[test]
     fn pin_event_uses_cid_from_key() {
         let value = pin_pb::encode(&pin(2, "odd"));
-        let change = Change::Put { key: key::of_cid(&cid(1)), value, before: None };
-        assert!(matches!(to_event(change, true), Some(PinsetEvent::Pinned(pin)) if pin.cid == cid(1)));
+        let change = Change::Put {
+            key: key::of_cid(&cid(1)),
+            value,
+            before: None,
+        };
+        assert!(
+            matches!(to_event(change, true), Some(PinsetEvent::Pinned(pin)) if pin.cid == cid(1))
+        );
     }
 
     #[test]
     fn invalid_rows_produce_no_events() {
-        for (key, value) in [("/NOTACID".to_owned(), vec![]), (key::of_cid(&cid(1)), vec![0xff])] {
-            assert!(to_event(Change::Put { key, value, before: None }, true).is_none());
+        for (key, value) in [
+            ("/NOTACID".to_owned(), vec![]),
+            (key::of_cid(&cid(1)), vec![0xff]),
+        ] {
+            assert!(
+                to_event(
+                    Change::Put {
+                        key,
+                        value,
+                        before: None
+                    },
+                    true
+                )
+                .is_none()
+            );
         }
     }
 }

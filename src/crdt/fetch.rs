@@ -91,7 +91,12 @@ pub(super) struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { fetch: FETCH_TIMEOUT, stream: STREAM_TIMEOUT, grace: STREAM_GRACE, prefetched: PREFETCH_TTL }
+        Self {
+            fetch: FETCH_TIMEOUT,
+            stream: STREAM_TIMEOUT,
+            grace: STREAM_GRACE,
+            prefetched: PREFETCH_TTL,
+        }
     }
 }
 
@@ -199,7 +204,9 @@ impl Queue {
 
     /// Releases the concurrency slot of a finished request.
     fn on_done(&mut self, peer: Option<PeerId>) {
-        let Some(group) = self.by_peer.get_mut(&peer) else { return };
+        let Some(group) = self.by_peer.get_mut(&peer) else {
+            return;
+        };
         group.n_running -= 1;
         if group.waiting.is_empty() {
             if group.n_running == 0 {
@@ -245,7 +252,10 @@ impl State {
     fn on_streamed(&mut self, requested: u64, new: u64) {
         let was_useful = new >= requested / 2;
         self.stream_bytes = match was_useful {
-            true => self.stream_bytes.max(requested.saturating_mul(STREAM_GROWTH)).min(MAX_STREAM_BYTES),
+            true => self
+                .stream_bytes
+                .max(requested.saturating_mul(STREAM_GROWTH))
+                .min(MAX_STREAM_BYTES),
             false => MIN_STREAM_BYTES,
         };
     }
@@ -296,9 +306,11 @@ impl Fetcher {
                 && let Some(want) = self.lock().queue.pop()
             {
                 let (cid, peer, limit) = (want.cid, want.announced_by(), self.limits.fetch);
-                let (fetcher, exchange, local_dag, arrivals) = (&self, &exchange, &local_dag, &arrivals);
+                let (fetcher, exchange, local_dag, arrivals) =
+                    (&self, &exchange, &local_dag, &arrivals);
                 fetches.push(async move {
-                    let fetched = timeout(limit, fetcher.fetch(want, exchange, local_dag, arrivals)).await;
+                    let fetched =
+                        timeout(limit, fetcher.fetch(want, exchange, local_dag, arrivals)).await;
                     fetcher.on_done(&cid, peer);
                     let arrival = match fetched {
                         Ok(Some(data)) => Arrival::Block { cid, data },
@@ -328,7 +340,11 @@ impl Fetcher {
     }
 
     fn next_unparking(&self) -> Option<Instant> {
-        self.lock().parked.values().map(|(_, since)| *since + self.limits.grace).min()
+        self.lock()
+            .parked
+            .values()
+            .map(|(_, since)| *since + self.limits.grace)
+            .min()
     }
 
     /// Queues a separate fetch for each request that has waited too long for a running download of ancestors to include
@@ -361,12 +377,23 @@ impl Fetcher {
         if let Some(data) = self.take_prefetched(&want.cid) {
             return Some(data);
         }
-        for peer in exchange.streamers(&want.likely).into_iter().take(MAX_STREAM_ATTEMPTS) {
+        for peer in exchange
+            .streamers(&want.likely)
+            .into_iter()
+            .take(MAX_STREAM_ATTEMPTS)
+        {
             let streaming = Streaming::begin(self);
-            match streaming.run(&want, peer, exchange, local_dag, arrivals).await {
+            match streaming
+                .run(&want, peer, exchange, local_dag, arrivals)
+                .await
+            {
                 Ok(true) => return None,
-                Ok(false) => debug!(target: "crdt", %peer, cid = %want.cid, "peer does not have the node"),
-                Err(cause) => debug!(target: "crdt", %peer, cid = %want.cid, "no stream of nodes: {cause}"),
+                Ok(false) => {
+                    debug!(target: "crdt", %peer, cid = %want.cid, "peer does not have the node")
+                }
+                Err(cause) => {
+                    debug!(target: "crdt", %peer, cid = %want.cid, "no stream of nodes: {cause}")
+                }
             }
         }
         loop {
@@ -374,7 +401,9 @@ impl Fetcher {
                 Ok(data) => return Some(data),
                 // The network is stopping or cannot accept the bitswap request now. Retry until the caller's timeout
                 // expires.
-                Err(cause) => debug!(target: "crdt", cid = %want.cid, "cannot fetch a block: {cause}"),
+                Err(cause) => {
+                    debug!(target: "crdt", cid = %want.cid, "cannot fetch a block: {cause}")
+                }
             }
             sleep(RETRY_DELAY).await;
         }
@@ -417,10 +446,20 @@ impl<'a> Streaming<'a> {
         // If the DAG node is already merged and only its block is missing, request no ancestors: they are merged too
         // and would be discarded.
         let skips_ancestors = local_dag.is_processed(&want.cid);
-        let max_bytes = if skips_ancestors { 0 } else { self.fetcher.lock().stream_bytes };
-        let request = Request { want: want.cid, have: local_dag.have(), max_bytes };
+        let max_bytes = if skips_ancestors {
+            0
+        } else {
+            self.fetcher.lock().stream_bytes
+        };
+        let request = Request {
+            want: want.cid,
+            have: local_dag.have(),
+            max_bytes,
+        };
         let timed_out = |_| format!("silent for {idle_timeout:?}");
-        let mut nodes = timeout(idle_timeout, exchange.stream(peer, request)).await.map_err(timed_out)??;
+        let mut nodes = timeout(idle_timeout, exchange.stream(peer, request))
+            .await
+            .map_err(timed_out)??;
         let (mut has_arrived, mut n_known, mut new_bytes) = (false, 0, 0);
         loop {
             let data = match timeout(idle_timeout, nodes.next()).await {
@@ -462,7 +501,9 @@ impl<'a> Streaming<'a> {
     async fn put(&self, cid: Cid, data: Vec<u8>, arrivals: &mpsc::Sender<Arrival>) -> bool {
         let data = match self.fetcher.offer(cid, data) {
             Offer::Buffered => return true,
-            Offer::Wanted(data) => return arrivals.send(Arrival::Block { cid, data }).await.is_ok(),
+            Offer::Wanted(data) => {
+                return arrivals.send(Arrival::Block { cid, data }).await.is_ok();
+            }
             Offer::BufferFull(data) => data,
         };
         let deadline = Instant::now() + self.fetcher.limits.stream;
@@ -474,7 +515,9 @@ impl<'a> Streaming<'a> {
             }
             match self.fetcher.offer(cid, data) {
                 Offer::Buffered => return true,
-                Offer::Wanted(data) => return arrivals.send(Arrival::Block { cid, data }).await.is_ok(),
+                Offer::Wanted(data) => {
+                    return arrivals.send(Arrival::Block { cid, data }).await.is_ok();
+                }
                 Offer::BufferFull(back) => data = back,
             }
         }
@@ -502,7 +545,10 @@ impl Fetcher {
         if let Some(old) = state.prefetched.insert(cid, data) {
             state.prefetched_bytes -= old.len();
         }
-        debug_assert!(state.prefetched_bytes <= MAX_PREFETCHED_BYTES, "the prefetch buffer is bounded");
+        debug_assert!(
+            state.prefetched_bytes <= MAX_PREFETCHED_BYTES,
+            "the prefetch buffer is bounded"
+        );
         Offer::Buffered
     }
 }

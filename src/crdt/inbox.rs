@@ -70,7 +70,10 @@ impl Inbox {
         let order = std::mem::take(&mut waiting.order);
         order
             .into_iter()
-            .map(|head| Announced { head, holders: holders.remove(&head).unwrap_or_default() })
+            .map(|head| Announced {
+                head,
+                holders: holders.remove(&head).unwrap_or_default(),
+            })
             .collect()
     }
 
@@ -98,8 +101,17 @@ mod tests {
         inbox.put(&heads[..2], &peers[..1]);
         inbox.put(&heads[1..], &peers);
         let taken = inbox.take();
-        assert_eq!(taken.iter().map(|announced| announced.head).collect::<Vec<_>>(), heads);
-        assert_eq!((&taken[0].holders[..], &taken[1].holders[..]), (&peers[..1], &peers[..]));
+        assert_eq!(
+            taken
+                .iter()
+                .map(|announced| announced.head)
+                .collect::<Vec<_>>(),
+            heads
+        );
+        assert_eq!(
+            (&taken[0].holders[..], &taken[1].holders[..]),
+            (&peers[..1], &peers[..])
+        );
         assert!(inbox.take().is_empty());
     }
 
@@ -114,7 +126,12 @@ mod tests {
     #[test]
     fn inbox_size_is_bounded() {
         let inbox = Inbox::default();
-        let heads: Vec<Cid> = (0..=MAX_WAITING).map(|n| node_cid(&n.to_be_bytes())).collect();
-        assert_eq!((inbox.put(&heads, &[]), inbox.take().len()), (1, MAX_WAITING));
+        let heads: Vec<Cid> = (0..=MAX_WAITING)
+            .map(|n| node_cid(&n.to_be_bytes()))
+            .collect();
+        assert_eq!(
+            (inbox.put(&heads, &[]), inbox.take().len()),
+            (1, MAX_WAITING)
+        );
     }
 }

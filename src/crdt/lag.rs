@@ -60,7 +60,11 @@ pub(super) async fn merge_heads(
     source: Option<PeerId>,
     heads: &[Cid],
 ) {
-    let mut missing: Vec<Cid> = heads.iter().copied().filter(|head| !is_merged(db, head)).collect();
+    let mut missing: Vec<Cid> = heads
+        .iter()
+        .copied()
+        .filter(|head| !is_merged(db, head))
+        .collect();
     if !missing.is_empty() {
         inbox.put(&missing, source.as_slice());
     }
@@ -76,7 +80,9 @@ pub(super) async fn merge_heads(
 
 /// Returns whether the replica is idle, or has been fetching only briefly.
 pub(super) fn is_keeping_up(fetching: &Since) -> bool {
-    fetching.borrow().is_none_or(|since| since.elapsed() < MAX_FETCH_TIME)
+    fetching
+        .borrow()
+        .is_none_or(|since| since.elapsed() < MAX_FETCH_TIME)
 }
 
 #[cfg(test)]

@@ -161,25 +161,45 @@ pub fn topic(cluster_name: &str) -> String {
 impl Crdt {
     /// Loads the replica from the database, and starts the worker thread and the replication tasks.
     pub fn start(args: CrdtArgs) -> Result<Arc<Self>, Error> {
-        let CrdtArgs { config, peer, db, network, members, events, tasks, trusted } = args;
+        let CrdtArgs {
+            config,
+            peer,
+            db,
+            network,
+            members,
+            events,
+            tasks,
+            trusted,
+        } = args;
         store::sync_state::init(&db)?;
-        let trust =
-            Arc::new(Trust::new(peer, config.trust_all, config.trusted_peers.iter().copied().chain(trusted)));
+        let trust = Arc::new(Trust::new(
+            peer,
+            config.trust_all,
+            config.trusted_peers.iter().copied().chain(trusted),
+        ));
         if let Some(network) = &network {
             let (allowlist, trust) = (trust.allowlist().unwrap_or_default(), Arc::clone(&trust));
             network.reserve_for(Arc::new(move |peer| trust.is_trusted(peer)), allowlist);
         }
         let batching = batching(&config);
         let capacity = match batching {
-            Some(_) => usize::try_from(config.batching.max_queue_size).unwrap_or(1).max(1),
+            Some(_) => usize::try_from(config.batching.max_queue_size)
+                .unwrap_or(1)
+                .max(1),
             None => MAX_QUEUED_WRITES,
         };
         let (commands, receiver) = mpsc::channel(capacity);
         let (arrivals_tx, arrivals) = mpsc::channel(MAX_QUEUED_NODES);
         let (parts_tx, parts) = mpsc::channel(1);
         let (inbox, repair) = (Arc::new(Inbox::default()), Arc::new(Notify::new()));
-        let (unfetched, digests) = (Arc::new(UnfetchedHeads::default()), Arc::new(Digests::default()));
-        let (fetcher, recent) = (Arc::new(Fetcher::default()), Arc::new(RecentHeads::new(db.clone())));
+        let (unfetched, digests) = (
+            Arc::new(UnfetchedHeads::default()),
+            Arc::new(Digests::default()),
+        );
+        let (fetcher, recent) = (
+            Arc::new(Fetcher::default()),
+            Arc::new(RecentHeads::new(db.clone())),
+        );
         let worker = Worker::new(WorkerArgs {
             kv: Arc::new(db.clone()),
             commands: receiver,
@@ -224,11 +244,17 @@ impl Crdt {
             // The reference is weak to avoid a cycle, because the `members` closure may own the network.
             let (trust, members) = (Arc::clone(&trust), Arc::downgrade(&members));
             network.protect_members(Arc::new(move || {
-                trust.allowlist().or_else(|| Some(members.upgrade()?())).unwrap_or_default()
+                trust
+                    .allowlist()
+                    .or_else(|| Some(members.upgrade()?()))
+                    .unwrap_or_default()
             }));
         }
         if let Some(network) = network {
-            let stored = BlockServer { db: db.clone(), unfetched: Arc::clone(&unfetched) };
+            let stored = BlockServer {
+                db: db.clone(),
+                unfetched: Arc::clone(&unfetched),
+            };
             let known = Arc::clone(&recent);
             spawn_fetcher(&tasks, &network, stored, fetcher, recent, arrivals_tx)?;
             snapshot::server::serve(&network, db.clone(), Arc::clone(&digests), &tasks)
@@ -242,8 +268,14 @@ impl Crdt {
                 walking: walking.clone(),
             };
             spawn_snapshot_client(&tasks, snapshot_client);
-            confirm::serve(&network, db.clone(), Arc::clone(&trust), commands.clone(), &tasks)
-                .map_err(|cause| Error::Message(cause.to_string()))?;
+            confirm::serve(
+                &network,
+                db.clone(),
+                Arc::clone(&trust),
+                commands.clone(),
+                &tasks,
+            )
+            .map_err(|cause| Error::Message(cause.to_string()))?;
             let announced = Arc::new(AnnouncedHeads::default());
             let policy = CompactionPolicy {
                 me: peer,
@@ -255,7 +287,8 @@ impl Crdt {
                 trust: Arc::clone(&trust),
                 announced: Arc::clone(&announced),
             };
-            let (awaits_checkpoint, max_hold) = (policy.awaits_checkpoint(), policy.checkpoint_delay());
+            let (awaits_checkpoint, max_hold) =
+                (policy.awaits_checkpoint(), policy.checkpoint_delay());
             policy.spawn(&tasks);
             spawn_repair(&tasks, config.repair_interval.to_std(), Arc::clone(&repair));
             let topic = topic(&config.cluster_name);
@@ -314,17 +347,26 @@ impl Crdt {
         let shutting_down = || Error::Message(SHUTTING_DOWN.into());
         value.as_deref().map_or(Ok(()), check_size)?;
         let (respond_to, response) = oneshot::channel();
-        let command = Cmd::Write { key, value, respond_to };
+        let command = Cmd::Write {
+            key,
+            value,
+            respond_to,
+        };
         if self.is_batching {
-            self.commands.try_send(command).map_err(|refused| match refused {
-                mpsc::error::TrySendError::Full(_) => {
-                    error!(target: "crdt", "{QUEUE_FULL}");
-                    Error::Message(QUEUE_FULL.into())
-                }
-                mpsc::error::TrySendError::Closed(_) => shutting_down(),
-            })?;
+            self.commands
+                .try_send(command)
+                .map_err(|refused| match refused {
+                    mpsc::error::TrySendError::Full(_) => {
+                        error!(target: "crdt", "{QUEUE_FULL}");
+                        Error::Message(QUEUE_FULL.into())
+                    }
+                    mpsc::error::TrySendError::Closed(_) => shutting_down(),
+                })?;
         } else {
-            self.commands.send(command).await.map_err(|_| shutting_down())?;
+            self.commands
+                .send(command)
+                .await
+                .map_err(|_| shutting_down())?;
         }
         response.await.unwrap_or_else(|_| Err(shutting_down()))
     }
@@ -337,7 +379,10 @@ impl Crdt {
     ) -> Result<T, Error> {
         let shutting_down = || Error::Message(SHUTTING_DOWN.into());
         let (respond_to, response) = oneshot::channel();
-        self.commands.send(make(respond_to)).await.map_err(|_| shutting_down())?;
+        self.commands
+            .send(make(respond_to))
+            .await
+            .map_err(|_| shutting_down())?;
         response.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 }
@@ -345,7 +390,8 @@ impl Crdt {
 #[async_trait]
 impl Consensus for Crdt {
     async fn log_pin(&self, pin: Pin) -> Result<(), Error> {
-        self.write(key::of_cid(&pin.cid), Some(pin_pb::encode(&pin))).await
+        self.write(key::of_cid(&pin.cid), Some(pin_pb::encode(&pin)))
+            .await
     }
 
     async fn log_unpin(&self, pin: Pin) -> Result<(), Error> {
@@ -353,21 +399,38 @@ impl Consensus for Crdt {
     }
 
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {
-        let items: Vec<_> = replacements.into_iter().map(OwnedReplacement::from).collect();
+        let items: Vec<_> = replacements
+            .into_iter()
+            .map(OwnedReplacement::from)
+            .collect();
         items.iter().try_for_each(|item| check_size(&item.value))?;
-        self.command(|respond_to| Cmd::Replace { items, respond_to }).await
+        self.command(|respond_to| Cmd::Replace { items, respond_to })
+            .await
     }
 
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         let survives_deletes = replacement.survives_deletes();
         let item = OwnedReplacement::from(replacement);
         check_size(&item.value)?;
-        Ok(self.command(|respond_to| Cmd::Edit { item, survives_deletes, respond_to }).await? == [true])
+        Ok(self
+            .command(|respond_to| Cmd::Edit {
+                item,
+                survives_deletes,
+                respond_to,
+            })
+            .await?
+            == [true])
     }
 
     async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
         match self.is_batching {
-            true => self.command(|respond_to| Cmd::Flush { key: Some(key::of_cid(cid)), respond_to }).await,
+            true => {
+                self.command(|respond_to| Cmd::Flush {
+                    key: Some(key::of_cid(cid)),
+                    respond_to,
+                })
+                .await
+            }
             false => Ok(()),
         }
     }
@@ -375,7 +438,11 @@ impl Consensus for Crdt {
     fn version_of(&self, cid: &Cid) -> Option<u64> {
         let version = store::kv::read(&self.db, |view| {
             let row = view.get(store::Table::Values, key::of_cid(cid).as_bytes())?;
-            Ok::<_, store::Error>(row.map(core::Row::parse).transpose()?.map(|row| row.priority))
+            Ok::<_, store::Error>(
+                row.map(core::Row::parse)
+                    .transpose()?
+                    .map(|row| row.priority),
+            )
         });
         // If the database cannot be read, report version 0. The edit of the pin that follows will report the failure.
         Some(version.ok().flatten().unwrap_or(0))
@@ -406,7 +473,11 @@ impl Consensus for Crdt {
     }
 
     async fn wait_for_initial_sync(&self) {
-        if self.network.as_ref().is_some_and(|network| !network.connected_peers().is_empty()) {
+        if self
+            .network
+            .as_ref()
+            .is_some_and(|network| !network.connected_peers().is_empty())
+        {
             lag::wait_for_initial_sync(self.walking.clone(), self.fetching.clone()).await;
         }
     }
@@ -420,7 +491,8 @@ impl Consensus for Crdt {
         if !store::kv::read(&self.db, |view| core::is_unsettled(&key, view))? {
             return Ok(());
         }
-        self.command(|respond_to| Cmd::ResolveConflict { key, respond_to }).await
+        self.command(|respond_to| Cmd::ResolveConflict { key, respond_to })
+            .await
     }
 
     fn kind(&self) -> &'static str {
@@ -444,13 +516,21 @@ impl Consensus for Crdt {
     }
 
     async fn differing(&self, peer: PeerId) -> Result<Option<Vec<Cid>>, Error> {
-        let Some(network) = self.network.as_ref().filter(|network| network.speaks(&peer, set_pb::PROTOCOL))
+        let Some(network) = self
+            .network
+            .as_ref()
+            .filter(|network| network.speaks(&peer, set_pb::PROTOCOL))
         else {
             return Ok(None);
         };
-        let keys =
-            snapshot::diff::keys(network, &self.db, &self.digests, peer).await.map_err(Error::Message)?;
-        Ok(keys.map(|keys| keys.iter().filter_map(|key| key::to_cid(key.as_bytes())).collect()))
+        let keys = snapshot::diff::keys(network, &self.db, &self.digests, peer)
+            .await
+            .map_err(Error::Message)?;
+        Ok(keys.map(|keys| {
+            keys.iter()
+                .filter_map(|key| key::to_cid(key.as_bytes()))
+                .collect()
+        }))
     }
 
     /// Does nothing, because in CRDT mode every peer that sends pings is a member.
@@ -463,10 +543,16 @@ impl Consensus for Crdt {
     }
 
     async fn prepare_backup(&self) -> Result<(), Error> {
-        self.command(|respond_to| Cmd::Flush { key: None, respond_to }).await?;
+        self.command(|respond_to| Cmd::Flush {
+            key: None,
+            respond_to,
+        })
+        .await?;
         match self.is_caught_up().await {
             true => Ok(()),
-            false => Err(Error::Message("it is still fetching changes from other peers".into())),
+            false => Err(Error::Message(
+                "it is still fetching changes from other peers".into(),
+            )),
         }
     }
 
@@ -475,8 +561,13 @@ impl Consensus for Crdt {
         // Sending only fails if the worker thread has stopped, and then that thread has already committed its batch.
         let _ = self.commands.send(Cmd::Stop).await;
         let mut stopped = self.stopped.clone();
-        if tokio::time::timeout(STOP_TIMEOUT, stopped.wait_for(|stopped| *stopped)).await.is_err() {
-            return Err(Error::Message(format!("the last writes took longer than {STOP_TIMEOUT:?}")));
+        if tokio::time::timeout(STOP_TIMEOUT, stopped.wait_for(|stopped| *stopped))
+            .await
+            .is_err()
+        {
+            return Err(Error::Message(format!(
+                "the last writes took longer than {STOP_TIMEOUT:?}"
+            )));
         }
         // Wait for other peers to fetch the last writes, which would otherwise be unavailable until this peer restarts.
         self.unfetched.wait(self.subscribers.clone()).await;
@@ -491,7 +582,10 @@ fn check_size(value: &[u8]) -> Result<(), Error> {
 fn batching(config: &config::Crdt) -> Option<Batching> {
     let max_size = usize::try_from(config.batching.max_batch_size).ok()?;
     let max_age = config.batching.max_batch_age.to_std();
-    config.batching.is_enabled().then_some(Batching { max_size, max_age })
+    config
+        .batching
+        .is_enabled()
+        .then_some(Batching { max_size, max_age })
 }
 
 /// Runs the worker, which performs all CRDT writes, on a blocking thread. A panic in the worker is propagated to the
@@ -534,7 +628,9 @@ fn join_topic(
     let accepts = move |peer: &PeerId, message: &[u8]| {
         let heads = crdt_pb::decode_heads(message).unwrap_or_default();
         announced.record(*peer, &heads);
-        trust.accepts_update_of(peer, &heads, std::time::Instant::now(), |head| known.is_processed(head))
+        trust.accepts_update_of(peer, &heads, std::time::Instant::now(), |head| {
+            known.is_processed(head)
+        })
     };
     let gossip = network.subscribe(topic, Arc::new(accepts));
     gossip.map_err(|cause| Error::Message(cause.to_string()))
@@ -550,9 +646,13 @@ fn spawn_fetcher(
     arrivals: mpsc::Sender<Arrival>,
 ) -> Result<(), Error> {
     network.serve_blocks(Arc::new(stored.clone()));
-    node_stream::serve(network, stored, tasks).map_err(|cause| Error::Message(cause.to_string()))?;
+    node_stream::serve(network, stored, tasks)
+        .map_err(|cause| Error::Message(cause.to_string()))?;
     let exchange = Arc::new(network.clone());
-    tasks.spawn("crdt fetcher", fetcher.run(exchange, recent, arrivals, tasks.token()));
+    tasks.spawn(
+        "crdt fetcher",
+        fetcher.run(exchange, recent, arrivals, tasks.token()),
+    );
     Ok(())
 }
 

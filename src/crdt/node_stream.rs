@@ -26,8 +26,14 @@ use crate::protocol::set_pb::MAX_ITEM_BYTES;
 const MAX_QUEUED_REQUESTS: usize = 64;
 
 /// Limits on concurrently served requests for DAG nodes.
-const TRUSTED_REQUESTS: Quota = Quota { per_peer: 8, total: 32 };
-const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 16 };
+const TRUSTED_REQUESTS: Quota = Quota {
+    per_peer: 8,
+    total: 32,
+};
+const UNTRUSTED_REQUESTS: Quota = Quota {
+    per_peer: 2,
+    total: 16,
+};
 
 /// Bytes of blocks that are read in one transaction and buffered until they are sent.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -40,11 +46,21 @@ const MAX_NODES: usize = 32 * 1024;
 pub(super) const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts serving other peers' requests for a DAG node and its ancestors.
-pub(super) fn serve(network: &Network, stored: BlockServer, tasks: &Tasks) -> Result<(), net::Error> {
+pub(super) fn serve(
+    network: &Network,
+    stored: BlockServer,
+    tasks: &Tasks,
+) -> Result<(), net::Error> {
     let streams = network.accept(&[PROTOCOL], MAX_QUEUED_REQUESTS)?;
     let respond = move |_, stream| respond(stream, stored.clone());
-    let admission = (network.clone(), Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS));
-    tasks.spawn("crdt nodes", answer_each(streams, "nodes", admission, respond, tasks.clone()));
+    let admission = (
+        network.clone(),
+        Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS),
+    );
+    tasks.spawn(
+        "crdt nodes",
+        answer_each(streams, "nodes", admission, respond, tasks.clone()),
+    );
     Ok(())
 }
 
@@ -64,7 +80,14 @@ pub(super) async fn answer_each<F: Future<Output = io::Result<()>> + Send + 'sta
             }
         }
     };
-    answer::answer_each(requests, format!("crdt {what} request"), admission, tasks, respond).await;
+    answer::answer_each(
+        requests,
+        format!("crdt {what} request"),
+        admission,
+        tasks,
+        respond,
+    )
+    .await;
 }
 
 /// Reads until the remote side closes its half of the stream. Fails if the message exceeds `max_bytes`.
@@ -76,13 +99,18 @@ pub(super) async fn read_request(
     let mut limited = stream.take(max_bytes as u64 + 1);
     timeout(IO_TIMEOUT, limited.read_to_end(&mut message)).await??;
     if message.len() > max_bytes {
-        return Err(io::Error::other(format!("request of more than {max_bytes} bytes")));
+        return Err(io::Error::other(format!(
+            "request of more than {max_bytes} bytes"
+        )));
     }
     Ok(message)
 }
 
 /// Reads one request for a DAG node and its ancestors, and sends their blocks.
-async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, stored: BlockServer) -> io::Result<()> {
+async fn respond(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    stored: BlockServer,
+) -> io::Result<()> {
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
     let request = Request::decode(&message).map_err(io::Error::other)?;
     let mut ancestry = Ancestry::new(&request);
@@ -93,7 +121,10 @@ async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, stored: BlockS
             kv::read(&db, |view| ancestry.read(view, &mut chunk)).map(|()| (ancestry, chunk))
         });
         let chunk;
-        (ancestry, chunk) = read.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
+        (ancestry, chunk) = read
+            .await
+            .map_err(io::Error::other)?
+            .map_err(io::Error::other)?;
         if chunk.is_empty() {
             return timeout(IO_TIMEOUT, stream.close()).await?;
         }
@@ -115,7 +146,12 @@ impl Ancestry {
     fn new(request: &Request) -> Self {
         let mut seen: HashSet<Cid> = request.have.iter().copied().collect();
         seen.insert(request.want);
-        Self { queue: [request.want].into(), seen, bytes_left: request.max_bytes, is_first: true }
+        Self {
+            queue: [request.want].into(),
+            seen,
+            bytes_left: request.max_bytes,
+            is_first: true,
+        }
     }
 
     /// Appends the next length-prefixed blocks to `chunk`. Appends nothing once the traversal is finished.
@@ -123,7 +159,9 @@ impl Ancestry {
         while chunk.len() < CHUNK_BYTES
             && let Some(cid) = self.queue.pop_front()
         {
-            let Some(block) = blocks::get(view, &blocks::key(&cid))? else { continue };
+            let Some(block) = blocks::get(view, &blocks::key(&cid))? else {
+                continue;
+            };
             let size = block.data.len() as u64;
             if size > self.bytes_left && !self.is_first {
                 self.queue.clear();
@@ -132,9 +170,14 @@ impl Ancestry {
             self.bytes_left = self.bytes_left.saturating_sub(size);
             self.is_first = false;
             let mut length = unsigned_varint::encode::usize_buffer();
-            chunk.extend_from_slice(unsigned_varint::encode::usize(block.data.len(), &mut length));
+            chunk.extend_from_slice(unsigned_varint::encode::usize(
+                block.data.len(),
+                &mut length,
+            ));
             chunk.extend_from_slice(block.data);
-            let Ok(node) = crdt_pb::decode_node(block.data) else { continue };
+            let Ok(node) = crdt_pb::decode_node(block.data) else {
+                continue;
+            };
             for parent in node.links {
                 if self.seen.len() < MAX_NODES && self.seen.insert(parent) {
                     self.queue.push_back(parent);
@@ -148,7 +191,10 @@ impl Ancestry {
 #[async_trait]
 impl Exchange for Network {
     async fn block(&self, cid: Cid, likely: &[PeerId]) -> Result<Vec<u8>, String> {
-        self.fetch_block(cid, likely).await.map(Into::into).map_err(|cause| cause.to_string())
+        self.fetch_block(cid, likely)
+            .await
+            .map(Into::into)
+            .map_err(|cause| cause.to_string())
     }
 
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId> {
@@ -157,12 +203,16 @@ impl Exchange for Network {
         let candidates: &[PeerId] = if is_any { &connected } else { likely };
         // Only trusted peers are asked to stream DAG nodes. Peers are tried one after another, so an unresponsive
         // untrusted peer would delay the fetch. The bitswap fallback still asks untrusted peers.
-        let is_streamer = |peer: &&PeerId| self.speaks(peer, PROTOCOL) && self.has_trusted_quota(peer);
+        let is_streamer =
+            |peer: &&PeerId| self.speaks(peer, PROTOCOL) && self.has_trusted_quota(peer);
         candidates.iter().filter(is_streamer).copied().collect()
     }
 
     async fn stream(&self, peer: PeerId, request: Request) -> Result<Box<dyn NodeStream>, String> {
-        let (mut stream, _) = self.open(peer, &[PROTOCOL]).await.map_err(|cause| cause.to_string())?;
+        let (mut stream, _) = self
+            .open(peer, &[PROTOCOL])
+            .await
+            .map_err(|cause| cause.to_string())?;
         let sent = async {
             stream.write_all(&request.encode()).await?;
             stream.close().await
@@ -193,9 +243,13 @@ pub(super) async fn read_length_prefixed(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,
 ) -> io::Result<Option<Vec<u8>>> {
-    let Some(length) = read_length(stream).await? else { return Ok(None) };
+    let Some(length) = read_length(stream).await? else {
+        return Ok(None);
+    };
     if length > max_bytes {
-        return Err(io::Error::other(format!("{length} bytes where {max_bytes} are the most")));
+        return Err(io::Error::other(format!(
+            "{length} bytes where {max_bytes} are the most"
+        )));
     }
     // Memory grows with the bytes that arrive, not with the announced length.
     let mut data = Vec::with_capacity(length.min(4 * CHUNK_BYTES));
@@ -253,11 +307,23 @@ mod tests {
         let mut cids: Vec<Cid> = Vec::new();
         kv::write(&store, |transaction| {
             for i in 0..n {
-                let element = Element { key: &format!("/K{i}"), id: "", value: b"v" };
-                let delta = Delta { elements: vec![element], priority: i as u64 + 1, ..Delta::default() };
+                let element = Element {
+                    key: &format!("/K{i}"),
+                    id: "",
+                    value: b"v",
+                };
+                let delta = Delta {
+                    elements: vec![element],
+                    priority: i as u64 + 1,
+                    ..Delta::default()
+                };
                 let block = encode_node(&cids[i.saturating_sub(1)..i], &delta);
                 let cid = node_cid(&block);
-                transaction.put(store::Table::Blocks, &blocks::key(&cid), &blocks::row(&block, true))?;
+                transaction.put(
+                    store::Table::Blocks,
+                    &blocks::key(&cid),
+                    &blocks::row(&block, true),
+                )?;
                 cids.push(cid);
             }
             Ok::<_, store::Error>(())
@@ -289,13 +355,31 @@ mod tests {
     async fn response_runs_from_wanted_node_to_known_ancestors() {
         let (store, mut cids) = chain(5000);
         cids.reverse();
-        let request = |want: Cid, have: &[Cid], max_bytes| Request { want, have: have.to_vec(), max_bytes };
-        assert_eq!(respond(&store, &request(cids[0], &[], u64::MAX)).await, cids);
-        assert_eq!(respond(&store, &request(cids[10], &cids[15..16], u64::MAX)).await, cids[10..15]);
+        let request = |want: Cid, have: &[Cid], max_bytes| Request {
+            want,
+            have: have.to_vec(),
+            max_bytes,
+        };
+        assert_eq!(
+            respond(&store, &request(cids[0], &[], u64::MAX)).await,
+            cids
+        );
+        assert_eq!(
+            respond(&store, &request(cids[10], &cids[15..16], u64::MAX)).await,
+            cids[10..15]
+        );
         assert_eq!(respond(&store, &request(cids[0], &[], 0)).await, cids[..1]);
-        assert!(respond(&store, &request(node_cid(b"unknown"), &[], u64::MAX)).await.is_empty());
+        assert!(
+            respond(&store, &request(node_cid(b"unknown"), &[], u64::MAX))
+                .await
+                .is_empty()
+        );
         let some = respond(&store, &request(cids[0], &[], 1000)).await;
-        assert!(some.len() > 5 && some.len() < 20 && cids.starts_with(&some), "{}", some.len());
+        assert!(
+            some.len() > 5 && some.len() < 20 && cids.starts_with(&some),
+            "{}",
+            some.len()
+        );
     }
 
     #[tokio::test]

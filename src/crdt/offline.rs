@@ -32,7 +32,9 @@ pub fn import<E: std::fmt::Display>(
         sync_state::set(transaction, true)?;
         State::load(transaction.as_read()).map_err(message)
     })?;
-    while !kv::write(kv, |transaction| write_next_pins(&mut state, &mut sorted, transaction))? {}
+    while !kv::write(kv, |transaction| {
+        write_next_pins(&mut state, &mut sorted, transaction)
+    })? {}
     Ok(n_pins)
 }
 
@@ -53,13 +55,23 @@ fn write_next_pins(
         if value.len() > super::core::MAX_BATCHED_VALUE_BYTES {
             handle(state, Event::Commit, transaction)?;
         }
-        handle(state, Event::Queue { key, value: Some(value), is_journalled: false }, transaction)?;
+        handle(
+            state,
+            Event::Queue {
+                key,
+                value: Some(value),
+                is_journalled: false,
+            },
+            transaction,
+        )?;
     }
     Ok(false)
 }
 
 fn handle(state: &mut State, event: Event<'_>, transaction: &mut dyn KvWrite) -> Result<(), Error> {
-    let effects = state.handle(event, transaction.as_read()).map_err(message)?;
+    let effects = state
+        .handle(event, transaction.as_read())
+        .map_err(message)?;
     Ok(effects.apply(transaction)?)
 }
 
@@ -110,7 +122,11 @@ pub fn info(kv: &(impl Reads + ?Sized)) -> Result<Info, Error> {
     kv::read(kv, |view| {
         let state = State::load(view).map_err(message)?;
         let (heads, max_height) = (state.heads().list(), state.heads().max_height());
-        Ok(Info { heads, max_height, is_dirty: core::is_dirty(view)? })
+        Ok(Info {
+            heads,
+            max_height,
+            is_dirty: core::is_dirty(view)?,
+        })
     })
 }
 
@@ -126,26 +142,39 @@ pub fn dot(kv: &(impl Reads + ?Sized), mut out: impl Write) -> Result<(), Error>
         if !seen.insert(cid) {
             continue;
         }
-        let Some(block) = blocks::load(kv, &cid)? else { continue };
-        let Ok(node) = crdt_pb::decode_node(&block) else { continue };
+        let Some(block) = blocks::load(kv, &cid)? else {
+            continue;
+        };
+        let Ok(node) = crdt_pb::decode_node(&block) else {
+            continue;
+        };
         draw(&mut text, &cid, &node);
         next.extend(node.links.into_iter().rev());
         out.write_all(text.as_bytes()).map_err(message)?;
         text.clear();
     }
     text += "}\n";
-    out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(message)
+    out.write_all(text.as_bytes())
+        .and_then(|()| out.flush())
+        .map_err(message)
 }
 
 fn draw(text: &mut String, cid: &Cid, node: &crdt_pb::Node<'_>) {
     let name = cid.to_string();
     let end = &name[name.len().saturating_sub(4)..];
-    let (height, n_adds, n_deletes) =
-        (node.delta.priority, node.delta.elements.len(), node.delta.tombstones.len());
+    let (height, n_adds, n_deletes) = (
+        node.delta.priority,
+        node.delta.elements.len(),
+        node.delta.tombstones.len(),
+    );
     *text += &format!("{name} [label=\"{height} | {end}: +{n_adds} -{n_deletes}\"]\n{name} -> {{");
-    node.links.iter().for_each(|link| *text += &format!("{link} "));
+    node.links
+        .iter()
+        .for_each(|link| *text += &format!("{link} "));
     *text += &format!("}}\nsubgraph sg_{name} {{\n");
-    node.links.iter().for_each(|link| *text += &format!("{link}\n"));
+    node.links
+        .iter()
+        .for_each(|link| *text += &format!("{link}\n"));
     *text += "}\n";
 }
 
@@ -166,13 +195,20 @@ mod tests {
     }
 
     fn listed(store: &Arc<Mem>) -> usize {
-        Pinset::new(Arc::new(SetReads(StoreOf(Arc::clone(store))))).page(None, 1_000_000).unwrap().0.len()
+        Pinset::new(Arc::new(SetReads(StoreOf(Arc::clone(store)))))
+            .page(None, 1_000_000)
+            .unwrap()
+            .0
+            .len()
     }
 
     struct StoreOf(Arc<Mem>);
 
     impl Reads for StoreOf {
-        fn with_snapshot(&self, job: &mut dyn FnMut(&dyn store::KvRead)) -> Result<(), store::Error> {
+        fn with_snapshot(
+            &self,
+            job: &mut dyn FnMut(&dyn store::KvRead),
+        ) -> Result<(), store::Error> {
             self.0.with_snapshot(job)
         }
     }
@@ -181,24 +217,54 @@ mod tests {
     fn import_replaces_the_pinset_in_nodes_of_a_megabyte() {
         let store = Arc::new(Mem::new());
         assert_eq!(
-            import(&*store, pins(20_000), &Overrides::default(), &std::env::temp_dir()).unwrap(),
+            import(
+                &*store,
+                pins(20_000),
+                &Overrides::default(),
+                &std::env::temp_dir()
+            )
+            .unwrap(),
             20_000
         );
         assert_eq!(listed(&store), 20_000);
         let info = info(&*store).unwrap();
         assert_eq!((info.heads.len(), info.is_dirty), (1, false));
         assert!((2..=4).contains(&info.max_height), "{}", info.max_height);
-        assert_eq!(import(&*store, pins(3), &Overrides::default(), &std::env::temp_dir()).unwrap(), 3);
+        assert_eq!(
+            import(
+                &*store,
+                pins(3),
+                &Overrides::default(),
+                &std::env::temp_dir()
+            )
+            .unwrap(),
+            3
+        );
         assert_eq!(listed(&store), 3);
     }
 
     #[test]
     fn import_that_fails_leaves_the_old_pinset() {
         let store = Arc::new(Mem::new());
-        import(&*store, pins(5), &Overrides::default(), &std::env::temp_dir()).unwrap();
+        import(
+            &*store,
+            pins(5),
+            &Overrides::default(),
+            &std::env::temp_dir(),
+        )
+        .unwrap();
         let before = info(&*store).unwrap();
-        let broken = pins(2).chain([Err(StateError::Import { number: 3, cause: "no pin".into() })]);
-        let refused = import(&*store, broken, &Overrides::default(), &std::env::temp_dir()).unwrap_err();
+        let broken = pins(2).chain([Err(StateError::Import {
+            number: 3,
+            cause: "no pin".into(),
+        })]);
+        let refused = import(
+            &*store,
+            broken,
+            &Overrides::default(),
+            &std::env::temp_dir(),
+        )
+        .unwrap_err();
         assert_eq!(refused.to_string(), "no pin");
         assert_eq!((listed(&store), info(&*store).unwrap()), (5, before));
     }
@@ -207,10 +273,16 @@ mod tests {
     fn import_applies_positive_overrides() {
         let store = Arc::new(Mem::new());
         let peer = PeerId::random();
-        let overrides =
-            Overrides { replication_factor_min: 2, replication_factor_max: 0, allocations: vec![peer] };
+        let overrides = Overrides {
+            replication_factor_min: 2,
+            replication_factor_max: 0,
+            allocations: vec![peer],
+        };
         import(&*store, pins(1), &overrides, &std::env::temp_dir()).unwrap();
-        let pin = Pinset::new(Arc::new(SetReads(StoreOf(store)))).get(&cid(0)).unwrap().unwrap();
+        let pin = Pinset::new(Arc::new(SetReads(StoreOf(store))))
+            .get(&cid(0))
+            .unwrap()
+            .unwrap();
         assert_eq!(pin.options.replication_factor_min, 2);
         assert_eq!(pin.allocations, Some(vec![peer]));
     }
@@ -218,14 +290,30 @@ mod tests {
     #[test]
     fn cleaning_and_marking_show_in_the_info() {
         let store = Mem::new();
-        import(&store, pins(1), &Overrides::default(), &std::env::temp_dir()).unwrap();
+        import(
+            &store,
+            pins(1),
+            &Overrides::default(),
+            &std::env::temp_dir(),
+        )
+        .unwrap();
         mark_dirty(&store, true).unwrap();
         assert!(info(&store).unwrap().is_dirty);
         mark_dirty(&store, false).unwrap();
         assert!(!info(&store).unwrap().is_dirty);
         clean(&store).unwrap();
-        assert_eq!(info(&store).unwrap(), Info { heads: vec![], max_height: 0, is_dirty: false });
-        let is_there = kv::read(&store, |view| Ok::<_, Error>(view.has(Table::Blocks, b"x")?)).unwrap();
+        assert_eq!(
+            info(&store).unwrap(),
+            Info {
+                heads: vec![],
+                max_height: 0,
+                is_dirty: false
+            }
+        );
+        let is_there = kv::read(&store, |view| {
+            Ok::<_, Error>(view.has(Table::Blocks, b"x")?)
+        })
+        .unwrap();
         assert!(!is_there);
     }
 
@@ -234,7 +322,14 @@ mod tests {
         let store = Mem::new();
         kv::write(&store, |transaction| {
             let mut state = State::load(transaction.as_read()).map_err(message)?;
-            handle(&mut state, Event::Put { key: "/K", value: b"v" }, transaction)?;
+            handle(
+                &mut state,
+                Event::Put {
+                    key: "/K",
+                    value: b"v",
+                },
+                transaction,
+            )?;
             handle(&mut state, Event::Delete { key: "/K" }, transaction)
         })
         .unwrap();

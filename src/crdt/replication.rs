@@ -69,7 +69,11 @@ impl Replication {
     }
 
     pub(super) fn remember(&mut self, announced: Announced) {
-        if self.holders.insert(announced.head, announced.holders).is_none() {
+        if self
+            .holders
+            .insert(announced.head, announced.holders)
+            .is_none()
+        {
             self.holders_order.push_back(announced.head);
             if self.holders_order.len() > MAX_HOLDERS
                 && let Some(oldest) = self.holders_order.pop_front()
@@ -82,7 +86,8 @@ impl Replication {
     /// Rate-limits error logs about unavailable DAG nodes. Returns whether to log an error for this announcing peer.
     fn should_log(&mut self, announced_by: Option<PeerId>) -> bool {
         let now = Instant::now();
-        self.logged.retain(|_, at| now.duration_since(*at) < LOG_AGAIN_AFTER);
+        self.logged
+            .retain(|_, at| now.duration_since(*at) < LOG_AGAIN_AFTER);
         if self.logged.len() >= MAX_LOGGED || self.logged.contains_key(&announced_by) {
             return false;
         }
@@ -92,7 +97,11 @@ impl Replication {
 
     pub(super) fn log_unavailable(&mut self, given_up: &Fetch) {
         let Fetch { cid, tip } = given_up;
-        let peer = self.holders.get(tip).and_then(|holders| holders.first()).copied();
+        let peer = self
+            .holders
+            .get(tip)
+            .and_then(|holders| holders.first())
+            .copied();
         let announced_by = peer.map_or_else(|| "another peer".to_owned(), |peer| peer.to_string());
         if !self.should_log(peer) {
             debug!(target: "crdt", %cid, announced_by, "served by nobody");
@@ -117,7 +126,10 @@ impl Replication {
             None if fetch.tip == core::reconcile_tip() => self.go_peers.clone(),
             None => Vec::new(),
         };
-        self.fetcher.want(Want { cid: fetch.cid, likely });
+        self.fetcher.want(Want {
+            cid: fetch.cid,
+            likely,
+        });
     }
 }
 
@@ -130,7 +142,10 @@ pub(super) struct RecentHeads {
 
 impl RecentHeads {
     pub(super) fn new(db: Db) -> Self {
-        Self { db, heads: Mutex::default() }
+        Self {
+            db,
+            heads: Mutex::default(),
+        }
     }
 
     pub(super) fn add(&self, heads: &[Cid]) {

@@ -53,9 +53,17 @@ pub enum Error {
 /// called often, with the fraction that is done.
 pub fn copy(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<Cid>, Error> {
     let mut facts = Facts::new(source);
-    let mut set =
-        History::open(source)?.read(|fact| facts.add(fact), |done| progress(done * PHASE_ENDS[0]))?;
-    let Facts { nodes, conditional, heads, has_root, .. } = facts;
+    let mut set = History::open(source)?.read(
+        |fact| facts.add(fact),
+        |done| progress(done * PHASE_ENDS[0]),
+    )?;
+    let Facts {
+        nodes,
+        conditional,
+        heads,
+        has_root,
+        ..
+    } = facts;
     let mut dag = DagWriter {
         state: kv::read(kv, State::load)?,
         facts: nodes.finish()?,
@@ -64,14 +72,24 @@ pub fn copy(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<
     };
     write_in_steps(kv, |t| dag.step(t))?;
     progress(PHASE_ENDS[1]);
-    let DagWriter { mut state, unmerged, .. } = dag;
+    let DagWriter {
+        mut state,
+        unmerged,
+        ..
+    } = dag;
     write_in_steps(kv, |t| {
-        let Some(entry) = set.next().transpose()? else { return Ok(None) };
+        let Some(entry) = set.next().transpose()? else {
+            return Ok(None);
+        };
         takeover::put_entry(t, &entry, set.has_stale_values)?;
         let n_ids = entry.adds.len() + entry.tombstones.len();
-        Ok(Some(n_ids * entry.key.len() + entry.value.map_or(0, |(_, value)| value.len())))
+        Ok(Some(
+            n_ids * entry.key.len() + entry.value.map_or(0, |(_, value)| value.len()),
+        ))
     })?;
-    for_each_row(kv, conditional.finish()?, |t, hash, _| takeover::note_conditional_adds(t, hash))?;
+    for_each_row(kv, conditional.finish()?, |t, hash, _| {
+        takeover::note_conditional_adds(t, hash)
+    })?;
     for_each_row(kv, unmerged.finish()?, |t, parent, child| {
         match [parent, child].map(crdt_pb::cid_of_multihash) {
             [Some(parent), Some(child)] => takeover::resume_walk(t, &mut state, parent, child),
@@ -97,7 +115,12 @@ struct Facts {
 impl Facts {
     fn new(source: &Source) -> Self {
         let (nodes, conditional) = (Sorter::new(&source.scratch), Sorter::new(&source.scratch));
-        Self { nodes, conditional, heads: Vec::new(), has_root: false }
+        Self {
+            nodes,
+            conditional,
+            heads: Vec::new(),
+            has_root: false,
+        }
     }
 
     fn add(&mut self, fact: Dag<'_>) -> Result<(), Error> {
@@ -109,7 +132,9 @@ impl Facts {
             }
             Dag::Block(cid, block) => {
                 // A peer may have announced a block that is no DAG node. The Go peer stored it without merging it.
-                let Ok(node) = crdt_pb::decode_node(block) else { return Ok(()) };
+                let Ok(node) = crdt_pb::decode_node(block) else {
+                    return Ok(());
+                };
                 if takeover::is_checkpoint(&node) {
                     return Err(Error::Compacted);
                 }
@@ -118,7 +143,9 @@ impl Facts {
                     self.conditional.push(&hash, b"")?;
                 }
                 self.has_root |= node.links.is_empty();
-                node.links.iter().try_for_each(|parent| self.push(parent, CHILD, &hash, b""))?;
+                node.links
+                    .iter()
+                    .try_for_each(|parent| self.push(parent, CHILD, &hash, b""))?;
                 self.push(&cid, BLOCK, b"", block)
             }
         }
@@ -159,7 +186,10 @@ impl DagWriter {
         };
         let (hash, fact) = key.split_at(usize::from(*length));
         if hash != node.hash {
-            let next = NodeFacts { hash: hash.to_vec(), ..NodeFacts::default() };
+            let next = NodeFacts {
+                hash: hash.to_vec(),
+                ..NodeFacts::default()
+            };
             write_node(t, state, std::mem::replace(node, next), None)?;
         }
         match fact {
@@ -181,7 +211,9 @@ fn write_node(
 ) -> Result<(), Error> {
     takeover::put_node(t, &node.hash, block, node.is_merged)?;
     // A Go peer that stops during a walk has merged the walk's tip, but has not made it a head.
-    let tip = block.filter(|_| !node.has_child).and_then(|block| crdt_pb::decode_node(block).ok());
+    let tip = block
+        .filter(|_| !node.has_child)
+        .and_then(|block| crdt_pb::decode_node(block).ok());
     if let Some(height) = node.head_height.or(tip.map(|tip| tip.delta.priority))
         && node.is_merged
         && let Some(head) = crdt_pb::cid_of_multihash(&node.hash)
@@ -211,7 +243,9 @@ pub fn compare(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<C
         let is_merged = |cid: &Cid| core::is_merged(&blocks::key(cid), view);
         let visit = |fact: Dag<'_>| {
             match fact {
-                Dag::Block(cid, _) => comparison.is_related = comparison.is_related || is_merged(&cid)?,
+                Dag::Block(cid, _) => {
+                    comparison.is_related = comparison.is_related || is_merged(&cid)?
+                }
                 Dag::Head(cid, _) => {
                     comparison.has_news |= !is_merged(&cid)?;
                     comparison.heads.push(cid);
@@ -242,14 +276,19 @@ pub fn merge(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec
             }
             Ok::<_, Error>(())
         };
-        History::open(source)?.read(visit, |done| progress(done * PHASE_ENDS[0])).map(drop)
+        History::open(source)?
+            .read(visit, |done| progress(done * PHASE_ENDS[0]))
+            .map(drop)
     })?;
     let mut state = kv::read(kv, State::load)?;
     // The writes that a crash left in the journal are older than the Go peer's.
     if kv::read(kv, |view| view.len(Table::Journal))? > 0 {
-        super::worker::replay(kv, &mut state).map_err(|cause| store::Error::Database(cause.to_string()))?;
+        super::worker::replay(kv, &mut state)
+            .map_err(|cause| store::Error::Database(cause.to_string()))?;
     }
-    for_each_row(kv, new_blocks.finish()?, |t, hash, block| takeover::put_node(t, hash, Some(block), false))?;
+    for_each_row(kv, new_blocks.finish()?, |t, hash, block| {
+        takeover::put_node(t, hash, Some(block), false)
+    })?;
     progress(PHASE_ENDS[1]);
     walk(kv, &mut state, &heads)?;
     Ok(heads)
@@ -266,7 +305,11 @@ fn walk(kv: &dyn Kv, state: &mut State, heads: &[Cid]) -> Result<(), Error> {
         let effects = state.handle(event, t.as_read())?;
         apply_effects(&effects, t)?;
         let size = |write: &core::Write| {
-            if let core::Write::Put(_, key, row) = write { key.len() + row.len() } else { 0 }
+            if let core::Write::Put(_, key, row) = write {
+                key.len() + row.len()
+            } else {
+                0
+            }
         };
         Ok(Some(effects.writes.iter().map(size).sum()))
     })
@@ -278,7 +321,9 @@ fn for_each_row(
     mut write: impl FnMut(&mut dyn KvWrite, &[u8], &[u8]) -> Result<(), core::Error>,
 ) -> Result<(), Error> {
     write_in_steps(kv, |t| {
-        let Some((key, value)) = rows.next()? else { return Ok(None) };
+        let Some((key, value)) = rows.next()? else {
+            return Ok(None);
+        };
         write(t, key, value)?;
         Ok(Some(value.len()))
     })
@@ -292,7 +337,9 @@ fn write_in_steps(
     let mut write_some = |t: &mut dyn KvWrite| {
         let (mut n_steps, mut n_bytes) = (0, 0);
         while n_steps < STEPS_PER_WRITE && n_bytes < MAX_WRITE_BYTES {
-            let Some(n_written) = step(t)? else { return Ok(true) };
+            let Some(n_written) = step(t)? else {
+                return Ok(true);
+            };
             (n_steps, n_bytes) = (n_steps + 1, n_bytes + n_written);
         }
         Ok::<_, Error>(false)

@@ -44,7 +44,8 @@ impl Committed {
         apply_effects(&effects, transaction)?;
         self.touched.extend(effects.touched());
         self.changes.append(&mut effects.changes);
-        self.stored.extend(effects.merged.into_iter().chain(effects.made));
+        self.stored
+            .extend(effects.merged.into_iter().chain(effects.made));
         self.made.extend(effects.made);
         self.maintenance.add(&effects);
         self.unsettled.append(&mut effects.unsettled);
@@ -55,9 +56,14 @@ impl Committed {
     pub fn into_events(self) -> impl Iterator<Item = PinsetEvent> {
         let changes = self.changes.into_iter().flat_map(move |change| {
             let reallocated = reallocated(&change);
-            to_event(change, !self.is_from_snapshot).into_iter().chain(reallocated)
+            to_event(change, !self.is_from_snapshot)
+                .into_iter()
+                .chain(reallocated)
         });
-        let unsettled = self.unsettled.into_iter().filter_map(|key| key::to_cid(key.as_bytes()));
+        let unsettled = self
+            .unsettled
+            .into_iter()
+            .filter_map(|key| key::to_cid(key.as_bytes()));
         changes.chain(unsettled.map(PinsetEvent::Unsettled))
     }
 }
@@ -78,7 +84,11 @@ impl MaintenanceStats {
     }
 
     pub(super) fn log(&self) {
-        let Self { n_compacted, n_pruned, n_reconciled } = *self;
+        let Self {
+            n_compacted,
+            n_pruned,
+            n_reconciled,
+        } = *self;
         if n_compacted > 0 {
             debug!(target: "crdt", "removed the blocks of {n_compacted} DAG nodes");
         }
@@ -93,12 +103,20 @@ impl MaintenanceStats {
 
 /// Applies the writes of an event and updates the pin search index. Also stores each changed key for the pin tracker,
 /// so that the change reaches IPFS even if the peer crashes before the tracker is notified.
-pub(super) fn apply_effects(effects: &Effects, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
+pub(super) fn apply_effects(
+    effects: &Effects,
+    transaction: &mut dyn KvWrite,
+) -> Result<(), store::Error> {
     for write in &effects.writes {
         match write {
             Write::Put(Table::Values, key, row) => {
                 let before = stored_value(transaction, key)?;
-                state::changed(transaction, key, before.as_deref(), Some(Row::parse(row)?.value))?;
+                state::changed(
+                    transaction,
+                    key,
+                    before.as_deref(),
+                    Some(Row::parse(row)?.value),
+                )?;
                 transaction.put(Table::Values, key, row)?;
             }
             Write::Delete(Table::Values, key) => {
@@ -110,9 +128,14 @@ pub(super) fn apply_effects(effects: &Effects, transaction: &mut dyn KvWrite) ->
             Write::Delete(table, key) => _ = transaction.delete(*table, key)?,
         }
     }
-    effects.changes.iter().try_for_each(|change| outbox::enqueue(transaction, change.key().as_bytes()))
+    effects
+        .changes
+        .iter()
+        .try_for_each(|change| outbox::enqueue(transaction, change.key().as_bytes()))
 }
 
 fn stored_value(view: &dyn KvWrite, key: &[u8]) -> Result<Option<Vec<u8>>, store::Error> {
-    view.get(Table::Values, key)?.map(|row| Ok(Row::parse(row)?.value.to_vec())).transpose()
+    view.get(Table::Values, key)?
+        .map(|row| Ok(Row::parse(row)?.value.to_vec()))
+        .transpose()
 }

@@ -37,8 +37,17 @@ const MAX_HEADS: usize = 64;
 const LOG_AFTER: Duration = Duration::from_secs(60);
 
 impl Trust {
-    pub(super) fn new(me: PeerId, trusts_all: bool, peers: impl IntoIterator<Item = PeerId>) -> Self {
-        Self { me, trusts_all, peers: RwLock::new(peers.into_iter().collect()), untrusted: Mutex::default() }
+    pub(super) fn new(
+        me: PeerId,
+        trusts_all: bool,
+        peers: impl IntoIterator<Item = PeerId>,
+    ) -> Self {
+        Self {
+            me,
+            trusts_all,
+            peers: RwLock::new(peers.into_iter().collect()),
+            untrusted: Mutex::default(),
+        }
     }
 
     pub(super) fn is_trusted(&self, peer: &PeerId) -> bool {
@@ -111,10 +120,15 @@ mod tests {
             let now = begun + Duration::from_secs(seconds);
             assert!(!trust.accepts_update_of(peer, &[head], now, |head| known.contains(head)));
         };
-        let is_logged = |peer: &PeerId| matches!(trust.untrusted.lock().get(peer), Some(Untrusted::Logged));
+        let is_logged =
+            |peer: &PeerId| matches!(trust.untrusted.lock().get(peer), Some(Untrusted::Logged));
         for seconds in [0, 30, 90, 150] {
             // The follower announces a trusted peer's head before this peer has merged that head.
-            let known = if seconds < 60 { vec![local] } else { vec![local, late] };
+            let known = if seconds < 60 {
+                vec![local]
+            } else {
+                vec![local, late]
+            };
             update(&follower, late, &known, seconds);
             update(&writer, foreign, &known, seconds);
         }

@@ -18,7 +18,9 @@ pub(super) struct UnfetchedHeads {
 
 impl Default for UnfetchedHeads {
     fn default() -> Self {
-        Self { heads: watch::Sender::new(BTreeSet::new()) }
+        Self {
+            heads: watch::Sender::new(BTreeSet::new()),
+        }
     }
 }
 
@@ -56,7 +58,10 @@ impl UnfetchedHeads {
                 _ = subscribers.wait_for(|n_subscribers| *n_subscribers == 0) => {}
             }
         };
-        if tokio::time::timeout(FETCH_WAIT_TIMEOUT, received).await.is_err() {
+        if tokio::time::timeout(FETCH_WAIT_TIMEOUT, received)
+            .await
+            .is_err()
+        {
             let n_heads = self.heads.borrow().len();
             warn!(
                 target: "crdt",

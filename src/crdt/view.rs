@@ -33,7 +33,10 @@ impl KvRead for SetView<'_> {
         if table != Table::Values {
             return Ok(None);
         }
-        self.0.get(table, key)?.map(|row| Ok(Row::parse(row)?.value)).transpose()
+        self.0
+            .get(table, key)?
+            .map(|row| Ok(Row::parse(row)?.value))
+            .transpose()
     }
 
     fn scan(
@@ -46,7 +49,9 @@ impl KvRead for SetView<'_> {
         if is_file_row(table, prefix) {
             return self.0.scan(table, prefix, after, visit);
         }
-        values(table, visit, &mut |visit| self.0.scan(table, prefix, after, visit))
+        values(table, visit, &mut |visit| {
+            self.0.scan(table, prefix, after, visit)
+        })
     }
 
     fn scan_back(
@@ -59,11 +64,17 @@ impl KvRead for SetView<'_> {
         if is_file_row(table, prefix) {
             return self.0.scan_back(table, prefix, before, visit);
         }
-        values(table, visit, &mut |visit| self.0.scan_back(table, prefix, before, visit))
+        values(table, visit, &mut |visit| {
+            self.0.scan_back(table, prefix, before, visit)
+        })
     }
 
     fn len(&self, table: Table) -> Result<u64, Error> {
-        if table == Table::Values || is_index(table) { self.0.len(table) } else { Ok(0) }
+        if table == Table::Values || is_index(table) {
+            self.0.len(table)
+        } else {
+            Ok(0)
+        }
     }
 }
 
@@ -73,7 +84,12 @@ const fn is_index(table: Table) -> bool {
 
 /// Returns whether a key belongs to the sizes, kinds and file names that searches of the pinset read.
 fn is_file_row(table: Table, key: &[u8]) -> bool {
-    let prefixes = [FILE_RECORD_PREFIX, FILE_NAME_PREFIX, FILE_SIZE_PREFIX, FILE_KIND_PREFIX];
+    let prefixes = [
+        FILE_RECORD_PREFIX,
+        FILE_NAME_PREFIX,
+        FILE_SIZE_PREFIX,
+        FILE_KIND_PREFIX,
+    ];
     table == Table::Meta && prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
 

@@ -14,7 +14,8 @@ impl Addresses {
         if let Ok(Endpoint::Ip(ip, port)) = endpoint(addr) {
             let socket_addr = std::net::SocketAddr::new(Stream::reachable(ip), port);
             let scheme = if has_tls { "https" } else { "http" };
-            self.0.push((label, format!("{scheme}://{socket_addr}{path}")));
+            self.0
+                .push((label, format!("{scheme}://{socket_addr}{path}")));
         }
     }
 
@@ -36,8 +37,16 @@ mod tests {
         let mut addresses = Addresses::default();
         addresses.add("a", &"/ip4/0.0.0.0/tcp/9094".parse().unwrap(), false, "/id");
         addresses.add("b", &"/ip6/::/tcp/1".parse().unwrap(), true, "");
-        addresses.add("c", &parse_multiaddr("/unix/run/socket").unwrap(), false, "");
-        let urls = [("a", "http://127.0.0.1:9094/id".to_owned()), ("b", "https://[::1]:1".to_owned())];
+        addresses.add(
+            "c",
+            &parse_multiaddr("/unix/run/socket").unwrap(),
+            false,
+            "",
+        );
+        let urls = [
+            ("a", "http://127.0.0.1:9094/id".to_owned()),
+            ("b", "https://[::1]:1".to_owned()),
+        ];
         assert_eq!(addresses.0, urls);
     }
 }

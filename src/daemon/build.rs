@@ -79,17 +79,28 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         true => ports::check_follower(&args.config)?,
         false => ports::check(&args.config)?,
     }
-    takeover::start::run(&args).await.map_err(Error::step("creating datastore"))?;
-    let metrics_addr =
-        args.config.metrics.enable_stats.then(|| vec![args.config.metrics.prometheus_endpoint.clone()]);
+    takeover::start::run(&args)
+        .await
+        .map_err(Error::step("creating datastore"))?;
+    let metrics_addr = args
+        .config
+        .metrics
+        .enable_stats
+        .then(|| vec![args.config.metrics.prometheus_endpoint.clone()]);
     let metrics_listeners = bind(metrics_addr.as_ref(), "setting up Metrics").await?;
     let trace_tasks = Tasks::new();
-    let layer = start_tracing(&args.config, &trace_tasks).map_err(Error::step("setting up Tracing"))?;
+    let layer =
+        start_tracing(&args.config, &trace_tasks).map_err(Error::step("setting up Tracing"))?;
     let node = super::embedded::start(&mut args).await?;
     if args.follows {
         ports::take_free("the follower", &mut args.config.cluster.listen_multiaddress);
     }
-    let RunArgs { config, identity, folder, .. } = &args;
+    let RunArgs {
+        config,
+        identity,
+        folder,
+        ..
+    } = &args;
 
     let network_tasks = Tasks::new();
     let known_addrs = peerstore::read(&config.peerstore_path())
@@ -107,25 +118,40 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let (monitor_tasks, consensus_tasks) = (Tasks::new(), Tasks::new());
     let startup = consensus::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
     let db = open_store(config).await?;
-    let calls =
-        network.accept(&[rpc::PROTOCOL], rpc::MAX_WAITING).map_err(Error::step("creating RPC server"))?;
+    let calls = network
+        .accept(&[rpc::PROTOCOL], rpc::MAX_WAITING)
+        .map_err(Error::step("creating RPC server"))?;
     let token_streams = network
         .accept(&[wire::tokens::PROTOCOL], TOKEN_STREAMS)
         .map_err(Error::step("setting up API tokens"))?;
-    let rest_addrs = config.restapi.present.then_some(&config.restapi.http_listen_multiaddress);
+    let rest_addrs = config
+        .restapi
+        .present
+        .then_some(&config.restapi.http_listen_multiaddress);
     let rest_listeners = bind(rest_addrs, "creating REST API component").await?;
     let rest_tunnels = Tunnel::for_rest(config, &network, &network_tasks).await;
     let rest_tunnels = rest_tunnels.map_err(Error::step("creating REST API component"))?;
-    let pinsvc_addrs = config.pinsvcapi.present.then_some(&config.pinsvcapi.http_listen_multiaddress);
+    let pinsvc_addrs = config
+        .pinsvcapi
+        .present
+        .then_some(&config.pinsvcapi.http_listen_multiaddress);
     let pinsvc_listeners = bind(pinsvc_addrs, "creating Pinning Service API component").await?;
-    let pinsvc_tunnel =
-        tunnel(&config.pinsvcapi, "creating Pinning Service API component", &network_tasks).await?;
-    let proxy_addrs = config.ipfsproxy.present.then_some(&config.ipfsproxy.listen_multiaddress);
+    let pinsvc_tunnel = tunnel(
+        &config.pinsvcapi,
+        "creating Pinning Service API component",
+        &network_tasks,
+    )
+    .await?;
+    let proxy_addrs = config
+        .ipfsproxy
+        .present
+        .then_some(&config.ipfsproxy.listen_multiaddress);
     let proxy_listeners = bind(proxy_addrs, "creating IPFS Proxy component").await?;
-    let ipfs =
-        kubo::Client::new(&config.ipfshttp).map_err(Error::step("creating IPFS Connector component"))?;
+    let ipfs = kubo::Client::new(&config.ipfshttp)
+        .map_err(Error::step("creating IPFS Connector component"))?;
     let daemon_rules = daemon_rules(config, &ipfs, node.is_some());
-    ipfs.load_temp_pins(Arc::new(db.clone())).map_err(Error::step("creating IPFS Connector component"))?;
+    ipfs.load_temp_pins(Arc::new(db.clone()))
+        .map_err(Error::step("creating IPFS Connector component"))?;
 
     let (alerts_tx, alerts) = mpsc::channel(ALERTS);
     let (events_tx, events) = mpsc::channel(PINSET_EVENTS);
@@ -138,7 +164,11 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         monitor_tasks: &monitor_tasks,
         consensus_tasks: &consensus_tasks,
     };
-    let StartedConsensus { monitor, consensus, raft } = consensus::start(deps, startup).await?;
+    let StartedConsensus {
+        monitor,
+        consensus,
+        raft,
+    } = consensus::start(deps, startup).await?;
 
     let tracker_tasks = Tasks::new();
     let daemon_seen = DaemonSeen::default();
@@ -171,8 +201,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         bootstrap: args.bootstrap.clone(),
         rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
     };
-    let memory =
-        Memory::new(config.cluster.memory_limit - config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR);
+    let memory = Memory::new(
+        config.cluster.memory_limit - config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR,
+    );
     let admission = Admission::new(memory.pool(), config.limits.value.clone());
     let peer_args = PeerArgs {
         config: config.cluster.clone(),
@@ -223,7 +254,10 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     cluster.set_settings(super::settings::of(config, node.is_some()));
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
-        cluster.set_public_hosts(super::settings::public_hosts(config, !node.gateways().is_empty()));
+        cluster.set_public_hosts(super::settings::public_hosts(
+            config,
+            !node.gateways().is_empty(),
+        ));
         cluster.set_embedded_content(node.stored_blocks(), node.denylist());
         node.set_holders(Box::new(cluster.holders()));
         node.set_cluster(super::embedded::cluster_view(&cluster));
@@ -239,7 +273,12 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         let has_tls = config.restapi.tls_paths(folder).is_some();
         addresses.add("REST API", &listener.local_addr(), has_tls, "/id");
         if config.restapi.ui {
-            addresses.add("The cluster in a browser", &listener.local_addr(), has_tls, "/ui/");
+            addresses.add(
+                "The cluster in a browser",
+                &listener.local_addr(),
+                has_tls,
+                "/ui/",
+            );
         }
     }
     for addr in node.iter().flat_map(|node| node.gateways()) {
@@ -250,29 +289,41 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let api: Arc<dyn ClusterApi> = Arc::new(cluster.clone());
     if config.restapi.present {
         let rest = Rest::new(&config.restapi, folder, Arc::clone(&api));
-        let rest = rest.map_err(Error::step("creating REST API component"))?.layered(layer);
+        let rest = rest
+            .map_err(Error::step("creating REST API component"))?
+            .layered(layer);
         for tunnel in rest_tunnels {
-            apis.spawn("rest api over libp2p", tunnel.serve(rest.server().clone(), apis.token()));
+            apis.spawn(
+                "rest api over libp2p",
+                tunnel.serve(rest.server().clone(), apis.token()),
+            );
         }
         apis.spawn("rest api", rest.serve(rest_listeners, apis.token()));
     }
     if config.pinsvcapi.present {
         let pinsvc = PinSvc::new(&config.pinsvcapi, folder, Arc::clone(&api));
-        let pinsvc = pinsvc.map_err(Error::step("creating Pinning Service API component"))?.layered(layer);
+        let pinsvc = pinsvc
+            .map_err(Error::step("creating Pinning Service API component"))?
+            .layered(layer);
         if let Some(tunnel) = pinsvc_tunnel {
             apis.spawn(
                 "pinning service api over libp2p",
                 tunnel.serve(pinsvc.server().clone(), apis.token()),
             );
         }
-        apis.spawn("pinning service api", pinsvc.serve(pinsvc_listeners, apis.token()));
+        apis.spawn(
+            "pinning service api",
+            pinsvc.serve(pinsvc_listeners, apis.token()),
+        );
     }
     if config.ipfsproxy.present {
         if config.ipfsproxy.is_kubo_mode() {
             cluster.replicate_mfs();
         }
         let proxy = Proxy::with_daemon(&config.ipfsproxy, folder, api, &daemon_rules);
-        let proxy = proxy.map_err(Error::step("creating IPFS Proxy component"))?.layered(layer);
+        let proxy = proxy
+            .map_err(Error::step("creating IPFS Proxy component"))?
+            .layered(layer);
         apis.spawn_until_stopped(
             "asking the daemon for its access rules",
             proxy.clone().learn_daemon_rules(),
@@ -280,7 +331,10 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         apis.spawn("ipfs proxy", proxy.serve(proxy_listeners, apis.token()));
     }
     for listener in metrics_listeners {
-        apis.spawn("metrics", metrics::serve(listener, sources.clone(), apis.token()));
+        apis.spawn(
+            "metrics",
+            metrics::serve(listener, sources.clone(), apis.token()),
+        );
     }
     usage::start(&network, &jobs);
     if raft.is_none() {
@@ -335,7 +389,10 @@ impl RunningPeer {
     /// stop, and then returns the reason.
     pub(super) async fn supervise_raft(&self) -> String {
         match &self.raft {
-            Some(raft) => raft.supervise(|addrs| self.cluster.join_in_background(addrs)).await,
+            Some(raft) => {
+                raft.supervise(|addrs| self.cluster.join_in_background(addrs))
+                    .await
+            }
             None => std::future::pending().await,
         }
     }
@@ -343,7 +400,10 @@ impl RunningPeer {
     /// Notifies systemd and logs the browser URLs when the peer is ready. If that takes long, logs what the peer is
     /// waiting for. Never returns.
     pub(super) async fn announce_and_wait(&self) {
-        if tokio::time::timeout(SLOW_START_WARNING_AFTER, self.cluster.ready()).await.is_err() {
+        if tokio::time::timeout(SLOW_START_WARNING_AFTER, self.cluster.ready())
+            .await
+            .is_err()
+        {
             let waiting_message = self.waiting_message();
             warn!(target: "service", "{waiting_message}");
             // systemd is told "ready" although the peer is not ready yet, because `systemctl start` would otherwise
@@ -383,7 +443,10 @@ fn start_tracing(config: &Config, tasks: &Tasks) -> Result<Layer, trace::Error> 
     trace::start(&trace::TraceArgs {
         jaeger_agent_endpoint: &config.tracing.jaeger_agent_endpoint,
         sampling_prob: config.tracing.sampling_prob,
-        service: format!("{}-{}", config.tracing.service_name, config.cluster.peername),
+        service: format!(
+            "{}-{}",
+            config.tracing.service_name, config.cluster.peername
+        ),
         env: &|name| std::env::var(name).ok(),
         tasks,
     })?;
@@ -419,7 +482,10 @@ async fn open_store(config: &Config) -> Result<Db, Error> {
         }
         Ok::<_, store::Error>(db)
     });
-    opened.await.map_err(Error::step("opening datastore"))?.map_err(Error::step("opening datastore"))
+    opened
+        .await
+        .map_err(Error::step("opening datastore"))?
+        .map_err(Error::step("opening datastore"))
 }
 
 async fn bind(addrs: Option<&Vec<Multiaddr>>, step: &'static str) -> Result<Vec<Listener>, Error> {
@@ -436,6 +502,12 @@ async fn tunnel(
     step: &'static str,
     tasks: &Tasks,
 ) -> Result<Option<Tunnel>, Error> {
-    let listen = if section.present { section.libp2p_listen_multiaddress.clone() } else { Vec::new() };
-    Tunnel::open(section, listen, tasks).await.map_err(Error::step(step))
+    let listen = if section.present {
+        section.libp2p_listen_multiaddress.clone()
+    } else {
+        Vec::new()
+    };
+    Tunnel::open(section, listen, tasks)
+        .await
+        .map_err(Error::step(step))
 }

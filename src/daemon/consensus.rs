@@ -76,7 +76,9 @@ pub(super) async fn prepare(
             startup.await
         }
     };
-    decided.map(Some).map_err(Error::step("setting up Consensus"))
+    decided
+        .map(Some)
+        .map_err(Error::step("setting up Consensus"))
 }
 
 /// Starts the monitor and the consensus component. `startup` is set in Raft mode only.
@@ -96,10 +98,16 @@ pub(super) async fn start(
             events: deps.events.clone(),
             tasks: deps.consensus_tasks.clone(),
         };
-        let raft = Raft::launch(args, startup).await.map_err(Error::step("setting up Consensus"))?;
+        let raft = Raft::launch(args, startup)
+            .await
+            .map_err(Error::step("setting up Consensus"))?;
         let members = Arc::clone(&raft);
         let monitor = start_monitor(&deps, peer, Some(Arc::new(move || members.members())))?;
-        return Ok(StartedConsensus { monitor, consensus: Arc::<Raft>::clone(&raft), raft: Some(raft) });
+        return Ok(StartedConsensus {
+            monitor,
+            consensus: Arc::<Raft>::clone(&raft),
+            raft: Some(raft),
+        });
     }
     let monitor = start_monitor(&deps, peer, None)?;
     let crdt = Crdt::start(CrdtArgs {
@@ -113,10 +121,18 @@ pub(super) async fn start(
         trusted: trusted(deps.args),
     })
     .map_err(Error::step("setting up Consensus"))?;
-    Ok(StartedConsensus { monitor, consensus: crdt, raft: None })
+    Ok(StartedConsensus {
+        monitor,
+        consensus: crdt,
+        raft: None,
+    })
 }
 
-fn start_monitor(deps: &ConsensusDeps<'_>, peer: PeerId, members: Option<Members>) -> Result<Monitor, Error> {
+fn start_monitor(
+    deps: &ConsensusDeps<'_>,
+    peer: PeerId,
+    members: Option<Members>,
+) -> Result<Monitor, Error> {
     Monitor::start(MonitorArgs {
         config: deps.args.config.pubsubmon.value.clone(),
         peer,
@@ -130,13 +146,23 @@ fn start_monitor(deps: &ConsensusDeps<'_>, peer: PeerId, members: Option<Members
 
 /// Returns the peers to trust in addition to the configured ones: the bootstrap peers, unless `--no-trust` is set.
 fn trusted(args: &RunArgs) -> Vec<PeerId> {
-    if args.no_trust { Vec::new() } else { args.bootstrap.iter().filter_map(multiaddr_peer).collect() }
+    if args.no_trust {
+        Vec::new()
+    } else {
+        args.bootstrap.iter().filter_map(multiaddr_peer).collect()
+    }
 }
 
 /// Returns a function that lists the CRDT members: the peers for which the monitor has a valid `metric`.
 fn members(monitor: &Monitor, metric: String) -> Arc<dyn Fn() -> Vec<PeerId> + Send + Sync> {
     let monitor = monitor.clone();
-    Arc::new(move || monitor.latest_valid(&metric).into_iter().filter_map(|metric| metric.peer).collect())
+    Arc::new(move || {
+        monitor
+            .latest_valid(&metric)
+            .into_iter()
+            .filter_map(|metric| metric.peer)
+            .collect()
+    })
 }
 
 /// Removes this peer from the cluster if the consensus has explicit membership (Raft). Returns false if the removal

@@ -19,7 +19,9 @@ pub(crate) fn path(config: &Config) -> PathBuf {
 pub(super) fn check(config: &Config, scope: Scope) -> Result<(), store::Error> {
     match config.consensus() {
         // `Scope::Pins` skips the Raft log, because the pins can be rescued even if the log is corrupt.
-        Some(Consensus::Raft) if scope != Scope::Pins => super::offline::raft_folder(config).check(scope),
+        Some(Consensus::Raft) if scope != Scope::Pins => {
+            super::offline::raft_folder(config).check(scope)
+        }
         _ => pages::check(&path(config), scope),
     }
 }
@@ -30,7 +32,8 @@ pub(super) fn open(config: &Config) -> Result<Db, store::Error> {
     let map_size_bytes = config.datastore.lmdb.map_size_bytes;
     if config.consensus() != Some(Consensus::Raft) {
         let opened = Db::open(&config.datastore.lmdb.path(&config.folder), map_size_bytes);
-        return opened.map_err(|cause| cause.set_by("datastore.lmdb.folder", "CLUSTER_LMDB_FOLDER"));
+        return opened
+            .map_err(|cause| cause.set_by("datastore.lmdb.folder", "CLUSTER_LMDB_FOLDER"));
     }
     let folder = config.raft.data_path(&config.folder);
     if backups::is_go_state(&folder) {

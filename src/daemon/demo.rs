@@ -70,10 +70,19 @@ impl Demo {
     }
 
     /// Starts `n_peers` peers with the given consensus, with their data in `folder`.
-    pub async fn start_with(consensus: Consensus, folder: PathBuf, n_peers: usize) -> Result<Self, Error> {
+    pub async fn start_with(
+        consensus: Consensus,
+        folder: PathBuf,
+        n_peers: usize,
+    ) -> Result<Self, Error> {
         super::allow_open_files();
-        let secret = Config::defaults(consensus, Engine::Pebble, &folder).cluster.secret;
-        let mut demo = Self { folder, peers: Vec::new() };
+        let secret = Config::defaults(consensus, Engine::Pebble, &folder)
+            .cluster
+            .secret;
+        let mut demo = Self {
+            folder,
+            peers: Vec::new(),
+        };
         let mut first: Option<Multiaddr> = None;
         for n in 0..n_peers {
             match demo.add(consensus, n, secret, first.clone()).await {
@@ -114,7 +123,15 @@ impl Demo {
             embedded: true,
         })
         .await?;
-        self.peers.push(DemoPeer { name, id, rest, proxy, pinsvc, gateway, running });
+        self.peers.push(DemoPeer {
+            name,
+            id,
+            rest,
+            proxy,
+            pinsvc,
+            gateway,
+            running,
+        });
         Ok(peer_addr)
     }
 
@@ -146,7 +163,10 @@ impl Demo {
             }
         };
         let panicked = futures::future::select_all(
-            self.peers.iter().map(|peer| Box::pin(peer.running.panicked())).collect::<Vec<_>>(),
+            self.peers
+                .iter()
+                .map(|peer| Box::pin(peer.running.panicked()))
+                .collect::<Vec<_>>(),
         );
         let outcome = tokio::select! {
             biased;
@@ -177,9 +197,16 @@ impl DemoPeer {
     async fn doing(&self) -> Doing {
         let cluster = &self.running.cluster;
         let (n_blocks, n_bytes) = self.running.node.as_ref().map_or((0, 0), node::Node::stat);
-        let mut doing = Doing { n_blocks, n_bytes, ..Doing::default() };
+        let mut doing = Doing {
+            n_blocks,
+            n_bytes,
+            ..Doing::default()
+        };
         let pings = cluster.metrics("ping").await.unwrap_or_default();
-        doing.n_peers = pings.iter().filter(|ping| ping.peer != Some(self.id)).count();
+        doing.n_peers = pings
+            .iter()
+            .filter(|ping| ping.peer != Some(self.id))
+            .count();
         let me = self.id.to_base58();
         let mut pins = cluster.status_all(TrackerStatus::UNDEFINED, true);
         while let Some(pin) = pins.next().await {

@@ -9,7 +9,13 @@ use super::{Error, RunArgs};
 
 /// Starts the embedded node if it is enabled, and points the IPFS connector and the proxy at its socket.
 pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
-    let RunArgs { config, folder, embedded, follows, .. } = args;
+    let RunArgs {
+        config,
+        folder,
+        embedded,
+        follows,
+        ..
+    } = args;
     if !config.embedded.present && !*embedded {
         return Ok(None);
     }
@@ -35,12 +41,27 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
 
 /// Returns the part of the block store's state that the health summary shows.
 pub(super) fn store_report(status: StoreStatus) -> StoreReport {
-    let StoreStatus { n_corrupt_blocks, n_damaged_pins, n_repaired_pins, faults, .. } = status;
-    StoreReport { n_corrupt_blocks, n_damaged_pins, n_repaired_pins, faults }
+    let StoreStatus {
+        n_corrupt_blocks,
+        n_damaged_pins,
+        n_repaired_pins,
+        faults,
+        ..
+    } = status;
+    StoreReport {
+        n_corrupt_blocks,
+        n_damaged_pins,
+        n_repaired_pins,
+        faults,
+    }
 }
 
 /// Makes the health summary show the parts of the denylists that are not in force.
-pub(super) fn report_denylists(config: &Config, cluster: &peer::cluster::Cluster, node: Option<&Node>) {
+pub(super) fn report_denylists(
+    config: &Config,
+    cluster: &peer::cluster::Cluster,
+    node: Option<&Node>,
+) {
     const IGNORED: &str = "ipfs_connector.network.denylists has no effect, because only the embedded IPFS node applies \
                            it; give the lists to the IPFS daemon, and remove the key";
     match node {
@@ -58,7 +79,10 @@ pub(super) fn report_denylists(config: &Config, cluster: &peer::cluster::Cluster
 fn warn_of_other_daemons(config: &Config) {
     let unused = cluster_compat::config::IpfsHttp::default().node_multiaddress;
     for (section, addr) in [
-        ("ipfs_connector.ipfshttp", &config.ipfshttp.node_multiaddress),
+        (
+            "ipfs_connector.ipfshttp",
+            &config.ipfshttp.node_multiaddress,
+        ),
         ("api.ipfsproxy", &config.ipfsproxy.node_multiaddress),
     ] {
         if *addr != unused {

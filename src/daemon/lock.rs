@@ -41,37 +41,58 @@ impl Lock {
         let path = folder.join(name);
         for _ in 0..MAX_ATTEMPTS {
             let file = open(&path).map_err(|reason| go_error("lock", &path, &reason))?;
-            let meta = file.metadata().map_err(|reason| go_error("lock", &path, &reason))?;
+            let meta = file
+                .metadata()
+                .map_err(|reason| go_error("lock", &path, &reason))?;
             if meta.len() > 0 {
-                return Err(format!("cannot acquire lock: can't Lock file {:?}: has non-zero size", path));
+                return Err(format!(
+                    "cannot acquire lock: can't Lock file {:?}: has non-zero size",
+                    path
+                ));
             }
             match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => {}
                 Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => {
-                    return Err(format!("lock {}: someone else has the lock", path.display()));
+                    return Err(format!(
+                        "lock {}: someone else has the lock",
+                        path.display()
+                    ));
                 }
                 Err(reason) => return Err(go_error("lock", &path, &reason.into())),
             }
             // The previous holder may have deleted the file between the open and the lock. A lock on a deleted file
             // excludes no other process, so the attempt is repeated.
-            if std::fs::metadata(&path).is_ok_and(|now| now.ino() == meta.ino() && now.dev() == meta.dev()) {
-                return Ok(Self { path, file: Some(file) });
+            if std::fs::metadata(&path)
+                .is_ok_and(|now| now.ino() == meta.ino() && now.dev() == meta.dev())
+            {
+                return Ok(Self {
+                    path,
+                    file: Some(file),
+                });
             }
         }
-        Err(format!("lock {}: someone else has the lock", path.display()))
+        Err(format!(
+            "lock {}: someone else has the lock",
+            path.display()
+        ))
     }
 
     /// Fails if another process holds the lock of `folder`.
     pub fn check(folder: &Path) -> Result<(), String> {
-        if folder.join(NAME).exists() { Self::take(folder)?.release() } else { Ok(()) }
+        if folder.join(NAME).exists() {
+            Self::take(folder)?.release()
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether another process holds the lock of `folder`, without taking it. This process must not hold the
     /// lock, because closing the file would release it.
     pub(crate) fn is_held(folder: &Path) -> Result<bool, String> {
         let path = folder.join(NAME);
-        let holder = File::open(&path)
-            .and_then(|file| fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).map_err(io::Error::from));
+        let holder = File::open(&path).and_then(|file| {
+            fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).map_err(io::Error::from)
+        });
         match holder {
             Ok(holder) => Ok(holder.is_some()),
             Err(reason) if reason.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -108,7 +129,13 @@ impl Drop for Lock {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o666).open(path)
+    OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o666)
+        .open(path)
 }
 
 #[cfg(test)]
@@ -125,7 +152,10 @@ mod tests {
     /// second process is needed because POSIX locks never conflict within one process.
     fn succeeds_in_child(variable: &str, folder: &Path) -> bool {
         let output = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "daemon::lock::tests::lock_excludes_other_processes_until_it_is_released"])
+            .args([
+                "--exact",
+                "daemon::lock::tests::lock_excludes_other_processes_until_it_is_released",
+            ])
             .env(variable, folder)
             .output()
             .unwrap();
@@ -161,8 +191,10 @@ mod tests {
         let path = temp.path().join(NAME);
         std::fs::write(&path, "x").unwrap();
         let reason = Lock::take(temp.path()).unwrap_err();
-        let expected =
-            format!("cannot acquire lock: can't Lock file \"{}\": has non-zero size", path.display());
+        let expected = format!(
+            "cannot acquire lock: can't Lock file \"{}\": has non-zero size",
+            path.display()
+        );
         assert_eq!(reason, expected);
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "x");
     }

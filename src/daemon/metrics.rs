@@ -55,7 +55,9 @@ pub(super) async fn serve(listener: Listener, sources: Sources, stop: Cancellati
     info!(target: "service", "stats collection enabled on {}", listener.local_addr());
     let handler: Handler = Arc::new(move |request, _| {
         let sources = sources.clone();
-        Box::pin(async move { handle_request(request.method(), request.uri().path(), sources).await })
+        Box::pin(
+            async move { handle_request(request.method(), request.uri().path(), sources).await },
+        )
     });
     let options = ConnOptions {
         write_timeout: Duration::from_secs(60),
@@ -71,19 +73,29 @@ const MAX_CONNECTIONS: usize = 64;
 
 async fn handle_request(method: &Method, path: &str, sources: Sources) -> Response {
     if method != Method::GET && method != Method::HEAD {
-        let mut response = text(StatusCode::METHOD_NOT_ALLOWED, PLAIN, "Method Not Allowed\n");
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        let mut response = text(
+            StatusCode::METHOD_NOT_ALLOWED,
+            PLAIN,
+            "Method Not Allowed\n",
+        );
+        response
+            .headers_mut()
+            .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return response;
     }
     match path {
         "/metrics" => {
             let raft = sources.consensus.health(false).await;
             // If the summary fails, the other metrics are still served, and the health is reported as unknown.
-            let (health, archived_at) =
-                tokio::join!(sources.cluster.health_summary(), sources.cluster.archived_at());
+            let (health, archived_at) = tokio::join!(
+                sources.cluster.health_summary(),
+                sources.cluster.archived_at()
+            );
             let health = health.unwrap_or_default();
-            match tokio::task::spawn_blocking(move || page(&sources, raft.as_ref(), &health, archived_at))
-                .await
+            match tokio::task::spawn_blocking(move || {
+                page(&sources, raft.as_ref(), &health, archived_at)
+            })
+            .await
             {
                 Ok(Ok(page)) => text(StatusCode::OK, TEXT_FORMAT, page),
                 Ok(Err(cause)) => failed(&cause),
@@ -95,14 +107,20 @@ async fn handle_request(method: &Method, path: &str, sources: Sources) -> Respon
             text(StatusCode::OK, json, vars())
         }
         "/debug/rpcz" | "/debug/tracez" => text(StatusCode::NOT_IMPLEMENTED, PLAIN, NO_PROFILER),
-        path if path.starts_with("/debug/pprof") => text(StatusCode::NOT_IMPLEMENTED, PLAIN, NO_PROFILER),
+        path if path.starts_with("/debug/pprof") => {
+            text(StatusCode::NOT_IMPLEMENTED, PLAIN, NO_PROFILER)
+        }
         _ => text(StatusCode::NOT_FOUND, PLAIN, "404 page not found\n"),
     }
 }
 
 fn failed(cause: &dyn std::fmt::Display) -> Response {
     error!(target: "service", "metrics: {cause}");
-    text(StatusCode::INTERNAL_SERVER_ERROR, PLAIN, format!("{cause}\n"))
+    text(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        PLAIN,
+        format!("{cause}\n"),
+    )
 }
 
 fn text(status: StatusCode, kind: HeaderValue, body: impl Into<String>) -> Response {
@@ -115,8 +133,8 @@ fn text(status: StatusCode, kind: HeaderValue, body: impl Into<String>) -> Respo
 fn vars() -> String {
     let process = process::read();
     let command: Vec<String> = std::env::args().collect();
-    let n_tasks =
-        tokio::runtime::Handle::try_current().map_or(0, |handle| handle.metrics().num_alive_tasks());
+    let n_tasks = tokio::runtime::Handle::try_current()
+        .map_or(0, |handle| handle.metrics().num_alive_tasks());
     let vars = serde_json::json!({
         "cmdline": command,
         "version": env!("CARGO_PKG_VERSION"),
@@ -139,15 +157,46 @@ fn page(
 ) -> Result<String, store::Error> {
     let mut page = Page::default();
     let name = "ipfscluster_build_info";
-    page.family(name, Kind::Gauge, "The version of this program, and of the one it takes the place of");
-    page.sample(&[("version", env!("CARGO_PKG_VERSION")), ("compatible_with", VERSION)], 1);
+    page.family(
+        name,
+        Kind::Gauge,
+        "The version of this program, and of the one it takes the place of",
+    );
+    page.sample(
+        &[
+            ("version", env!("CARGO_PKG_VERSION")),
+            ("compatible_with", VERSION),
+        ],
+        1,
+    );
     let operations = sources.tracker.counts();
-    let mut gauge = |name: &str, help: &str, value: u64| page.single(name, Kind::Gauge, help, value);
-    gauge("ipfscluster_pins", "Total number of cluster pins", sources.db.len(Table::Values)?);
-    gauge("ipfscluster_pins_pin_queued", "Current number of pins queued for pinning", operations.queued);
-    gauge("ipfscluster_pins_pinning", "Current number of pins currently pinning", operations.pinning);
-    gauge("ipfscluster_pins_pin_error", "Current number of pins in pin_error state", operations.errors);
-    gauge("ipfscluster_datastore_size_bytes", "Bytes of the database on disk", sources.db.size_bytes()?);
+    let mut gauge =
+        |name: &str, help: &str, value: u64| page.single(name, Kind::Gauge, help, value);
+    gauge(
+        "ipfscluster_pins",
+        "Total number of cluster pins",
+        sources.db.len(Table::Values)?,
+    );
+    gauge(
+        "ipfscluster_pins_pin_queued",
+        "Current number of pins queued for pinning",
+        operations.queued,
+    );
+    gauge(
+        "ipfscluster_pins_pinning",
+        "Current number of pins currently pinning",
+        operations.pinning,
+    );
+    gauge(
+        "ipfscluster_pins_pin_error",
+        "Current number of pins in pin_error state",
+        operations.errors,
+    );
+    gauge(
+        "ipfscluster_datastore_size_bytes",
+        "Bytes of the database on disk",
+        sources.db.size_bytes()?,
+    );
     gauge(
         "ipfscluster_crdt_stored_nodes",
         "Nodes of the DAG in the database",
@@ -158,14 +207,18 @@ fn page(
         "Peers with a connection",
         sources.network.connected_peers().len() as u64,
     );
-    let n_tasks =
-        tokio::runtime::Handle::try_current().map_or(0, |handle| handle.metrics().num_alive_tasks());
+    let n_tasks = tokio::runtime::Handle::try_current()
+        .map_or(0, |handle| handle.metrics().num_alive_tasks());
     gauge("ipfscluster_tasks", "Tasks of the runtime", n_tasks as u64);
     if let Some(health) = raft {
         add_raft_metrics(&mut page, health);
     }
     add_health_metrics(&mut page, health, &sources.cluster.peer());
-    page.family("ipfscluster_archive_age_seconds", Kind::Gauge, "Time since the last good run of an archive");
+    page.family(
+        "ipfscluster_archive_age_seconds",
+        Kind::Gauge,
+        "Time since the last good run of an archive",
+    );
     if let Some(at) = archived_at {
         page.sample(&[], (Time::now().unix() - at.unix()).max(0));
     }
@@ -186,24 +239,52 @@ fn page(
 
 /// Adds the metrics of the health summary, and the size of the IPFS repository of the peer `own`.
 fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
-    page.family("ipfscluster_health_state", Kind::Gauge, "1 for the current state of the cluster");
+    page.family(
+        "ipfscluster_health_state",
+        Kind::Gauge,
+        "1 for the current state of the cluster",
+    );
     for state in HealthState::ALL {
-        page.sample(&[("state", state.as_str())], u8::from(state == health.state));
+        page.sample(
+            &[("state", state.as_str())],
+            u8::from(state == health.state),
+        );
     }
-    page.family("ipfscluster_health_problems", Kind::Gauge, "Number of problems of each kind");
+    page.family(
+        "ipfscluster_health_problems",
+        Kind::Gauge,
+        "Number of problems of each kind",
+    );
     for kind in ProblemKind::ALL {
-        let n_problems = health.problems.iter().filter(|problem| problem.kind == kind).count();
+        let n_problems = health
+            .problems
+            .iter()
+            .filter(|problem| problem.kind == kind)
+            .count();
         page.sample(&[("kind", kind.as_str())], n_problems);
     }
-    page.family("ipfscluster_health_pins", Kind::Gauge, "Number of pins that each kind of problem affects");
+    page.family(
+        "ipfscluster_health_pins",
+        Kind::Gauge,
+        "Number of pins that each kind of problem affects",
+    );
     for kind in ProblemKind::ALL {
         page.sample(&[("kind", kind.as_str())], health.n_pins_with(kind));
     }
     let help = "Whether all pins and members were checked recently";
-    page.single("ipfscluster_health_complete", Kind::Gauge, help, u8::from(health.complete));
+    page.single(
+        "ipfscluster_health_complete",
+        Kind::Gauge,
+        help,
+        u8::from(health.complete),
+    );
     let own = health.peers.iter().find(|peer| peer.id == *own);
     for (name, help, bytes) in [
-        ("ipfscluster_repo_used_bytes", "Size of the IPFS repository", own.and_then(|own| own.used_bytes)),
+        (
+            "ipfscluster_repo_used_bytes",
+            "Size of the IPFS repository",
+            own.and_then(|own| own.used_bytes),
+        ),
         (
             "ipfscluster_repo_total_bytes",
             "Storage limit of the IPFS repository",
@@ -221,15 +302,60 @@ fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
 fn add_store_metrics(page: &mut Page, status: &StoreStatus) {
     use Kind::{Counter, Gauge};
     for (name, kind, help, value) in [
-        ("corrupt_blocks", Counter, "Corrupt blocks that were found and dropped", status.n_corrupt_blocks),
-        ("damaged_pins", Gauge, "Pins that lack blocks", status.n_damaged_pins),
-        ("repaired_pins", Counter, "Damaged pins that became complete again", status.n_repaired_pins),
-        ("faults", Gauge, "Current faults, such as an offline directory", status.faults.len() as u64),
-        ("index_rebuilds", Counter, "Rebuilds of the index", status.n_index_rebuilds),
-        ("collections", Counter, "Garbage collections", status.n_collections),
-        ("collected_bytes", Counter, "Bytes that garbage collections have freed", status.collected_bytes),
-        ("scrubbed_bytes", Counter, "Bytes that the scrub has read", status.scrubbed_bytes),
-        ("unconverted_bytes", Gauge, "Bytes in the format of an earlier release", status.unconverted_bytes),
+        (
+            "corrupt_blocks",
+            Counter,
+            "Corrupt blocks that were found and dropped",
+            status.n_corrupt_blocks,
+        ),
+        (
+            "damaged_pins",
+            Gauge,
+            "Pins that lack blocks",
+            status.n_damaged_pins,
+        ),
+        (
+            "repaired_pins",
+            Counter,
+            "Damaged pins that became complete again",
+            status.n_repaired_pins,
+        ),
+        (
+            "faults",
+            Gauge,
+            "Current faults, such as an offline directory",
+            status.faults.len() as u64,
+        ),
+        (
+            "index_rebuilds",
+            Counter,
+            "Rebuilds of the index",
+            status.n_index_rebuilds,
+        ),
+        (
+            "collections",
+            Counter,
+            "Garbage collections",
+            status.n_collections,
+        ),
+        (
+            "collected_bytes",
+            Counter,
+            "Bytes that garbage collections have freed",
+            status.collected_bytes,
+        ),
+        (
+            "scrubbed_bytes",
+            Counter,
+            "Bytes that the scrub has read",
+            status.scrubbed_bytes,
+        ),
+        (
+            "unconverted_bytes",
+            Gauge,
+            "Bytes in the format of an earlier release",
+            status.unconverted_bytes,
+        ),
     ] {
         page.single(&format!("ipfscluster_blockstore_{name}"), kind, help, value);
     }
@@ -239,9 +365,21 @@ fn add_store_metrics(page: &mut Page, status: &StoreStatus) {
 fn add_dht_metrics(page: &mut Page, status: &ConnectivityStatus) {
     let is_cut_off = status.state == DhtState::CutOff;
     for (name, help, value) in [
-        ("cut_off", "Whether the IPFS node should be connected to the DHT and is not", is_cut_off.into()),
-        ("servers", "Connected servers of the public DHT, without the members", status.n_servers),
-        ("saved_servers", "Saved servers that replace the bootstrap nodes", status.n_saved_servers()),
+        (
+            "cut_off",
+            "Whether the IPFS node should be connected to the DHT and is not",
+            is_cut_off.into(),
+        ),
+        (
+            "servers",
+            "Connected servers of the public DHT, without the members",
+            status.n_servers,
+        ),
+        (
+            "saved_servers",
+            "Saved servers that replace the bootstrap nodes",
+            status.n_saved_servers(),
+        ),
     ] {
         page.single(&format!("ipfscluster_dht_{name}"), Kind::Gauge, help, value);
     }
@@ -249,18 +387,42 @@ fn add_dht_metrics(page: &mut Page, status: &ConnectivityStatus) {
 
 /// Adds the Raft metrics. Only the leader knows the replication lag of the other members.
 fn add_raft_metrics(page: &mut Page, health: &RaftHealth) {
-    let mut gauge = |name: &str, help: &str, value: u64| page.single(name, Kind::Gauge, help, value);
+    let mut gauge =
+        |name: &str, help: &str, value: u64| page.single(name, Kind::Gauge, help, value);
     gauge("ipfscluster_raft_term", "Term of the log", health.term);
-    gauge("ipfscluster_raft_has_leader", "Whether this peer knows a leader", health.leader.is_some().into());
+    gauge(
+        "ipfscluster_raft_has_leader",
+        "Whether this peer knows a leader",
+        health.leader.is_some().into(),
+    );
     let leads = health.leader == Some(health.peer);
-    gauge("ipfscluster_raft_is_leader", "Whether this peer leads", leads.into());
-    gauge("ipfscluster_raft_last_index", "Last entry of the log", health.last_index);
-    gauge("ipfscluster_raft_applied_index", "Last entry that the pinset includes", health.applied_index);
+    gauge(
+        "ipfscluster_raft_is_leader",
+        "Whether this peer leads",
+        leads.into(),
+    );
+    gauge(
+        "ipfscluster_raft_last_index",
+        "Last entry of the log",
+        health.last_index,
+    );
+    gauge(
+        "ipfscluster_raft_applied_index",
+        "Last entry that the pinset includes",
+        health.applied_index,
+    );
     if leads {
-        page.family("ipfscluster_raft_lag", Kind::Gauge, "Entries that a member has not confirmed");
+        page.family(
+            "ipfscluster_raft_lag",
+            Kind::Gauge,
+            "Entries that a member has not confirmed",
+        );
         for member in &health.members {
             let peer = member.peer.to_string();
-            page.sample(&[("peer", peer.as_str())], member.lag.unwrap_or(health.last_index));
+            page.sample(
+                &[("peer", peer.as_str())],
+                member.lag.unwrap_or(health.last_index),
+            );
         }
     }
 }
@@ -268,7 +430,11 @@ fn add_raft_metrics(page: &mut Page, health: &RaftHealth) {
 /// Adds the go-libp2p metrics that have an equivalent in this network stack.
 fn add_swarm_metrics(page: &mut Page, network: &Network) {
     let stats = network.stats();
-    page.family("libp2p_rcmgr_connections", Kind::Gauge, "Number of Connections");
+    page.family(
+        "libp2p_rcmgr_connections",
+        Kind::Gauge,
+        "Number of Connections",
+    );
     for (dir, n) in stats.connections {
         page.sample(&[("dir", dir), ("scope", "system")], n);
     }
@@ -276,8 +442,15 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
     for (i, (dir, _)) in stats.connections.into_iter().enumerate() {
         let all: i64 = stats.streams.values().map(|n| n[i]).sum();
         page.sample(&[("dir", dir), ("protocol", ""), ("scope", "system")], all);
-        for (protocol, n) in stats.streams.iter().filter(|(protocol, _)| !protocol.is_empty()) {
-            page.sample(&[("dir", dir), ("protocol", protocol), ("scope", "protocol")], n[i]);
+        for (protocol, n) in stats
+            .streams
+            .iter()
+            .filter(|(protocol, _)| !protocol.is_empty())
+        {
+            page.sample(
+                &[("dir", dir), ("protocol", protocol), ("scope", "protocol")],
+                n[i],
+            );
         }
     }
     let n_connections: i64 = stats.connections.iter().map(|(_, n)| n).sum();
@@ -299,11 +472,21 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
         ("streams_inbound", None),
         ("streams_outbound", None),
     ] {
-        page.sample(&[("resource", resource), ("scope", "system")], unlimited(limit));
+        page.sample(
+            &[("resource", resource), ("scope", "system")],
+            unlimited(limit),
+        );
     }
     if !stats.opened.is_empty() {
-        page.family("libp2p_swarm_connections_opened_total", Kind::Counter, "Connections Opened");
-        stats.opened.iter().for_each(|(labels, n)| page.sample(labels, n));
+        page.family(
+            "libp2p_swarm_connections_opened_total",
+            Kind::Counter,
+            "Connections Opened",
+        );
+        stats
+            .opened
+            .iter()
+            .for_each(|(labels, n)| page.sample(labels, n));
     }
     if !stats.key_types.is_empty() {
         page.family("libp2p_swarm_key_types_total", Kind::Counter, "key type");
@@ -318,36 +501,104 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
         }
     }
     let name = "ipfscluster_traffic_bytes";
-    page.family(name, Kind::Counter, "Bytes exchanged with other peers, by protocol");
+    page.family(
+        name,
+        Kind::Counter,
+        "Bytes exchanged with other peers, by protocol",
+    );
     for (protocol, traffic) in &stats.traffic {
-        page.sample(&[("dir", "inbound"), ("protocol", protocol)], traffic.total_in);
-        page.sample(&[("dir", "outbound"), ("protocol", protocol)], traffic.total_out);
+        page.sample(
+            &[("dir", "inbound"), ("protocol", protocol)],
+            traffic.total_in,
+        );
+        page.sample(
+            &[("dir", "outbound"), ("protocol", protocol)],
+            traffic.total_out,
+        );
     }
 }
 
 /// Adds the `process_*` metrics. A metric whose value the operating system does not provide is left out.
 fn add_process_metrics(page: &mut Page, process: &process::Process) {
     use Kind::{Counter, Gauge};
-    fn add(page: &mut Page, name: &str, kind: Kind, help: &str, value: Option<impl std::fmt::Display>) {
+    fn add(
+        page: &mut Page,
+        name: &str,
+        kind: Kind,
+        help: &str,
+        value: Option<impl std::fmt::Display>,
+    ) {
         if let Some(value) = value {
             page.single(name, kind, help, value);
         }
     }
     let help = "Total user and system CPU time spent in seconds.";
-    add(page, "process_cpu_seconds_total", Counter, help, process.cpu_seconds);
-    page.single("process_max_fds", Gauge, "Maximum number of open file descriptors.", process.max_files);
+    add(
+        page,
+        "process_cpu_seconds_total",
+        Counter,
+        help,
+        process.cpu_seconds,
+    );
+    page.single(
+        "process_max_fds",
+        Gauge,
+        "Maximum number of open file descriptors.",
+        process.max_files,
+    );
     let help = "Number of bytes received by the process over the network.";
-    add(page, "process_network_receive_bytes_total", Counter, help, process.received_bytes);
+    add(
+        page,
+        "process_network_receive_bytes_total",
+        Counter,
+        help,
+        process.received_bytes,
+    );
     let help = "Number of bytes sent by the process over the network.";
-    add(page, "process_network_transmit_bytes_total", Counter, help, process.sent_bytes);
-    add(page, "process_open_fds", Gauge, "Number of open file descriptors.", process.n_open_files);
+    add(
+        page,
+        "process_network_transmit_bytes_total",
+        Counter,
+        help,
+        process.sent_bytes,
+    );
+    add(
+        page,
+        "process_open_fds",
+        Gauge,
+        "Number of open file descriptors.",
+        process.n_open_files,
+    );
     let help = "Resident memory size in bytes.";
-    add(page, "process_resident_memory_bytes", Gauge, help, process.resident_bytes);
+    add(
+        page,
+        "process_resident_memory_bytes",
+        Gauge,
+        help,
+        process.resident_bytes,
+    );
     let help = "Start time of the process since unix epoch in seconds.";
-    add(page, "process_start_time_seconds", Gauge, help, process.start_unix_seconds);
-    add(page, "process_virtual_memory_bytes", Gauge, "Virtual memory size in bytes.", process.virtual_bytes);
+    add(
+        page,
+        "process_start_time_seconds",
+        Gauge,
+        help,
+        process.start_unix_seconds,
+    );
+    add(
+        page,
+        "process_virtual_memory_bytes",
+        Gauge,
+        "Virtual memory size in bytes.",
+        process.virtual_bytes,
+    );
     let help = "Maximum amount of virtual memory available in bytes.";
-    page.single("process_virtual_memory_max_bytes", Gauge, help, process.max_virtual_bytes);
+    page.single(
+        "process_virtual_memory_max_bytes",
+        Gauge,
+        help,
+        process.max_virtual_bytes,
+    );
 }
 
 #[cfg(test)]
@@ -357,11 +608,23 @@ mod tests {
     #[test]
     fn block_store_metrics_show_its_status() {
         let (mut page, mut status) = (Page::default(), StoreStatus::default());
-        (status.n_corrupt_blocks, status.n_damaged_pins, status.faults) = (3, 2, vec![String::new()]);
+        (
+            status.n_corrupt_blocks,
+            status.n_damaged_pins,
+            status.faults,
+        ) = (3, 2, vec![String::new()]);
         add_store_metrics(&mut page, &status);
         let text = page.into_text();
-        for sample in ["corrupt_blocks 3", "damaged_pins 2", "faults 1", "collections 0"] {
-            assert!(text.contains(&format!("\nipfscluster_blockstore_{sample}\n")), "{text}");
+        for sample in [
+            "corrupt_blocks 3",
+            "damaged_pins 2",
+            "faults 1",
+            "collections 0",
+        ] {
+            assert!(
+                text.contains(&format!("\nipfscluster_blockstore_{sample}\n")),
+                "{text}"
+            );
         }
     }
 
@@ -372,8 +635,13 @@ mod tests {
         add_process_metrics(&mut page, &process::read_from(empty.path()));
         let text = page.into_text();
         let samples = text.lines().filter(|line| !line.starts_with('#'));
-        let names: Vec<&str> = samples.filter_map(|line| line.split_whitespace().next()).collect();
-        assert_eq!(names, ["process_max_fds", "process_virtual_memory_max_bytes"]);
+        let names: Vec<&str> = samples
+            .filter_map(|line| line.split_whitespace().next())
+            .collect();
+        assert_eq!(
+            names,
+            ["process_max_fds", "process_virtual_memory_max_bytes"]
+        );
     }
 
     #[cfg(target_os = "linux")]
@@ -382,10 +650,22 @@ mod tests {
         use std::time::{SystemTime, UNIX_EPOCH};
 
         let process = process::read();
-        let (resident_bytes, n_open_files) = (process.resident_bytes.unwrap(), process.n_open_files.unwrap());
-        assert!(resident_bytes > 1 << 20 && process.virtual_bytes.unwrap() > resident_bytes, "{process:?}");
-        assert!(n_open_files > 2 && process.max_files >= n_open_files, "{process:?}");
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+        let (resident_bytes, n_open_files) = (
+            process.resident_bytes.unwrap(),
+            process.n_open_files.unwrap(),
+        );
+        assert!(
+            resident_bytes > 1 << 20 && process.virtual_bytes.unwrap() > resident_bytes,
+            "{process:?}"
+        );
+        assert!(
+            n_open_files > 2 && process.max_files >= n_open_files,
+            "{process:?}"
+        );
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_secs_f64();
         let age = now - process.start_unix_seconds.unwrap();
         assert!((-2.0..3600.0 * 24.0).contains(&age), "{process:?}");
         let mut page = Page::default();

@@ -67,7 +67,10 @@ pub enum Error {
 impl Error {
     /// Returns a function that wraps an error in [`Error::Step`], for use with `map_err`.
     fn step<E: std::fmt::Display>(step: &'static str) -> impl Fn(E) -> Self {
-        move |cause| Self::Step { step, cause: cause.to_string() }
+        move |cause| Self::Step {
+            step,
+            cause: cause.to_string(),
+        }
     }
 }
 
@@ -116,7 +119,11 @@ pub(crate) fn allow_open_files() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
     // On macOS the hard limit is usually infinite, but a soft limit above `OPEN_MAX` may be rejected.
-    let system_limit = if cfg!(target_os = "macos") { 10_240 } else { u64::MAX };
+    let system_limit = if cfg!(target_os = "macos") {
+        10_240
+    } else {
+        u64::MAX
+    };
     let highest = limit.maximum.unwrap_or(u64::MAX).min(system_limit);
     if limit.current.is_some_and(|current| current < highest) {
         limit.current = Some(highest);
@@ -126,7 +133,9 @@ pub(crate) fn allow_open_files() {
     }
     let n_files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let n_connections = (n_files / 4).clamp(MIN_CLIENTS, MAX_CLIENTS);
-    cluster_compat::http::conn::limit_connections(usize::try_from(n_connections).unwrap_or(usize::MAX));
+    cluster_compat::http::conn::limit_connections(
+        usize::try_from(n_connections).unwrap_or(usize::MAX),
+    );
 }
 
 /// Lower bound of the connection limit per listener.
@@ -139,7 +148,10 @@ const MAX_CLIENTS: u64 = 16_384;
 async fn database_failure() -> Error {
     let cause = store::fatal::failure().await;
     error!(target: "service", "stopping: {cause}");
-    Error::Step { step: "writing to the database", cause }
+    Error::Step {
+        step: "writing to the database",
+        cause,
+    }
 }
 
 /// Runs an IPFS node without a cluster peer, until a signal or a shutdown request on its RPC API stops it.
@@ -155,7 +167,9 @@ pub(crate) async fn run_node_with(
 ) -> Result<(), Error> {
     allow_open_files();
     let mut signals = signals::Signals::listen().map_err(Error::step("listening for signals"))?;
-    let node = Node::start_with(args, options).await.map_err(Error::step("starting the IPFS node"))?;
+    let node = Node::start_with(args, options)
+        .await
+        .map_err(Error::step("starting the IPFS node"))?;
     announce(&node);
     if let Err(cause) = notify::ready("The IPFS node is ready") {
         tracing::warn!(target: "service", "notifying systemd: {cause}");

@@ -21,8 +21,9 @@ pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
     let obstacle = match node {
         Some(node) => {
             node.set_versions(Versions(cluster.published_names()));
-            (node.gateways().is_empty() && config.names.listen_multiaddress.is_empty())
-                .then_some("ipfs_connector.names.listen_multiaddress is empty, and the node has no gateway")
+            (node.gateways().is_empty() && config.names.listen_multiaddress.is_empty()).then_some(
+                "ipfs_connector.names.listen_multiaddress is empty, and the node has no gateway",
+            )
         }
         None => Some(
             "only the embedded IPFS node serves these hosts. For Kubo's gateway, set ipfs_connector.names.ipns_keys \
@@ -31,7 +32,9 @@ pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
     };
     for (host, name) in &config.names.hosts {
         match obstacle {
-            None => info!(target: "service", "The gateway serves the published name {name} as {host}"),
+            None => {
+                info!(target: "service", "The gateway serves the published name {name} as {host}")
+            }
             Some(obstacle) => {
                 warn!(target: "service", "{host} of ipfs_connector.names.hosts is not served: {obstacle}");
             }

@@ -16,7 +16,10 @@ pub fn ready(status: &str) -> io::Result<()> {
 
 /// Asks systemd to wait for the start for at least `extension` from now on.
 pub(super) fn extend_timeout(status: &str, extension: Duration) -> io::Result<()> {
-    notify(&format!("EXTEND_TIMEOUT_USEC={}\nSTATUS={status}", extension.as_micros()))
+    notify(&format!(
+        "EXTEND_TIMEOUT_USEC={}\nSTATUS={status}",
+        extension.as_micros()
+    ))
 }
 
 fn notify(message: &str) -> io::Result<()> {
@@ -33,12 +36,17 @@ fn send(name: &OsStr, message: &[u8]) -> io::Result<()> {
         Some(rest) => SocketAddr::from_abstract_name(rest)?,
         #[cfg(not(target_os = "linux"))]
         Some(_) => {
-            let message = format!("{} is an abstract socket, which only Linux has", name.display());
+            let message = format!(
+                "{} is an abstract socket, which only Linux has",
+                name.display()
+            );
             return Err(io::Error::new(io::ErrorKind::Unsupported, message));
         }
         None => SocketAddr::from_pathname(name)?,
     };
-    UnixDatagram::unbound()?.send_to_addr(message, &address).map(drop)
+    UnixDatagram::unbound()?
+        .send_to_addr(message, &address)
+        .map(drop)
 }
 
 #[cfg(target_os = "linux")]
@@ -53,7 +61,8 @@ mod tests {
         let by_path = UnixDatagram::bind(&path).unwrap();
         send(path.as_os_str(), b"READY=1").unwrap();
         let name = format!("notify-test-{}", std::process::id());
-        let by_name = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+        let by_name =
+            UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
         send(OsStr::new(&format!("@{name}")), b"READY=1").unwrap();
         for socket in [by_path, by_name] {
             let mut buffer = [0; 16];

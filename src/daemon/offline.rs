@@ -45,7 +45,11 @@ impl Offline {
             Some(Consensus::Raft) => Pinset::new(Arc::new(db.clone())),
             _ => Pinset::new(Arc::new(SetReads(db.clone()))),
         };
-        Ok(Self { db: Arc::new(db), pinset, config: config.clone() })
+        Ok(Self {
+            db: Arc::new(db),
+            pinset,
+            config: config.clone(),
+        })
     }
 
     /// Like [`Offline::open`], but first checks all pages that hold pins for corruption. The peer must not be running.
@@ -129,7 +133,11 @@ pub fn import(
         return import_crdt(config, reader, overrides);
     }
     let directory = raft_folder(config);
-    let members = if directory.members()?.is_some() { Vec::new() } else { initial_members(config, peer) };
+    let members = if directory.members()?.is_some() {
+        Vec::new()
+    } else {
+        initial_members(config, peer)
+    };
     raft::offline::import(&directory, &members, state::import(reader), overrides)
 }
 
@@ -154,9 +162,19 @@ fn initial_members(config: &config::Config, peer: PeerId) -> Vec<PeerId> {
 
 /// Returns the peers that the configuration or the Raft member file names. Performs blocking I/O.
 pub(crate) fn named_peers(config: &config::Config) -> BTreeSet<PeerId> {
-    let mut peers: BTreeSet<PeerId> =
-        config.cluster.peer_addresses.iter().filter_map(multiaddr_peer).collect();
-    peers.extend(config.crdt.trusted_peers.iter().chain(&config.raft.init_peerset));
+    let mut peers: BTreeSet<PeerId> = config
+        .cluster
+        .peer_addresses
+        .iter()
+        .filter_map(multiaddr_peer)
+        .collect();
+    peers.extend(
+        config
+            .crdt
+            .trusted_peers
+            .iter()
+            .chain(&config.raft.init_peerset),
+    );
     peers.extend(raft::recorded_members(&config.folder).unwrap_or_default());
     peers
 }
@@ -174,7 +192,9 @@ pub(crate) fn has_database(config: &config::Config) -> bool {
 
 /// Checks and opens the database as a start would. The caller holds the lock of the configuration directory.
 pub(crate) fn check_start(config: &config::Config) -> Result<(), store::Error> {
-    data::check(config, Scope::Start).and_then(|()| data::open(config)).map(drop)
+    data::check(config, Scope::Start)
+        .and_then(|()| data::open(config))
+        .map(drop)
 }
 
 /// Replaces the pinset of a stopped CRDT peer with pins read as JSON. See [`import`].
@@ -192,7 +212,9 @@ pub(crate) fn import_crdt(
 pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
         Some(Consensus::Raft) => raft::offline::clean(&raft_folder(config)),
-        _ => replace(config, OldState::Delete, |next, _| Ok(store::sync_state::init(next)?)),
+        _ => replace(config, OldState::Delete, |next, _| {
+            Ok(store::sync_state::init(next)?)
+        }),
     }
 }
 
@@ -226,7 +248,8 @@ pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
     let path = data::path(config);
     let failed = |cause| consensus::Error::Message(format!("{}: {cause}", path.display()));
     let directory = DataDirectory::crdt(&path).map_err(failed)?;
-    let old = store::exists(&path).then(|| data::check(config, Scope::All).and_then(|()| data::open(config)));
+    let old = store::exists(&path)
+        .then(|| data::check(config, Scope::All).and_then(|()| data::open(config)));
     let db = match old {
         Some(Ok(db)) => db,
         Some(Err(cause)) if !cause.is_damage() => return Err(cause.into()),
@@ -248,7 +271,8 @@ pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
         let output = job(next, scratch)?;
         orphan_candidates::carry_over(old, &SetReads(old.clone()), next)?;
         store::kv::write(next, |transaction| {
-            rows.iter().try_for_each(|(key, value)| transaction.put(Table::Meta, key, value))
+            rows.iter()
+                .try_for_each(|(key, value)| transaction.put(Table::Meta, key, value))
         })?;
         Ok::<_, E>(output)
     })?;
@@ -282,7 +306,8 @@ mod tests {
     fn init(consensus: Consensus) -> (tempfile::TempDir, config::Config) {
         let folder = tempfile::tempdir().unwrap();
         let env = config::Env::default();
-        let mut config = config::Config::init(consensus, config::Engine::Lmdb, folder.path(), &env).unwrap();
+        let mut config =
+            config::Config::init(consensus, config::Engine::Lmdb, folder.path(), &env).unwrap();
         config.datastore.lmdb.value.map_size_bytes = 1 << 28;
         (folder, config)
     }
@@ -292,14 +317,22 @@ mod tests {
         let (folder, mut config) = init(Consensus::Raft);
         let [own, member, configured, neighbour] = [(); 4].map(|()| PeerId::random());
         config.raft.value.init_peerset = vec![configured];
-        let lines = [member, configured, neighbour].map(|peer| format!("/ip4/10.0.0.1/tcp/1/p2p/{peer}"));
+        let lines =
+            [member, configured, neighbour].map(|peer| format!("/ip4/10.0.0.1/tcp/1/p2p/{peer}"));
         peerstore::write(&config.peerstore_path(), &lines).unwrap();
-        assert_eq!(initial_members(&config, own).len(), 4, "a new peer has only the peerstore file");
+        assert_eq!(
+            initial_members(&config, own).len(),
+            4,
+            "a new peer has only the peerstore file"
+        );
         let record = format!(r#"{{"cluster":"00","generation":1,"members":["{own}","{member}"]}}"#);
         std::fs::write(folder.path().join("raft-member.json"), record).unwrap();
         import(&config, own, std::io::empty(), &Overrides::default()).unwrap();
         let others = raft::offline::other_members(&raft_folder(&config), own);
-        assert_eq!(BTreeSet::from_iter(others), BTreeSet::from([member, configured]));
+        assert_eq!(
+            BTreeSet::from_iter(others),
+            BTreeSet::from([member, configured])
+        );
     }
 
     fn round_trip(consensus: Consensus) {
@@ -319,10 +352,19 @@ mod tests {
         assert_eq!(export(), "");
         import(before.as_bytes()).unwrap();
         assert_eq!(export(), before);
-        assert!(!config.folder.join("lmdb.old.0").exists(), "a state without pins is not kept");
+        assert!(
+            !config.folder.join("lmdb.old.0").exists(),
+            "a state without pins is not kept"
+        );
         assert!(import(&b"{}"[..]).is_err());
         assert_eq!(
-            Offline::open(&config).unwrap().pinset().page(None, 9).unwrap().0.len(),
+            Offline::open(&config)
+                .unwrap()
+                .pinset()
+                .page(None, 9)
+                .unwrap()
+                .0
+                .len(),
             1,
             "a failed import leaves the old pinset"
         );

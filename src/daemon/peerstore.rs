@@ -34,12 +34,24 @@ pub(super) struct PeerstoreWriter {
 }
 
 impl PeerstoreWriter {
-    pub(super) fn start(cluster: &Cluster, network: &Network, args: &RunArgs, tasks: &Tasks) -> Self {
+    pub(super) fn start(
+        cluster: &Cluster,
+        network: &Network,
+        args: &RunArgs,
+        tasks: &Tasks,
+    ) -> Self {
         let (file, follows) = (args.config.peerstore_path(), args.follows);
-        let every =
-            if args.config.consensus() == Some(Consensus::Raft) { RAFT_SAVE_EVERY } else { SAVE_EVERY };
-        let writer =
-            Self { cluster: cluster.clone(), network: network.clone(), file, written: Arc::default() };
+        let every = if args.config.consensus() == Some(Consensus::Raft) {
+            RAFT_SAVE_EVERY
+        } else {
+            SAVE_EVERY
+        };
+        let writer = Self {
+            cluster: cluster.clone(),
+            network: network.clone(),
+            file,
+            written: Arc::default(),
+        };
         let saving = writer.clone();
         tasks.spawn_until_stopped("peerstore", async move {
             // The first save happens as soon as the peer is ready. If all Raft members are killed right after joining,

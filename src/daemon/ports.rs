@@ -51,12 +51,19 @@ pub(super) fn check_follower(config: &Config) -> Result<(), Error> {
 fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> Result<(), Error> {
     // Only TCP addresses are checked, because the libp2p host has no other transport.
     let is_in_use = |addr: &&Multiaddr| is_tcp(addr) && check_free(addr).is_err();
-    let first =
-        listen_settings.iter().find_map(|setting| Some((setting, setting.addrs.iter().find(is_in_use)?)));
-    let Some((setting, addr)) = first else { return Ok(()) };
+    let first = listen_settings
+        .iter()
+        .find_map(|setting| Some((setting, setting.addrs.iter().find(is_in_use)?)));
+    let Some((setting, addr)) = first else {
+        return Ok(());
+    };
     let cause = match check_free(addr) {
         Err(cause) if setting.key == SWARM => cause.to_string(),
-        _ => HttpError::Bind { address: addr.clone(), source: AddrInUse.into() }.to_string(),
+        _ => HttpError::Bind {
+            address: addr.clone(),
+            source: AddrInUse.into(),
+        }
+        .to_string(),
     };
     // Replacement ports are chosen for all addresses together, so that the error never suggests another listener's
     // port.
@@ -89,7 +96,10 @@ fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> R
         keys.join(", "),
         file.display()
     );
-    Err(Error::Step { step: setting.step, cause })
+    Err(Error::Step {
+        step: setting.step,
+        cause,
+    })
 }
 
 fn is_tcp(addr: &Multiaddr) -> bool {

@@ -33,7 +33,10 @@ impl Signals {
 
     /// Like [`Signals::listen`], but leaves SIGINT to the interactive shell in the foreground.
     pub fn listen_beside_a_shell() -> std::io::Result<Self> {
-        Ok(Self { interrupt: None, ..Self::listen()? })
+        Ok(Self {
+            interrupt: None,
+            ..Self::listen()?
+        })
     }
 
     /// Waits for the next signal.

@@ -21,7 +21,11 @@ impl RunningPeer {
         let was_removed = self.cluster.end() == Some(End::Removed);
         let leaves = self.leaves && self.cluster.is_ready() && !was_removed;
         let mut has_left = leaves && consensus::leave(&*self.consensus, self.cluster.peer()).await;
-        if let Some(raft) = self.raft.as_ref().filter(|_| !has_left && (leaves || was_removed)) {
+        if let Some(raft) = self
+            .raft
+            .as_ref()
+            .filter(|_| !has_left && (leaves || was_removed))
+        {
             has_left = raft.is_removal_confirmed().await;
             if !has_left {
                 warn!(target: "cluster", "the cluster has not confirmed the removal of this peer, so it keeps its Raft state");
@@ -53,14 +57,21 @@ impl RunningPeer {
         if let Some(node) = self.node {
             node.stop().await;
         }
-        drop((self.cluster, self.consensus, self.raft, self.peerstore_writer));
+        drop((
+            self.cluster,
+            self.consensus,
+            self.raft,
+            self.peerstore_writer,
+        ));
         // The write-ahead log is checkpointed explicitly, because a task may keep the database open until the process
         // exits. If the runtime is already shutting down, the next start replays the log instead.
         let db = self.db.clone();
         let _ = tokio::task::spawn_blocking(move || db.checkpoint()).await;
         if has_left {
             let (config, db) = (self.config, self.db);
-            if let Err(cause) = tokio::task::spawn_blocking(move || consensus::wipe(&config, db)).await {
+            if let Err(cause) =
+                tokio::task::spawn_blocking(move || consensus::wipe(&config, db)).await
+            {
                 error!(target: "cluster", "cleaning consensus: {cause}");
             }
         }

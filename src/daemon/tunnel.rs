@@ -75,7 +75,10 @@ impl Tunnel {
     /// Accepts HTTP streams on the cluster's host. Clients need the cluster secret.
     fn on(network: &Network) -> Result<Self, net::Error> {
         let streams = network.accept(&[HTTP], MAX_WAITING)?;
-        Ok(Self { host: TunnelHost::Cluster(network.clone()), streams })
+        Ok(Self {
+            host: TunnelHost::Cluster(network.clone()),
+            streams,
+        })
     }
 
     /// Starts a dedicated host on the addresses `listen`, if there are any and `config` has a private key.
@@ -85,7 +88,9 @@ impl Tunnel {
         listen: Vec<Multiaddr>,
         tasks: &Tasks,
     ) -> Result<Option<Self>, net::Error> {
-        let (Some(keypair), false) = (&config.private_key, listen.is_empty()) else { return Ok(None) };
+        let (Some(keypair), false) = (&config.private_key, listen.is_empty()) else {
+            return Ok(None);
+        };
         let args = HostArgs {
             keypair: keypair.clone(),
             // The dedicated host is not part of the cluster's private network.
@@ -94,7 +99,10 @@ impl Tunnel {
             tasks: tasks.clone(),
         };
         let (host, streams) = Host::serve(args, HTTP, MAX_WAITING).await?;
-        Ok(Some(Self { host: TunnelHost::Dedicated(host), streams }))
+        Ok(Some(Self {
+            host: TunnelHost::Dedicated(host),
+            streams,
+        }))
     }
 
     /// Serves HTTP on every incoming stream until `stop` is cancelled.
@@ -115,7 +123,8 @@ impl Tunnel {
         }
         server.log_listening(&format!("(libp2p-http): ENABLED. Listening on:\n{addrs}"));
         let streams = stream::poll_fn(|cx| streams.poll_recv(cx));
-        let connections = streams.map(|(peer, stream)| (stream.compat(), PeerAddr::Libp2p(peer.to_base58())));
+        let connections =
+            streams.map(|(peer, stream)| (stream.compat(), PeerAddr::Libp2p(peer.to_base58())));
         server.serve_streams(connections, MAX_STREAMS, stop).await;
     }
 }
@@ -128,7 +137,10 @@ fn can_share(addr: &Multiaddr, listener: &Multiaddr) -> bool {
         Some(Protocol::Ip6(ip)) => ip.is_unspecified(),
         _ => false,
     };
-    let port = addr.iter().nth(1).filter(|part| matches!(part, Protocol::Tcp(1..)));
+    let port = addr
+        .iter()
+        .nth(1)
+        .filter(|part| matches!(part, Protocol::Tcp(1..)));
     port.is_some()
         && port == listener.iter().nth(1)
         && (is_wildcard || addr.iter().next() == listener.iter().next())

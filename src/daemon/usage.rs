@@ -16,7 +16,9 @@ pub(super) fn start(network: &Network, tasks: &Tasks) {
     }
     let network = network.clone();
     tasks.every("usage", LOG_EVERY, false, move || {
-        let n_tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
+        let n_tasks = tokio::runtime::Handle::current()
+            .metrics()
+            .num_alive_tasks();
         let (n_inbound, n_outbound) = network.n_streams();
         let n_peers = network.connected_peers().len();
         debug!(

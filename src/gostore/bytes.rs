@@ -36,12 +36,18 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn take(&mut self, n_bytes: u64) -> Decoded<&'a [u8]> {
         let n_bytes = usize::try_from(n_bytes).ok();
-        n_bytes.and_then(|n_bytes| self.rest.split_off(..n_bytes)).ok_or_else(ends_early)
+        n_bytes
+            .and_then(|n_bytes| self.rest.split_off(..n_bytes))
+            .ok_or_else(ends_early)
     }
 
     /// Takes bytes from the end.
     pub(crate) fn take_last(&mut self, n_bytes: u64) -> Decoded<&'a [u8]> {
-        let front = self.take((self.rest.len() as u64).checked_sub(n_bytes).ok_or_else(ends_early)?)?;
+        let front = self.take(
+            (self.rest.len() as u64)
+                .checked_sub(n_bytes)
+                .ok_or_else(ends_early)?,
+        )?;
         Ok(std::mem::replace(&mut self.rest, front))
     }
 
@@ -85,12 +91,17 @@ pub(crate) fn ends_early() -> Fault {
 pub(crate) fn le(bytes: &[u8]) -> u64 {
     match bytes.try_into() {
         Ok(word) => u64::from_le_bytes(word),
-        Err(_) => bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte)),
+        Err(_) => bytes
+            .iter()
+            .rev()
+            .fold(0, |number, byte| number << 8 | u64::from(*byte)),
     }
 }
 
 pub(crate) fn be(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+    bytes
+        .iter()
+        .fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 pub(crate) fn crc32c(data: &[u8]) -> u64 {
@@ -99,7 +110,11 @@ pub(crate) fn crc32c(data: &[u8]) -> u64 {
 
 /// Computes a checksum of LevelDB and Pebble, which is a rotated and offset CRC-32C.
 pub(crate) fn masked_crc32c(data: &[u8]) -> u64 {
-    CRC32C.checksum(data).rotate_right(15).wrapping_add(0xa282_ead8).into()
+    CRC32C
+        .checksum(data)
+        .rotate_right(15)
+        .wrapping_add(0xa282_ead8)
+        .into()
 }
 
 pub(crate) fn decompress_snappy(data: &[u8]) -> Decoded<Vec<u8>> {
@@ -107,5 +122,7 @@ pub(crate) fn decompress_snappy(data: &[u8]) -> Decoded<Vec<u8>> {
     let n_bytes = snap::raw::decompress_len(data).map_err(failed)?;
     let limit = MAX_BLOCK_BYTES.min(data.len().saturating_mul(MAX_SNAPPY_RATIO));
     require(n_bytes <= limit, "a compressed block is too large")?;
-    snap::raw::Decoder::new().decompress_vec(data).map_err(failed)
+    snap::raw::Decoder::new()
+        .decompress_vec(data)
+        .map_err(failed)
 }

@@ -75,10 +75,23 @@ impl History {
     /// Opens the datastore.
     pub fn open(source: &Source) -> Result<Self, Error> {
         let parts = source.namespace.split('/').filter(|part| !part.is_empty());
-        let prefix = parts.fold(b"/".to_vec(), |prefix, part| [&prefix, part.as_bytes(), b"/"].concat());
-        let (store, set) = (Store::open(&source.path, &source.scratch)?, Sorter::new(&source.scratch));
+        let prefix = parts.fold(b"/".to_vec(), |prefix, part| {
+            [&prefix, part.as_bytes(), b"/"].concat()
+        });
+        let (store, set) = (
+            Store::open(&source.path, &source.scratch)?,
+            Sorter::new(&source.scratch),
+        );
         let path = source.path.clone();
-        Ok(Self { store, path, prefix, set, schema: 0, has_own_keys: false, foreign_key: None })
+        Ok(Self {
+            store,
+            path,
+            prefix,
+            set,
+            schema: 0,
+            has_own_keys: false,
+            foreign_key: None,
+        })
     }
 
     /// Reads the whole datastore, passes the facts about the DAG to `visit`, and returns the set. `progress` is called
@@ -101,7 +114,9 @@ impl History {
                 Record::Schema(version) => self.schema = version,
                 Record::Set { key, kind, id } => {
                     set_key.clear();
-                    [key, &[0, kind], id].iter().for_each(|part| set_key.extend_from_slice(part));
+                    [key, &[0, kind], id]
+                        .iter()
+                        .for_each(|part| set_key.extend_from_slice(part));
                     self.set.push(&set_key, value).in_file(&self.path)?;
                     self.has_own_keys = true;
                 }
@@ -110,12 +125,18 @@ impl History {
             progress(self.store.progress());
         }
         if let Some(key) = self.foreign_key.filter(|_| !self.has_own_keys) {
-            let text =
-                format!("another namespace than consensus.crdt.datastore_namespace (it has the key {key:?})");
+            let text = format!(
+                "another namespace than consensus.crdt.datastore_namespace (it has the key {key:?})"
+            );
             Err(unsupported(text)).in_file(&self.path)?;
         }
         let sorted = self.set.finish().in_file(&self.path)?;
-        Ok(Set { sorted, path: self.path, has_stale_values: self.schema < CURRENT_SCHEMA, next: None })
+        Ok(Set {
+            sorted,
+            path: self.path,
+            has_stale_values: self.schema < CURRENT_SCHEMA,
+            next: None,
+        })
     }
 }
 
@@ -128,7 +149,11 @@ const VALUE: u8 = b'v';
 pub(crate) enum Record<'a> {
     Dag(Dag<'a>),
     Schema(u64),
-    Set { key: &'a [u8], kind: u8, id: &'a [u8] },
+    Set {
+        key: &'a [u8],
+        kind: u8,
+        id: &'a [u8],
+    },
     Other,
 }
 
@@ -149,12 +174,22 @@ pub(crate) fn decode<'a>(name: &'a [u8], value: &'a [u8]) -> Decoded<Record<'a>>
         (b"h", _) => Record::Dag(Dag::Head(node(last)?, Reader::new(value).varint()?)),
         (b"", b"crdt_version") => match Reader::new(value).varint()?.saturating_sub(1) {
             version @ 0..=CURRENT_SCHEMA => Record::Schema(version),
-            version => return Err(unsupported(format!("version {version} of the CRDT's schema"))),
+            version => {
+                return Err(unsupported(format!(
+                    "version {version} of the CRDT's schema"
+                )));
+            }
         },
-        ([b's', b'/', b'k', key @ ..], [b'/', kind @ (PRIORITY | VALUE)]) => {
-            Record::Set { key, kind: *kind, id: b"" }
-        }
-        ([b's', b'/', kind @ (ADD | TOMBSTONE), key @ ..], id) => Record::Set { key, kind: *kind, id },
+        ([b's', b'/', b'k', key @ ..], [b'/', kind @ (PRIORITY | VALUE)]) => Record::Set {
+            key,
+            kind: *kind,
+            id: b"",
+        },
+        ([b's', b'/', kind @ (ADD | TOMBSTONE), key @ ..], id) => Record::Set {
+            key,
+            kind: *kind,
+            id,
+        },
         _ if name.starts_with(b"s/") => return Err(unsupported(format!("the key {:?}", text()))),
         _ => Record::Other,
     })
@@ -178,7 +213,9 @@ impl Set {
     }
 
     fn read_entry(&mut self) -> Decoded<Option<Entry>> {
-        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).map_err(|_| damaged("a key is not text"));
+        let text = |bytes: &[u8]| {
+            String::from_utf8(bytes.to_vec()).map_err(|_| damaged("a key is not text"))
+        };
         let mut complete = None;
         while complete.is_none() {
             let Some((row, value)) = self.sorted.next()? else {
@@ -189,14 +226,24 @@ impl Set {
             complete = self.next.take_if(|(entry, _)| entry.key.as_bytes() != key);
             let (entry, priority) = match &mut self.next {
                 Some(next) => next,
-                None => self.next.insert((Entry { key: text(key)?, ..Entry::default() }, 0)),
+                None => self.next.insert((
+                    Entry {
+                        key: text(key)?,
+                        ..Entry::default()
+                    },
+                    0,
+                )),
             };
             match rest {
                 [0, PRIORITY] => *priority = Reader::new(value).varint()?.wrapping_sub(1),
                 [0, ADD, id @ ..] => entry.adds.push(text(id)?),
                 [0, TOMBSTONE, id @ ..] => entry.tombstones.push(text(id)?),
                 // The value is the last row of its key. Before 1.1.2 it stayed when the key was removed.
-                [0, VALUE] if entry.adds.iter().all(|id| entry.tombstones.binary_search(id).is_ok()) => {}
+                [0, VALUE]
+                    if entry
+                        .adds
+                        .iter()
+                        .all(|id| entry.tombstones.binary_search(id).is_ok()) => {}
                 [0, VALUE] => entry.value = Some((*priority, value.to_vec())),
                 _ => return Err(unsupported("a key with a zero byte")),
             }
@@ -216,6 +263,8 @@ impl Iterator for Set {
 /// Like a Go peer's listing, this skips a key that is not a CID. Any trusted peer can write one.
 fn pin_of(entry: Result<Entry, Error>, path: &Path) -> Result<Option<Pin>, Error> {
     let Entry { key, value, .. } = entry?;
-    let pin = key::to_cid(key.as_bytes()).zip(value).map(|(cid, (_, value))| pin_pb::decode_as(cid, &value));
+    let pin = key::to_cid(key.as_bytes())
+        .zip(value)
+        .map(|(cid, (_, value))| pin_pb::decode_as(cid, &value));
     pin.transpose().in_file(path)
 }

@@ -27,11 +27,16 @@ impl Directory {
         let mut names: Vec<String> = names.collect::<io::Result<_>>().in_file(path)?;
         names.retain(|name| name != "lost+found" && !name.starts_with('.'));
         names.sort_unstable();
-        Ok(Self { path: path.to_owned(), names })
+        Ok(Self {
+            path: path.to_owned(),
+            names,
+        })
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.names.binary_search_by(|other| other.as_str().cmp(name)).is_ok()
+        self.names
+            .binary_search_by(|other| other.as_str().cmp(name))
+            .is_ok()
     }
 
     /// Returns the path of a file such as `000012.sst`.
@@ -41,7 +46,12 @@ impl Directory {
 
     /// Returns the numbers of the files with an extension, in ascending order.
     pub(crate) fn numbers(&self, extension: &str) -> Vec<u64> {
-        let number = |name: &String| name.strip_suffix(extension)?.strip_suffix('.')?.parse().ok();
+        let number = |name: &String| {
+            name.strip_suffix(extension)?
+                .strip_suffix('.')?
+                .parse()
+                .ok()
+        };
         let mut numbers: Vec<u64> = self.names.iter().filter_map(number).collect();
         numbers.sort_unstable();
         numbers
@@ -51,9 +61,11 @@ impl Directory {
 /// Returns whether a directory may hold a Go datastore. An unreadable one may, so that opening it reports the error.
 pub fn has_files(path: &Path) -> bool {
     // These files are all that exists if a Go peer was stopped while it created the store.
-    let is_preliminary =
-        |name: &String| ["LOCK", "LOG", "MANIFEST-000001", "MANIFEST-REWRITE"].contains(&name.as_str());
-    path.is_dir() && !Directory::list(path).is_ok_and(|directory| directory.names.iter().all(is_preliminary))
+    let is_preliminary = |name: &String| {
+        ["LOCK", "LOG", "MANIFEST-000001", "MANIFEST-REWRITE"].contains(&name.as_str())
+    };
+    path.is_dir()
+        && !Directory::list(path).is_ok_and(|directory| directory.names.iter().all(is_preliminary))
 }
 
 /// A summary of a directory's file names, sizes and modification times. It changes whenever a Go peer has run.
@@ -72,10 +84,18 @@ impl Fingerprint {
         for name in Directory::list(path)?.names {
             let path = path.join(&name);
             let file = path.metadata().in_file(&path)?;
-            digest.update(format!("{name}/{}/{}.{}/", file.len(), file.mtime(), file.mtime_nsec()));
+            digest.update(format!(
+                "{name}/{}/{}.{}/",
+                file.len(),
+                file.mtime(),
+                file.mtime_nsec()
+            ));
             modified_at = modified_at.max(file.modified().in_file(&path)?);
         }
-        Ok(Self { digest: digest.finalize().into(), modified_at })
+        Ok(Self {
+            digest: digest.finalize().into(),
+            modified_at,
+        })
     }
 }
 
@@ -88,7 +108,10 @@ pub(crate) struct Input {
 impl Input {
     pub(crate) fn open(path: &Path) -> Decoded<Self> {
         let file = File::open(path)?;
-        Ok(Self { len: file.metadata()?.len(), file })
+        Ok(Self {
+            len: file.metadata()?.len(),
+            file,
+        })
     }
 
     pub(crate) fn read(&self, offset: u64, n_bytes: u64) -> Decoded<Vec<u8>> {
@@ -109,7 +132,10 @@ impl Input {
 
     /// Reads `n_bytes`, or fewer at the end of the file.
     pub(crate) fn read_up_to(&self, offset: u64, n_bytes: u64) -> Decoded<Vec<u8>> {
-        self.read(offset.min(self.len), n_bytes.min(self.len.saturating_sub(offset)))
+        self.read(
+            offset.min(self.len),
+            n_bytes.min(self.len.saturating_sub(offset)),
+        )
     }
 }
 
@@ -128,5 +154,9 @@ pub(crate) fn lock(path: &Path) -> Result<Option<File>, Error> {
             fcntl_lock(&file, FlockOperation::NonBlockingLockShared),
             Err(Errno::AGAIN | Errno::ACCESS)
         );
-    if is_locked { Err(Fault::Locked).in_file(path) } else { Ok(Some(file)) }
+    if is_locked {
+        Err(Fault::Locked).in_file(path)
+    } else {
+        Ok(Some(file))
+    }
 }

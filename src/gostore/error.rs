@@ -45,7 +45,11 @@ pub(crate) fn unsupported(what: impl Into<String>) -> Fault {
 
 /// Fails with `what` as the damage unless `condition` holds.
 pub(crate) fn require(condition: bool, what: &str) -> Decoded<()> {
-    if condition { Ok(()) } else { Err(damaged(what)) }
+    if condition {
+        Ok(())
+    } else {
+        Err(damaged(what))
+    }
 }
 
 impl From<state::Error> for Fault {
@@ -73,6 +77,9 @@ pub(crate) trait InFile<T> {
 
 impl<T, E: Into<Fault>> InFile<T> for Result<T, E> {
     fn in_file(self, path: &Path) -> Result<T, Error> {
-        self.map_err(|fault| Error { path: path.to_owned(), fault: fault.into() })
+        self.map_err(|fault| Error {
+            path: path.to_owned(),
+            fault: fault.into(),
+        })
     }
 }

@@ -9,7 +9,8 @@ use crate::{bytes, crdt, pebble, raft};
 
 /// Decodes `data` after its first byte, which selects the decoder. Returns whether the data is valid.
 pub fn decode(data: &[u8]) -> bool {
-    data.split_first().is_some_and(|(decoder, data)| run(*decoder, data).is_ok())
+    data.split_first()
+        .is_some_and(|(decoder, data)| run(*decoder, data).is_ok())
 }
 
 fn run(decoder: u8, data: &[u8]) -> Decoded<()> {
@@ -33,9 +34,12 @@ fn run(decoder: u8, data: &[u8]) -> Decoded<()> {
         12 => badger::apply_changes(data, Badger::Three, &mut Default::default()),
         13 => badger::decode_manifest(data).map(drop),
         14 => {
-            let entries =
-                [Badger::One, Badger::Three].map(|version| badger::log::Entry::decode(data, version));
-            entries.iter().flatten().try_for_each(|entry| entry.row().map(drop))
+            let entries = [Badger::One, Badger::Three]
+                .map(|version| badger::log::Entry::decode(data, version));
+            entries
+                .iter()
+                .flatten()
+                .try_for_each(|entry| entry.row().map(drop))
         }
         15 => raft::bolt::decode_page(data, true, &mut |_, _| Ok(())).map(drop),
         16 => raft::apply(data, &mut raft::Position::default()).map(drop),

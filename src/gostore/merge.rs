@@ -53,7 +53,12 @@ impl Rows {
         self.bytes.extend_from_slice(row.key);
         self.bytes.extend_from_slice(row.value);
         let key = start..start + row.key.len();
-        self.slots.push(Slot { key, end: self.bytes.len(), version: row.version, kind: row.kind });
+        self.slots.push(Slot {
+            key,
+            end: self.bytes.len(),
+            version: row.version,
+            kind: row.kind,
+        });
         Ok(())
     }
 
@@ -62,9 +67,19 @@ impl Rows {
     }
 
     fn get(&self, index: usize) -> Option<Row<'_>> {
-        let Slot { key, end, version, kind } = self.slots.get(index)?;
+        let Slot {
+            key,
+            end,
+            version,
+            kind,
+        } = self.slots.get(index)?;
         let value = &self.bytes[key.end..*end];
-        Some(Row { key: &self.bytes[key.clone()], version: *version, kind: *kind, value })
+        Some(Row {
+            key: &self.bytes[key.clone()],
+            version: *version,
+            kind: *kind,
+            value,
+        })
     }
 }
 
@@ -85,19 +100,27 @@ pub(crate) struct LogSorter {
 
 impl LogSorter {
     pub(crate) fn new(directory: &Path, scratch: &Path) -> Self {
-        Self { sorter: Sorter::new(scratch), directory: directory.to_owned() }
+        Self {
+            sorter: Sorter::new(scratch),
+            directory: directory.to_owned(),
+        }
     }
 
     /// Adds an entry. It replaces an earlier one with the same key and version.
     pub(crate) fn push(&mut self, row: Row<'_>) -> Decoded<()> {
         // Keys are text, so the zero byte sorts a key before its extensions.
         let key = [row.key, &[0], &(!row.version).to_be_bytes()].concat();
-        Ok(self.sorter.push(&key, &[&[row.kind as u8], row.value].concat())?)
+        Ok(self
+            .sorter
+            .push(&key, &[&[row.kind as u8], row.value].concat())?)
     }
 
     pub(crate) fn finish(self) -> Result<Box<dyn Run>, Error> {
         let sorted = self.sorter.finish().in_file(&self.directory)?;
-        Ok(Box::new(LogRun { sorted, directory: self.directory }))
+        Ok(Box::new(LogRun {
+            sorted,
+            directory: self.directory,
+        }))
     }
 }
 
@@ -118,7 +141,12 @@ impl Run for LogRun {
                 byte if byte == Kind::Pointer as u8 => Kind::Pointer,
                 _ => Kind::Tombstone,
             };
-            rows.push(Row { key: key.rest, version, kind, value: value.rest })?;
+            rows.push(Row {
+                key: key.rest,
+                version,
+                kind,
+                value: value.rest,
+            })?;
         }
         Ok((!rows.slots.is_empty()).then_some(0))
     }
@@ -139,7 +167,9 @@ struct Cursor {
 
 impl Cursor {
     fn order(&self) -> Option<(&[u8], Reverse<u64>, usize)> {
-        self.rows.get(self.index).map(|row| (row.key, Reverse(row.version), self.rank))
+        self.rows
+            .get(self.index)
+            .map(|row| (row.key, Reverse(row.version), self.rank))
     }
 
     /// Moves to the next row, and returns whether there is one.
@@ -150,7 +180,9 @@ impl Cursor {
             self.rows.slots.clear();
             self.index = 0;
             let read = self.run.read_block(&mut self.rows);
-            let Some(n_bytes) = read.in_file(self.run.path())? else { return Ok(false) };
+            let Some(n_bytes) = read.in_file(self.run.path())? else {
+                return Ok(false);
+            };
             *n_bytes_read += n_bytes;
         }
         Ok(true)
@@ -172,13 +204,22 @@ impl Merge {
     pub(crate) fn new(runs: Vec<Box<dyn Run>>) -> Result<Self, Error> {
         let (mut cursors, mut n_bytes_read) = (Vec::new(), 0);
         for (rank, run) in runs.into_iter().enumerate() {
-            let mut cursor = Cursor { run, rows: Rows::default(), index: 0, rank };
+            let mut cursor = Cursor {
+                run,
+                rows: Rows::default(),
+                index: 0,
+                rank,
+            };
             if cursor.advance(&mut n_bytes_read)? {
                 cursors.push(cursor);
             }
         }
         cursors.sort_by(|a, b| a.order().cmp(&b.order()));
-        Ok(Self { cursors, last_key: None, n_bytes_read })
+        Ok(Self {
+            cursors,
+            last_key: None,
+            n_bytes_read,
+        })
     }
 
     /// Moves to the next live key, and returns it.
@@ -201,7 +242,9 @@ impl Merge {
 
     /// Returns the row that [`Merge::next`] returned last.
     pub(crate) fn current(&self) -> Option<Row<'_>> {
-        self.cursors.first().and_then(|first| first.rows.get(first.index))
+        self.cursors
+            .first()
+            .and_then(|first| first.rows.get(first.index))
     }
 
     /// Moves to the first live key that is not below `key`, and returns it.
@@ -218,7 +261,10 @@ impl Merge {
             return Ok(());
         }
         let order = self.cursors[0].order();
-        let n_before = self.cursors[1..].iter().take_while(|other| other.order() < order).count();
+        let n_before = self.cursors[1..]
+            .iter()
+            .take_while(|other| other.order() < order)
+            .count();
         self.cursors[..=n_before].rotate_left(1);
         Ok(())
     }
@@ -249,22 +295,42 @@ pub(crate) trait Table: Sized + Send + 'static {
 /// Groups tables into runs, newest first. Each table of level 0 is a run. The tables of a higher level do not overlap,
 /// so they form one run, which has only one file open at a time.
 pub(crate) fn runs_of<T: Table>(tables: &[TableFile<T::Details>]) -> Vec<Box<dyn Run>> {
-    let run_of =
-        |table: &TableFile<T::Details>| (table.level, Reverse(table.number * u64::from(table.level == 0)));
+    let run_of = |table: &TableFile<T::Details>| {
+        (
+            table.level,
+            Reverse(table.number * u64::from(table.level == 0)),
+        )
+    };
     let mut tables: Vec<&TableFile<T::Details>> = tables.iter().collect();
     tables.sort_by_key(|table| (run_of(table), &table.first));
-    let runs = tables.chunk_by(|a, b| run_of(a) == run_of(b)).map(|tables| {
-        let unread = tables.iter().rev().map(|table| (table.path.clone(), table.details.clone())).collect();
-        Box::new(Level::<T> { unread, path: PathBuf::new(), table: None }) as Box<dyn Run>
-    });
+    let runs = tables
+        .chunk_by(|a, b| run_of(a) == run_of(b))
+        .map(|tables| {
+            let unread = tables
+                .iter()
+                .rev()
+                .map(|table| (table.path.clone(), table.details.clone()))
+                .collect();
+            Box::new(Level::<T> {
+                unread,
+                path: PathBuf::new(),
+                table: None,
+            }) as Box<dyn Run>
+        });
     runs.collect()
 }
 
 /// Returns the first key of a table and its version, for a store whose manifest lacks them.
-pub(crate) fn first_key<T: Table>(path: &Path, details: &T::Details) -> Decoded<(Vec<u8>, Reverse<u64>)> {
+pub(crate) fn first_key<T: Table>(
+    path: &Path,
+    details: &T::Details,
+) -> Decoded<(Vec<u8>, Reverse<u64>)> {
     let mut rows = Rows::default();
     T::open(path, details)?.read_block(&mut rows)?;
-    Ok(rows.get(0).map(|row| (row.key.to_vec(), Reverse(row.version))).unwrap_or_default())
+    Ok(rows
+        .get(0)
+        .map(|row| (row.key.to_vec(), Reverse(row.version)))
+        .unwrap_or_default())
 }
 
 struct Level<T: Table> {
@@ -282,7 +348,9 @@ impl<T: Table> Run for Level<T> {
             {
                 return Ok(Some(n_bytes));
             }
-            let Some((path, details)) = self.unread.pop() else { return Ok(None) };
+            let Some((path, details)) = self.unread.pop() else {
+                return Ok(None);
+            };
             self.path = path;
             self.table = Some(T::open(&self.path, &details)?);
         }

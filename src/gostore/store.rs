@@ -28,20 +28,40 @@ impl Store {
         } else if let Some(manifest) = pebble::manifest_path(&directory)? {
             (pebble::open(&directory, &manifest, scratch)?, None)
         } else {
-            return Err(damaged("it has no MANIFEST, CURRENT or marker.manifest file")).in_file(path);
+            return Err(damaged(
+                "it has no MANIFEST, CURRENT or marker.manifest file",
+            ))
+            .in_file(path);
         };
-        let tables = directory.names.iter().filter(|name| name.ends_with(".sst") || name.ends_with(".ldb"));
-        let n_table_bytes = tables.filter_map(|name| Some(path.join(name).metadata().ok()?.len())).sum();
-        Ok(Self { merge, value_log, n_table_bytes, _locks: locks })
+        let tables = directory
+            .names
+            .iter()
+            .filter(|name| name.ends_with(".sst") || name.ends_with(".ldb"));
+        let n_table_bytes = tables
+            .filter_map(|name| Some(path.join(name).metadata().ok()?.len()))
+            .sum();
+        Ok(Self {
+            merge,
+            value_log,
+            n_table_bytes,
+            _locks: locks,
+        })
     }
 
     /// Returns the next key and its value.
-    #[allow(clippy::should_implement_trait, reason = "the result borrows from the store")]
+    #[allow(
+        clippy::should_implement_trait,
+        reason = "the result borrows from the store"
+    )]
     pub fn next(&mut self) -> Result<Option<state::Entry<'_>>, Error> {
         let Some(value_log) = &mut self.value_log else {
             return Ok(self.merge.next()?.map(|row| (row.key, row.value)));
         };
-        while self.merge.next()?.is_some_and(|row| row.key.starts_with(badger::INTERNAL_PREFIX)) {}
+        while self
+            .merge
+            .next()?
+            .is_some_and(|row| row.key.starts_with(badger::INTERNAL_PREFIX))
+        {}
         Ok(match self.merge.current() {
             Some(row) if row.kind == Kind::Pointer => Some((row.key, value_log.read(row)?)),
             row => row.map(|row| (row.key, row.value)),

@@ -48,7 +48,11 @@ pub enum LeafKind {
 }
 
 /// Encodes a chunk as a leaf without copying it. `owner` must hold `LEAF_HEAD` reserved bytes followed by the chunk.
-pub fn leaf(kind: LeafKind, cids: CidBuilder, mut owner: impl AsMut<Vec<u8>> + Into<Bytes>) -> Node {
+pub fn leaf(
+    kind: LeafKind,
+    cids: CidBuilder,
+    mut owner: impl AsMut<Vec<u8>> + Into<Bytes>,
+) -> Node {
     let buffer = owner.as_mut();
     let len = buffer.len() - LEAF_HEAD;
     let (data, cid) = match kind {
@@ -58,7 +62,11 @@ pub fn leaf(kind: LeafKind, cids: CidBuilder, mut owner: impl AsMut<Vec<u8>> + I
             (data, cid)
         }
         LeafKind::File | LeafKind::Data => {
-            let kind = if kind == LeafKind::File { Kind::File } else { Kind::Raw };
+            let kind = if kind == LeafKind::File {
+                Kind::File
+            } else {
+                Kind::Raw
+            };
             let (before, after) = unixfs::around_content(kind, len);
             let mut head = Vec::with_capacity(LEAF_HEAD);
             put_bytes_head(&mut head, 1, before.len() + len + after.len());
@@ -71,14 +79,27 @@ pub fn leaf(kind: LeafKind, cids: CidBuilder, mut owner: impl AsMut<Vec<u8>> + I
             (data, cid)
         }
     };
-    Node { tsize: data.len() as u64, file_size: len as u64, block: Block { cid, data, is_spare: false } }
+    Node {
+        tsize: data.len() as u64,
+        file_size: len as u64,
+        block: Block {
+            cid,
+            data,
+            is_spare: false,
+        },
+    }
 }
 
 /// Encodes an inner node of a file. Each child is given as `(cid, cumulative size, file size)`.
 pub fn file_node(cids: CidBuilder, children: &[(Cid, u64, u64)]) -> Node {
     let sizes = children.iter().map(|child| child.2);
-    let links = children.iter().map(|&(cid, tsize, _)| (&[][..], cid, tsize));
-    Node { file_size: sizes.clone().sum(), ..dag_pb(cids, links, &unixfs::file_of_parts(sizes)) }
+    let links = children
+        .iter()
+        .map(|&(cid, tsize, _)| (&[][..], cid, tsize));
+    Node {
+        file_size: sizes.clone().sum(),
+        ..dag_pb(cids, links, &unixfs::file_of_parts(sizes))
+    }
 }
 
 /// Encodes a symbolic link.
@@ -107,7 +128,9 @@ pub(crate) fn with_metadata(
     // The links come first, and the UnixFS message is the last field.
     let message = loop {
         match fields.next() {
-            Ok(Some((1, Field::Bytes(message)))) => break UnixFs::with_meta(message, mode, mtime).ok(),
+            Ok(Some((1, Field::Bytes(message)))) => {
+                break UnixFs::with_meta(message, mode, mtime).ok();
+            }
             Ok(Some(_)) => n_link_bytes = old.len() - fields.rest().len(),
             Ok(None) | Err(_) => break None,
         }
@@ -117,13 +140,27 @@ pub(crate) fn with_metadata(
     let mut data = old[..n_link_bytes].to_vec();
     put_bytes(&mut data, 1, &message);
     let tsize = (node.tsize - old.len() as u64).saturating_add(data.len() as u64);
-    let block = Block { cid: cids.dag_pb(&data), data: data.into(), is_spare: false };
-    Node { block, tsize, file_size: node.file_size }
+    let block = Block {
+        cid: cids.dag_pb(&data),
+        data: data.into(),
+        is_spare: false,
+    };
+    Node {
+        block,
+        tsize,
+        file_size: node.file_size,
+    }
 }
 
 /// Encodes a dag-pb node with named links and a UnixFS message.
 pub(super) fn with_links(cids: CidBuilder, links: &[Link], message: &[u8]) -> Node {
-    dag_pb(cids, links.iter().map(|link| (&link.name[..], link.cid, link.tsize)), message)
+    dag_pb(
+        cids,
+        links
+            .iter()
+            .map(|link| (&link.name[..], link.cid, link.tsize)),
+        message,
+    )
 }
 
 /// Encodes a dag-pb node: the links in the given order, followed by the data.
@@ -133,11 +170,19 @@ fn dag_pb<'a>(
     message: &[u8],
 ) -> Node {
     // A link takes less than 24 bytes in addition to its CID and name.
-    let estimate: usize = links.clone().map(|(name, cid, _)| name.len() + cid.encoded_len() + 24).sum();
+    let estimate: usize = links
+        .clone()
+        .map(|(name, cid, _)| name.len() + cid.encoded_len() + 24)
+        .sum();
     let mut out = Vec::with_capacity(estimate + message.len() + 8);
     let mut tsize = 0u64;
     for (name, cid, link_size) in links {
-        RawLink { hash: &cid.to_bytes(), name: Some(name), tsize: Some(link_size) }.put(&mut out);
+        RawLink {
+            hash: &cid.to_bytes(),
+            name: Some(name),
+            tsize: Some(link_size),
+        }
+        .put(&mut out);
         tsize = tsize.saturating_add(link_size);
     }
     put_bytes(&mut out, 1, message);
@@ -146,7 +191,11 @@ fn dag_pb<'a>(
     Node {
         tsize: tsize.saturating_add(data.len() as u64),
         file_size: 0,
-        block: Block { cid, data, is_spare: false },
+        block: Block {
+            cid,
+            data,
+            is_spare: false,
+        },
     }
 }
 
@@ -166,7 +215,10 @@ mod tests {
     fn empty_file_is_six_bytes() {
         let node = leaf(LeafKind::File, v0(), buffer(b""));
         assert_eq!(&node.block.data[..], &[0x0a, 4, 8, 2, 0x18, 0]);
-        assert_eq!(node.block.cid.to_string(), "QmbFMke1KXqnYyBBWxB74N4c5SBnJMVAiMNRcGu6x1AwQH");
+        assert_eq!(
+            node.block.cid.to_string(),
+            "QmbFMke1KXqnYyBBWxB74N4c5SBnJMVAiMNRcGu6x1AwQH"
+        );
     }
 
     #[test]

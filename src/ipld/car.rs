@@ -51,7 +51,10 @@ fn invalid(text: impl Into<String>) -> Error {
 /// Encodes a CARv1 header with the given roots, without its length prefix.
 pub fn header(roots: &[Cid]) -> Vec<u8> {
     encode_cbor(&Value::Map(vec![
-        ("roots".into(), Value::List(roots.iter().map(|root| Value::link(*root, None)).collect())),
+        (
+            "roots".into(),
+            Value::List(roots.iter().map(|root| Value::link(*root, None)).collect()),
+        ),
         ("version".into(), Value::Int(1)),
     ]))
 }
@@ -65,7 +68,10 @@ pub fn put_section(out: &mut impl BufMut, head: &[u8], body: &[u8]) {
 /// Appends the start of a CAR section, which a body of `n_body_bytes` must follow.
 pub fn put_section_head(out: &mut impl BufMut, head: &[u8], n_body_bytes: usize) {
     let mut buffer = unsigned_varint::encode::u64_buffer();
-    out.put_slice(unsigned_varint::encode::u64((head.len() + n_body_bytes) as u64, &mut buffer));
+    out.put_slice(unsigned_varint::encode::u64(
+        (head.len() + n_body_bytes) as u64,
+        &mut buffer,
+    ));
     out.put_slice(head);
 }
 
@@ -74,26 +80,39 @@ pub fn put_section_head(out: &mut impl BufMut, head: &[u8], n_body_bytes: usize)
 pub fn split(section: &Bytes) -> Result<Option<Block>, Error> {
     let mut rest = &section[..];
     let cid = super::take_cid(&mut rest).map_err(invalid)?;
-    Ok(cid.map(|cid| Block { cid, data: section.slice_ref(rest), is_spare: false }))
+    Ok(cid.map(|cid| Block {
+        cid,
+        data: section.slice_ref(rest),
+        is_spare: false,
+    }))
 }
 
 /// Parses a CAR section into a block, and verifies that the block matches its CID and can be decoded.
 pub fn check(section: Bytes) -> Result<Block, Error> {
     let mut rest = &section[..];
-    let cid = Cid::read_bytes(&mut rest).map_err(|error| invalid(format!("invalid cid: {error}")))?;
+    let cid =
+        Cid::read_bytes(&mut rest).map_err(|error| invalid(format!("invalid cid: {error}")))?;
     let data = section.slice(section.len() - rest.len()..);
     let n_bytes = cid.hash().size();
     if cid.hash().code() != IDENTITY && n_bytes < MIN_DIGEST_BYTES {
-        let text = format!("the digest of {cid} has {n_bytes} bytes, fewer than {MIN_DIGEST_BYTES}");
+        let text =
+            format!("the digest of {cid} has {n_bytes} bytes, fewer than {MIN_DIGEST_BYTES}");
         return Err(invalid(format!("invalid cid: {text}")));
     }
     verify(&cid, &data).map_err(|found| match found {
-        Some(found) => invalid(format!("mismatch in content integrity, name: {cid}, data: {found}")),
+        Some(found) => invalid(format!(
+            "mismatch in content integrity, name: {cid}, data: {found}"
+        )),
         None => Error::NotSupported(format!("the hash function of block {cid}")),
     })?;
-    check_codec(cid.codec()).map_err(|cause| invalid(format!("could not choose a decoder: {cause}")))?;
+    check_codec(cid.codec())
+        .map_err(|cause| invalid(format!("could not choose a decoder: {cause}")))?;
     super::check(&cid, &data, &mut |_| Ok(())).map_err(invalid)?;
-    Ok(Block { cid, data, is_spare: false })
+    Ok(Block {
+        cid,
+        data,
+        is_spare: false,
+    })
 }
 
 /// Reads a CAR file as a sequence of length-prefixed sections. A section may share its memory with a piece of the input.
@@ -109,7 +128,13 @@ pub struct Sections<'a> {
 impl<'a> Sections<'a> {
     /// Creates a reader that refuses sections of more than `max_bytes`. [`Sections::roots`] must be called first.
     pub fn new(input: BoxStream<'a, api::Result<Bytes>>, max_bytes: u64) -> Self {
-        Self { input, max_bytes, rest: Bytes::new(), left: None, position: 0 }
+        Self {
+            input,
+            max_bytes,
+            rest: Bytes::new(),
+            left: None,
+            position: 0,
+        }
     }
 
     /// Like [`Sections::new`], for the current entry of an upload.
@@ -133,7 +158,8 @@ impl<'a> Sections<'a> {
             header = self.header().await?;
         }
         let header = compute(header.len(), move || Ok(read_header(&header))).await;
-        let header = header.map_err(|cause| Error::Input(api::Error::internal(cause.to_string())))?;
+        let header =
+            header.map_err(|cause| Error::Input(api::Error::internal(cause.to_string())))?;
         let header = header.map_err(|error| invalid(format!("invalid header: {error}")))?;
         if header.version != 1 {
             return Err(invalid(format!("invalid car version: {}", header.version)));
@@ -142,7 +168,9 @@ impl<'a> Sections<'a> {
     }
 
     async fn header(&mut self) -> Result<Bytes, Error> {
-        let Some(len) = self.length().await? else { return Err(invalid("EOF")) };
+        let Some(len) = self.length().await? else {
+            return Err(invalid("EOF"));
+        };
         if len > self.max_bytes {
             return Err(invalid("unexpected EOF"));
         }
@@ -155,19 +183,29 @@ impl<'a> Sections<'a> {
         let mut header = self.take(V2_HEADER_END as usize - PRAGMA.len() - 1).await?;
         // Skip the 16-byte characteristics field, which only describes the index.
         header.advance(16);
-        let (offset, size, index) = (header.get_u64_le(), header.get_u64_le(), header.get_u64_le());
+        let (offset, size, index) = (
+            header.get_u64_le(),
+            header.get_u64_le(),
+            header.get_u64_le(),
+        );
         let bad = |text: String| Err(invalid(format!("invalid header of CAR version 2: {text}")));
         if offset < V2_HEADER_END {
-            return bad(format!("data offset {offset} is inside the header of {V2_HEADER_END} bytes"));
+            return bad(format!(
+                "data offset {offset} is inside the header of {V2_HEADER_END} bytes"
+            ));
         }
         if size == 0 {
             return bad("data size is 0".into());
         }
         let Some(end) = offset.checked_add(size) else {
-            return bad(format!("data offset {offset} and data size {size} are more than 64 bits hold"));
+            return bad(format!(
+                "data offset {offset} and data size {size} are more than 64 bits hold"
+            ));
         };
         if index != 0 && (index < V2_HEADER_END || (offset..end).contains(&index)) {
-            return bad(format!("index offset {index} is inside the header or the data"));
+            return bad(format!(
+                "index offset {index} is inside the header or the data"
+            ));
         }
         self.skip(offset - V2_HEADER_END).await?;
         let n = (self.rest.len() as u64).min(size);
@@ -180,9 +218,10 @@ impl<'a> Sections<'a> {
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         match self.length().await? {
             None | Some(0) => Ok(None),
-            Some(n_bytes) if n_bytes > self.max_bytes => {
-                Err(Error::TooLong { n_bytes, max_bytes: self.max_bytes })
-            }
+            Some(n_bytes) if n_bytes > self.max_bytes => Err(Error::TooLong {
+                n_bytes,
+                max_bytes: self.max_bytes,
+            }),
             Some(len) => self.take(len as usize).await.map(Some),
         }
     }
@@ -194,7 +233,11 @@ impl<'a> Sections<'a> {
             if self.rest.is_empty() && !self.fill().await? {
                 // A CARv2 payload must not end before its declared size.
                 let is_end = n == 0 && self.left.is_none_or(|left| left == 0);
-                return if is_end { Ok(None) } else { Err(invalid("unexpected EOF")) };
+                return if is_end {
+                    Ok(None)
+                } else {
+                    Err(invalid("unexpected EOF"))
+                };
             }
             let byte = self.rest.get_u8();
             self.position += 1;
@@ -291,7 +334,9 @@ fn read_header(bytes: &[u8]) -> Result<Header, String> {
                     _ => return Err("roots are a list".into()),
                 };
                 for root in roots {
-                    let Value::Link(root) = root else { return Err("roots are links".into()) };
+                    let Value::Link(root) = root else {
+                        return Err("roots are links".into());
+                    };
                     header.roots.push(*root);
                 }
             }
@@ -316,7 +361,11 @@ mod tests {
         for byte in 0..=255 {
             let _ = read_header(&[byte, 255, 255, 255, 255, 255, 255, 255, 255]);
             let node = [byte, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255];
-            let _ = crate::check(&Cid::new_v1(crate::DAG_PB, Default::default()), &node, &mut |_| Ok(()));
+            let _ = crate::check(
+                &Cid::new_v1(crate::DAG_PB, Default::default()),
+                &node,
+                &mut |_| Ok(()),
+            );
         }
     }
 }

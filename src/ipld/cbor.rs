@@ -20,7 +20,14 @@ pub(super) struct Rules {
 
 /// Decodes a CBOR block. A byte string with tag 42 is decoded as a link if `links` is set, and is an error otherwise.
 pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
-    read(bytes, Rules { has_links: links, is_strict: true }, Sink::Values(0))
+    read(
+        bytes,
+        Rules {
+            has_links: links,
+            is_strict: true,
+        },
+        Sink::Values(0),
+    )
 }
 
 /// Decodes a CBOR block into a sink, which collects either its values or only its links.
@@ -31,12 +38,24 @@ pub(super) fn read(bytes: &[u8], rules: Rules, sink: Sink<'_>) -> Result<Value, 
 }
 
 fn expect_end(rest: &[u8]) -> Result<(), String> {
-    if rest.is_empty() { Ok(()) } else { Err("unexpected content after end of cbor object".into()) }
+    if rest.is_empty() {
+        Ok(())
+    } else {
+        Err("unexpected content after end of cbor object".into())
+    }
 }
 
 /// Validates a DAG-CBOR block without building its values.
 pub fn check(block: &[u8]) -> Result<(), String> {
-    read(block, Rules { has_links: true, is_strict: true }, Sink::Links(&mut |_| Ok(()))).map(drop)
+    read(
+        block,
+        Rules {
+            has_links: true,
+            is_strict: true,
+        },
+        Sink::Links(&mut |_| Ok(())),
+    )
+    .map(drop)
 }
 
 /// Visits each key of a CBOR map with its encoded value. Duplicate keys and trailing bytes are allowed.
@@ -45,8 +64,15 @@ pub(crate) fn each_entry(
     mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
 ) -> Result<(), String> {
     let mut ignore = |_| Ok(());
-    let rules = Rules { has_links: true, is_strict: true };
-    let mut reader = Reader { bytes, rules, sink: Sink::Links(&mut ignore) };
+    let rules = Rules {
+        has_links: true,
+        is_strict: true,
+    };
+    let mut reader = Reader {
+        bytes,
+        rules,
+        sink: Sink::Links(&mut ignore),
+    };
     let (5, _, n_entries) = head(&mut reader.bytes)? else {
         reader.bytes = bytes;
         reader.item(0)?;
@@ -82,9 +108,9 @@ fn head(bytes: &mut &[u8]) -> Result<Head, String> {
     let (major, short) = (first >> 5, first & 31);
     let argument = match short {
         0..=23 => u64::from(short),
-        24..=27 => {
-            take(bytes, 1 << (short - 24))?.iter().fold(0, |value, byte| value << 8 | u64::from(*byte))
-        }
+        24..=27 => take(bytes, 1 << (short - 24))?
+            .iter()
+            .fold(0, |value, byte| value << 8 | u64::from(*byte)),
         31 if matches!(major, 2..=5) => u64::MAX,
         _ => return Err(format!("Invalid majorByte: {first:#x}")),
     };
@@ -115,7 +141,9 @@ fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, String> {
     let mut full = Vec::new();
     while has_next(bytes, 0, len)? {
         match head(bytes)? {
-            (found, short, len) if found == major && short != 31 => full.extend_from_slice(take(bytes, len)?),
+            (found, short, len) if found == major && short != 31 => {
+                full.extend_from_slice(take(bytes, len)?)
+            }
             _ => return Err("a string in pieces has pieces of another kind".into()),
         }
     }
@@ -156,7 +184,8 @@ impl Reader<'_, '_> {
     fn list(&mut self, len: u64, depth: usize) -> Result<Value, String> {
         let (mut items, mut n_items) = (Vec::new(), 0);
         while has_next(&mut self.bytes, n_items, len)? {
-            self.item(depth).and_then(|item| self.sink.push(&mut items, item))?;
+            self.item(depth)
+                .and_then(|item| self.sink.push(&mut items, item))?;
             n_items += 1;
         }
         items.shrink_to_fit();
@@ -167,18 +196,28 @@ impl Reader<'_, '_> {
         let mut map = MapBuilder::default();
         while has_next(&mut self.bytes, map.n_entries() as u64, len)? {
             let key = self.key()?;
-            self.item(depth).and_then(|value| self.sink.insert(&mut map, key, value))?;
+            self.item(depth)
+                .and_then(|value| self.sink.insert(&mut map, key, value))?;
         }
         map.finish().map(Value::Map)
     }
 
     fn key(&mut self) -> Result<Vec<u8>, String> {
-        let (_, (3, _, len)) = self.tagged_head()? else { return Err("keys of maps are texts".into()) };
+        let (_, (3, _, len)) = self.tagged_head()? else {
+            return Err("keys of maps are texts".into());
+        };
         string(&mut self.bytes, 3, len)
     }
 
-    fn scalar(&mut self, tag: Option<u64>, (major, short, argument): Head) -> Result<Value, String> {
-        let Rules { has_links, is_strict } = self.rules;
+    fn scalar(
+        &mut self,
+        tag: Option<u64>,
+        (major, short, argument): Head,
+    ) -> Result<Value, String> {
+        let Rules {
+            has_links,
+            is_strict,
+        } = self.rules;
         Ok(match (major, tag) {
             (0, _) => Value::Int(i128::from(argument)),
             // The message is refmt's, with its spelling.
@@ -206,9 +245,13 @@ impl Reader<'_, '_> {
 
     fn link(&mut self, len: u64) -> Result<Value, String> {
         let bytes = string(&mut self.bytes, 2, len)?;
-        let [0, bytes @ ..] = &bytes[..] else { return Err("invalid multibase on IPLD link".into()) };
+        let [0, bytes @ ..] = &bytes[..] else {
+            return Err("invalid multibase on IPLD link".into());
+        };
         let (cid, long) = super::inline::read(bytes)?;
-        if self.rules.is_strict && long.as_ref().map_or(cid.encoded_len(), |long| long.len()) < bytes.len() {
+        if self.rules.is_strict
+            && long.as_ref().map_or(cid.encoded_len(), |long| long.len()) < bytes.len()
+        {
             return Err("invalid cid: trailing bytes in data buffer passed to cid Cast".into());
         }
         self.sink.link(cid, long)
@@ -279,7 +322,9 @@ fn put(out: &mut Vec<u8>, value: &Value, sorts: bool) {
     match value {
         Value::Null => out.push(0xf6),
         Value::Bool(is) => out.push(if *is { 0xf5 } else { 0xf4 }),
-        Value::Int(number) if *number >= 0 => put_head(out, 0, u64::try_from(*number).unwrap_or(u64::MAX)),
+        Value::Int(number) if *number >= 0 => {
+            put_head(out, 0, u64::try_from(*number).unwrap_or(u64::MAX))
+        }
         Value::Int(number) => put_head(out, 1, u64::try_from(-1 - *number).unwrap_or(u64::MAX)),
         Value::Float(number) => {
             out.push(0xfb);
@@ -300,7 +345,11 @@ fn put(out: &mut Vec<u8>, value: &Value, sorts: bool) {
             }
         }
         Value::Map(entries) => {
-            let entries = if sorts { sorted(entries, true) } else { entries.iter().collect() };
+            let entries = if sorts {
+                sorted(entries, true)
+            } else {
+                entries.iter().collect()
+            };
             put_head(out, 5, entries.len() as u64);
             for (key, value) in entries {
                 put_head(out, 3, key.len() as u64);
@@ -323,7 +372,10 @@ mod tests {
         // Both keys and one value of this map are invalid UTF-8.
         let block = [0xa2, 0x61, 0xff, 0x01, 0x61, 0x80, 0x62, 0xc3, 0x28];
         let value = decode(&block, true).unwrap();
-        assert_eq!(encode_json(&value, true), br#"{"\ufffd":"\ufffd(","\ufffd":1}"#);
+        assert_eq!(
+            encode_json(&value, true),
+            br#"{"\ufffd":"\ufffd(","\ufffd":1}"#
+        );
         assert_eq!(decode(&encode(&value), true).unwrap().kind(), "map");
     }
 
@@ -337,21 +389,42 @@ mod tests {
         };
         assert_eq!(json(&[0x82, 0xc1, 0x00, 0xd9, 0xd9, 0xf7, 0x01]), "[0,1]");
         assert_eq!(json(&[0x9f, 0x01, 0x9f, 0xff, 0xff]), "[1,[]]");
-        assert_eq!(json(&[0xbf, 0x7f, 0x61, b'a', 0x61, b'b', 0xff, 0x01, 0xff]), r#"{"ab":1}"#);
+        assert_eq!(
+            json(&[0xbf, 0x7f, 0x61, b'a', 0x61, b'b', 0xff, 0x01, 0xff]),
+            r#"{"ab":1}"#
+        );
     }
 
     #[test]
     fn invalid_blocks_fail_with_specific_errors() {
         let error = |block: &[u8]| decode(block, true).unwrap_err();
         assert_eq!(error(&[]), EOF);
-        assert_eq!(error(&[0x01, 0x02]), "unexpected content after end of cbor object");
-        assert_eq!(error(&[0xa2, 0x61, b'a', 0x01, 0x61, b'a', 0x02]), "cannot repeat map key \"a\"");
+        assert_eq!(
+            error(&[0x01, 0x02]),
+            "unexpected content after end of cbor object"
+        );
+        assert_eq!(
+            error(&[0xa2, 0x61, b'a', 0x01, 0x61, b'a', 0x02]),
+            "cannot repeat map key \"a\""
+        );
         assert_eq!(error(&[0x9f, 0x01]), EOF);
         assert_eq!(error(&[0x1f]), "Invalid majorByte: 0x1f");
-        assert_eq!(decode(&[0xd8, 0x2a, 0x41, 0x00], false).unwrap_err(), "unhandled cbor tag 42");
-        assert_eq!(error(&[0x7b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]), EOF);
-        assert_eq!(error(&vec![0x81; 1 << 20]), "CBOR is nested more than 1024 levels deep");
-        assert_eq!(error(&[0xd8, 0x2a, 0x41, 0x01]), "invalid multibase on IPLD link");
+        assert_eq!(
+            decode(&[0xd8, 0x2a, 0x41, 0x00], false).unwrap_err(),
+            "unhandled cbor tag 42"
+        );
+        assert_eq!(
+            error(&[0x7b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]),
+            EOF
+        );
+        assert_eq!(
+            error(&vec![0x81; 1 << 20]),
+            "CBOR is nested more than 1024 levels deep"
+        );
+        assert_eq!(
+            error(&[0xd8, 0x2a, 0x41, 0x01]),
+            "invalid multibase on IPLD link"
+        );
         assert_eq!(check(&[0x9a, 255, 255, 255, 255]).unwrap_err(), EOF);
     }
 }

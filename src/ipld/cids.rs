@@ -45,8 +45,16 @@ impl CidBuilder {
         }
         let function = Function::parse(&hash.to_lowercase())
             .map_err(|code| code.map_or(Error::UnknownHash, Error::UnregisteredHash))?;
-        let version = if function == Function::Listed(Code::Sha2_256) { version } else { 1 };
-        Ok(Self { version, function, inline_limit: None })
+        let version = if function == Function::Listed(Code::Sha2_256) {
+            version
+        } else {
+            1
+        };
+        Ok(Self {
+            version,
+            function,
+            inline_limit: None,
+        })
     }
 
     /// Returns the effective CID version, after any upgrade by [`CidBuilder::new`].
@@ -57,13 +65,18 @@ impl CidBuilder {
 
     /// Returns a builder that inlines blocks of up to `inline_limit` bytes into identity CIDs.
     pub(crate) fn with_inline(self, inline_limit: Option<usize>) -> Self {
-        Self { inline_limit, ..self }
+        Self {
+            inline_limit,
+            ..self
+        }
     }
 
     /// Returns an identity CID for `block` if the block is small enough to be inlined.
     fn inlined(self, codec: u64, block: &[u8]) -> Option<Cid> {
         self.inline_limit.filter(|limit| block.len() <= *limit)?;
-        Multihash::wrap(IDENTITY, block).ok().map(|hash| Cid::new_v1(codec, hash))
+        Multihash::wrap(IDENTITY, block)
+            .ok()
+            .map(|hash| Cid::new_v1(codec, hash))
     }
 
     /// Computes the CID of a dag-pb node.
@@ -104,15 +117,26 @@ mod tests {
     /// `hashes-refused.json`.
     #[test]
     fn digests_carry_their_code_and_length() {
-        let raw = |hash, data: &str| CidBuilder::new(1, hash).unwrap().raw(data.as_bytes()).to_string();
+        let raw = |hash, data: &str| {
+            CidBuilder::new(1, hash)
+                .unwrap()
+                .raw(data.as_bytes())
+                .to_string()
+        };
         let cid = "bafk2bzaceawsyhsnrwwy5mtit2emnjfalkxsyq2p2ptd6fuliolzwwjbs42fq";
         assert_eq!(raw("blake2b-256", "Cid4Data"), cid);
         let cid = "bafkvmif4mlklqdm6g3nctqlmlvgz6eltd43akldsianhnqr4b622tn2eem";
         assert_eq!(raw("dbl-sha2-256", "hello world"), cid);
         // Kubo 0.42.0 returns these CIDs for `add --cid-version=1 --raw-leaves --hash=…`.
         for (hash, cid) in [
-            ("sha3-224", "bafkrohg7w7yyy57jfc5vn6xlfwrhfen5pef4cbc43zc7giilw3cq"),
-            ("sha3-256", "bafkrmidejpgh4vsdomcatgnkzcphmixtzjy7xiozol6zjiy4hp57etrzha"),
+            (
+                "sha3-224",
+                "bafkrohg7w7yyy57jfc5vn6xlfwrhfen5pef4cbc43zc7giilw3cq",
+            ),
+            (
+                "sha3-256",
+                "bafkrmidejpgh4vsdomcatgnkzcphmixtzjy7xiozol6zjiy4hp57etrzha",
+            ),
             (
                 "sha3-384",
                 "bafkrkmedx7zi3xq3dp2ycadryzsdychfwbn5xa3o77lqwqb6vdvauy2nysmx5mifhkrvsp2zb6oggyyn3efq",
@@ -122,23 +146,35 @@ mod tests {
                 "bafkriqeeaadgkpu2zhuvcf5blsivzkvyczrjdduslxu6abhxot7yfvyhtjanjut3dm3smv6gdvdni4bqjsempcfturj\
                  hvudu2homx3s5xkuzu",
             ),
-            ("keccak-256", "bafkrwichc4zilkgxgqpf5fzpyz3sqy4e7abpr32cuxwf6a537isuzma7vu"),
+            (
+                "keccak-256",
+                "bafkrwichc4zilkgxgqpf5fzpyz3sqy4e7abpr32cuxwf6a537isuzma7vu",
+            ),
             (
                 "keccak-512",
                 "bafkr2qb64k2aar5yayhwrrtsiilvmyhuc5gqv5oadvdrndwcb3lbtmfxyqqyd5akuecg6opc56ppy2iqpavjtdqacpi\
                  xermjk6kx7leuaw3h2",
             ),
-            ("blake3", "bafkr4igxjga67jykbseaxdmmdgc5a5o3zp3htom2l6mrjznk7fvyggu6eq"),
+            (
+                "blake3",
+                "bafkr4igxjga67jykbseaxdmmdgc5a5o3zp3htom2l6mrjznk7fvyggu6eq",
+            ),
             ("identity", "bafkqac3imvwgy3zao5xxe3de"),
             ("sha1", "bafkrcfbkvzwdlskpz62blw7jl5aixhhjd3uen3i"),
             ("blake2b-160", "bafkzjzaccryor3hf4kj6dpnamtpo62yib3o6gvybb4"),
-            ("blake2b-256", "bafk2bzaceaswza5ss4iu2ia3galz6pyo6dfm5f4dmiw2lf2de22dmf4k533ba"),
+            (
+                "blake2b-256",
+                "bafk2bzaceaswza5ss4iu2ia3galz6pyo6dfm5f4dmiw2lf2de22dmf4k533ba",
+            ),
             (
                 "blake2b-512",
                 "bafk4bzaciabbz3mhteuwz3ffk6bsvokbuufuuepygr4m6fa7kh4th5stvop3zqc2an6n3pwqnyyjx4zusqwe4wgn6gs\
                  g4i3zchgnp7hzpb6ly76q",
             ),
-            ("blake2s-256", "bafk6bzacecnoy2agpfcwced6lffr62uknmgjfiglvgwplzpjhtfan54bqe5qw"),
+            (
+                "blake2s-256",
+                "bafk6bzacecnoy2agpfcwced6lffr62uknmgjfiglvgwplzpjhtfan54bqe5qw",
+            ),
             (
                 "shake-256",
                 "bafkrsqbws5y3wlfz2kyeyhkuzssipy3s3hyyp5z7por7mw4vzdxhpggfe72phqwvlqwuniu7f2kf2ru4hxzhqu5ionj\
@@ -147,19 +183,33 @@ mod tests {
         ] {
             let found = raw(hash, "hello world");
             assert_eq!(found, cid, "{hash}");
-            let hash = cluster_compat::types::parse_cid(cid).unwrap().hash().to_owned();
+            let hash = cluster_compat::types::parse_cid(cid)
+                .unwrap()
+                .hash()
+                .to_owned();
             let again = digest(hash.code(), hash.size(), b"hello world");
             assert_eq!(again, Some(hash));
         }
         assert_eq!(raw("sha3", "x"), raw("sha3-512", "x"));
-        assert_eq!(CidBuilder::new(1, "blake2b-8").unwrap().raw(b"").hash().digest().len(), 1);
+        assert_eq!(
+            CidBuilder::new(1, "blake2b-8")
+                .unwrap()
+                .raw(b"")
+                .hash()
+                .digest()
+                .len(),
+            1
+        );
     }
 
     #[test]
     fn unknown_version_is_reported_before_unknown_hash() {
         let text = |version, hash| CidBuilder::new(version, hash).unwrap_err().to_string();
         assert_eq!(text(7, "nope"), "bad CID Version: unknown CID version: 7");
-        assert_eq!(text(-1, "sha2-256"), "bad CID Version: unknown CID version: -1");
+        assert_eq!(
+            text(-1, "sha2-256"),
+            "bad CID Version: unknown CID version: -1"
+        );
         assert_eq!(text(1, "nope"), "hash function name not known");
         assert_eq!(text(1, "blake2b-9"), "hash function name not known");
         assert_eq!(
@@ -178,11 +228,19 @@ mod tests {
             ("poseidon-bls12_381-a2-fc1", "46081 (0xb401)"),
             ("blake2s-8", "45633 (0xb241)"),
         ] {
-            let expected = format!("invalid cid: unknown multihash code {code}: no such hash registered");
+            let expected =
+                format!("invalid cid: unknown multihash code {code}: no such hash registered");
             assert_eq!(text(1, hash), expected);
         }
         // Kubo 0.42.0 does not know these hash names.
-        for hash in ["murmur3", "sha2-384", "sha2-224", "skein256-256", "ripemd-160", "sm3-256"] {
+        for hash in [
+            "murmur3",
+            "sha2-384",
+            "sha2-224",
+            "skein256-256",
+            "ripemd-160",
+            "sm3-256",
+        ] {
             assert_eq!(text(1, hash), "hash function name not known");
         }
         assert_eq!(text(1, "blake2s-264"), "hash function name not known");

@@ -13,15 +13,22 @@ const EOF: &str = "unexpected EOF";
 pub(super) fn decode(block: &[u8]) -> Result<Value, String> {
     let (kind, rest) = split(block, b' ')?;
     let (length, body) = split(rest, 0)?;
-    let length = std::str::from_utf8(length).ok().and_then(|text| text.parse::<usize>().ok());
+    let length = std::str::from_utf8(length)
+        .ok()
+        .and_then(|text| text.parse::<usize>().ok());
     let length = length.ok_or("the length of a git object is no number")?;
     match kind {
         b"blob" if body.len() < length => Err(EOF.into()),
-        b"blob" => Ok(Value::Bytes(block[..block.len() - (body.len() - length)].to_vec())),
+        b"blob" => Ok(Value::Bytes(
+            block[..block.len() - (body.len() - length)].to_vec(),
+        )),
         b"tree" => tree(body),
         b"commit" => commit(body),
         b"tag" => tag(body),
-        other => Err(format!("unrecognized object type: {:?}", String::from_utf8_lossy(other))),
+        other => Err(format!(
+            "unrecognized object type: {:?}",
+            String::from_utf8_lossy(other)
+        )),
     }
 }
 
@@ -46,7 +53,10 @@ fn tree(mut body: &[u8]) -> Result<Value, String> {
         let (mode, rest) = split(body, b' ')?;
         let (name, rest) = split(rest, 0)?;
         let (sha, rest) = rest.split_at_checked(20).ok_or(EOF)?;
-        let entry = vec![(b"mode".to_vec(), Value::Text(mode.to_vec())), (b"hash".to_vec(), link(sha)?)];
+        let entry = vec![
+            (b"mode".to_vec(), Value::Text(mode.to_vec())),
+            (b"hash".to_vec(), link(sha)?),
+        ];
         entries.push((name.to_vec(), Value::Map(entry)));
         check_count(entries.len() * 6)?;
         body = rest;
@@ -106,11 +116,17 @@ fn commit(body: &[u8]) -> Result<Value, String> {
         }
     }
     fields.extend(message.map(|message| (b"message".to_vec(), text(message))));
-    fields.push((b"signature".to_vec(), signature.map_or(Value::Null, Value::Text)));
+    fields.push((
+        b"signature".to_vec(),
+        signature.map_or(Value::Null, Value::Text),
+    ));
     if !fields.iter().any(|(key, _)| key == b"encoding") {
         fields.push((b"encoding".to_vec(), Value::Null));
     }
-    let merged = merged.iter().map(|merged| tag(merged)).collect::<Result<Vec<_>, _>>()?;
+    let merged = merged
+        .iter()
+        .map(|merged| tag(merged))
+        .collect::<Result<Vec<_>, _>>()?;
     fields.push((b"parents".to_vec(), Value::List(parents)));
     fields.push((b"mergetag".to_vec(), Value::List(merged)));
     fields.push((b"other".to_vec(), Value::List(others)));
@@ -138,7 +154,9 @@ fn person(line: &[u8]) -> Result<Value, String> {
     let invalid = || format!("invalid personInfo: {:?}", String::from_utf8_lossy(line));
     let (name, rest) = split(line, b'<').map_err(|_| invalid())?;
     let (email, rest) = split(rest, b'>').map_err(|_| invalid())?;
-    let mut times = rest.split(|byte| *byte == b' ').filter(|part| !part.is_empty());
+    let mut times = rest
+        .split(|byte| *byte == b' ')
+        .filter(|part| !part.is_empty());
     let mut time = || text(times.next().unwrap_or_default());
     Ok(Value::Map(vec![
         (b"name".to_vec(), text(name.trim_ascii_end())),
@@ -162,7 +180,10 @@ mod tests {
 
     #[test]
     fn git_objects_decode_with_their_links() {
-        let cid = Cid::new_v1(GIT_RAW, Multihash::wrap(SHA1, &hex::decode(HEX).unwrap()).unwrap());
+        let cid = Cid::new_v1(
+            GIT_RAW,
+            Multihash::wrap(SHA1, &hex::decode(HEX).unwrap()).unwrap(),
+        );
         let entry = [b"100644 a\0".as_slice(), &hex::decode(HEX).unwrap()].concat();
         let expected = format!(r#"{{"a":{{"hash":{{"/":"{cid}"}},"mode":"100644"}}}}"#);
         assert_eq!(json("tree", &entry), Ok(expected));
@@ -172,15 +193,26 @@ mod tests {
         let document = json("commit", commit.as_bytes()).unwrap();
         assert_eq!(document.matches(&cid.to_string()).count(), 3, "{document}");
         assert!(
-            document.contains(r#""author":{"date":"1","email":"a@b","name":"A B","timezone":"+0200"}"#),
+            document
+                .contains(r#""author":{"date":"1","email":"a@b","name":"A B","timezone":"+0200"}"#),
             "{document}"
         );
         assert!(document.contains(r#""message":"why\n""#), "{document}");
         let tag = format!("object {HEX}\ntype commit\ntag v1\ntagger C <c@d> 2 +0000\n\nnew\n");
-        assert!(json("tag", tag.as_bytes()).unwrap().contains(&cid.to_string()));
-        assert_eq!(json("blob", b"hello"), Ok(r#"{"/":{"bytes":"YmxvYiA1AGhlbGxv"}}"#.into()));
+        assert!(
+            json("tag", tag.as_bytes())
+                .unwrap()
+                .contains(&cid.to_string())
+        );
+        assert_eq!(
+            json("blob", b"hello"),
+            Ok(r#"{"/":{"bytes":"YmxvYiA1AGhlbGxv"}}"#.into())
+        );
         assert_eq!(json("tree", &entry[..20]).unwrap_err(), EOF);
-        assert_eq!(json("plant", b"").unwrap_err(), "unrecognized object type: \"plant\"");
+        assert_eq!(
+            json("plant", b"").unwrap_err(),
+            "unrecognized object type: \"plant\""
+        );
         assert_eq!(decode(b"garbage").unwrap_err(), EOF);
     }
 }

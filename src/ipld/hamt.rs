@@ -43,7 +43,10 @@ struct Shard {
 
 impl Shard {
     fn new(fanout: usize) -> Self {
-        Self { bits: vec![0; fanout / 8], links: Vec::new() }
+        Self {
+            bits: vec![0; fanout / 8],
+            links: Vec::new(),
+        }
     }
 
     fn fanout(&self) -> u64 {
@@ -61,14 +64,22 @@ impl Shard {
 
     fn into_node(self, cids: CidBuilder) -> Node {
         let zeros = self.bits.iter().take_while(|&&byte| byte == 0).count();
-        with_links(cids, &self.links, &unixfs::hamt(self.fanout(), &self.bits[zeros..]))
+        with_links(
+            cids,
+            &self.links,
+            &unixfs::hamt(self.fanout(), &self.bits[zeros..]),
+        )
     }
 }
 
 impl Trie {
     /// Creates a builder for an empty directory. `fanout` must be a power of two of at least 8.
     pub(crate) fn new(cids: CidBuilder, fanout: usize) -> Self {
-        Self { cids, fanout, open: vec![Shard::new(fanout)] }
+        Self {
+            cids,
+            fanout,
+            open: vec![Shard::new(fanout)],
+        }
     }
 
     /// Adds the entry whose name hash is `hash`, and passes finished nodes to `out`. `next` is the hash of the
@@ -96,7 +107,11 @@ impl Trie {
         while self.open.len() > n_shared + 1 {
             let Some(shard) = self.open.pop() else { break };
             let node = shard.into_node(self.cids);
-            let link = Link { name: Vec::new(), cid: node.block.cid, tsize: node.tsize };
+            let link = Link {
+                name: Vec::new(),
+                cid: node.block.cid,
+                tsize: node.tsize,
+            };
             out(node);
             let level = self.open.len() - 1;
             self.open[level].put(slot(level), link);
@@ -106,7 +121,10 @@ impl Trie {
 
     /// Returns the root node. The last call to `push` must have had `None` as `next`.
     pub(crate) fn finish(mut self) -> Node {
-        self.open.pop().unwrap_or_else(|| Shard::new(self.fanout)).into_node(self.cids)
+        self.open
+            .pop()
+            .unwrap_or_else(|| Shard::new(self.fanout))
+            .into_node(self.cids)
     }
 }
 
@@ -121,7 +139,10 @@ pub(crate) fn build_with_fanout(
     cids: CidBuilder,
     fanout: usize,
 ) -> Result<Vec<Node>, TooDeep> {
-    let mut hashed: Vec<(u64, Link)> = links.into_iter().map(|link| (hash(&link.name), link)).collect();
+    let mut hashed: Vec<(u64, Link)> = links
+        .into_iter()
+        .map(|link| (hash(&link.name), link))
+        .collect();
     hashed.sort_by_key(|entry| entry.0);
     let next: Vec<u64> = hashed.iter().skip(1).map(|entry| entry.0).collect();
     let (mut trie, mut nodes) = (Trie::new(cids, fanout), Vec::new());
@@ -134,7 +155,10 @@ pub(crate) fn build_with_fanout(
 
 /// Returns the number of hexadecimal digits of the slot prefix in each link name.
 pub fn prefix_len(fanout: u64) -> usize {
-    fanout.saturating_sub(1).checked_ilog(16).map_or(1, |log| log as usize + 1)
+    fanout
+        .saturating_sub(1)
+        .checked_ilog(16)
+        .map_or(1, |log| log as usize + 1)
 }
 
 /// Returns the number of hash bits that one HAMT level consumes, or `None` if the fanout is invalid.
@@ -172,7 +196,11 @@ pub struct Lookup {
 
 impl Lookup {
     pub fn new(name: &[u8]) -> Self {
-        Self { name: name.to_vec(), hash: hash(name), n_bits_used: 0 }
+        Self {
+            name: name.to_vec(),
+            hash: hash(name),
+            n_bits_used: 0,
+        }
     }
 
     /// Searches one HAMT node. Returns the entry, the child node to search next, or `None` if the name is absent.
@@ -184,7 +212,9 @@ impl Lookup {
         let slot = self.hash << self.n_bits_used >> (64 - n_bits);
         self.n_bits_used += n_bits;
         let prefix = format!("{slot:0width$X}", width = prefix_len(fanout)).into_bytes();
-        let Some(link) = pb::find_link(node, |name| name.starts_with(&prefix))? else { return Ok(None) };
+        let Some(link) = pb::find_link(node, |name| name.starts_with(&prefix))? else {
+            return Ok(None);
+        };
         Ok(match listed(link, fanout)? {
             Listed::Entry(other) if other.name != self.name => None,
             found => Some(found),
@@ -199,12 +229,24 @@ mod tests {
     #[test]
     fn name_hash_collision_is_an_error() {
         let cids = CidBuilder::new(0, "sha2-256").unwrap();
-        let link = Link { name: b"a".to_vec(), cid: cids.dag_pb(b""), tsize: 0 };
-        assert_eq!(Trie::new(cids, FANOUT).push(7, Some(7), link, |_| ()), Err(TooDeep));
+        let link = Link {
+            name: b"a".to_vec(),
+            cid: cids.dag_pb(b""),
+            tsize: 0,
+        };
+        assert_eq!(
+            Trie::new(cids, FANOUT).push(7, Some(7), link, |_| ()),
+            Err(TooDeep)
+        );
     }
 
     /// Builds a HAMT recursively, as an oracle: entries with the same slot go into one child node.
-    fn by_recursion(entries: &[(u64, Link)], level: usize, cids: CidBuilder, out: &mut Vec<Node>) -> Node {
+    fn by_recursion(
+        entries: &[(u64, Link)],
+        level: usize,
+        cids: CidBuilder,
+        out: &mut Vec<Node>,
+    ) -> Node {
         let mut shard = Shard::new(FANOUT);
         let slot = |hash: u64| usize::from(hash.to_be_bytes()[level]);
         for same in entries.chunk_by(|a, b| slot(a.0) == slot(b.0)) {
@@ -212,7 +254,11 @@ mod tests {
                 [(_, link)] => link.clone(),
                 _ => {
                     let node = by_recursion(same, level + 1, cids, out);
-                    let link = Link { name: Vec::new(), cid: node.block.cid, tsize: node.tsize };
+                    let link = Link {
+                        name: Vec::new(),
+                        cid: node.block.cid,
+                        tsize: node.tsize,
+                    };
                     out.push(node);
                     link
                 }
@@ -225,14 +271,31 @@ mod tests {
     #[test]
     fn trie_matches_its_recursive_definition() {
         let cids = CidBuilder::new(0, "sha2-256").unwrap();
-        let deep: &[u64] = &[0, 1, 255, 256, 65_535, 1 << 40, (1 << 40) + 1, u64::MAX - 1, u64::MAX];
+        let deep: &[u64] = &[
+            0,
+            1,
+            255,
+            256,
+            65_535,
+            1 << 40,
+            (1 << 40) + 1,
+            u64::MAX - 1,
+            u64::MAX,
+        ];
         let wide: Vec<u64> = (0..5000_u32).map(|i| hash(&i.to_be_bytes())).collect();
         for hashes in [deep, &wide, &wide[..1], &wide[..300]] {
             let mut entries: Vec<_> = hashes
                 .iter()
                 .map(|hash| {
                     let name = hash.to_string().into_bytes();
-                    (*hash, Link { cid: cids.dag_pb(&name), name, tsize: *hash % 1000 })
+                    (
+                        *hash,
+                        Link {
+                            cid: cids.dag_pb(&name),
+                            name,
+                            tsize: *hash % 1000,
+                        },
+                    )
                 })
                 .collect();
             entries.sort_by_key(|entry| entry.0);
@@ -241,7 +304,8 @@ mod tests {
             let (mut trie, mut found) = (Trie::new(cids, FANOUT), Vec::new());
             for (i, (hash, link)) in entries.iter().enumerate() {
                 let next = entries.get(i + 1).map(|entry| entry.0);
-                trie.push(*hash, next, link.clone(), |node| found.push(node)).unwrap();
+                trie.push(*hash, next, link.clone(), |node| found.push(node))
+                    .unwrap();
             }
             assert_eq!(trie.finish().block.cid, root.block.cid);
             let cids = |nodes: &[Node]| nodes.iter().map(|node| node.block.cid).collect::<Vec<_>>();

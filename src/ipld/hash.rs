@@ -44,8 +44,11 @@ impl Function {
     /// knows the name but does not implement it.
     pub(crate) fn parse(name: &str) -> Result<Self, Option<u64>> {
         let code = hash_code(name).ok_or(None)?;
-        let is_registered = natural_length(code, b"").is_some() && !(BLAKE2S_8..0xb260).contains(&code);
-        Self::from_code(code).filter(|_| is_registered).ok_or(Some(code))
+        let is_registered =
+            natural_length(code, b"").is_some() && !(BLAKE2S_8..0xb260).contains(&code);
+        Self::from_code(code)
+            .filter(|_| is_registered)
+            .ok_or(Some(code))
     }
 
     /// Looks up a hash function by multihash code.
@@ -85,11 +88,19 @@ impl Function {
                 (DBL_SHA2_256, 32)
             }
             Self::Blake2b(len) => {
-                finish(Blake2bVar::new(usize::from(len)), data, &mut buffer[..usize::from(len)]);
+                finish(
+                    Blake2bVar::new(usize::from(len)),
+                    data,
+                    &mut buffer[..usize::from(len)],
+                );
                 (BLAKE2B_8 + u64::from(len) - 1, len)
             }
             Self::Blake2s(len) => {
-                finish(Blake2sVar::new(usize::from(len)), data, &mut buffer[..usize::from(len)]);
+                finish(
+                    Blake2sVar::new(usize::from(len)),
+                    data,
+                    &mut buffer[..usize::from(len)],
+                );
                 (BLAKE2S_8 + u64::from(len) - 1, len)
             }
             Self::Shake128 => {
@@ -131,7 +142,9 @@ pub fn verify(cid: &Cid, block: &[u8]) -> Result<(), Option<Cid>> {
     if digest == *cid.hash() {
         return Ok(());
     }
-    Err(Some(Cid::new(cid.version(), cid.codec(), digest).unwrap_or(*cid)))
+    Err(Some(
+        Cid::new(cid.version(), cid.codec(), digest).unwrap_or(*cid),
+    ))
 }
 
 /// Hashes `data` into `out`, whose length must equal the hasher's output size.
@@ -153,9 +166,17 @@ pub fn murmur3(data: &[u8]) -> u64 {
     for block in blocks {
         let number = u128::from_le_bytes(*block);
         h1 ^= mix1(number as u64);
-        h1 = h1.rotate_left(27).wrapping_add(h2).wrapping_mul(5).wrapping_add(0x52dc_e729);
+        h1 = h1
+            .rotate_left(27)
+            .wrapping_add(h2)
+            .wrapping_mul(5)
+            .wrapping_add(0x52dc_e729);
         h2 ^= mix2((number >> 64) as u64);
-        h2 = h2.rotate_left(31).wrapping_add(h1).wrapping_mul(5).wrapping_add(0x3849_5ab5);
+        h2 = h2
+            .rotate_left(31)
+            .wrapping_add(h1)
+            .wrapping_mul(5)
+            .wrapping_add(0x3849_5ab5);
     }
     let mut last = [0u8; 16];
     last[..tail.len()].copy_from_slice(tail);
@@ -184,6 +205,9 @@ mod tests {
     fn murmur3_has_its_published_values() {
         assert_eq!(murmur3(b""), 0);
         assert_eq!(murmur3(b"hello"), 0xcbd8_a7b3_41bd_9b02);
-        assert_eq!(murmur3(b"The quick brown fox jumps over the lazy dog"), 0xe34b_bc7b_bc07_1b6c);
+        assert_eq!(
+            murmur3(b"The quick brown fox jumps over the lazy dog"),
+            0xe34b_bc7b_bc07_1b6c
+        );
     }
 }

@@ -69,7 +69,9 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
 pub fn parse(text: &str) -> Option<(Block, LongCid)> {
     cluster_compat::types::check_id_length(text).ok()?;
     let (_, bytes) = multibase::decode(text).ok()?;
-    let long = Long::try_from(&bytes[..]).ok().filter(|long| long.hash().code() == IDENTITY)?;
+    let long = Long::try_from(&bytes[..])
+        .ok()
+        .filter(|long| long.hash().code() == IDENTITY)?;
     Some((inlined(&long), long.to_bytes().into()))
 }
 
@@ -99,7 +101,11 @@ fn substitute_cid(long: &Long) -> Cid {
 }
 
 fn inlined(long: &Long) -> Block {
-    Block { cid: substitute_cid(long), data: Bytes::copy_from_slice(long.hash().digest()), is_spare: false }
+    Block {
+        cid: substitute_cid(long),
+        data: Bytes::copy_from_slice(long.hash().digest()),
+        is_spare: false,
+    }
 }
 
 /// Returns the blocks that are inlined in those links of `block` whose identity CIDs are too long for `Cid`. They must
@@ -139,7 +145,12 @@ mod tests {
     /// Returns an identity CID with `len` bytes of inline data.
     fn identity_cid(len: u8) -> Vec<u8> {
         let mut length = unsigned_varint::encode::u8_buffer();
-        [&[1, 0x55, 0], unsigned_varint::encode::u8(len, &mut length), &vec![7; usize::from(len)]].concat()
+        [
+            &[1, 0x55, 0],
+            unsigned_varint::encode::u8(len, &mut length),
+            &vec![7; usize::from(len)],
+        ]
+        .concat()
     }
 
     #[test]
@@ -148,12 +159,18 @@ mod tests {
             let cid = identity_cid(len);
             let link = [&[0x0a, cid.len() as u8][..], &cid, &[0x12, 1, b'a']].concat();
             // Lengths above 127 take two bytes as varints.
-            let (mut hash_len, mut link_len) =
-                (unsigned_varint::encode::u64_buffer(), unsigned_varint::encode::u64_buffer());
+            let (mut hash_len, mut link_len) = (
+                unsigned_varint::encode::u64_buffer(),
+                unsigned_varint::encode::u64_buffer(),
+            );
             let hash_len = unsigned_varint::encode::u64(cid.len() as u64, &mut hash_len);
             let link = [&[0x0a], hash_len, &link[2..]].concat();
-            let node =
-                [&[0x12], unsigned_varint::encode::u64(link.len() as u64, &mut link_len), &link].concat();
+            let node = [
+                &[0x12],
+                unsigned_varint::encode::u64(link.len() as u64, &mut link_len),
+                &link,
+            ]
+            .concat();
             let block = Block {
                 cid: Cid::new_v1(DAG_PB, Code::Sha2_256.digest(&node)),
                 data: node.clone().into(),
@@ -163,9 +180,16 @@ mod tests {
             let apart = stored_apart(&block);
             assert_eq!(apart.len(), usize::from(len > 64), "{len}");
             if let Some(inlined) = apart.first() {
-                assert_eq!((inlined.cid, inlined.data.len()), (found[0].cid, usize::from(len)));
+                assert_eq!(
+                    (inlined.cid, inlined.data.len()),
+                    (found[0].cid, usize::from(len))
+                );
             }
-            assert_eq!(pb::Node::decode(&node).unwrap().encode(), node, "the node must round-trip");
+            assert_eq!(
+                pb::Node::decode(&node).unwrap().encode(),
+                node,
+                "the node must round-trip"
+            );
         }
         assert!(read(&identity_cid(129)).is_err());
     }
@@ -175,7 +199,10 @@ mod tests {
     #[test]
     fn long_cid_never_includes_trailing_bytes() {
         let padded = [identity_cid(100), vec![7; 10_000]].concat();
-        assert_eq!(read(&padded).unwrap().1.unwrap().len(), identity_cid(100).len());
+        assert_eq!(
+            read(&padded).unwrap().1.unwrap().len(),
+            identity_cid(100).len()
+        );
         assert!(parse(&multibase::encode(multibase::Base::Base32Lower, padded)).is_none());
     }
 
@@ -185,6 +212,13 @@ mod tests {
         assert!(may_have_long_cid(&node));
         let cid = Cid::new_v1(DAG_PB, Code::Sha2_256.digest(&node));
         assert!(pb::Node::decode(&node).is_ok());
-        assert_eq!(stored_apart(&Block { cid, data: node.into(), is_spare: false }), []);
+        assert_eq!(
+            stored_apart(&Block {
+                cid,
+                data: node.into(),
+                is_spare: false
+            }),
+            []
+        );
     }
 }

@@ -30,9 +30,15 @@ const JWE: &[(&str, Field)] = &[
     ("tag", Field::Base64Url),
     ("unprotected", Field::Any),
 ];
-const SIGNATURE: &[(&str, Field)] =
-    &[("header", Field::Any), ("protected", Field::Base64Url), ("signature", Field::Required)];
-const JWS: &[(&str, Field)] = &[("payload", Field::Required), ("signatures", Field::List(SIGNATURE))];
+const SIGNATURE: &[(&str, Field)] = &[
+    ("header", Field::Any),
+    ("protected", Field::Base64Url),
+    ("signature", Field::Required),
+];
+const JWS: &[(&str, Field)] = &[
+    ("payload", Field::Required),
+    ("signatures", Field::List(SIGNATURE)),
+];
 
 const INVALID: &str = "invalid JOSE object";
 
@@ -42,8 +48,13 @@ pub(crate) fn decode(block: &[u8]) -> Result<Value, String> {
     if value.step("ciphertext").is_some() {
         return convert(&value, JWE, &to_text);
     }
-    let Value::Map(mut entries) = convert(&value, JWS, &to_text)? else { return Err(INVALID.into()) };
-    let payload = entries.iter().find(|(key, _)| key == b"payload").ok_or(INVALID)?;
+    let Value::Map(mut entries) = convert(&value, JWS, &to_text)? else {
+        return Err(INVALID.into());
+    };
+    let payload = entries
+        .iter()
+        .find(|(key, _)| key == b"payload")
+        .ok_or(INVALID)?;
     let link = payload_link(&payload.1)?;
     entries.insert(0, (b"link".to_vec(), Value::link(link, None)));
     Ok(Value::Map(entries))
@@ -58,13 +69,27 @@ pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, String> {
         match value.step("link") {
             Some(Value::Link(shown)) if **shown != link => return Err("cid mismatch".into()),
             Some(Value::Link(_)) | None => {}
-            Some(other) => return Err(format!("the field \"link\" is a {}, not a link", other.kind())),
+            Some(other) => {
+                return Err(format!(
+                    "the field \"link\" is a {}, not a link",
+                    other.kind()
+                ));
+            }
         }
-        unflatten(value, &["header", "protected", "signature"], "signatures", "JWS")?
+        unflatten(
+            value,
+            &["header", "protected", "signature"],
+            "signatures",
+            "JWS",
+        )?
     } else {
         return Err(INVALID.into());
     };
-    let fields = if general.step("ciphertext").is_some() { JWE } else { JWS };
+    let fields = if general.step("ciphertext").is_some() {
+        JWE
+    } else {
+        JWS
+    };
     Ok(cbor::encode(&convert(&general, fields, &to_bytes)?))
 }
 
@@ -80,7 +105,10 @@ fn payload_link(payload: &Value) -> Result<Cid, String> {
 fn to_text(value: &Value) -> Result<Value, String> {
     match value {
         Value::Bytes(bytes) => Ok(Value::Text(URL_SAFE_NO_PAD.encode(bytes).into_bytes())),
-        other => Err(format!("{INVALID}: bytes are expected, not a {}", other.kind())),
+        other => Err(format!(
+            "{INVALID}: bytes are expected, not a {}",
+            other.kind()
+        )),
     }
 }
 
@@ -90,7 +118,10 @@ fn to_bytes(value: &Value) -> Result<Value, String> {
             .decode(text)
             .map(Value::Bytes)
             .map_err(|cause| format!("{INVALID}: {:?}: {cause}", String::from_utf8_lossy(text))),
-        other => Err(format!("{INVALID}: a text is expected, not a {}", other.kind())),
+        other => Err(format!(
+            "{INVALID}: a text is expected, not a {}",
+            other.kind()
+        )),
     }
 }
 
@@ -100,24 +131,44 @@ fn convert(
     fields: &[(&str, Field)],
     transcode: &dyn Fn(&Value) -> Result<Value, String>,
 ) -> Result<Value, String> {
-    let Value::Map(entries) = value else { return Err(INVALID.into()) };
+    let Value::Map(entries) = value else {
+        return Err(INVALID.into());
+    };
     let is_missing = |name: &str| !entries.iter().any(|(key, _)| name.as_bytes() == key);
-    let missing = fields.iter().find(|(name, field)| *field == Field::Required && is_missing(name));
+    let missing = fields
+        .iter()
+        .find(|(name, field)| *field == Field::Required && is_missing(name));
     if let Some((name, _)) = missing {
         return Err(format!("{INVALID}: missing required fields: {name}"));
     }
     let converted = entries.iter().map(|(key, value)| {
-        let field = fields.iter().find(|(name, _)| name.as_bytes() == key).map(|(_, field)| *field);
+        let field = fields
+            .iter()
+            .find(|(name, _)| name.as_bytes() == key)
+            .map(|(_, field)| *field);
         let value = match field {
             Some(Field::Base64Url | Field::Required) => transcode(value)?,
             Some(Field::Any) => value.clone(),
             Some(Field::List(inner)) => match value {
                 Value::List(items) => Value::List(
-                    items.iter().map(|item| convert(item, inner, transcode)).collect::<Result<_, _>>()?,
+                    items
+                        .iter()
+                        .map(|item| convert(item, inner, transcode))
+                        .collect::<Result<_, _>>()?,
                 ),
-                other => return Err(format!("{INVALID}: a list is expected, not a {}", other.kind())),
+                other => {
+                    return Err(format!(
+                        "{INVALID}: a list is expected, not a {}",
+                        other.kind()
+                    ));
+                }
             },
-            None => return Err(format!("{INVALID}: no field {:?}", String::from_utf8_lossy(key))),
+            None => {
+                return Err(format!(
+                    "{INVALID}: no field {:?}",
+                    String::from_utf8_lossy(key)
+                ));
+            }
         };
         Ok((key.clone(), value))
     });
@@ -126,7 +177,9 @@ fn convert(
 
 /// Converts a flattened message to general serialization by moving its single recipient or signature into `list`.
 fn unflatten(value: &Value, flattened: &[&str], list: &str, kind: &str) -> Result<Value, String> {
-    let Value::Map(entries) = value else { return Err(INVALID.into()) };
+    let Value::Map(entries) = value else {
+        return Err(INVALID.into());
+    };
     let is_flat = |key: &[u8]| flattened.iter().any(|name| name.as_bytes() == key);
     let has_list = value.step(list).is_some();
     let (mut one, mut rest) = (Vec::new(), Vec::new());
@@ -160,9 +213,13 @@ mod tests {
     #[test]
     fn flattened_and_general_jws_encode_alike_and_decode_with_a_link() {
         let payload = "AXESIA6-N2LRzk6hu8wIeI8lqKYBVXvG4-rL0uuwvP8AwPkD";
-        let flat =
-            read(&format!(r#"{{"payload":"{payload}","protected":"AQI","signature":"AwQ"}}"#)).unwrap();
-        let list = format!(r#""payload":"{payload}","signatures":[{{"protected":"AQI","signature":"AwQ"}}]"#);
+        let flat = read(&format!(
+            r#"{{"payload":"{payload}","protected":"AQI","signature":"AwQ"}}"#
+        ))
+        .unwrap();
+        let list = format!(
+            r#""payload":"{payload}","signatures":[{{"protected":"AQI","signature":"AwQ"}}]"#
+        );
         assert_eq!(read(&format!("{{{list}}}")).unwrap(), flat);
         let cid = Cid::try_from(URL_SAFE_NO_PAD.decode(payload).unwrap().as_slice()).unwrap();
         let shown = format!(r#"{{"link":{{"/":"{cid}"}},{list}}}"#);
@@ -173,9 +230,9 @@ mod tests {
     #[test]
     fn flattened_and_general_jwe_encode_alike() {
         let flat =
-            read(r#"{"ciphertext":"AQI","encrypted_key":"AwQ","iv":"BQY","unprotected":{"a":1}}"#).unwrap();
-        let shown =
-            r#"{"ciphertext":"AQI","iv":"BQY","recipients":[{"encrypted_key":"AwQ"}],"unprotected":{"a":1}}"#;
+            read(r#"{"ciphertext":"AQI","encrypted_key":"AwQ","iv":"BQY","unprotected":{"a":1}}"#)
+                .unwrap();
+        let shown = r#"{"ciphertext":"AQI","iv":"BQY","recipients":[{"encrypted_key":"AwQ"}],"unprotected":{"a":1}}"#;
         assert_eq!(json(&flat), shown);
         assert_eq!(read(shown).unwrap(), flat);
     }

@@ -12,7 +12,8 @@ use super::sink::{MapBuilder, Sink};
 use super::{MAX_DEPTH, Value, inline, sorted};
 
 /// Base64 without padding. As in Go, the unused bits of the last character may have any value.
-const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
 /// Maximum total size of the indentation in a plain JSON document, which grows with the square of the nesting depth.
 const MAX_INDENT_BYTES: usize = 64 << 20;
 
@@ -24,9 +25,17 @@ pub fn decode(text: &[u8], links: bool) -> Result<Value, String> {
 
 /// Decodes a JSON document into a sink, which collects either its values or only its links.
 pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, String> {
-    let mut reader = Reader { bytes: text, at: 0, links, sink };
+    let mut reader = Reader {
+        bytes: text,
+        at: 0,
+        links,
+        sink,
+    };
     let value = reader.value(0)?;
-    match text[reader.at..].iter().all(|byte| b" \t\r\n\0".contains(byte)) {
+    match text[reader.at..]
+        .iter()
+        .all(|byte| b" \t\r\n\0".contains(byte))
+    {
         true => Ok(value),
         false => Err("unexpected content after end of json object".into()),
     }
@@ -75,7 +84,9 @@ impl Reader<'_, '_> {
             Some(b't') => self.literal("true", Value::Bool(true)),
             Some(b'f') => self.literal("false", Value::Bool(false)),
             Some(b'-' | b'0'..=b'9') => self.number(),
-            Some(other) => Err(format!("invalid char while expecting start of value: {other:#x}")),
+            Some(other) => Err(format!(
+                "invalid char while expecting start of value: {other:#x}"
+            )),
         }
     }
 
@@ -84,25 +95,36 @@ impl Reader<'_, '_> {
             self.at += literal.len();
             return Ok(value);
         }
-        Err(format!("unexpected content where {literal} was expected at byte {}", self.at))
+        Err(format!(
+            "unexpected content where {literal} was expected at byte {}",
+            self.at
+        ))
     }
 
     fn number(&mut self) -> Result<Value, String> {
         let start = self.at;
-        while matches!(self.peek(), Some(b'-' | b'+' | b'.' | b'e' | b'E' | b'0'..=b'9')) {
+        while matches!(
+            self.peek(),
+            Some(b'-' | b'+' | b'.' | b'e' | b'E' | b'0'..=b'9')
+        ) {
             self.at += 1;
         }
-        let text = std::str::from_utf8(&self.bytes[start..self.at]).map_err(|cause| cause.to_string())?;
+        let text =
+            std::str::from_utf8(&self.bytes[start..self.at]).map_err(|cause| cause.to_string())?;
         let bad = || format!("strconv.ParseInt: parsing {text:?}: invalid syntax");
         if text.contains(['.', 'e', 'E']) {
             return match text.parse::<f64>().map_err(|_| bad())? {
                 number if number.is_finite() => Ok(Value::Float(number)),
-                _ => Err(format!("strconv.ParseFloat: parsing {text:?}: value out of range")),
+                _ => Err(format!(
+                    "strconv.ParseFloat: parsing {text:?}: value out of range"
+                )),
             };
         }
         let number: i128 = text.parse().map_err(|_| bad())?;
         if i64::try_from(number).is_err() {
-            return Err(format!("strconv.ParseInt: parsing {text:?}: value out of range"));
+            return Err(format!(
+                "strconv.ParseInt: parsing {text:?}: value out of range"
+            ));
         }
         Ok(Value::Int(number))
     }
@@ -124,10 +146,16 @@ impl Reader<'_, '_> {
                     b'n' => b'\n',
                     b'r' => b'\r',
                     b't' => b'\t',
-                    other => return Err(format!("invalid byte in string escape sequence: {other:#x}")),
+                    other => {
+                        return Err(format!(
+                            "invalid byte in string escape sequence: {other:#x}"
+                        ));
+                    }
                 },
                 byte @ ..0x20 => {
-                    return Err(format!("invalid unprintable byte in string literal: {byte:#x}"));
+                    return Err(format!(
+                        "invalid unprintable byte in string literal: {byte:#x}"
+                    ));
                 }
                 byte => byte,
             };
@@ -139,7 +167,10 @@ impl Reader<'_, '_> {
     fn utf16_escapes(&mut self) -> Result<String, String> {
         let mut units = Vec::new();
         while self.bytes[self.at..].starts_with(b"\\u") {
-            let digits = self.bytes.get(self.at + 2..self.at + 6).ok_or("unexpected EOF")?;
+            let digits = self
+                .bytes
+                .get(self.at + 2..self.at + 6)
+                .ok_or("unexpected EOF")?;
             let mut unit = [0; 2];
             hex::decode_to_slice(digits, &mut unit)
                 .map_err(|_| format!("invalid escape \\u{}", digits.escape_ascii()))?;
@@ -156,7 +187,11 @@ impl Reader<'_, '_> {
             byte if is_first || byte == b',' => self.skip_whitespace(),
             byte if byte == end => return Ok(false),
             other => {
-                return Err(format!("expected comma or {:?}, got {:?}", char::from(end), char::from(other)));
+                return Err(format!(
+                    "expected comma or {:?}, got {:?}",
+                    char::from(end),
+                    char::from(other)
+                ));
             }
         }
         let is_closed = self.peek() == Some(end);
@@ -167,7 +202,8 @@ impl Reader<'_, '_> {
     fn list(&mut self, depth: usize) -> Result<Value, String> {
         let (mut items, mut is_first) = (Vec::new(), true);
         while self.has_next(std::mem::take(&mut is_first), b']')? {
-            self.value(depth).and_then(|item| self.sink.push(&mut items, item))?;
+            self.value(depth)
+                .and_then(|item| self.sink.push(&mut items, item))?;
         }
         items.shrink_to_fit();
         Ok(Value::List(items))
@@ -177,7 +213,8 @@ impl Reader<'_, '_> {
         let mut map = MapBuilder::default();
         while self.has_next(map.n_entries() == 0, b'}')? {
             let key = self.key()?;
-            self.value(depth).and_then(|value| self.sink.insert(&mut map, key, value))?;
+            self.value(depth)
+                .and_then(|value| self.sink.insert(&mut map, key, value))?;
         }
         self.finish_map(map)
     }
@@ -213,12 +250,18 @@ impl Reader<'_, '_> {
             }
             Some(Value::Map(inner)) => match only_entry(inner, b"bytes") {
                 Some(Value::Text(text)) => {
-                    let mut text: Vec<u8> =
-                        text.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
+                    let mut text: Vec<u8> = text
+                        .iter()
+                        .copied()
+                        .filter(|byte| !b"\r\n".contains(byte))
+                        .collect();
                     while text.last() == Some(&b'=') {
                         text.pop();
                     }
-                    BASE64.decode(text).map(Value::Bytes).map_err(|cause| cause.to_string())
+                    BASE64
+                        .decode(text)
+                        .map(Value::Bytes)
+                        .map_err(|cause| cause.to_string())
                 }
                 _ => Ok(Value::Map(entries)),
             },
@@ -242,12 +285,15 @@ pub(super) fn check_encodable(value: &Value, links: bool) -> Result<(), String> 
         n_indent_bytes += depth;
         match value {
             Value::Float(number) if number.is_nan() => Err("unsupported value: NaN".into()),
-            Value::Float(number) if number.is_infinite() => {
-                Err(format!("unsupported value: {}Inf", if *number > 0.0 { '+' } else { '-' }))
-            }
+            Value::Float(number) if number.is_infinite() => Err(format!(
+                "unsupported value: {}Inf",
+                if *number > 0.0 { '+' } else { '-' }
+            )),
             _ if links => Ok(()),
             Value::Bytes(_) => Err("cannot marshal IPLD bytes to this codec".into()),
-            Value::Link(_) | Value::LongLink(..) => Err("cannot marshal IPLD links to this codec".into()),
+            Value::Link(_) | Value::LongLink(..) => {
+                Err("cannot marshal IPLD links to this codec".into())
+            }
             _ if n_indent_bytes > MAX_INDENT_BYTES => Err(format!(
                 "the indentation of the JSON document exceeds the limit of {} MiB; use dag-json",
                 MAX_INDENT_BYTES >> 20
@@ -295,7 +341,10 @@ fn put_text(out: &mut Vec<u8>, text: &[u8]) {
                 other => out.extend_from_slice(other.encode_utf8(&mut [0; 4]).as_bytes()),
             }
         }
-        chunk.invalid().iter().for_each(|_| out.extend_from_slice(b"\\ufffd"));
+        chunk
+            .invalid()
+            .iter()
+            .for_each(|_| out.extend_from_slice(b"\\ufffd"));
     }
     out.push(b'"');
 }
@@ -342,7 +391,11 @@ fn put(out: &mut Vec<u8>, value: &Value, indent: Option<usize>) {
         }
         Value::Map(entries) => {
             out.push(b'{');
-            let ordered = if indent.is_none() { sorted(entries, false) } else { entries.iter().collect() };
+            let ordered = if indent.is_none() {
+                sorted(entries, false)
+            } else {
+                entries.iter().collect()
+            };
             for (at, (key, value)) in ordered.into_iter().enumerate() {
                 if at > 0 {
                     out.push(b',');
@@ -368,15 +421,31 @@ mod tests {
     fn strings_are_escaped_as_in_go() {
         let text = Value::Text("\"\\\n\r\t\u{8}\u{c}\u{7f}/<\u{2028}\u{e9}".into());
         let written = String::from_utf8(encode(&text, true)).unwrap();
-        assert_eq!(written, r#""\"\\\n\r\t\u0008\u000c"#.to_owned() + "\u{7f}/<\\u2028\u{e9}\"");
+        assert_eq!(
+            written,
+            r#""\"\\\n\r\t\u0008\u000c"#.to_owned() + "\u{7f}/<\\u2028\u{e9}\""
+        );
         assert_eq!(decode(written.as_bytes(), true).unwrap(), text);
     }
 
     #[test]
     fn slash_key_marks_links_and_bytes() {
-        let value = decode(br#"{"a":{"/":{"bytes":"AQI="}},"b":[{"/":"bafkqaaa"}]}"#, true).unwrap();
-        assert_eq!(encode(&value, true), br#"{"a":{"/":{"bytes":"AQI"}},"b":[{"/":"bafkqaaa"}]}"#);
-        for bad in [r#"{"/":"x"}"#, r#"[,]"#, r#"{"a":1,"a":2}"#, r#"["#, r#"{"a"1}"#] {
+        let value = decode(
+            br#"{"a":{"/":{"bytes":"AQI="}},"b":[{"/":"bafkqaaa"}]}"#,
+            true,
+        )
+        .unwrap();
+        assert_eq!(
+            encode(&value, true),
+            br#"{"a":{"/":{"bytes":"AQI"}},"b":[{"/":"bafkqaaa"}]}"#
+        );
+        for bad in [
+            r#"{"/":"x"}"#,
+            r#"[,]"#,
+            r#"{"a":1,"a":2}"#,
+            r#"["#,
+            r#"{"a"1}"#,
+        ] {
             decode(bad.as_bytes(), true).unwrap_err();
         }
     }

@@ -50,7 +50,8 @@ const MAX_DEPTH: usize = 1024;
 
 pub use self::cbor::{decode as decode_cbor, encode as encode_cbor};
 pub use self::inline::{
-    LongCid, each_nested_link, inline_block, parse as parse_long_cid, stored_apart, take as take_cid,
+    LongCid, each_nested_link, inline_block, parse as parse_long_cid, stored_apart,
+    take as take_cid,
 };
 pub use self::json::{decode as decode_json, encode as encode_json};
 
@@ -93,8 +94,13 @@ impl Value {
     /// Like [`Value::step`], for a segment that may not be UTF-8.
     pub fn step_bytes(&self, segment: &[u8]) -> Option<&Value> {
         match self {
-            Self::Map(entries) => entries.iter().find(|(key, _)| key == segment).map(|(_, value)| value),
-            Self::List(items) => items.get(std::str::from_utf8(segment).ok()?.parse::<usize>().ok()?),
+            Self::Map(entries) => entries
+                .iter()
+                .find(|(key, _)| key == segment)
+                .map(|(_, value)| value),
+            Self::List(items) => {
+                items.get(std::str::from_utf8(segment).ok()?.parse::<usize>().ok()?)
+            }
             _ => None,
         }
     }
@@ -139,10 +145,15 @@ pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), 
         RAW => Ok(()),
         DAG_PB => pb::each_link(block, visit).map(drop),
         codec @ (DAG_CBOR | CBOR) => {
-            let rules = Rules { has_links: codec == DAG_CBOR, is_strict: false };
+            let rules = Rules {
+                has_links: codec == DAG_CBOR,
+                is_strict: false,
+            };
             cbor::read(block, rules, Sink::Links(visit)).map(drop)
         }
-        codec @ (DAG_JSON | JSON) => json::read(block, codec == DAG_JSON, Sink::Links(visit)).map(drop),
+        codec @ (DAG_JSON | JSON) => {
+            json::read(block, codec == DAG_JSON, Sink::Links(visit)).map(drop)
+        }
         _ => value(cid, block)?.each_link(visit),
     }
 }
@@ -152,7 +163,10 @@ pub fn check(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), Stri
     match cid.codec() {
         DAG_PB => pb::check_field_order(block).and_then(|()| each_link(cid, block, visit)),
         codec @ (DAG_CBOR | CBOR) => {
-            let rules = Rules { has_links: codec == DAG_CBOR, is_strict: true };
+            let rules = Rules {
+                has_links: codec == DAG_CBOR,
+                is_strict: true,
+            };
             cbor::read(block, rules, Sink::Links(visit)).map(drop)
         }
         codec => check_codec(codec).and_then(|()| each_link(cid, block, visit)),
@@ -200,10 +214,11 @@ pub fn encode(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
         DAG_CBOR => Ok(encode_cbor(value)),
         CBOR => cbor::encode_plain(value),
         DAG_JOSE => jose::encode(value),
-        DAG_JSON | JSON => {
-            json::check_encodable(value, codec == DAG_JSON).map(|()| encode_json(value, codec == DAG_JSON))
-        }
-        code => Err(format!("no encoder registered for multicodec code {code} ({code:#x})")),
+        DAG_JSON | JSON => json::check_encodable(value, codec == DAG_JSON)
+            .map(|()| encode_json(value, codec == DAG_JSON)),
+        code => Err(format!(
+            "no encoder registered for multicodec code {code} ({code:#x})"
+        )),
     }
 }
 
@@ -252,7 +267,13 @@ fn sorted(entries: &[(Vec<u8>, Value)], by_length: bool) -> Vec<&(Vec<u8>, Value
     type Key<'a> = (usize, &'a [u8]);
     let mut by_key: BTreeMap<Key<'_>, &(Vec<u8>, Value)> = BTreeMap::new();
     for entry in entries {
-        by_key.insert((if by_length { entry.0.len() } else { 0 }, entry.0.as_slice()), entry);
+        by_key.insert(
+            (
+                if by_length { entry.0.len() } else { 0 },
+                entry.0.as_slice(),
+            ),
+            entry,
+        );
     }
     by_key.into_values().collect()
 }

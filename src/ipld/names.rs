@@ -100,12 +100,18 @@ const HASHES: &[(&str, u64, Option<u8>)] = &[
 
 /// Returns the name of the codec with the given code.
 pub fn codec_name(code: u64) -> Option<&'static str> {
-    CODECS.binary_search_by_key(&code, |(code, _)| *code).ok().map(|at| CODECS[at].1)
+    CODECS
+        .binary_search_by_key(&code, |(code, _)| *code)
+        .ok()
+        .map(|at| CODECS[at].1)
 }
 
 /// Returns the code of the codec with the given name.
 pub fn codec_code(name: &str) -> Option<u64> {
-    CODECS.iter().find(|(_, known)| *known == name).map(|(code, _)| *code)
+    CODECS
+        .iter()
+        .find(|(_, known)| *known == name)
+        .map(|(code, _)| *code)
 }
 
 /// Returns the multihash code of the hash function with the given name.
@@ -123,7 +129,10 @@ pub fn hash_code(name: &str) -> Option<u64> {
     if let Some(bits) = name.strip_prefix("blake2s-") {
         return length(bits, 256).map(|length| BLAKE2S_8 + length - 1);
     }
-    HASHES.iter().find(|(known, ..)| *known == name).map(|(_, code, _)| *code)
+    HASHES
+        .iter()
+        .find(|(known, ..)| *known == name)
+        .map(|(_, code, _)| *code)
 }
 
 /// Returns the name of the hash function with the given multihash code.
@@ -132,7 +141,10 @@ pub fn hash_name(code: u64) -> Option<String> {
         IDENTITY => Some("identity".into()),
         BLAKE2B_8..=0xb240 => Some(format!("blake2b-{}", (code - BLAKE2B_8 + 1) * 8)),
         BLAKE2S_8..=0xb260 => Some(format!("blake2s-{}", (code - BLAKE2S_8 + 1) * 8)),
-        _ => HASHES.iter().find(|(_, known, _)| *known == code).map(|(name, ..)| (*name).to_owned()),
+        _ => HASHES
+            .iter()
+            .find(|(_, known, _)| *known == code)
+            .map(|(name, ..)| (*name).to_owned()),
     }
 }
 
@@ -147,7 +159,10 @@ pub fn natural_length(code: u64, data: &[u8]) -> Option<u8> {
         IDENTITY => u8::try_from(data.len()).ok().filter(|length| *length <= 64),
         BLAKE2B_8..=0xb240 => Some((code - BLAKE2B_8 + 1) as u8),
         BLAKE2S_8..=0xb260 => Some((code - BLAKE2S_8 + 1) as u8),
-        _ => HASHES.iter().find(|(_, known, _)| *known == code).and_then(|(.., length)| *length),
+        _ => HASHES
+            .iter()
+            .find(|(_, known, _)| *known == code)
+            .and_then(|(.., length)| *length),
     }
 }
 
@@ -168,12 +183,22 @@ mod tests {
     #[test]
     fn hash_names_and_codes_round_trip() {
         for (name, code, _) in HASHES.iter().filter(|(name, ..)| *name != "sha3") {
-            assert_eq!((hash_code(name), hash_name(*code).as_deref()), (Some(*code), Some(*name)));
+            assert_eq!(
+                (hash_code(name), hash_name(*code).as_deref()),
+                (Some(*code), Some(*name))
+            );
         }
         for name in ["identity", "blake2b-8", "blake2b-512", "blake2s-256"] {
             assert_eq!(hash_name(hash_code(name).unwrap()).as_deref(), Some(name));
         }
-        for name in ["blake2b-9", "blake2b-0256", "blake2b-520", "blake2s-264", "SHA1", ""] {
+        for name in [
+            "blake2b-9",
+            "blake2b-0256",
+            "blake2b-520",
+            "blake2s-264",
+            "SHA1",
+            "",
+        ] {
             assert_eq!(hash_code(name), None, "{name}");
         }
     }

@@ -28,7 +28,14 @@ pub struct PbLink {
 impl PbLink {
     /// Creates a link without a name or size.
     pub fn unnamed(cid: Cid, long_cid: Option<LongCid>) -> Self {
-        Self { name: Vec::new(), cid, tsize: 0, has_name: false, has_tsize: false, long_cid }
+        Self {
+            name: Vec::new(),
+            cid,
+            tsize: 0,
+            has_name: false,
+            has_tsize: false,
+            long_cid,
+        }
     }
 
     /// Builds a link from a borrowed dag-pb link by parsing its CID bytes.
@@ -64,7 +71,11 @@ impl RawLink<'_> {
     pub(super) fn put(&self, node: &mut Vec<u8>) {
         let name_len = self.name.map_or(0, |name| bytes_field_len(name.len()));
         let tsize_len = self.tsize.map_or(0, |tsize| 1 + varint_len(tsize));
-        put_bytes_head(node, 2, bytes_field_len(self.hash.len()) + name_len + tsize_len);
+        put_bytes_head(
+            node,
+            2,
+            bytes_field_len(self.hash.len()) + name_len + tsize_len,
+        );
         put_bytes(node, 1, self.hash);
         if let Some(name) = self.name {
             put_bytes(node, 2, name);
@@ -85,14 +96,20 @@ pub fn read<'a>(
     let mut fields = Fields::new(node);
     while let Some((number, wire_type)) = fields.tag()? {
         if wire_type != 2 {
-            return Err(format!("protobuf: (PBNode) invalid wireType, expected 2, got {wire_type}"));
+            return Err(format!(
+                "protobuf: (PBNode) invalid wireType, expected 2, got {wire_type}"
+            ));
         }
         match (number, fields.value(number, wire_type)?) {
-            (1, _) if data.is_some() => return Err("protobuf: (PBNode) duplicate Data section".into()),
+            (1, _) if data.is_some() => {
+                return Err("protobuf: (PBNode) duplicate Data section".into());
+            }
             (1, Field::Bytes(bytes)) => data = Some(bytes),
             (2, Field::Bytes(link)) => on_link(read_link(link)?)?,
             (number, _) => {
-                return Err(format!("protobuf: (PBNode) invalid fieldNumber, expected 1 or 2, got {number}"));
+                return Err(format!(
+                    "protobuf: (PBNode) invalid fieldNumber, expected 1 or 2, got {number}"
+                ));
             }
         }
     }
@@ -145,7 +162,9 @@ fn check_link_order(link: &[u8]) -> Result<(), String> {
             return Err(format!("protobuf: (PBLink) duplicate {name} section"));
         }
         if number < previous {
-            return Err(format!("protobuf: (PBLink) invalid order, found {before} before {name}"));
+            return Err(format!(
+                "protobuf: (PBLink) invalid order, found {before} before {name}"
+            ));
         }
         previous = number;
     }
@@ -162,7 +181,9 @@ pub fn add_absent_fields(node: &mut Value) {
     let Value::Map(entries) = node else { return };
     entries.sort_by_key(|(key, _)| key != b"Links");
     add(entries, b"Data");
-    let Some((_, Value::List(links))) = entries.first_mut() else { return };
+    let Some((_, Value::List(links))) = entries.first_mut() else {
+        return;
+    };
     for link in links {
         if let Value::Map(entries) = link {
             add(entries, b"Name");
@@ -177,7 +198,9 @@ fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
     while let Some((number, wire_type)) = fields.tag()? {
         let wanted = if number == 3 { 0 } else { 2 };
         if wire_type != wanted {
-            return Err(format!("protobuf: (PBLink) invalid wireType, expected {wanted}, got {wire_type}"));
+            return Err(format!(
+                "protobuf: (PBLink) invalid wireType, expected {wanted}, got {wire_type}"
+            ));
         }
         match (number, fields.value(number, wire_type)?) {
             (1, Field::Bytes(bytes)) => hash = Some(bytes),
@@ -207,17 +230,30 @@ impl Node {
             links.push(link);
             Ok(())
         })?;
-        Ok(Self { links, data: data.map(<[u8]>::to_vec) })
+        Ok(Self {
+            links,
+            data: data.map(<[u8]>::to_vec),
+        })
     }
 
     /// Encodes the node with its links before its data, as dag-pb requires.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for link in &self.links {
-            let hash = link.long_cid.as_deref().map_or_else(|| link.cid.to_bytes(), <[u8]>::to_vec);
-            let (name, tsize) =
-                (link.has_name.then_some(&link.name[..]), link.has_tsize.then_some(link.tsize));
-            RawLink { hash: &hash, name, tsize }.put(&mut out);
+            let hash = link
+                .long_cid
+                .as_deref()
+                .map_or_else(|| link.cid.to_bytes(), <[u8]>::to_vec);
+            let (name, tsize) = (
+                link.has_name.then_some(&link.name[..]),
+                link.has_tsize.then_some(link.tsize),
+            );
+            RawLink {
+                hash: &hash,
+                name,
+                tsize,
+            }
+            .put(&mut out);
         }
         if let Some(data) = &self.data {
             put_bytes(&mut out, 1, data);
@@ -232,7 +268,8 @@ impl Node {
             entries.push(("Data".into(), Value::Bytes(data)));
         }
         let links = self.links.into_iter().map(|link| {
-            let mut entry = Vec::with_capacity(1 + usize::from(link.has_name) + usize::from(link.has_tsize));
+            let mut entry =
+                Vec::with_capacity(1 + usize::from(link.has_name) + usize::from(link.has_tsize));
             entry.push(("Hash".into(), Value::link(link.cid, link.long_cid)));
             if link.has_name {
                 entry.push(("Name".into(), Value::Text(link.name)));
@@ -259,7 +296,9 @@ impl Node {
                     node.links = links.iter().map(link_of).collect::<Result<_, _>>()?;
                 }
                 (b"Data", _) => return Err(value.wrong_kind("AsBytes", value.kind(), "bytes")),
-                (b"Links", _) => return Err(value.wrong_kind("AssignNode", "dagpb.PBLinks", "list")),
+                (b"Links", _) => {
+                    return Err(value.wrong_kind("AssignNode", "dagpb.PBLinks", "list"));
+                }
                 (key, _) => return Err(no_field(key, "PBNode")),
             }
         }
@@ -272,7 +311,10 @@ impl Node {
 }
 
 fn no_field(key: &[u8], of: &str) -> String {
-    format!("invalid key for map dagpb.{of}: {:?}: no such field", String::from_utf8_lossy(key))
+    format!(
+        "invalid key for map dagpb.{of}: {:?}: no such field",
+        String::from_utf8_lossy(key)
+    )
 }
 
 fn link_of(value: &Value) -> Result<PbLink, String> {
@@ -283,11 +325,14 @@ fn link_of(value: &Value) -> Result<PbLink, String> {
     for (key, value) in entries {
         match (key.as_slice(), value) {
             (b"Hash", Value::Link(link)) => cid = Some(**link),
-            (b"Hash", Value::LongLink(link, long)) => (cid, long_cid) = (Some(**link), Some(long.clone())),
+            (b"Hash", Value::LongLink(link, long)) => {
+                (cid, long_cid) = (Some(**link), Some(long.clone()))
+            }
             (b"Name", Value::Text(text)) => name = Some(text.clone()),
             (b"Tsize", Value::Int(size)) => {
                 tsize = Some(
-                    u64::try_from(*size).map_err(|_| format!("Link has negative Tsize value [{size}]"))?,
+                    u64::try_from(*size)
+                        .map_err(|_| format!("Link has negative Tsize value [{size}]"))?,
                 );
             }
             (b"Hash", _) => return Err(value.wrong_kind("AsLink", value.kind(), "link")),

@@ -36,7 +36,9 @@ pub(super) struct MapBuilder {
 /// Returns an error if a block has more than [`MAX_VALUES`] values.
 pub(super) fn check_count(n_values: usize) -> Result<(), String> {
     if n_values > MAX_VALUES {
-        return Err(format!("the block exceeds the limit of {MAX_VALUES} values; read it as a raw block"));
+        return Err(format!(
+            "the block exceeds the limit of {MAX_VALUES} values; read it as a raw block"
+        ));
     }
     Ok(())
 }
@@ -61,10 +63,16 @@ impl Sink<'_> {
     }
 
     /// Adds a decoded key and value to the map that is being built.
-    pub(super) fn insert(&mut self, map: &mut MapBuilder, key: Vec<u8>, value: Value) -> Result<(), String> {
+    pub(super) fn insert(
+        &mut self,
+        map: &mut MapBuilder,
+        key: Vec<u8>,
+        value: Value,
+    ) -> Result<(), String> {
         let start = map.key_bytes.len();
         map.key_bytes.extend_from_slice(&key);
-        let end = u32::try_from(map.key_bytes.len()).map_err(|_| "the keys of a map exceed 4 GiB")?;
+        let end =
+            u32::try_from(map.key_bytes.len()).map_err(|_| "the keys of a map exceed 4 GiB")?;
         map.keys.push(start as u32..end);
         match self {
             Self::Values(n_values) => {
@@ -92,11 +100,18 @@ impl MapBuilder {
 
     /// Returns the map's entries. Fails if a key occurs twice.
     pub(super) fn finish(self) -> Result<Vec<(Vec<u8>, Value)>, String> {
-        let Self { mut entries, key_bytes, mut keys } = self;
+        let Self {
+            mut entries,
+            key_bytes,
+            mut keys,
+        } = self;
         let key = |range: &Range<u32>| &key_bytes[range.start as usize..range.end as usize];
         keys.sort_unstable_by_key(key);
         if let Some(pair) = keys.windows(2).find(|pair| key(&pair[0]) == key(&pair[1])) {
-            return Err(format!("cannot repeat map key {:?}", String::from_utf8_lossy(key(&pair[0]))));
+            return Err(format!(
+                "cannot repeat map key {:?}",
+                String::from_utf8_lossy(key(&pair[0]))
+            ));
         }
         entries.shrink_to_fit();
         Ok(entries)
@@ -110,10 +125,14 @@ mod tests {
 
     fn links(codec: u64, block: &[u8]) -> Result<Vec<String>, String> {
         let mut found = Vec::new();
-        each_link(&Cid::new_v1(codec, Default::default()), block, &mut |link| {
-            found.push(link.cid.to_string());
-            Ok(())
-        })?;
+        each_link(
+            &Cid::new_v1(codec, Default::default()),
+            block,
+            &mut |link| {
+                found.push(link.cid.to_string());
+                Ok(())
+            },
+        )?;
         Ok(found)
     }
 
@@ -136,7 +155,11 @@ mod tests {
             let block = encode(codec, &decode_json(text, true).unwrap()).unwrap();
             assert_eq!(links(codec, &block).unwrap(), ["bafkqaaa", "bafkqaalb"]);
         }
-        for bad in [r#"{"/":"x"}"#, r#"{"/":{"bytes":"!"}}"#, r#"{"a":1,"b":1,"c":1,"c":2}"#] {
+        for bad in [
+            r#"{"/":"x"}"#,
+            r#"{"/":{"bytes":"!"}}"#,
+            r#"{"a":1,"b":1,"c":1,"c":2}"#,
+        ] {
             let expected = decode_json(bad.as_bytes(), true).unwrap_err();
             assert_eq!(links(DAG_JSON, bad.as_bytes()), Err(expected));
         }

@@ -21,7 +21,12 @@ impl BlockSource for InMemory {
 
 /// Creates a source that has these blocks, and never waits for one.
 pub(crate) fn source(blocks: &[Block]) -> Source {
-    Source::new(Arc::new(InMemory(blocks.iter().map(|block| (block.cid, block.data.clone())).collect())))
+    Source::new(Arc::new(InMemory(
+        blocks
+            .iter()
+            .map(|block| (block.cid, block.data.clone()))
+            .collect(),
+    )))
 }
 
 /// Creates a block with the raw codec.
@@ -38,5 +43,9 @@ pub(crate) fn node(links: &[Cid]) -> Block {
 /// Creates a block with the given codec and a SHA2-256 CIDv1.
 pub(crate) fn block_with_codec(codec: u64, data: &[u8]) -> Block {
     let cid = Cid::new_v1(codec, Code::Sha2_256.digest(data));
-    Block { cid, data: Bytes::copy_from_slice(data), is_spare: false }
+    Block {
+        cid,
+        data: Bytes::copy_from_slice(data),
+        is_spare: false,
+    }
 }

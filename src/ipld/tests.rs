@@ -19,14 +19,27 @@ fn json_is_read_and_written_as_in_kubo() {
             "[100000000000000000000,1e+21,0.000001,1e-7,1.5e-10,-0,2]",
         ),
         (r#"[ { "a" : 1 , } , [ ] , ] "#, r#"[{"a":1},[]]"#),
-        (r#""\ud83d\ude00\ud800\u0041\/\n\u00e9""#, "\"\u{1f600}\u{fffd}A/\\n\u{e9}\""),
+        (
+            r#""\ud83d\ude00\ud800\u0041\/\n\u00e9""#,
+            "\"\u{1f600}\u{fffd}A/\\n\u{e9}\"",
+        ),
         (r#"{"/":{"bytes":"AR"}}"#, r#"{"/":{"bytes":"AQ"}}"#),
     ] {
-        assert_eq!(convert(DAG_JSON, DAG_JSON, input.as_bytes()), Ok(expected.into()), "{input}");
+        assert_eq!(
+            convert(DAG_JSON, DAG_JSON, input.as_bytes()),
+            Ok(expected.into()),
+            "{input}"
+        );
     }
     let indented = "{\n\t\"b\": [\n\t\t1,\n\t\t[]\n\t],\n\t\"a\": {}\n}\n";
-    assert_eq!(convert(DAG_JSON, JSON, br#"{"b":[1,[]],"a":{}}"#), Ok(indented.into()));
-    assert_eq!(convert(DAG_JSON, CBOR, br#"{"b":1,"a":2}"#), Ok(b"\xa2\x61b\x01\x61a\x02".into()));
+    assert_eq!(
+        convert(DAG_JSON, JSON, br#"{"b":[1,[]],"a":{}}"#),
+        Ok(indented.into())
+    );
+    assert_eq!(
+        convert(DAG_JSON, CBOR, br#"{"b":1,"a":2}"#),
+        Ok(b"\xa2\x61b\x01\x61a\x02".into())
+    );
 }
 
 #[test]
@@ -37,7 +50,11 @@ fn map_with_a_slash_key_and_more_is_an_ordinary_map() {
         (r#"{"/":{"bytes":"!","a":1}}"#, 0),
         (r#"{"/":{"/":"bafkqaaa"}}"#, 1),
     ] {
-        assert_eq!(decode_json(text.as_bytes(), true).unwrap().kind(), "map", "{text}");
+        assert_eq!(
+            decode_json(text.as_bytes(), true).unwrap().kind(),
+            "map",
+            "{text}"
+        );
         let mut n_links = 0;
         let checked = check(&cid(DAG_JSON), text.as_bytes(), &mut |_| {
             n_links += 1;
@@ -51,11 +68,36 @@ fn map_with_a_slash_key_and_more_is_an_ordinary_map() {
 fn value_that_a_codec_cannot_hold_is_refused() {
     let negative_size = br#"{"Links":[{"Hash":{"/":"bafkqaaa"},"Tsize":-1}]}"#;
     let cases: [(u64, u64, &[u8], &str); 5] = [
-        (DAG_CBOR, DAG_JSON, b"\xf9\x7e\x00", "unsupported value: NaN"),
-        (DAG_CBOR, DAG_JSON, b"\x1b\x80\0\0\0\0\0\0\0", "unsigned integer out of range of int64 type"),
-        (DAG_CBOR, JSON, b"\x81\x41\x01", "cannot marshal IPLD bytes to this codec"),
-        (DAG_JSON, DAG_CBOR, b"1e400", "strconv.ParseFloat: parsing \"1e400\": value out of range"),
-        (DAG_JSON, DAG_PB, negative_size, "Link has negative Tsize value [-1]"),
+        (
+            DAG_CBOR,
+            DAG_JSON,
+            b"\xf9\x7e\x00",
+            "unsupported value: NaN",
+        ),
+        (
+            DAG_CBOR,
+            DAG_JSON,
+            b"\x1b\x80\0\0\0\0\0\0\0",
+            "unsigned integer out of range of int64 type",
+        ),
+        (
+            DAG_CBOR,
+            JSON,
+            b"\x81\x41\x01",
+            "cannot marshal IPLD bytes to this codec",
+        ),
+        (
+            DAG_JSON,
+            DAG_CBOR,
+            b"1e400",
+            "strconv.ParseFloat: parsing \"1e400\": value out of range",
+        ),
+        (
+            DAG_JSON,
+            DAG_PB,
+            negative_size,
+            "Link has negative Tsize value [-1]",
+        ),
     ];
     for (from, to, block, expected) in cases {
         assert_eq!(convert(from, to, block), Err(expected.into()));
@@ -69,8 +111,16 @@ fn block_that_kubo_cannot_decode_is_refused_but_can_be_traversed() {
         (DAG_CBOR, "c14101", "unhandled cbor tag 1"),
         (DAG_CBOR, "c1c101", "multiple tags"),
         (DAG_CBOR, "d82a46000155000000", "trailing bytes"),
-        (DAG_PB, "12060a04015500000a0012060a0401550000", "duplicate Links section"),
-        (DAG_PB, "120c0a04015500000a0401550000", "duplicate Hash section"),
+        (
+            DAG_PB,
+            "12060a04015500000a0012060a0401550000",
+            "duplicate Links section",
+        ),
+        (
+            DAG_PB,
+            "120c0a04015500000a0401550000",
+            "duplicate Hash section",
+        ),
         (DAG_PB, "12091201610a0401550000", "found Name before Hash"),
     ] {
         let (cid, block) = (cid(codec), hex::decode(block).unwrap());
@@ -85,13 +135,23 @@ fn block_that_kubo_cannot_decode_is_refused_but_can_be_traversed() {
 fn deepest_nesting_needs_at_most_three_quarters_of_a_thread_stack() {
     let convert_all = || {
         for (open, close) in [("[", "]"), ("{\"a\":", "}")] {
-            let nested = |depth| format!("{}1{}", open.repeat(depth), close.repeat(depth)).into_bytes();
+            let nested =
+                |depth| format!("{}1{}", open.repeat(depth), close.repeat(depth)).into_bytes();
             let cbor = convert(DAG_JSON, DAG_CBOR, &nested(MAX_DEPTH)).unwrap();
             assert_eq!(convert(DAG_CBOR, DAG_JSON, &cbor), Ok(nested(MAX_DEPTH)));
-            assert!(convert(DAG_JSON, DAG_CBOR, &nested(MAX_DEPTH + 1)).unwrap_err().contains("1024 levels"));
+            assert!(
+                convert(DAG_JSON, DAG_CBOR, &nested(MAX_DEPTH + 1))
+                    .unwrap_err()
+                    .contains("1024 levels")
+            );
         }
     };
-    std::thread::Builder::new().stack_size(1536 << 10).spawn(convert_all).unwrap().join().unwrap();
+    std::thread::Builder::new()
+        .stack_size(1536 << 10)
+        .spawn(convert_all)
+        .unwrap()
+        .join()
+        .unwrap();
 }
 
 #[test]

@@ -32,7 +32,10 @@ pub struct UnixFs {
 impl UnixFs {
     /// Decodes a UnixFS message.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        Self::decode_apart(bytes).map(|(message, data)| Self { data: data.to_vec(), ..message })
+        Self::decode_apart(bytes).map(|(message, data)| Self {
+            data: data.to_vec(),
+            ..message
+        })
     }
 
     /// Like [`UnixFs::decode`], but returns the data field as a slice, and leaves it empty in the message.
@@ -79,7 +82,9 @@ impl UnixFs {
                         match field {
                             (1, Field::Varint(number)) => seconds = number as i64,
                             (2, Field::Fixed(four)) => {
-                                nanos = four.first_chunk::<4>().map_or(0, |four| u32::from_le_bytes(*four));
+                                nanos = four
+                                    .first_chunk::<4>()
+                                    .map_or(0, |four| u32::from_le_bytes(*four));
                             }
                             _ => {}
                         }
@@ -89,17 +94,24 @@ impl UnixFs {
                 _ => {}
             }
         }
-        message.kind = kind.ok_or("proto: required field ipfs.boxo.ipld.unixfs.pb.Data.Type not set")?;
+        message.kind =
+            kind.ok_or("proto: required field ipfs.boxo.ipld.unixfs.pb.Data.Type not set")?;
         Ok((message, content))
     }
 
     /// Returns the encoded message `bytes` with its mode and modification time replaced. Other fields are unchanged.
-    pub fn with_meta(bytes: &[u8], mode: Option<u32>, mtime: Option<(i64, u32)>) -> Result<Vec<u8>, String> {
+    pub fn with_meta(
+        bytes: &[u8],
+        mode: Option<u32>,
+        mtime: Option<(i64, u32)>,
+    ) -> Result<Vec<u8>, String> {
         let mut out = Vec::with_capacity(bytes.len() + 24);
         let mut fields = Fields::new(bytes);
         loop {
             let full = fields.rest();
-            let Some((number, _)) = fields.next()? else { break };
+            let Some((number, _)) = fields.next()? else {
+                break;
+            };
             if number != 7 && number != 8 {
                 out.extend_from_slice(&full[..full.len() - fields.rest().len()]);
             }
@@ -142,7 +154,9 @@ pub(crate) fn is_plain_leaf(cid: &Cid, block: &[u8]) -> bool {
     if cid.codec() != crate::DAG_PB {
         return cid.codec() == crate::RAW;
     }
-    let Ok(Some((1, Field::Bytes(message)))) = Fields::new(block).next() else { return false };
+    let Ok(Some((1, Field::Bytes(message)))) = Fields::new(block).next() else {
+        return false;
+    };
     let mut fields = Fields::new(message);
     matches!(
         (fields.next(), fields.next()),

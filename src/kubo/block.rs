@@ -83,7 +83,9 @@ impl Client {
     pub async fn put_blocks(&self, blocks: Vec<Block>) -> Result<(), Error> {
         let (_event, no_more) = (self.event_at_end(), mpsc::channel(1).1);
         metrics::BLOCKS_PUT.inc();
-        self.upload(Format::Parts, blocks, no_more).await.inspect_err(|_| metrics::BLOCKS_PUT_ERRORS.inc())
+        self.upload(Format::Parts, blocks, no_more)
+            .await
+            .inspect_err(|_| metrics::BLOCKS_PUT_ERRORS.inc())
     }
 
     /// Returns whether the daemon imports an empty CAR file. An old Kubo, or a reverse proxy in front of it, may not.
@@ -93,7 +95,9 @@ impl Client {
         }
         let no_blocks = mpsc::channel(1).1;
         let probed = Box::pin(self.upload(Format::Car, Vec::new(), no_blocks)).await;
-        probed.inspect_err(|cause| debug!(target: "ipfshttp", "all blocks go to block/put: {cause}")).is_ok()
+        probed
+            .inspect_err(|cause| debug!(target: "ipfshttp", "all blocks go to block/put: {cause}"))
+            .is_ok()
     }
 
     /// Stores `first` and the remaining blocks with `dag/import`, except those that are too large for it.
@@ -106,7 +110,10 @@ impl Client {
         let feed = async move {
             let mut next = Some(first);
             while let Some(batch) = next {
-                if batch.iter().any(|block| block.data.len() > MAX_IMPORTED_BYTES) {
+                if batch
+                    .iter()
+                    .any(|block| block.data.len() > MAX_IMPORTED_BYTES)
+                {
                     let no_more = mpsc::channel(1).1;
                     self.upload(Format::Parts, batch, no_more).await?;
                 } else if tx.send(batch).await.is_err() {
@@ -133,8 +140,9 @@ impl Client {
         let upload = Upload::new(format, rest, first);
         let (boundary, sent) = (upload.boundary.clone(), Arc::clone(&upload.sent));
         let body = Outgoing::Blocks(Box::new(upload));
-        let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
-            .map_err(|_| Error::Argument(format!("{boundary} is not a boundary")))?;
+        let content_type =
+            HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
+                .map_err(|_| Error::Argument(format!("{boundary} is not a boundary")))?;
         let timeout = self.inner.options.ipfs_request_timeout;
         tokio::select! {
             biased;
@@ -152,7 +160,11 @@ impl Client {
         body: Outgoing,
         sent: &Mutex<UploadState>,
     ) -> Result<(), Error> {
-        let mut reply = self.inner.daemon.post(path, Some(content_type), body, Limit::NONE).await?;
+        let mut reply = self
+            .inner
+            .daemon
+            .post(path, Some(content_type), body, Limit::NONE)
+            .await?;
         let mut documents = Documents::default();
         let mut unexpected_cid = None;
         while let Some(chunk) = reply.chunk().await? {
@@ -214,7 +226,9 @@ async fn stalled(sent: &Mutex<UploadState>, timeout: Duration) {
             }
             sent.active_at.checked_add(timeout)
         };
-        let Some(ends_at) = ends_at else { return std::future::pending().await };
+        let Some(ends_at) = ends_at else {
+            return std::future::pending().await;
+        };
         if ends_at <= Instant::now() {
             return;
         }
@@ -227,12 +241,18 @@ async fn stalled(sent: &Mutex<UploadState>, timeout: Duration) {
 fn put_path(cid: &Cid) -> Result<String, Error> {
     let hash = cid.hash();
     // An unknown codec is formatted as Go prints it, and the daemon then rejects the request.
-    let codec = codec_name(cid.codec()).map_or_else(|| format!("Code%28{}%29", cid.codec()), str::to_owned);
+    let codec =
+        codec_name(cid.codec()).map_or_else(|| format!("Code%28{}%29", cid.codec()), str::to_owned);
     let kind = hash_name(hash.code()).ok_or_else(|| {
-        Error::Argument(format!("cannot find name for the blocks' Multihash type: {:x}", hash.code()))
+        Error::Argument(format!(
+            "cannot find name for the blocks' Multihash type: {:x}",
+            hash.code()
+        ))
     })?;
     let length = hash.size();
-    Ok(format!("block/put?allow-big-block=true&cid-codec={codec}&mhlen={length}&mhtype={kind}&pin=false"))
+    Ok(format!(
+        "block/put?allow-big-block=true&cid-codec={codec}&mhlen={length}&mhtype={kind}&pin=false"
+    ))
 }
 
 #[cfg(test)]
@@ -244,14 +264,20 @@ mod tests {
     #[test]
     fn put_path_uses_codec_and_hash_of_first_block() {
         for (cid, expected) in [
-            ("QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP", "cid-codec=dag-pb&mhlen=32&mhtype=sha2-256"),
+            (
+                "QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP",
+                "cid-codec=dag-pb&mhlen=32&mhtype=sha2-256",
+            ),
             (
                 "bafkreic5vdzd33hts6yt6t2vw35yuymtmi4l7yeo3hmqcezjoty35tgelq",
                 "cid-codec=raw&mhlen=32&mhtype=sha2-256",
             ),
         ] {
             let path = put_path(&cid.parse().unwrap()).unwrap();
-            assert_eq!(path, format!("block/put?allow-big-block=true&{expected}&pin=false"));
+            assert_eq!(
+                path,
+                format!("block/put?allow-big-block=true&{expected}&pin=false")
+            );
         }
         let blake = Multihash::<64>::wrap(0xb220, &[7; 32]).unwrap();
         assert!(
@@ -261,9 +287,15 @@ mod tests {
         );
         let unknown = Multihash::<64>::wrap(0x7777, &[7; 32]).unwrap();
         let failure = put_path(&Cid::new_v1(0x71, unknown)).unwrap_err();
-        assert_eq!(failure.to_string(), "cannot find name for the blocks' Multihash type: 7777");
+        assert_eq!(
+            failure.to_string(),
+            "cannot find name for the blocks' Multihash type: 7777"
+        );
         let unnamed = put_path(&Cid::new_v1(0x3f_ffff, blake)).unwrap();
-        assert!(unnamed.contains("cid-codec=Code%284194303%29&"), "{unnamed}");
+        assert!(
+            unnamed.contains("cid-codec=Code%284194303%29&"),
+            "{unnamed}"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -272,7 +304,10 @@ mod tests {
         let (sent, began) = (Mutex::new(UploadState::new(Format::Parts)), Instant::now());
         sent.lock().is_starved = true;
         let waits_for_blocks = tokio::time::timeout(10 * timeout, stalled(&sent, timeout)).await;
-        assert!(waits_for_blocks.is_err(), "waiting for the source must not count as a stall");
+        assert!(
+            waits_for_blocks.is_err(),
+            "waiting for the source must not count as a stall"
+        );
         sent.lock().is_starved = false;
         stalled(&sent, timeout).await;
         assert!(began.elapsed() <= 11 * timeout);

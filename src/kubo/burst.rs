@@ -31,7 +31,9 @@ impl Client {
     /// [`Client::lock_gc_later`] instead of storing them first.
     pub fn continues_burst(&self) -> bool {
         let (mut burst, now) = (self.inner.burst.0.lock(), Instant::now());
-        let n_earlier = burst.filter(|(_, at)| now - *at <= MAX_GAP).map_or(0, |(n, _)| n);
+        let n_earlier = burst
+            .filter(|(_, at)| now - *at <= MAX_GAP)
+            .map_or(0, |(n, _)| n);
         *burst = Some((n_earlier.saturating_add(1), now));
         n_earlier >= MIN_UPLOADS && !self.is_cluster()
     }

@@ -21,18 +21,30 @@ pub struct Output {
 impl Client {
     /// Starts a command, which has no timeout. `command` is the path and query after `/api/v0/`.
     pub async fn run(&self, command: &str) -> Result<Output, Error> {
-        let mut reply = self.inner.daemon.post(command, None, Outgoing::Empty, Limit::NONE).await?;
+        let mut reply = self
+            .inner
+            .daemon
+            .post(command, None, Outgoing::Empty, Limit::NONE)
+            .await?;
         let headers = std::mem::take(&mut reply.headers);
         let body = stream::try_unfold(reply, |mut reply| async move {
             Ok(reply.chunk().await?.map(|chunk| (chunk, reply)))
         });
-        Ok(Output { headers, body: body.boxed() })
+        Ok(Output {
+            headers,
+            body: body.boxed(),
+        })
     }
 
     /// Runs a short command and parses its JSON output. No output is parsed as `null`.
     pub async fn call<T: DeserializeOwned>(&self, command: &str) -> Result<T, Error> {
-        let body = self.inner.daemon.call(command, self.request_limit()).await?;
-        serde_json::from_slice(if body.is_empty() { b"null" } else { &body })
-            .map_err(|cause| Error::Reply(format!("cannot read the response to {command}: {cause}")))
+        let body = self
+            .inner
+            .daemon
+            .call(command, self.request_limit())
+            .await?;
+        serde_json::from_slice(if body.is_empty() { b"null" } else { &body }).map_err(|cause| {
+            Error::Reply(format!("cannot read the response to {command}: {cause}"))
+        })
     }
 }

@@ -21,15 +21,21 @@ impl Client {
     /// Resolves an IPFS or IPNS path, and returns the root CID of the resolved path.
     pub async fn resolve(&self, path: &str) -> Result<Cid, Error> {
         let below_ipfs = format!("/ipfs/{path}");
-        let parsed = parse(path).or_else(|_| parse(&below_ipfs)).map_err(|text| {
-            error!(target: "ipfshttp", "could not parse path: {text}");
-            Error::Argument(text)
-        })?;
+        let parsed = parse(path)
+            .or_else(|_| parse(&below_ipfs))
+            .map_err(|text| {
+                error!(target: "ipfshttp", "could not parse path: {text}");
+                Error::Argument(text)
+            })?;
         if let (Some(root), 2) = (parsed.root, parsed.segments.len()) {
             return Ok(root);
         }
         let request = format!("resolve?arg={}", query_escape(&parsed.to_string()));
-        let body = self.inner.daemon.call(&request, self.request_limit()).await?;
+        let body = self
+            .inner
+            .daemon
+            .call(&request, self.request_limit())
+            .await?;
         let reply: ResolveReply<'_> = json::document(&body).map_err(|text| {
             error!(target: "ipfshttp", "could not unmarshal response: {text}");
             Error::Reply(text)
@@ -39,8 +45,10 @@ impl Client {
             Error::Reply(text)
         })?;
         resolved.root.ok_or_else(|| {
-            let text =
-                format!("invalid path {}: path was expected to be immutable", quote(&resolved.to_string()));
+            let text = format!(
+                "invalid path {}: path was expected to be immutable",
+                quote(&resolved.to_string())
+            );
             error!(target: "ipfshttp", "resolved path is mutable: {text}");
             Error::Reply(text)
         })
@@ -48,9 +56,16 @@ impl Client {
 
     /// Returns one value of the daemon's configuration. `key` has the form `Section` or `Section/Key`.
     pub async fn config_key(&self, key: &str) -> Result<Value, Error> {
-        let body = self.inner.daemon.call("config/show", self.request_limit()).await?;
-        let Value::Object(mut sections) = json::document::<Value>(&body).map_err(Error::Reply)? else {
-            return Err(Error::Reply("the daemon's configuration is not an object".into()));
+        let body = self
+            .inner
+            .daemon
+            .call("config/show", self.request_limit())
+            .await?;
+        let Value::Object(mut sections) = json::document::<Value>(&body).map_err(Error::Reply)?
+        else {
+            return Err(Error::Reply(
+                "the daemon's configuration is not an object".into(),
+            ));
         };
         let missing = || Error::Argument("key not found in configuration".into());
         let (section, rest) = match key.split_once('/') {
@@ -80,13 +95,25 @@ mod tests {
     fn path_parsing_matches_boxo() {
         let text = format!("/ipfs//{CID}/./a/../b c/");
         let path = parse(&text).unwrap();
-        assert_eq!((path.to_string(), path.segments.len()), (format!("/ipfs/{CID}/b c/"), 3));
+        assert_eq!(
+            (path.to_string(), path.segments.len()),
+            (format!("/ipfs/{CID}/b c/"), 3)
+        );
         assert_eq!(parse(&format!("/ipld/{CID}/")).unwrap().segments.len(), 2);
         assert!(parse("/ipns/docs.ipfs.tech/x").unwrap().root.is_none());
         for (text, expected) in [
-            ("", "invalid path \"\": path does not have enough components"),
-            ("/ipfs/", "invalid path \"/ipfs/\": path does not have enough components"),
-            ("/http/a", "invalid path \"/http/a\": unknown namespace: \"http\""),
+            (
+                "",
+                "invalid path \"\": path does not have enough components",
+            ),
+            (
+                "/ipfs/",
+                "invalid path \"/ipfs/\": path does not have enough components",
+            ),
+            (
+                "/http/a",
+                "invalid path \"/http/a\": unknown namespace: \"http\"",
+            ),
         ] {
             assert_eq!(parse(text).unwrap_err(), expected);
         }

@@ -47,17 +47,38 @@ impl Client {
     /// Any other DAG is read completely.
     pub async fn describe(&self, cid: &Cid) -> Result<FileInfo, Error> {
         // A nested cluster may keep the block on another one of its daemons than the contacted one.
-        let offline = if self.is_cluster() { "" } else { "&offline=true" };
+        let offline = if self.is_cluster() {
+            ""
+        } else {
+            "&offline=true"
+        };
         let is_unixfs = matches!(cid.codec(), ipld::RAW | ipld::DAG_PB);
         let command = match is_unixfs {
             true => format!("files/stat?arg=/ipfs/{cid}{offline}"),
             false => format!("dag/stat?arg={cid}&progress=false{offline}"),
         };
-        let body = self.inner.daemon.call(&command, self.request_limit()).await?;
+        let body = self
+            .inner
+            .daemon
+            .call(&command, self.request_limit())
+            .await?;
         let reply: StatReply<'_> = json::document(&body).map_err(Error::Reply)?;
         let kind = FileKind::parse(&reply.kind.0).unwrap_or(FileKind::Other);
-        let dag_size = if is_unixfs { reply.cumulative_size } else { reply.total_size };
-        let size = if kind == FileKind::File { reply.size } else { dag_size };
-        Ok(FileInfo { kind: Some(kind), size: Some(size), dag_size: Some(dag_size), ..FileInfo::default() })
+        let dag_size = if is_unixfs {
+            reply.cumulative_size
+        } else {
+            reply.total_size
+        };
+        let size = if kind == FileKind::File {
+            reply.size
+        } else {
+            dag_size
+        };
+        Ok(FileInfo {
+            kind: Some(kind),
+            size: Some(size),
+            dag_size: Some(dag_size),
+            ..FileInfo::default()
+        })
     }
 }

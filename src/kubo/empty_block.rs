@@ -28,7 +28,14 @@ impl Client {
     }
 
     async fn put_empty(&self, cid: Cid) {
-        if let Err(cause) = self.put_blocks(vec![Block { cid, data: Bytes::new(), is_spare: false }]).await {
+        if let Err(cause) = self
+            .put_blocks(vec![Block {
+                cid,
+                data: Bytes::new(),
+                is_spare: false,
+            }])
+            .await
+        {
             debug!(target: "ipfshttp", "cannot store the empty block: {cause}");
         }
     }

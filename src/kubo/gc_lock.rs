@@ -58,10 +58,17 @@ pub struct GcLock {
 /// The `dag/import` request that pins the roots.
 enum Import {
     /// The request is open and holds the lock. It waits for its body, a multipart form with this boundary.
-    Open { body: oneshot::Sender<Bytes>, boundary: String, state: State },
+    Open {
+        body: oneshot::Sender<Bytes>,
+        boundary: String,
+        state: State,
+    },
     /// The request is sent only when there is something to pin. It also stores `blocks`, and the daemon has
     /// `timeout` for each root.
-    Postponed { blocks: Vec<Block>, timeout: Duration },
+    Postponed {
+        blocks: Vec<Block>,
+        timeout: Duration,
+    },
     /// The daemon has refused the request or has not granted the lock in time.
     Failed { is_unsupported: bool },
 }
@@ -75,21 +82,32 @@ impl Client {
     /// Acquires the daemon's GC lock, waiting at most `timeout`. On failure, the returned guard holds no lock but can
     /// still pin.
     pub async fn lock_gc(&self, timeout: Duration) -> GcLock {
-        let import = match self.signal_contention(self.open_import(timeout), || false).await {
+        let import = match self
+            .signal_contention(self.open_import(timeout), || false)
+            .await
+        {
             Ok(import) => import,
             Err(failure) => {
                 debug!(target: "ipfshttp", "blocks are added without a lock: {failure}");
-                Import::Failed { is_unsupported: is_unsupported(&failure) }
+                Import::Failed {
+                    is_unsupported: is_unsupported(&failure),
+                }
             }
         };
-        GcLock { client: self.clone(), import }
+        GcLock {
+            client: self.clone(),
+            import,
+        }
     }
 
     /// Returns a guard that holds the GC lock only while it stores `blocks` and pins, which saves a connection and a
     /// round trip. Pinning fails if a garbage collection has removed another block by then, or if a root takes longer
     /// than `timeout`.
     pub fn lock_gc_later(&self, blocks: Vec<Block>, timeout: Duration) -> GcLock {
-        GcLock { client: self.clone(), import: Import::Postponed { blocks, timeout } }
+        GcLock {
+            client: self.clone(),
+            import: Import::Postponed { blocks, timeout },
+        }
     }
 
     /// Resolves when one of this client's requests has waited too long for the GC lock. The usual cause is a pin that
@@ -119,7 +137,12 @@ impl Client {
     /// the approximate size of the DAG, and scales the timeout.
     pub async fn has_all(&self, root: &Cid, n_bytes: u64) -> bool {
         let path = format!("dag/stat?arg={root}&progress=false&offline=true");
-        match self.inner.daemon.call(&path, self.walk_limit(n_bytes)).await {
+        match self
+            .inner
+            .daemon
+            .call(&path, self.walk_limit(n_bytes))
+            .await
+        {
             Ok(_) => true,
             Err(failure) => {
                 debug!(target: "ipfshttp", "not all of {root} is there: {failure}");
@@ -152,13 +175,22 @@ impl Client {
         let (body, later) = oneshot::channel();
         let (boundary, content_type) = new_boundary()?;
         let limit = Limit::after(timeout);
-        let mut deferred =
-            self.inner.daemon.post_deferred(PIN_PATH, content_type, Outgoing::Deferred(later), limit).await?;
+        let mut deferred = self
+            .inner
+            .daemon
+            .post_deferred(PIN_PATH, content_type, Outgoing::Deferred(later), limit)
+            .await?;
         let state = match limit.enforce(deferred.early_response()).await?? {
             EarlyResponse::Continue => State::Waiting(deferred),
-            EarlyResponse::Final(reply) => State::Responding(Box::new(reply.error_for_status().await?)),
+            EarlyResponse::Final(reply) => {
+                State::Responding(Box::new(reply.error_for_status().await?))
+            }
         };
-        Ok(Import::Open { body, boundary, state })
+        Ok(Import::Open {
+            body,
+            boundary,
+            state,
+        })
     }
 
     /// Like [`Client::post_import`], but also stores the `content` of an upload. There is no fallback for that.
@@ -177,14 +209,24 @@ impl Client {
             metrics::BLOCKS_ADDED_SIZE.add(block.data.len() as u64);
         }
         content.extend_from_slice(nodes);
-        self.post_import(roots, &content, timeout).await.inspect_err(|_| self.inner.burst.end())
+        self.post_import(roots, &content, timeout)
+            .await
+            .inspect_err(|_| self.inner.burst.end())
     }
 
     /// Sends a complete `dag/import` request on a pooled connection.
-    async fn post_import(&self, roots: &[Cid], blocks: &[Block], timeout: Duration) -> Result<Reply, Error> {
+    async fn post_import(
+        &self,
+        roots: &[Cid],
+        blocks: &[Block],
+        timeout: Duration,
+    ) -> Result<Reply, Error> {
         let (boundary, content_type) = new_boundary()?;
         let body = Outgoing::Buffer(form(&boundary, roots, blocks));
-        let request = self.inner.daemon.post(PIN_PATH, Some(content_type), body, Limit::after(timeout));
+        let request =
+            self.inner
+                .daemon
+                .post(PIN_PATH, Some(content_type), body, Limit::after(timeout));
         self.signal_contention(request, || false).await
     }
 }
@@ -197,7 +239,12 @@ impl GcLock {
 
     /// Returns whether the daemon lacks or forbids the command that takes the lock.
     pub const fn is_unsupported(&self) -> bool {
-        matches!(self.import, Import::Failed { is_unsupported: true })
+        matches!(
+            self.import,
+            Import::Failed {
+                is_unsupported: true
+            }
+        )
     }
 
     /// Pins `roots`, whose DAGs total about `n_bytes`, and releases the GC lock. Fails if a block is missing.
@@ -206,24 +253,46 @@ impl GcLock {
     }
 
     /// Stores `blocks`, pins `roots` and releases the GC lock.
-    pub(super) async fn finish(self, roots: &[Cid], blocks: &[Block], n_bytes: u64) -> Result<(), Error> {
+    pub(super) async fn finish(
+        self,
+        roots: &[Cid],
+        blocks: &[Block],
+        n_bytes: u64,
+    ) -> Result<(), Error> {
         let limit = self.client.walk_limit(n_bytes);
         // Kubo searches the network for a block that was collected, so without the lock each root gets a short timeout.
-        let root_timeout =
-            if let Import::Postponed { timeout, .. } = self.import { Some(timeout) } else { None };
+        let root_timeout = if let Import::Postponed { timeout, .. } = self.import {
+            Some(timeout)
+        } else {
+            None
+        };
         let reply = match self.import {
             Import::Failed { .. } => return self.client.pin_without_import(roots, blocks).await,
-            Import::Postponed { blocks: content, timeout } if !content.is_empty() => {
-                Ok(self.client.import_content(roots, content, blocks, timeout).await?)
+            Import::Postponed {
+                blocks: content,
+                timeout,
+            } if !content.is_empty() => Ok(self
+                .client
+                .import_content(roots, content, blocks, timeout)
+                .await?),
+            Import::Postponed { timeout, .. } => {
+                self.client.post_import(roots, blocks, timeout).await
             }
-            Import::Postponed { timeout, .. } => self.client.post_import(roots, blocks, timeout).await,
-            Import::Open { body, boundary, state } => {
+            Import::Open {
+                body,
+                boundary,
+                state,
+            } => {
                 // A failed send means that the daemon has already responded. The response is read below.
                 let _ = body.send(form(&boundary, roots, blocks));
                 match state {
                     State::Responding(reply) => Ok(*reply),
                     State::Waiting(deferred) => {
-                        limit.enforce(deferred.reply()).await??.error_for_status().await
+                        limit
+                            .enforce(deferred.reply())
+                            .await??
+                            .error_for_status()
+                            .await
                     }
                 }
             }
@@ -244,7 +313,9 @@ impl GcLock {
                     match line.root {
                         Some(root) if root.pin_error.0.is_empty() => n_pinned += 1,
                         Some(root) => failure = Some(root.pin_error.0.into_owned()),
-                        None if !line.message.0.is_empty() => failure = Some(line.message.0.into_owned()),
+                        None if !line.message.0.is_empty() => {
+                            failure = Some(line.message.0.into_owned())
+                        }
                         None => {}
                     }
                 }
@@ -259,7 +330,10 @@ impl GcLock {
         }
         if n_pinned < roots.len() {
             warn!(target: "ipfshttp", "the daemon pinned {n_pinned} of {} roots", roots.len());
-            return Err(Error::Reply(format!("dag/import: {n_pinned} of {} roots were pinned", roots.len())));
+            return Err(Error::Reply(format!(
+                "dag/import: {n_pinned} of {} roots were pinned",
+                roots.len()
+            )));
         }
         metrics::IPFS_PINS.add(i64::try_from(n_pinned).unwrap_or_default());
         Ok(())
@@ -269,7 +343,9 @@ impl GcLock {
 /// Returns whether the error means that the command is unknown or forbidden. A reverse proxy may send such a status
 /// only after it has read the whole body.
 fn is_unsupported(failure: &Error) -> bool {
-    let (Error::Daemon { status, .. } | Error::Refused { status, .. }) = failure else { return false };
+    let (Error::Daemon { status, .. } | Error::Refused { status, .. }) = failure else {
+        return false;
+    };
     matches!(status, 401 | 403..=405 | 501)
 }
 

@@ -24,32 +24,54 @@ impl HttpProxy {
             return None;
         }
         let authority: Authority = daemon.authority().parse().ok()?;
-        let host = authority.host().trim_matches(['[', ']']).trim_end_matches('.');
+        let host = authority
+            .host()
+            .trim_matches(['[', ']'])
+            .trim_end_matches('.');
         let is_loopback = host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         if is_loopback || host.eq_ignore_ascii_case("localhost") {
             return None;
         }
-        let either =
-            |upper: &str, lower: &str| env(upper).filter(|text| !text.is_empty()).or_else(|| env(lower));
+        let either = |upper: &str, lower: &str| {
+            env(upper)
+                .filter(|text| !text.is_empty())
+                .or_else(|| env(lower))
+        };
         let proxy = either("HTTP_PROXY", "http_proxy").filter(|text| !text.is_empty())?;
         let excluded = either("NO_PROXY", "no_proxy").unwrap_or_default();
-        let excluded =
-            excluded.split(',').filter_map(|entry| to_curl_syntax(entry, host, authority.port_u16()));
+        let excluded = excluded
+            .split(',')
+            .filter_map(|entry| to_curl_syntax(entry, host, authority.port_u16()));
         let excluded = excluded.collect::<Vec<_>>().join(",");
-        let target =
-            Uri::builder().scheme("http").authority(authority.clone()).path_and_query("/").build().ok()?;
+        let target = Uri::builder()
+            .scheme("http")
+            .authority(authority.clone())
+            .path_and_query("/")
+            .build()
+            .ok()?;
         let found = Matcher::builder().http(&proxy).build().intercept(&target);
         let Some(parsed) = found.as_ref().and_then(Self::from_intercept) else {
             warn!(target: "ipfshttp", "HTTP_PROXY is not the URL of an HTTP proxy; the IPFS daemon is asked directly");
             return None;
         };
-        Matcher::builder().http(proxy).no(excluded).build().intercept(&target).map(|_| parsed)
+        Matcher::builder()
+            .http(proxy)
+            .no(excluded)
+            .build()
+            .intercept(&target)
+            .map(|_| parsed)
     }
 
     fn from_intercept(found: &Intercept) -> Option<Self> {
         let uri = found.uri();
-        let endpoint = Endpoint::of_authority(uri.authority().filter(|_| uri.scheme_str() == Some("http"))?);
-        Some(Self { endpoint, authorization: found.basic_auth().cloned() })
+        let endpoint = Endpoint::of_authority(
+            uri.authority()
+                .filter(|_| uri.scheme_str() == Some("http"))?,
+        );
+        Some(Self {
+            endpoint,
+            authorization: found.basic_auth().cloned(),
+        })
     }
 }
 
@@ -60,14 +82,22 @@ fn to_curl_syntax<'a>(entry: &'a str, host: &str, port: Option<u16>) -> Option<&
     let entry = entry.trim();
     let name = match entry.rsplit_once(':') {
         Some((name, digits)) if !name.contains(':') || name.ends_with(']') => {
-            let is_other = digits.parse().is_ok_and(|its_port: u16| Some(its_port) != port);
+            let is_other = digits
+                .parse()
+                .is_ok_and(|its_port: u16| Some(its_port) != port);
             Some(name).filter(|_| !is_other)?
         }
         _ => entry,
     };
     let name = name.trim_matches(['[', ']']);
-    let name = if name == "*" { name } else { name.trim_start_matches('*') };
-    let is_domain = name.strip_prefix('.').is_some_and(|domain| domain.eq_ignore_ascii_case(host));
+    let name = if name == "*" {
+        name
+    } else {
+        name.trim_start_matches('*')
+    };
+    let is_domain = name
+        .strip_prefix('.')
+        .is_some_and(|domain| domain.eq_ignore_ascii_case(host));
     (!is_domain).then_some(name)
 }
 
@@ -115,7 +145,11 @@ mod tests {
                 "NO_PROXY" => Some(list.to_owned()),
                 _ => None,
             };
-            assert_eq!(HttpProxy::of(&daemon(host), env).is_none(), expected, "{host} in {list:?}");
+            assert_eq!(
+                HttpProxy::of(&daemon(host), env).is_none(),
+                expected,
+                "{host} in {list:?}"
+            );
         }
     }
 
@@ -133,9 +167,14 @@ mod tests {
         assert_eq!(HttpProxy::of(&Endpoint::Unix("/x".into()), env), None);
         assert_eq!(HttpProxy::of(&daemon("kubo"), |_| None), None);
         let with = |proxy: &str| {
-            HttpProxy::of(&daemon("kubo"), |name| (name == "http_proxy").then(|| proxy.to_owned()))
+            HttpProxy::of(&daemon("kubo"), |name| {
+                (name == "http_proxy").then(|| proxy.to_owned())
+            })
         };
-        assert_eq!(with("proxy:8080").unwrap().endpoint, Endpoint::Name("proxy".into(), 8080, None));
+        assert_eq!(
+            with("proxy:8080").unwrap().endpoint,
+            Endpoint::Name("proxy".into(), 8080, None)
+        );
         assert_eq!(with("socks5://proxy:1080"), None);
     }
 }

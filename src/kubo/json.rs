@@ -114,7 +114,10 @@ impl Documents {
         if self.buffer.len() > EAGER_BYTES && !self.end.has_end(&self.buffer) {
             return self.check_size();
         }
-        let mut reader = Reader { bytes: &self.buffer, at: 0 };
+        let mut reader = Reader {
+            bytes: &self.buffer,
+            at: 0,
+        };
         let result = each(&mut reader);
         let at = reader.at;
         self.buffer.drain(..at);
@@ -221,20 +224,47 @@ mod tests {
         for (text, expected) in [
             ("", "unexpected end of JSON input"),
             ("{\"a\":", "unexpected end of JSON input"),
-            ("not json", "invalid character 'o' in literal null (expecting 'u')"),
-            ("junk", "invalid character 'j' looking for beginning of value"),
+            (
+                "not json",
+                "invalid character 'o' in literal null (expecting 'u')",
+            ),
+            (
+                "junk",
+                "invalid character 'j' looking for beginning of value",
+            ),
             ("{\"a\n", "invalid character '\\n' in string literal"),
-            ("{a", "invalid character 'a' looking for beginning of object key string"),
+            (
+                "{a",
+                "invalid character 'a' looking for beginning of object key string",
+            ),
             ("{\"a\"1", "invalid character '1' after object key"),
-            ("{\"a\":1 \"", "invalid character '\"' after object key:value pair"),
+            (
+                "{\"a\":1 \"",
+                "invalid character '\"' after object key:value pair",
+            ),
             ("[1 2]", "invalid character '2' after array element"),
             ("{} x", "invalid character 'x' after top-level value"),
-            ("{\"a\":\"\\q", "invalid character 'q' in string escape code"),
-            ("{\"a\":\"\\u00g", "invalid character 'g' in \\u hexadecimal character escape"),
+            (
+                "{\"a\":\"\\q",
+                "invalid character 'q' in string escape code",
+            ),
+            (
+                "{\"a\":\"\\u00g",
+                "invalid character 'g' in \\u hexadecimal character escape",
+            ),
             ("{\"a\":-x", "invalid character 'x' in numeric literal"),
-            ("{\"a\":1.x", "invalid character 'x' after decimal point in numeric literal"),
-            ("{\"a\":1ex", "invalid character 'x' in exponent of numeric literal"),
-            ("tru'", "invalid character '\\'' in literal true (expecting 'e')"),
+            (
+                "{\"a\":1.x",
+                "invalid character 'x' after decimal point in numeric literal",
+            ),
+            (
+                "{\"a\":1ex",
+                "invalid character 'x' in exponent of numeric literal",
+            ),
+            (
+                "tru'",
+                "invalid character '\\'' in literal true (expecting 'e')",
+            ),
         ] {
             let failure = document::<Line<'_>>(text.as_bytes()).unwrap_err();
             assert_eq!(failure, expected, "{text:?}");
@@ -259,9 +289,15 @@ mod tests {
                     .unwrap();
             }
             documents.finish().unwrap();
-            documents.feed(b" ", |reader| reader.next::<Line<'_>>().map(|_| ())).unwrap();
+            documents
+                .feed(b" ", |reader| reader.next::<Line<'_>>().map(|_| ()))
+                .unwrap();
             seen.truncate(3);
-            assert_eq!(seen, [("a".into(), 0), ("b\n".into(), 7), (String::new(), 0)], "cut at {cut}");
+            assert_eq!(
+                seen,
+                [("a".into(), 0), ("b\n".into(), 7), (String::new(), 0)],
+                "cut at {cut}"
+            );
         }
     }
 
@@ -270,20 +306,31 @@ mod tests {
         let mut documents = Documents::default();
         let chunk = vec![b'x'; 1 << 16];
         documents.feed(b"{\"cid\":\"", |_| Ok(())).unwrap();
-        let failure =
-            (0..32).find_map(|_| documents.feed(&chunk, |r| r.next::<Line<'_>>().map(|_| ())).err());
-        assert_eq!(failure.as_deref(), Some("a JSON value longer than 1048576 bytes"));
+        let failure = (0..32).find_map(|_| {
+            documents
+                .feed(&chunk, |r| r.next::<Line<'_>>().map(|_| ()))
+                .err()
+        });
+        assert_eq!(
+            failure.as_deref(),
+            Some("a JSON value longer than 1048576 bytes")
+        );
     }
 
     #[test]
     fn long_document_is_not_reparsed_for_every_chunk() {
-        let text = format!("{{\"Extra\":\"{}\\\"}}\",\"Cid\":\"a\"}}", "}{".repeat(100_000));
+        let text = format!(
+            "{{\"Extra\":\"{}\\\"}}\",\"Cid\":\"a\"}}",
+            "}{".repeat(100_000)
+        );
         let mut documents = Documents::default();
         let (mut n_parsed, mut seen) = (0, None);
         for byte in text.as_bytes().chunks(1) {
             let read = |reader: &mut Reader<'_>| {
                 n_parsed += 1;
-                seen = reader.next::<Line<'_>>()?.map(|line| line.cid.0.into_owned());
+                seen = reader
+                    .next::<Line<'_>>()?
+                    .map(|line| line.cid.0.into_owned());
                 Ok(())
             };
             documents.feed(byte, read).unwrap();

@@ -280,7 +280,9 @@ struct Inner {
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").field("options", &self.inner.options).finish_non_exhaustive()
+        f.debug_struct("Client")
+            .field("options", &self.inner.options)
+            .finish_non_exhaustive()
     }
 }
 
@@ -301,13 +303,19 @@ impl Client {
     /// Creates a client with the given options, without contacting the daemon.
     pub fn with_options(options: Options) -> Result<Self, Error> {
         let address = &options.node_multiaddress;
-        let address = endpoint(&parse_multiaddr(address).map_err(Error::Argument)?)
-            .map_err(|_| Error::Argument(format!("{address} is not an address that can be dialled")))?;
+        let address =
+            endpoint(&parse_multiaddr(address).map_err(Error::Argument)?).map_err(|_| {
+                Error::Argument(format!("{address} is not an address that can be dialled"))
+            })?;
         let proxy = HttpProxy::of(&address, http_proxy::process);
         Self::with_endpoint(address, proxy, options)
     }
 
-    fn with_endpoint(address: Endpoint, proxy: Option<HttpProxy>, options: Options) -> Result<Self, Error> {
+    fn with_endpoint(
+        address: Endpoint,
+        proxy: Option<HttpProxy>,
+        options: Options,
+    ) -> Result<Self, Error> {
         let daemon = Arc::new(Daemon::new(address, proxy, &options.api_auth)?);
         let (events, temp_pins) = (AtomicU64::new(0), TempPins::default());
         let inner = Inner {
@@ -322,7 +330,9 @@ impl Client {
             lock_contention: Notify::new(),
             trigger: Arc::new(Notify::new()),
         };
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self {
+            inner: Arc::new(inner),
+        })
     }
 
     /// The `Authorization` header of this client's requests.

@@ -27,7 +27,8 @@ const SKIP_IF_UNSUPPORTED: Duration = Duration::from_secs(600);
 const CHECK_DAG_AFTER: Duration = Duration::from_secs(1);
 
 /// The error message if the daemon does not begin to pin local blocks in time.
-const BUSY: &str = "the IPFS daemon cannot pin while it collects garbage or waits to; try again later";
+const BUSY: &str =
+    "the IPFS daemon cannot pin while it collects garbage or waits to; try again later";
 
 /// How much of a pin's content the daemon had locally.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,10 +52,18 @@ pub(super) struct LookupBreaker(Mutex<Option<(Instant, Result<LocalContent, Erro
 
 impl LookupBreaker {
     fn result(&self) -> Option<Result<LocalContent, Error>> {
-        self.0.lock().as_ref().filter(|(until, _)| Instant::now() < *until).map(|(_, result)| result.clone())
+        self.0
+            .lock()
+            .as_ref()
+            .filter(|(until, _)| Instant::now() < *until)
+            .map(|(_, result)| result.clone())
     }
 
-    fn open(&self, span: Duration, result: Result<LocalContent, Error>) -> Result<LocalContent, Error> {
+    fn open(
+        &self,
+        span: Duration,
+        result: Result<LocalContent, Error>,
+    ) -> Result<LocalContent, Error> {
         *self.0.lock() = Some((Instant::now() + span, result.clone()));
         result
     }
@@ -67,7 +76,9 @@ impl Client {
         match self.inner.lookup_breaker.result() {
             Some(result) => result,
             // A request must not wait for the rate limit of a daemon that is down.
-            None if !self.is_responding() => Err(Error::Reply("the IPFS daemon does not respond".into())),
+            None if !self.is_responding() => {
+                Err(Error::Reply("the IPFS daemon does not respond".into()))
+            }
             None => Box::pin(self.look_up_and_pin(pin)).await,
         }
     }
@@ -77,7 +88,10 @@ impl Client {
         match self.has_block(&pin.cid).await {
             Ok(false) => return Ok(LocalContent::Absent),
             // Access rules may forbid the lookup and still allow pinning.
-            Ok(true) | Err(Error::Refused { status: 401 | 403, .. }) => {}
+            Ok(true)
+            | Err(Error::Refused {
+                status: 401 | 403, ..
+            }) => {}
             Err(Error::Refused { status: 404, .. }) => {
                 warn!(target: "ipfshttp", "the IPFS daemon has no block/stat command: content is not protected until its pin is processed");
                 return breaker.open(SKIP_IF_UNSUPPORTED, Ok(LocalContent::Unsupported));
@@ -102,7 +116,11 @@ impl Client {
                 debug!(target: "ipfshttp", "not all of {} is local: {cause}", pin.cid);
                 // A garbage collection may have removed the root block since it was looked up.
                 let is_absent = self.has_block(&pin.cid).await == Ok(false);
-                Ok(if is_absent { LocalContent::Absent } else { LocalContent::Incomplete })
+                Ok(if is_absent {
+                    LocalContent::Absent
+                } else {
+                    LocalContent::Incomplete
+                })
             }
             Err(cause) => Err(cause),
         }
@@ -111,7 +129,10 @@ impl Client {
     /// Pins a DAG that the daemon has completely. Fails if a block is missing, or if the daemon does not begin
     /// within 5 seconds, which means that it is collecting garbage or waiting to.
     pub async fn pin_offline(&self, cid: &Cid, depth: i64) -> Result<(), Error> {
-        let path = format!("pin/add?arg={cid}&recursive={}&offline=true&progress=true", depth != 0);
+        let path = format!(
+            "pin/add?arg={cid}&recursive={}&offline=true&progress=true",
+            depth != 0
+        );
         let progress = Progress::default();
         let has_lock = || progress.has_begun.load(Ordering::Relaxed);
         metrics::PIN_ADD.inc();
@@ -121,7 +142,9 @@ impl Client {
             missing = self.missing_block(cid), if depth != 0 => Err(missing),
         };
         match pinned {
-            Err(cause) if cause.is_stall() && !has_lock() => return Err(Error::Reply(BUSY.to_owned())),
+            Err(cause) if cause.is_stall() && !has_lock() => {
+                return Err(Error::Reply(BUSY.to_owned()));
+            }
             pinned => pinned?,
         }
         metrics::IPFS_PINS.add(1);
@@ -164,7 +187,12 @@ impl Client {
     /// Returns whether the daemon has a block, without fetching it.
     pub async fn has_block(&self, cid: &Cid) -> Result<bool, Error> {
         let path = format!("block/stat?arg={cid}&offline=true");
-        match self.inner.daemon.call(&path, Limit::after(LOCAL_TIMEOUT)).await {
+        match self
+            .inner
+            .daemon
+            .call(&path, Limit::after(LOCAL_TIMEOUT))
+            .await
+        {
             Ok(_) => Ok(true),
             Err(Error::Daemon { status: 500, .. }) => Ok(false),
             Err(cause) => Err(cause),
@@ -174,10 +202,22 @@ impl Client {
     /// Pins with an offline `pin/update` if the pin is an update of another pin, and returns whether that succeeded.
     /// The daemon then reads only the blocks in which the two DAGs differ.
     async fn update_offline(&self, pin: &Pin) -> bool {
-        let Some(from) = pin.options.pin_update else { return false };
-        let path = format!("pin/update?arg={from}&arg={}&unpin=false&offline=true", pin.cid);
-        let stall = StallTimer { period: LOCAL_TIMEOUT, start: Instant::now() };
-        let updated = self.inner.daemon.call(&path, stall.limit(stall.start)).await;
+        let Some(from) = pin.options.pin_update else {
+            return false;
+        };
+        let path = format!(
+            "pin/update?arg={from}&arg={}&unpin=false&offline=true",
+            pin.cid
+        );
+        let stall = StallTimer {
+            period: LOCAL_TIMEOUT,
+            start: Instant::now(),
+        };
+        let updated = self
+            .inner
+            .daemon
+            .call(&path, stall.limit(stall.start))
+            .await;
         updated.inspect(|_| metrics::IPFS_PINS.add(1)).is_ok()
     }
 }

@@ -74,7 +74,8 @@ impl std::fmt::Debug for GoCluster {
 impl GoCluster {
     /// Returns whether the listing of a pin may be taken for its content.
     pub(super) fn has_evidence(&self, cid: &Cid) -> bool {
-        self.is_trusted.load(Ordering::Relaxed) || self.observed.lock().contains(&self.hasher.hash_one(cid))
+        self.is_trusted.load(Ordering::Relaxed)
+            || self.observed.lock().contains(&self.hasher.hash_one(cid))
     }
 
     pub(super) fn set_observed(&self, cid: &Cid, is_whole: bool) {
@@ -89,7 +90,9 @@ impl GoCluster {
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
     ) -> Result<(), Error> {
-        let Some(db) = self.ledger.get().cloned() else { return Ok(()) };
+        let Some(db) = self.ledger.get().cloned() else {
+            return Ok(());
+        };
         let written = base::task::spawn_blocking(move || kv::write(&*db, job)).await;
         written.map_err(ledger_error)?.map_err(ledger_error)
     }
@@ -107,7 +110,9 @@ fn marker_of(peer: &PeerId) -> Result<Cid, Error> {
 }
 
 fn ledger_error(cause: impl std::fmt::Display) -> Error {
-    Error::Reply(format!("the list of this peer's pins in the lower cluster: {cause}"))
+    Error::Reply(format!(
+        "the list of this peer's pins in the lower cluster: {cause}"
+    ))
 }
 
 impl Client {
@@ -115,7 +120,10 @@ impl Client {
     /// `is_trusted` is set, that cluster's list of pins counts as evidence.
     pub fn expect_go_cluster(&self, db: Arc<dyn Kv>, is_trusted: bool) {
         self.inner.go_cluster.ledger.get_or_init(|| db);
-        self.inner.go_cluster.is_trusted.store(is_trusted, Ordering::Relaxed);
+        self.inner
+            .go_cluster
+            .is_trusted
+            .store(is_trusted, Ordering::Relaxed);
     }
 
     /// Returns whether the daemon is known to be the proxy of a lower cluster that has no claims.
@@ -152,15 +160,24 @@ impl Client {
             return Ok(pins.hashes.contains(&hash));
         }
         let pins = self.list_pins_behind_proxy().await?;
-        Ok(go_cluster.daemon_pins.lock().insert(pins).hashes.contains(&hash))
+        Ok(go_cluster
+            .daemon_pins
+            .lock()
+            .insert(pins)
+            .hashes
+            .contains(&hash))
     }
 
     /// The proxy answers `pin/ls` itself. `pin/verify` is the only command with which its daemon names its pins.
     async fn list_pins_behind_proxy(&self) -> Result<DaemonPins, Error> {
-        let (began, mut hashes, mut documents) = (Instant::now(), HashSet::new(), Documents::default());
+        let (began, mut hashes, mut documents) =
+            (Instant::now(), HashSet::new(), Documents::default());
         let limit = Limit::after(LISTING_TIMEOUT);
-        let mut reply =
-            self.inner.daemon.post("pin/verify?verbose=true", None, Outgoing::Empty, limit).await?;
+        let mut reply = self
+            .inner
+            .daemon
+            .post("pin/verify?verbose=true", None, Outgoing::Empty, limit)
+            .await?;
         while let Some(chunk) = reply.chunk().await? {
             let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<VerifyLine<'_>>()? {
@@ -173,7 +190,10 @@ impl Client {
             reply.limit = Limit::after(LISTING_TIMEOUT);
         }
         documents.finish().map_err(Error::Reply)?;
-        Ok(DaemonPins { hashes, valid_until: Instant::now() + began.elapsed() * IDLE_FACTOR })
+        Ok(DaemonPins {
+            hashes,
+            valid_until: Instant::now() + began.elapsed() * IDLE_FACTOR,
+        })
     }
 
     /// Must precede each request that pins a CID. In a lower Go cluster it records the pin as this peer's, unless
@@ -194,7 +214,10 @@ impl Client {
         let (marker, go_cluster) = (marker_of(me)?, &self.inner.go_cluster);
         if self.pin_ls_cid(&marker, -1).await? == IpfsPinStatus::Unpinned {
             *go_cluster.unmarked_at.lock() = Some(Instant::now());
-            self.inner.daemon.call(&format!("pin/add?arg={marker}"), self.request_limit()).await?;
+            self.inner
+                .daemon
+                .call(&format!("pin/add?arg={marker}"), self.request_limit())
+                .await?;
             return Ok(false);
         }
         let unmarked_at = *go_cluster.unmarked_at.lock();
@@ -217,18 +240,27 @@ impl Client {
 
     /// Records pins of a lower Go cluster as this peer's.
     pub async fn adopt_pins(&self, cids: Vec<Cid>) -> Result<(), Error> {
-        let record =
-            move |t: &mut dyn KvWrite| cids.iter().try_for_each(|cid| t.put(Table::Meta, &row_of(cid), b""));
+        let record = move |t: &mut dyn KvWrite| {
+            cids.iter()
+                .try_for_each(|cid| t.put(Table::Meta, &row_of(cid), b""))
+        };
         self.inner.go_cluster.write(record).await
     }
 
     /// Returns whether the daemon is a lower Go cluster in which this peer has not pinned the CID.
     pub fn is_foreign_pin(&self, cid: &Cid) -> Result<bool, Error> {
-        let Some(db) = self.inner.go_cluster.ledger.get().filter(|_| self.is_go_cluster()) else {
+        let Some(db) = self
+            .inner
+            .go_cluster
+            .ledger
+            .get()
+            .filter(|_| self.is_go_cluster())
+        else {
             return Ok(false);
         };
-        let is_own =
-            kv::read(&**db, |view| Ok::<_, store::Error>(view.get(Table::Meta, &row_of(cid))?.is_some()));
+        let is_own = kv::read(&**db, |view| {
+            Ok::<_, store::Error>(view.get(Table::Meta, &row_of(cid))?.is_some())
+        });
         Ok(!is_own.map_err(ledger_error)?)
     }
 
@@ -249,6 +281,9 @@ impl Client {
         }
         self.inner.go_cluster.set_observed(cid, false);
         let row = row_of(cid);
-        self.inner.go_cluster.write(move |t| t.delete(Table::Meta, &row).map(drop)).await
+        self.inner
+            .go_cluster
+            .write(move |t| t.delete(Table::Meta, &row).map(drop))
+            .await
     }
 }

@@ -106,7 +106,11 @@ impl Client {
                             line.status.0.is_empty() && matches!(status, IpfsPinStatus::Below(_));
                         found = Some((
                             status,
-                            if is_unobserved { UNOBSERVED.into() } else { line.error.0.into_owned() },
+                            if is_unobserved {
+                                UNOBSERVED.into()
+                            } else {
+                                line.error.0.into_owned()
+                            },
                         ));
                     } else {
                         failure = Some(line.message.0.into_owned());
@@ -161,14 +165,20 @@ impl Client {
         }
         let queries = stream::iter(cids)
             .map(|cid| async move { (self.has_pin(&cid).await != Ok(true)).then_some(cid) });
-        queries.buffered(MAX_CONCURRENT_QUERIES).filter_map(std::future::ready).collect().await
+        queries
+            .buffered(MAX_CONCURRENT_QUERIES)
+            .filter_map(std::future::ready)
+            .collect()
+            .await
     }
 
     /// Lists the daemon's recursive and direct pins. Returns `None` if that fails or there are more than `max`.
     async fn all_pins(&self, max: usize) -> Option<HashSet<Cid>> {
         let (mut listing, mut pinned) = (self.pin_ls(&["recursive", "direct"]), HashSet::new());
         for _ in 0..=max {
-            let Some(listed) = listing.next().await else { return Some(pinned) };
+            let Some(listed) = listing.next().await else {
+                return Some(pinned);
+            };
             pinned.insert(listed.ok()?.0);
         }
         None
@@ -233,7 +243,14 @@ impl Inner {
                 return Ok(reply);
             }
         }
-        self.daemon.post(&format!("{path}{WITH_STATUSES}"), None, Outgoing::Empty, limit).await
+        self.daemon
+            .post(
+                &format!("{path}{WITH_STATUSES}"),
+                None,
+                Outgoing::Empty,
+                limit,
+            )
+            .await
     }
 }
 
@@ -280,8 +297,11 @@ impl Listing {
                 return Ok(());
             };
             self.types = rest;
-            self.reply =
-                Some(self.client.list(&format!("pin/ls?stream=true&type={kind}"), self.limit).await?);
+            self.reply = Some(
+                self.client
+                    .list(&format!("pin/ls?stream=true&type={kind}"), self.limit)
+                    .await?,
+            );
             return Ok(());
         };
         let chunk = reply.chunk().await.map_err(|failure| match failure {

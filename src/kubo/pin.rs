@@ -68,7 +68,10 @@ impl Client {
         let is_pinned = match found {
             Some(LocalContent::Pinned | LocalContent::WasPinned) => true,
             Some(LocalContent::Absent) => false,
-            _ => self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth),
+            _ => self
+                .pin_ls_cid(&pin.cid, pin.max_depth)
+                .await?
+                .is_pinned(pin.max_depth),
         };
         // A lower cluster learns the pin's name, and that this peer needs the pin, only from a `pin/add` request.
         if is_pinned && !self.merges_pins() {
@@ -85,8 +88,11 @@ impl Client {
         self.count_event();
         let _event = self.event_at_end();
         let origins = pin.options.origins.as_deref().unwrap_or_default();
-        let mut connecting: FuturesUnordered<_> =
-            origins.iter().take(MAX_ORIGINS).map(|origin| self.connect(origin, Limit::NONE)).collect();
+        let mut connecting: FuturesUnordered<_> = origins
+            .iter()
+            .take(MAX_ORIGINS)
+            .map(|origin| self.connect(origin, Limit::NONE))
+            .collect();
         let work = self.fetch(pin, progress);
         let empty_block = Box::pin(self.put_empty_block_for(&pin.cid, progress)).fuse();
         tokio::pin!(work, empty_block);
@@ -111,7 +117,11 @@ impl Client {
             };
             // This pin is an update of an older pin. If the older pin's status cannot be queried, it is treated as
             // absent.
-            if self.pin_ls_cid(from, depth).await.is_ok_and(|status| status.is_pinned(-1)) {
+            if self
+                .pin_ls_cid(from, depth)
+                .await
+                .is_ok_and(|status| status.is_pinned(-1))
+            {
                 self.fetch_root(&pin.cid).await?;
                 // A failed update falls back to `pin/add`. The old pin may just have been removed, or the update may
                 // have timed out, since `pin/update` reports no progress. Blocks that were already fetched are reused.
@@ -141,8 +151,16 @@ impl Client {
     /// and adds. (`pin/add` fetches the root before it takes the lock.) Other errors are left for the next request to
     /// report.
     pub(super) async fn fetch_root(&self, root: &Cid) -> Result<(), Error> {
-        let stall = StallTimer { period: self.inner.options.pin_timeout, start: Instant::now() };
-        match self.inner.daemon.call(&format!("block/stat?arg={root}"), stall.limit(stall.start)).await {
+        let stall = StallTimer {
+            period: self.inner.options.pin_timeout,
+            start: Instant::now(),
+        };
+        match self
+            .inner
+            .daemon
+            .call(&format!("block/stat?arg={root}"), stall.limit(stall.start))
+            .await
+        {
             Err(failure) if failure.is_stall() => Err(failure),
             Err(failure) => {
                 debug!(target: "ipfshttp", "whether {root} is there is not known: {failure}");
@@ -154,8 +172,14 @@ impl Client {
 
     async fn pin_update(&self, from: &Cid, to: &Cid) -> Result<(), Error> {
         let path = format!("pin/update?arg={from}&arg={to}&unpin=false");
-        let stall = StallTimer { period: self.inner.options.pin_timeout, start: Instant::now() };
-        self.inner.daemon.call(&path, stall.limit(stall.start)).await?;
+        let stall = StallTimer {
+            period: self.inner.options.pin_timeout,
+            start: Instant::now(),
+        };
+        self.inner
+            .daemon
+            .call(&path, stall.limit(stall.start))
+            .await?;
         metrics::IPFS_PINS.add(1);
         info!(target: "ipfshttp", "IPFS Pin Update request succeeded. {from} -> {to} (unpin=false)");
         Ok(())
@@ -169,10 +193,19 @@ impl Client {
             1.. => format!("pin/add?arg={cid}&max-depth={depth}&recursive=true&progress=true"),
         };
         if self.merges_pins() && !name.is_empty() {
-            path = format!("{path}&name={}", escape(&name[..name.floor_char_boundary(MAX_PIN_NAME_BYTES)]));
+            path = format!(
+                "{path}&name={}",
+                escape(&name[..name.floor_char_boundary(MAX_PIN_NAME_BYTES)])
+            );
         }
         let fetched = FetchedEntry(&self.inner.fetched, pin.cid);
-        self.follow_pin(&path, self.inner.options.pin_timeout, progress, Some(&fetched)).await
+        self.follow_pin(
+            &path,
+            self.inner.options.pin_timeout,
+            progress,
+            Some(&fetched),
+        )
+        .await
     }
 
     /// Returns whether the daemon is the IPFS proxy of a lower cluster that keeps the options of existing pins.
@@ -189,9 +222,19 @@ impl Client {
         progress: &Progress,
         fetched: Option<&FetchedEntry<'_>>,
     ) -> Result<(), Error> {
-        let stall = StallTimer { period: self.inner.options.pin_timeout, start: Instant::now() };
-        let first = StallTimer { period: first_timeout, ..stall };
-        let mut reply = self.inner.daemon.post(path, None, Outgoing::Empty, first.limit(first.start)).await?;
+        let stall = StallTimer {
+            period: self.inner.options.pin_timeout,
+            start: Instant::now(),
+        };
+        let first = StallTimer {
+            period: first_timeout,
+            ..stall
+        };
+        let mut reply = self
+            .inner
+            .daemon
+            .post(path, None, Outgoing::Empty, first.limit(first.start))
+            .await?;
         let mut documents = Documents::default();
         let (mut highest, mut is_confirmed) = (0, false);
         while let Some(chunk) = reply.chunk().await? {
@@ -206,7 +249,9 @@ impl Client {
                     is_confirmed |= line.pins.is_some();
                     if line.progress > highest {
                         highest = line.progress;
-                        progress.n_blocks.store(highest.unsigned_abs(), Ordering::Relaxed);
+                        progress
+                            .n_blocks
+                            .store(highest.unsigned_abs(), Ordering::Relaxed);
                         if let Some(fetched) = fetched.filter(|_| line.bytes > 0) {
                             fetched.set(line.bytes);
                         }
@@ -225,7 +270,11 @@ impl Client {
             }
         }
         documents.finish().map_err(Error::Reply)?;
-        if is_confirmed { Ok(()) } else { Err(reply.failure(PIN_UNCONFIRMED.to_owned())) }
+        if is_confirmed {
+            Ok(())
+        } else {
+            Err(reply.failure(PIN_UNCONFIRMED.to_owned()))
+        }
     }
 
     /// Unpins `cid` in the daemon. Idempotent: succeeds if the CID is not pinned.
@@ -248,7 +297,12 @@ impl Client {
 
     pub(super) async fn remove_pin(&self, cid: &Cid) -> Result<(), Error> {
         let limit = Limit::after(self.inner.options.unpin_timeout);
-        match self.inner.daemon.call(&format!("pin/rm?arg={cid}"), limit).await {
+        match self
+            .inner
+            .daemon
+            .call(&format!("pin/rm?arg={cid}"), limit)
+            .await
+        {
             Ok(_) => {
                 metrics::IPFS_PINS.add(-1);
                 info!(target: "ipfshttp", "IPFS Unpin request succeeded: {cid}");
@@ -276,11 +330,23 @@ impl StallTimer {
     pub(super) fn limit(&self, progress_at: Instant) -> Limit {
         let period = self.period.as_nanos();
         if period == 0 {
-            return Limit { at: None, cause: Cause::Canceled };
+            return Limit {
+                at: None,
+                cause: Cause::Canceled,
+            };
         }
-        let n_checks = progress_at.duration_since(self.start).as_nanos().div_ceil(period) + 1;
-        let at = u32::try_from(n_checks).ok().and_then(|n| self.period.checked_mul(n));
-        Limit { at: at.and_then(|after| self.start.checked_add(after)), cause: Cause::Canceled }
+        let n_checks = progress_at
+            .duration_since(self.start)
+            .as_nanos()
+            .div_ceil(period)
+            + 1;
+        let at = u32::try_from(n_checks)
+            .ok()
+            .and_then(|n| self.period.checked_mul(n));
+        Limit {
+            at: at.and_then(|after| self.start.checked_add(after)),
+            cause: Cause::Canceled,
+        }
     }
 }
 
@@ -290,8 +356,17 @@ mod tests {
 
     #[test]
     fn stall_is_detected_after_one_to_two_periods() {
-        let stall = StallTimer { period: Duration::from_secs(2), start: Instant::now() };
-        for (progress_ms, end_ms) in [(0, 2000), (1, 4000), (1999, 4000), (2000, 4000), (2001, 6000)] {
+        let stall = StallTimer {
+            period: Duration::from_secs(2),
+            start: Instant::now(),
+        };
+        for (progress_ms, end_ms) in [
+            (0, 2000),
+            (1, 4000),
+            (1999, 4000),
+            (2000, 4000),
+            (2001, 6000),
+        ] {
             let limit = stall.limit(stall.start + Duration::from_millis(progress_ms));
             assert_eq!(
                 limit.at,
@@ -299,7 +374,10 @@ mod tests {
                 "progress at {progress_ms}"
             );
         }
-        let unlimited = StallTimer { period: Duration::ZERO, start: Instant::now() };
+        let unlimited = StallTimer {
+            period: Duration::ZERO,
+            start: Instant::now(),
+        };
         assert_eq!(unlimited.limit(unlimited.start).at, None);
     }
 }

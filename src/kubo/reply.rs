@@ -41,7 +41,9 @@ pub(super) enum Body {
 impl Body {
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, String>>> {
         match self {
-            Self::Http(body) => Pin::new(body).poll_frame(cx).map_err(|cause| cause.to_string()),
+            Self::Http(body) => Pin::new(body)
+                .poll_frame(cx)
+                .map_err(|cause| cause.to_string()),
             Self::InProcess(chunks) => chunks.poll_next_unpin(cx).map_ok(Frame::data),
         }
     }
@@ -75,8 +77,9 @@ pub(super) struct Reply {
 
 impl Reply {
     pub(super) fn new(path: &str, status: u16, headers: HeaderMap, body: Body) -> Self {
-        let is_compressed =
-            headers.get(CONTENT_ENCODING).is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));
+        let is_compressed = headers
+            .get(CONTENT_ENCODING)
+            .is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));
         Self {
             path: path.to_owned(),
             status,
@@ -103,7 +106,9 @@ impl Reply {
     pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         // The gzip decoder is taken out of `self` and put back only if it produces data. An error or the end of the
         // body therefore drops it.
-        let Some(mut inflate) = self.inflate.take() else { return self.frame().await };
+        let Some(mut inflate) = self.inflate.take() else {
+            return self.frame().await;
+        };
         loop {
             let chunk = inflate.decode().map_err(Error::Reply)?;
             if !chunk.is_empty() {
@@ -123,19 +128,27 @@ impl Reply {
     /// Returns the next chunk of the body without decompressing it.
     async fn frame(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
-            let Some(body) = self.body.as_mut() else { return Ok(None) };
+            let Some(body) = self.body.as_mut() else {
+                return Ok(None);
+            };
 
             // A frame that is already available needs no timer. The deadline is still checked every few frames, in case
             // the daemon never stops sending.
             let frame = match std::future::poll_fn(|cx| Poll::Ready(body.poll_frame(cx))).await {
                 Poll::Ready(frame) => {
                     self.n_frames = self.n_frames.wrapping_add(1);
-                    if self.n_frames.is_multiple_of(FRAMES_PER_DEADLINE_CHECK) && self.limit.is_expired() {
+                    if self.n_frames.is_multiple_of(FRAMES_PER_DEADLINE_CHECK)
+                        && self.limit.is_expired()
+                    {
                         return Err(self.limit.cause.into());
                     }
                     frame
                 }
-                Poll::Pending => self.limit.enforce(std::future::poll_fn(|cx| body.poll_frame(cx))).await?,
+                Poll::Pending => {
+                    self.limit
+                        .enforce(std::future::poll_fn(|cx| body.poll_frame(cx)))
+                        .await?
+                }
             };
             match frame {
                 Some(Ok(frame)) => match frame.into_data() {
@@ -147,9 +160,11 @@ impl Reply {
                         return Ok(Some(chunk));
                     }
                     Err(frame) => {
-                        let trailer = frame.trailers_ref().and_then(|trailers| trailers.get(STREAM_ERROR));
-                        self.trailer_error =
-                            trailer.map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
+                        let trailer = frame
+                            .trailers_ref()
+                            .and_then(|trailers| trailers.get(STREAM_ERROR));
+                        self.trailer_error = trailer
+                            .map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
                     }
                 },
                 Some(Err(cause)) => {
@@ -181,7 +196,11 @@ impl Reply {
 
     /// Builds the error for a failure that the daemon reported after status 200.
     pub(super) fn failure(&self, message: String) -> Error {
-        Error::Daemon { path: self.path.clone(), status: self.status, message }
+        Error::Daemon {
+            path: self.path.clone(),
+            status: self.status,
+            message,
+        }
     }
 
     /// Reads the body of a response whose status is not 200, and converts it to an error.
@@ -200,8 +219,16 @@ impl Reply {
         };
         let Self { path, status, .. } = self;
         if is_complete && let Ok(reply) = json::document::<ErrorReply<'_>>(&body) {
-            return Error::Daemon { path, status, message: reply.message.0.into_owned() };
+            return Error::Daemon {
+                path,
+                status,
+                message: reply.message.0.into_owned(),
+            };
         }
-        Error::Refused { path, status, body: String::from_utf8_lossy(&body).into_owned() }
+        Error::Refused {
+            path,
+            status,
+            body: String::from_utf8_lossy(&body).into_owned(),
+        }
     }
 }

@@ -45,7 +45,10 @@ impl GcResult {
             warn!(target: "ipfshttp", "garbage collection removed {n} blocks; only {MAX_LISTED_BLOCKS} are listed");
         }
         if self.n_errors > MAX_LISTED_ERRORS {
-            let error = format!("{} more errors are not listed", self.n_errors - MAX_LISTED_ERRORS);
+            let error = format!(
+                "{} more errors are not listed",
+                self.n_errors - MAX_LISTED_ERRORS
+            );
             self.keys.push(RepoGcKey { key: None, error });
         }
         self.keys
@@ -86,29 +89,46 @@ json::object! {
 impl Client {
     /// Returns the current and the maximum size of the daemon's repository.
     pub async fn repo_stat(&self) -> Result<IpfsRepoStat, Error> {
-        let body = self.inner.daemon.call("repo/stat?size-only=true", self.request_limit()).await?;
+        let body = self
+            .inner
+            .daemon
+            .call("repo/stat?size-only=true", self.request_limit())
+            .await?;
         let reply: RepoStatReply<'_> = json::document(&body).map_err(|text| {
             error!(target: "ipfshttp", "{text}");
             Error::Reply(text)
         })?;
-        Ok(IpfsRepoStat { repo_size: reply.repo_size, storage_max: reply.storage_max })
+        Ok(IpfsRepoStat {
+            repo_size: reply.repo_size,
+            storage_max: reply.storage_max,
+        })
     }
 
     /// Returns the cumulative size of a DAG in bytes, as recorded in its root block. The daemon downloads that block if
     /// it lacks it.
     pub async fn size_of(&self, cid: &Cid) -> Result<u64, Error> {
-        self.cumulative_size(&format!("files/stat?arg=/ipfs/{cid}")).await
+        self.cumulative_size(&format!("files/stat?arg=/ipfs/{cid}"))
+            .await
     }
 
     /// Like [`Client::size_of`], but fails if the daemon lacks the root block.
     pub async fn stored_size_of(&self, cid: &Cid) -> Result<u64, Error> {
         // A nested cluster may keep the block on another one of its daemons than the contacted one.
-        let offline = if self.is_cluster() { "" } else { "&offline=true" };
-        self.cumulative_size(&format!("files/stat?arg=/ipfs/{cid}{offline}")).await
+        let offline = if self.is_cluster() {
+            ""
+        } else {
+            "&offline=true"
+        };
+        self.cumulative_size(&format!("files/stat?arg=/ipfs/{cid}{offline}"))
+            .await
     }
 
     async fn cumulative_size(&self, command: &str) -> Result<u64, Error> {
-        let body = self.inner.daemon.call(command, self.request_limit()).await?;
+        let body = self
+            .inner
+            .daemon
+            .call(command, self.request_limit())
+            .await?;
         let reply: FileStatReply<'_> = json::document(&body).map_err(Error::Reply)?;
         Ok(reply.size)
     }
@@ -147,7 +167,10 @@ impl Client {
                         "" => None,
                         text => Some(parse_cid(text)?),
                     };
-                    keys.push(RepoGcKey { key, error: line.error.0.into_owned() });
+                    keys.push(RepoGcKey {
+                        key,
+                        error: line.error.0.into_owned(),
+                    });
                 }
                 Ok(())
             });
@@ -166,7 +189,10 @@ impl Client {
 
     /// Returns the content of a block.
     pub async fn block_get(&self, cid: &Cid) -> Result<Bytes, Error> {
-        self.inner.daemon.call(&format!("block/get?arg={cid}"), self.request_limit()).await
+        self.inner
+            .daemon
+            .call(&format!("block/get?arg={cid}"), self.request_limit())
+            .await
     }
 }
 
@@ -181,8 +207,16 @@ mod tests {
     #[test]
     fn long_gc_result_is_truncated_but_keeps_later_errors() {
         let mut result = GcResult::default();
-        for (n, error) in [(MAX_LISTED_BLOCKS + 5, ""), (MAX_LISTED_ERRORS + 2, "failed")] {
-            (0..n).for_each(|_| result.push(RepoGcKey { key: Some(Cid::default()), error: error.into() }));
+        for (n, error) in [
+            (MAX_LISTED_BLOCKS + 5, ""),
+            (MAX_LISTED_ERRORS + 2, "failed"),
+        ] {
+            (0..n).for_each(|_| {
+                result.push(RepoGcKey {
+                    key: Some(Cid::default()),
+                    error: error.into(),
+                })
+            });
         }
         let keys = result.into_keys();
         assert_eq!(keys.len(), MAX_LISTED_BLOCKS + MAX_LISTED_ERRORS + 1);

@@ -48,11 +48,17 @@ pub(super) struct Limit {
 }
 
 impl Limit {
-    pub(super) const NONE: Self = Self { at: None, cause: Cause::DeadlineExceeded };
+    pub(super) const NONE: Self = Self {
+        at: None,
+        cause: Cause::DeadlineExceeded,
+    };
 
     /// Returns a deadline that expires after the duration `span`.
     pub(super) fn after(span: std::time::Duration) -> Self {
-        Self { at: Instant::now().checked_add(span), cause: Cause::DeadlineExceeded }
+        Self {
+            at: Instant::now().checked_add(span),
+            cause: Cause::DeadlineExceeded,
+        }
     }
 
     pub(super) fn is_expired(self) -> bool {
@@ -63,7 +69,9 @@ impl Limit {
         match self.at {
             None => Ok(work.await),
             Some(_) if self.is_expired() => Err(self.cause),
-            Some(at) => tokio::time::timeout_at(at, work).await.map_err(|_| self.cause),
+            Some(at) => tokio::time::timeout_at(at, work)
+                .await
+                .map_err(|_| self.cause),
         }
     }
 }
@@ -128,21 +136,38 @@ struct Target {
 }
 
 impl Daemon {
-    pub(super) fn new(address: Endpoint, proxy: Option<HttpProxy>, auth: &ApiAuth) -> Result<Self, Error> {
+    pub(super) fn new(
+        address: Endpoint,
+        proxy: Option<HttpProxy>,
+        auth: &ApiAuth,
+    ) -> Result<Self, Error> {
         let is_unix = matches!(address, Endpoint::Unix(_));
-        let host = if is_unix { "ipfs".to_owned() } else { address.authority() };
+        let host = if is_unix {
+            "ipfs".to_owned()
+        } else {
+            address.authority()
+        };
         let origin = format!("{}://{host}", if is_unix { "http+unix" } else { "http" });
-        let host =
-            HeaderValue::try_from(&host).map_err(|_| Error::Reply(format!("{host} is not a host name")))?;
-        let mut authorization = auth.header().map(HeaderValue::try_from).transpose().map_err(|_| {
-            // The error message omits the value, because it contains the daemon's credentials.
-            Error::Argument("ipfshttp.api_auth cannot be sent in a header".into())
-        })?;
+        let host = HeaderValue::try_from(&host)
+            .map_err(|_| Error::Reply(format!("{host} is not a host name")))?;
+        let mut authorization = auth
+            .header()
+            .map(HeaderValue::try_from)
+            .transpose()
+            .map_err(|_| {
+                // The error message omits the value, because it contains the daemon's credentials.
+                Error::Argument("ipfshttp.api_auth cannot be sent in a header".into())
+            })?;
         if let Some(value) = &mut authorization {
             value.set_sensitive(true);
         }
-        let server = Client::with_bodies(proxy.as_ref().map_or(address, |proxy| proxy.endpoint.clone()));
-        let (throttle, [is_cluster, merges_pins]) = (Throttle::new(PAUSE), [false; 2].map(AtomicBool::new));
+        let server = Client::with_bodies(
+            proxy
+                .as_ref()
+                .map_or(address, |proxy| proxy.endpoint.clone()),
+        );
+        let (throttle, [is_cluster, merges_pins]) =
+            (Throttle::new(PAUSE), [false; 2].map(AtomicBool::new));
         let in_process = OnceLock::new();
         Ok(Self {
             server,
@@ -171,13 +196,19 @@ impl Daemon {
     /// Sends a POST request without a body, and returns the complete response body.
     pub(super) async fn call(self: &Arc<Self>, path: &str, limit: Limit) -> Result<Bytes, Error> {
         let mut reply = self.post(path, None, Outgoing::Empty, limit).await?;
-        let Some(first) = reply.chunk().await? else { return Ok(Bytes::new()) };
-        let Some(second) = reply.chunk().await? else { return Ok(first) };
+        let Some(first) = reply.chunk().await? else {
+            return Ok(Bytes::new());
+        };
+        let Some(second) = reply.chunk().await? else {
+            return Ok(first);
+        };
         let mut buffer = BytesMut::from(first);
         let mut next = Some(second);
         while let Some(chunk) = next {
             if buffer.len() + chunk.len() > MAX_REPLY_BYTES {
-                return Err(Error::Reply(format!("reply to {path} is longer than {MAX_REPLY_BYTES} bytes")));
+                return Err(Error::Reply(format!(
+                    "reply to {path} is longer than {MAX_REPLY_BYTES} bytes"
+                )));
             }
             buffer.extend_from_slice(&chunk);
             next = reply.chunk().await?;
@@ -207,12 +238,26 @@ impl Daemon {
     ) -> Result<Reply, Error> {
         debug!(target: "ipfshttp", "posting /{path}");
         if !self.throttle.is_open() {
-            limit.enforce(self.throttle.pass()).await?.map_err(|cause| self.unreachable(path, &*cause))?;
+            limit
+                .enforce(self.throttle.pass())
+                .await?
+                .map_err(|cause| self.unreachable(path, &*cause))?;
         }
-        let mut in_flight = InFlight { throttle: &self.throttle, has_response: false };
+        let mut in_flight = InFlight {
+            throttle: &self.throttle,
+            has_response: false,
+        };
         let mut traced = Traced::begin(path, body.n_sent());
         let traceparent = traced.as_ref().and_then(|traced| traced.traceparent());
-        let exchange = self.exchange(path, ExtraHeaders { content_type, traceparent }, body, &mut in_flight);
+        let exchange = self.exchange(
+            path,
+            ExtraHeaders {
+                content_type,
+                traceparent,
+            },
+            body,
+            &mut in_flight,
+        );
         let mut reply = match limit.enforce(exchange).await {
             Ok(Ok(reply)) => reply,
             Ok(Err(failure)) => {
@@ -240,7 +285,11 @@ impl Daemon {
 
     fn unreachable(&self, path: &str, cause: impl ToString) -> Error {
         let url = format!("{}/api/v0/{path}", self.origin);
-        let failure = Error::Unreachable { method: "Post", url, cause: cause.to_string() };
+        let failure = Error::Unreachable {
+            method: "Post",
+            url,
+            cause: cause.to_string(),
+        };
         error!(target: "ipfshttp", "error posting to IPFS: {failure}");
         failure
     }
@@ -254,20 +303,35 @@ impl Daemon {
         in_flight: &mut InFlight<'_>,
     ) -> Result<Reply, Error> {
         if let Some(daemon) = self.in_process.get() {
-            let (status, body) = daemon.run(path).await.map_err(|cause| self.unreachable(path, cause))?;
+            let (status, body) = daemon
+                .run(path)
+                .await
+                .map_err(|cause| self.unreachable(path, cause))?;
             in_flight.has_response = true;
             self.throttle.on_response();
             self.note_kind(path, &daemon.headers(), status == 200);
-            return Ok(Reply::new(path, status, http::HeaderMap::new(), Body::InProcess(body)));
+            return Ok(Reply::new(
+                path,
+                status,
+                http::HeaderMap::new(),
+                Body::InProcess(body),
+            ));
         }
         let uri = format!("/api/v0/{path}");
-        let uri =
-            Uri::try_from(uri).map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
-        let mut target = Target { method: Method::POST, other_host: None, uri };
+        let uri = Uri::try_from(uri)
+            .map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
+        let mut target = Target {
+            method: Method::POST,
+            other_host: None,
+            uri,
+        };
         for _ in 0..=MAX_REDIRECTS {
             let is_streamed = !matches!(body, Outgoing::Empty);
             let request = self.request(&target, extra.clone(), std::mem::take(&mut body));
-            let response = self.send(&target, request).await.map_err(|cause| self.failed(&target, cause))?;
+            let response = self
+                .send(&target, request)
+                .await
+                .map_err(|cause| self.failed(&target, cause))?;
             in_flight.has_response = true;
             self.throttle.on_response();
             match self.redirect(&target, &response, is_streamed) {
@@ -283,13 +347,17 @@ impl Daemon {
         if !path.starts_with("pin/ls?stream=true") {
             return;
         }
-        let is_cluster = headers.get(SERVER).is_some_and(|name| name.as_bytes().starts_with(PROXY));
+        let is_cluster = headers
+            .get(SERVER)
+            .is_some_and(|name| name.as_bytes().starts_with(PROXY));
         // Only the response to a request for statuses tells a Rust cluster from a Go cluster.
         let is_known = !is_cluster || path.ends_with(super::ls::WITH_STATUSES);
         if is_known {
-            self.merges_pins.store(headers.contains_key(MERGES_PINS), Ordering::Relaxed);
+            self.merges_pins
+                .store(headers.contains_key(MERGES_PINS), Ordering::Relaxed);
         }
-        self.is_kubo.store(!is_cluster && is_success, Ordering::Relaxed);
+        self.is_kubo
+            .store(!is_cluster && is_success, Ordering::Relaxed);
         let has_changed = self.is_cluster.swap(is_cluster, Ordering::Relaxed) != is_cluster;
         if has_changed {
             self.is_kind_known.store(false, Ordering::Relaxed);
@@ -322,10 +390,19 @@ impl Daemon {
         }
         let uri = Uri::try_from(format!("/api/v0/{path}"))
             .map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
-        let target = Target { method: Method::POST, other_host: None, uri };
-        let extra = ExtraHeaders { content_type: Some(content_type), traceparent: None };
+        let target = Target {
+            method: Method::POST,
+            other_host: None,
+            uri,
+        };
+        let extra = ExtraHeaders {
+            content_type: Some(content_type),
+            traceparent: None,
+        };
         let mut request = self.request(&target, extra, body);
-        request.headers_mut().insert(EXPECT, HeaderValue::from_static("100-continue"));
+        request
+            .headers_mut()
+            .insert(EXPECT, HeaderValue::from_static("100-continue"));
         let opened = limit.enforce(self.server.connect()).await?;
         let link = opened.map_err(|cause| self.failed(&target, cause))?;
         let has_received = link.has_received();
@@ -336,7 +413,10 @@ impl Daemon {
                 Err(cause) => Err(daemon.failed(&target, cause)),
             }
         });
-        Ok(Deferred { exchange, has_received })
+        Ok(Deferred {
+            exchange,
+            has_received,
+        })
     }
 
     fn failed(&self, target: &Target, cause: impl ToString) -> Error {
@@ -344,20 +424,32 @@ impl Daemon {
             None => self.origin.clone(),
             Some(other_host) => format!("http://{}", other_host.authority()),
         };
-        let method = if target.method == Method::GET { "Get" } else { "Post" };
-        Error::Unreachable { method, url: format!("{origin}{}", target.uri), cause: cause.to_string() }
+        let method = if target.method == Method::GET {
+            "Get"
+        } else {
+            "Post"
+        };
+        Error::Unreachable {
+            method,
+            url: format!("{origin}{}", target.uri),
+            cause: cause.to_string(),
+        }
     }
 
     /// Builds a request with the same headers as Go, in the same order, including an empty `Content-Type`.
     fn request(
         &self,
         target: &Target,
-        ExtraHeaders { content_type, traceparent }: ExtraHeaders,
+        ExtraHeaders {
+            content_type,
+            traceparent,
+        }: ExtraHeaders,
         body: Outgoing,
     ) -> Request<Outgoing> {
         let is_streamed = !matches!(body, Outgoing::Empty);
         // Go's proxy discards a part of an unfinished upload when the response starts, unless the connection will close.
-        let must_close = matches!(body, Outgoing::Blocks(_)) && self.is_cluster.load(Ordering::Relaxed);
+        let must_close =
+            matches!(body, Outgoing::Blocks(_)) && self.is_cluster.load(Ordering::Relaxed);
         let mut request = Request::new(body);
         *request.method_mut() = target.method.clone();
         *request.uri_mut() = target.uri.clone();
@@ -365,7 +457,9 @@ impl Daemon {
         headers.reserve(5);
         let host = match &target.other_host {
             None => self.host.clone(),
-            Some(address) => HeaderValue::try_from(address.authority()).unwrap_or_else(|_| self.host.clone()),
+            Some(address) => {
+                HeaderValue::try_from(address.authority()).unwrap_or_else(|_| self.host.clone())
+            }
         };
         headers.insert(HOST, host);
         headers.insert(USER_AGENT, AGENT);
@@ -374,12 +468,21 @@ impl Daemon {
         } else if target.method == Method::POST {
             headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
-        headers.extend(must_close.then_some((http::header::CONNECTION, HeaderValue::from_static("close"))));
-        headers.insert(CONTENT_TYPE, content_type.unwrap_or_else(|| HeaderValue::from_static("")));
+        headers.extend(
+            must_close.then_some((http::header::CONNECTION, HeaderValue::from_static("close"))),
+        );
+        headers.insert(
+            CONTENT_TYPE,
+            content_type.unwrap_or_else(|| HeaderValue::from_static("")),
+        );
         if let Some(traceparent) = traceparent {
             headers.insert(TRACEPARENT, traceparent);
         }
-        if let Some(identity) = self.identity.get().filter(|_| !self.is_kubo.load(Ordering::Relaxed)) {
+        if let Some(identity) = self
+            .identity
+            .get()
+            .filter(|_| !self.is_kubo.load(Ordering::Relaxed))
+        {
             headers.insert(FROM_CLUSTER, identity.clone());
         }
         // Credentials are sent only to the daemon, never to a host that a redirect names.
@@ -400,17 +503,29 @@ impl Daemon {
         request
     }
 
-    async fn send(&self, target: &Target, request: Request<Outgoing>) -> Result<RawResponse, String> {
+    async fn send(
+        &self,
+        target: &Target,
+        request: Request<Outgoing>,
+    ) -> Result<RawResponse, String> {
         if let Some(other_host) = &target.other_host {
             let server = Client::with_bodies(other_host.clone());
-            return server.send_as_is(request).await.map_err(|failure| failure.to_string());
+            return server
+                .send_as_is(request)
+                .await
+                .map_err(|failure| failure.to_string());
         }
         self.server.send_as_is(request).await.map_err(|failure| {
-            let has_connected = !matches!(failure, client::Error::Dial { .. } | client::Error::Tls(_));
+            let has_connected =
+                !matches!(failure, client::Error::Dial { .. } | client::Error::Tls(_));
             if has_connected {
                 return failure.to_string();
             }
-            let before = if self.proxy.is_some() { "proxyconnect tcp: " } else { "" };
+            let before = if self.proxy.is_some() {
+                "proxyconnect tcp: "
+            } else {
+                ""
+            };
             let cause = format!("{before}{failure}");
             self.throttle.on_connect_error(&cause);
             cause
@@ -431,8 +546,10 @@ impl Daemon {
             _ => return None,
         };
         let location = response.headers().get(LOCATION)?;
-        let found =
-            location.to_str().map_err(|_| "failed to parse Location header".to_owned()).and_then(|text| {
+        let found = location
+            .to_str()
+            .map_err(|_| "failed to parse Location header".to_owned())
+            .and_then(|text| {
                 let bad = || format!("failed to parse Location header {text:?}");
                 // A relative reference is resolved against the directory of the current path.
                 let text = if text.starts_with('/') || text.contains("://") {
@@ -451,7 +568,11 @@ impl Daemon {
                     None => target.other_host.clone(),
                 };
                 let path = uri.path_and_query().map_or("/", |path| path.as_str());
-                Ok(Target { method, other_host, uri: Uri::try_from(path).map_err(|_| bad())? })
+                Ok(Target {
+                    method,
+                    other_host,
+                    uri: Uri::try_from(path).map_err(|_| bad())?,
+                })
             });
         Some(found)
     }
@@ -475,7 +596,9 @@ impl Deferred {
     /// Waits until the daemon asks for the body or sends its final response.
     pub(super) async fn early_response(&mut self) -> Result<EarlyResponse, Error> {
         std::future::poll_fn(|cx| match self.exchange.as_mut().poll(cx) {
-            Poll::Ready(reply) => Poll::Ready(reply.map(|reply| EarlyResponse::Final(Box::new(reply)))),
+            Poll::Ready(reply) => {
+                Poll::Ready(reply.map(|reply| EarlyResponse::Final(Box::new(reply))))
+            }
             Poll::Pending if self.has_received.load(Ordering::Relaxed) => {
                 Poll::Ready(Ok(EarlyResponse::Continue))
             }

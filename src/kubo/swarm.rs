@@ -45,15 +45,27 @@ impl Client {
                 }
             }
         }
-        Ok(IpfsId { id: Some(id), addresses: Some(addresses), error: String::new() })
+        Ok(IpfsId {
+            id: Some(id),
+            addresses: Some(addresses),
+            error: String::new(),
+        })
     }
 
     /// Returns the peers that the daemon is connected to, in the daemon's order.
     pub async fn swarm_peers(&self) -> Result<Vec<PeerId>, Error> {
-        let body = self.inner.daemon.call("swarm/peers", self.request_limit()).await?;
+        let body = self
+            .inner
+            .daemon
+            .call("swarm/peers", self.request_limit())
+            .await?;
         let parse = || -> Result<Vec<PeerId>, String> {
             let reply: SwarmPeersReply<'_> = json::document(&body)?;
-            reply.peers.iter().map(|peer| parse_peer_id(&peer.peer.0)).collect()
+            reply
+                .peers
+                .iter()
+                .map(|peer| parse_peer_id(&peer.peer.0))
+                .collect()
         };
         parse().map_err(|text| {
             error!(target: "ipfshttp", "{text}");

@@ -98,7 +98,12 @@ impl AwaitedPins<'_> {
     }
 
     fn to_row(self, root: &Cid) -> Vec<u8> {
-        self.is_remote.then_some(root).into_iter().chain(self.last()).flat_map(Cid::to_bytes).collect()
+        self.is_remote
+            .then_some(root)
+            .into_iter()
+            .chain(self.last())
+            .flat_map(Cid::to_bytes)
+            .collect()
     }
 }
 
@@ -159,13 +164,21 @@ impl TempPins {
 
     /// Makes all temporary pins stop waiting for `pin`, whose content no longer needs their protection.
     pub(super) fn on_pinned(&self, pin: &Cid) {
-        self.change(pin, |temp_pin| temp_pin.pins.retain(|awaited| awaited != pin));
+        self.change(pin, |temp_pin| {
+            temp_pin.pins.retain(|awaited| awaited != pin)
+        });
     }
 
     fn change(&self, pin: &Cid, change: impl Fn(&mut TempPin)) {
-        for temp_pin in self.lock().values_mut().filter(|temp_pin| temp_pin.pins.contains(pin)) {
+        for temp_pin in self
+            .lock()
+            .values_mut()
+            .filter(|temp_pin| temp_pin.pins.contains(pin))
+        {
             change(temp_pin);
-            temp_pin.expected_until = temp_pin.expected_until.map(|_| Instant::now() + NEXT_PIN_TIMEOUT);
+            temp_pin.expected_until = temp_pin
+                .expected_until
+                .map(|_| Instant::now() + NEXT_PIN_TIMEOUT);
             temp_pin.pause = FIRST_PAUSE;
             if temp_pin.state == State::Waiting {
                 temp_pin.state = State::Due;
@@ -176,7 +189,9 @@ impl TempPins {
 
     /// Writes the database rows of several temporary pins in one transaction. `None` deletes a row.
     async fn write(&self, values: Vec<(Cid, Option<Vec<u8>>)>) -> Result<(), Error> {
-        let Some(db) = self.db.get().cloned() else { return Ok(()) };
+        let Some(db) = self.db.get().cloned() else {
+            return Ok(());
+        };
         let written = base::task::spawn_blocking(move || {
             store::kv::write(&*db, |rows| {
                 values.iter().try_for_each(|(root, value)| {
@@ -188,7 +203,9 @@ impl TempPins {
                 })
             })
         });
-        let written = written.await.map_err(|cause| Error::Journal(cause.to_string()))?;
+        let written = written
+            .await
+            .map_err(|cause| Error::Journal(cause.to_string()))?;
         written.map_err(|cause: store::Error| Error::Journal(cause.to_string()))
     }
 }
@@ -224,13 +241,16 @@ impl Client {
     pub fn load_temp_pins(&self, db: Arc<dyn Kv>) -> Result<(), store::Error> {
         let temp_pins = &self.inner.temp_pins;
         for (key, value) in temp_pin_rows(&*db)? {
-            let (root, mut pins) = decode_row(&key, &value).map_err(|cause| store::Error::Damaged {
-                table: Table::Meta.name(),
-                message: format!("a keeper: {cause}"),
-            })?;
+            let (root, mut pins) =
+                decode_row(&key, &value).map_err(|cause| store::Error::Damaged {
+                    table: Table::Meta.name(),
+                    message: format!("a keeper: {cause}"),
+                })?;
             let is_remote = pins.first() == Some(&root);
             pins.retain(|pin| *pin != root);
-            temp_pins.lock().insert(root, TempPin::new(pins, State::Due, is_remote));
+            temp_pins
+                .lock()
+                .insert(root, TempPin::new(pins, State::Due, is_remote));
         }
         let _ = temp_pins.db.set(db);
         temp_pins.due.notify_one();
@@ -240,7 +260,8 @@ impl Client {
     /// Resolves when a temporary pin is due for a check.
     pub async fn temp_pin_due(&self) {
         let temp_pins = &self.inner.temp_pins;
-        let check_at = |temp_pin: &TempPin| (temp_pin.state == State::Waiting).then_some(temp_pin.check_at);
+        let check_at =
+            |temp_pin: &TempPin| (temp_pin.state == State::Waiting).then_some(temp_pin.check_at);
         let next_at = temp_pins.lock().values().filter_map(check_at).min();
         match next_at {
             Some(at) => drop(tokio::time::timeout_at(at, temp_pins.due.notified()).await),
@@ -260,7 +281,11 @@ impl Client {
                 temp_pin.check_at = now + temp_pin.pause;
                 temp_pin.pause = MAX_PAUSE.min(temp_pin.pause * 2);
                 let is_submitted = temp_pin.expected_until.is_some_and(|until| now < until);
-                due.push(DueTempPin { root: *root, pins: temp_pin.pins.clone(), is_submitted });
+                due.push(DueTempPin {
+                    root: *root,
+                    pins: temp_pin.pins.clone(),
+                    is_submitted,
+                });
             }
         }
         due
@@ -273,12 +298,21 @@ impl Client {
 
     /// Returns whether a temporary pin protects the content of the cluster pin `cid`.
     pub fn is_awaited(&self, cid: &Cid) -> bool {
-        self.inner.temp_pins.lock().values().any(|temp_pin| temp_pin.pins.contains(cid))
+        self.inner
+            .temp_pins
+            .lock()
+            .values()
+            .any(|temp_pin| temp_pin.pins.contains(cid))
     }
 
     /// Returns the CIDs that temporary pins wait for.
     pub fn awaited_pins(&self) -> HashSet<Cid> {
-        self.inner.temp_pins.lock().values().flat_map(|temp_pin| temp_pin.pins.iter().copied()).collect()
+        self.inner
+            .temp_pins
+            .lock()
+            .values()
+            .flat_map(|temp_pin| temp_pin.pins.iter().copied())
+            .collect()
     }
 
     /// Records that the content of `pin` is replicated, so that temporary pins stop waiting for it.
@@ -301,15 +335,26 @@ impl Client {
         pins: AwaitedPins<'_>,
     ) -> Result<(), Error> {
         let temp_pins = &self.inner.temp_pins;
-        let mut rows: Vec<_> = earlier.iter().map(|guard| (guard.root, Some(last.root.to_bytes()))).collect();
+        let mut rows: Vec<_> = earlier
+            .iter()
+            .map(|guard| (guard.root, Some(last.root.to_bytes())))
+            .collect();
         rows.push((last.root, Some(pins.to_row(&last.root))));
         temp_pins.write(rows).await?;
         let mut by_root = temp_pins.lock();
         for guard in earlier {
-            by_root.entry(guard.root).and_modify(|temp_pin| temp_pin.pins = vec![last.root]);
+            by_root
+                .entry(guard.root)
+                .and_modify(|temp_pin| temp_pin.pins = vec![last.root]);
         }
         let assigned = TempPin::new(pins.last().to_vec(), State::InUse, pins.is_remote);
-        by_root.insert(last.root, TempPin { is_unconfirmed: false, ..assigned });
+        by_root.insert(
+            last.root,
+            TempPin {
+                is_unconfirmed: false,
+                ..assigned
+            },
+        );
         Ok(())
     }
 
@@ -320,7 +365,12 @@ impl Client {
         if matches!(&result, Err(Error::Daemon { message, .. }) if message == NOT_IN_PINSET) {
             // The daemon is the IPFS proxy of another cluster, which unpins only CIDs in its own pinset. A pin from
             // `dag/import` is not in that pinset, so pin the root there first and then unpin it.
-            result = async { self.pin_offline(root, -1).await.and(self.remove_pin(root).await) }.await;
+            result = async {
+                self.pin_offline(root, -1)
+                    .await
+                    .and(self.remove_pin(root).await)
+            }
+            .await;
         }
         if result.is_ok() {
             if let Some(temp_pin) = temp_pins.lock().get_mut(root)
@@ -351,7 +401,15 @@ impl GcLock {
         pins: &[Cid],
         n_bytes: u64,
     ) -> Result<TempPinGuard, Error> {
-        self.pin_temporarily_for(nodes, AwaitedPins { cids: pins, is_remote: false }, n_bytes).await
+        self.pin_temporarily_for(
+            nodes,
+            AwaitedPins {
+                cids: pins,
+                is_remote: false,
+            },
+            n_bytes,
+        )
+        .await
     }
 
     /// Like [`GcLock::pin_temporarily`], but the temporary pin waits for cluster pins that another peer may submit.
@@ -364,9 +422,17 @@ impl GcLock {
         let root = nodes.first().ok_or(Error::NoBlocks)?.cid;
         let client = self.client.clone();
         let temp_pins = &client.inner.temp_pins;
-        temp_pins.write(vec![(root, Some(pins.to_row(&root)))]).await?;
-        temp_pins.lock().insert(root, TempPin::new(pins.last().to_vec(), State::InUse, pins.is_remote));
-        let guard = TempPinGuard { client: client.clone(), root };
+        temp_pins
+            .write(vec![(root, Some(pins.to_row(&root)))])
+            .await?;
+        temp_pins.lock().insert(
+            root,
+            TempPin::new(pins.last().to_vec(), State::InUse, pins.is_remote),
+        );
+        let guard = TempPinGuard {
+            client: client.clone(),
+            root,
+        };
         self.finish(&[root], &nodes, n_bytes).await?;
         if let Some(temp_pin) = temp_pins.lock().get_mut(&root) {
             temp_pin.is_unconfirmed = false;

@@ -63,7 +63,13 @@ fn pin(text: &str, max_depth: i64) -> Pin {
 /// Returns the request line and headers of the last request.
 async fn last_headers(kubo: &FakeKubo) -> Vec<String> {
     kubo.wait_for("", 1).await;
-    kubo.requests().pop().unwrap().head.split("\r\n").map(str::to_owned).collect()
+    kubo.requests()
+        .pop()
+        .unwrap()
+        .head
+        .split("\r\n")
+        .map(str::to_owned)
+        .collect()
 }
 
 #[test]
@@ -72,7 +78,10 @@ fn pin_types_are_parsed() {
         ("direct", IpfsPinStatus::Direct),
         ("recursive", IpfsPinStatus::Recursive),
         ("recursiveish", IpfsPinStatus::Recursive),
-        ("indirect through QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP", IpfsPinStatus::Indirect),
+        (
+            "indirect through QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP",
+            IpfsPinStatus::Indirect,
+        ),
         ("directly", IpfsPinStatus::Bug),
         ("", IpfsPinStatus::Bug),
     ] {
@@ -114,8 +123,14 @@ async fn unix_socket_requests_use_host_ipfs_without_gzip() {
     assert_eq!(last_headers(&kubo).await, expected);
     kubo.stop().await;
     let failure = client.id().await.unwrap_err().to_string();
-    let cause = format!("dial unix {}: connect: no such file or directory", path.display());
-    assert_eq!(failure, format!("Post \"http+unix://ipfs/api/v0/id\": {cause}"));
+    let cause = format!(
+        "dial unix {}: connect: no such file or directory",
+        path.display()
+    );
+    assert_eq!(
+        failure,
+        format!("Post \"http+unix://ipfs/api/v0/id\": {cause}")
+    );
 }
 
 #[tokio::test]
@@ -131,18 +146,33 @@ async fn request_queries_match_go() {
     client.pin(&pin(ALPHA_RAW, 0)).await.unwrap();
     client.pin(&pin(BRAVO_RAW, 1)).await.unwrap();
     client.unpin(&from).await.unwrap();
-    assert_eq!(client.pin_ls(&["recursive", "direct"]).collect::<Vec<_>>().await.len(), 3);
+    assert_eq!(
+        client
+            .pin_ls(&["recursive", "direct"])
+            .collect::<Vec<_>>()
+            .await
+            .len(),
+        3
+    );
     client
         .swarm_connect(
-            &"/ip4/1.2.3.4/tcp/1/p2p/12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3".parse().unwrap(),
+            &"/ip4/1.2.3.4/tcp/1/p2p/12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3"
+                .parse()
+                .unwrap(),
         )
         .await
         .unwrap();
     assert!(client.swarm_peers().await.unwrap().is_empty());
-    assert_eq!(client.config_key("Datastore/StorageMax").await.unwrap(), "10GB");
+    assert_eq!(
+        client.config_key("Datastore/StorageMax").await.unwrap(),
+        "10GB"
+    );
     client.repo_stat().await.unwrap();
     assert!(client.repo_gc().await.1.is_none());
-    assert_eq!(client.resolve("/ipns/docs site/a").await.unwrap(), cid("bafkqaaa"));
+    assert_eq!(
+        client.resolve("/ipns/docs site/a").await.unwrap(),
+        cid("bafkqaaa")
+    );
     client.block_get(&from).await.unwrap_err();
     let expected = [
         "id",
@@ -170,7 +200,10 @@ async fn request_queries_match_go() {
         "resolve?arg=%2Fipns%2Fdocs+site%2Fa",
         "block/get?arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP",
     ];
-    let expected: Vec<String> = expected.iter().map(|path| format!("POST /api/v0/{path}")).collect();
+    let expected: Vec<String> = expected
+        .iter()
+        .map(|path| format!("POST /api/v0/{path}"))
+        .collect();
     assert_eq!(kubo.saw(""), expected);
 }
 
@@ -178,7 +211,9 @@ async fn request_queries_match_go() {
 async fn redirects_are_followed_ten_times() {
     let (kubo, client) = fake().await;
     let moved = |to: &str| {
-        let reply = format!("HTTP/1.1 308 Permanent Redirect\r\nLocation: {to}\r\nContent-Length: 0\r\n\r\n");
+        let reply = format!(
+            "HTTP/1.1 308 Permanent Redirect\r\nLocation: {to}\r\nContent-Length: 0\r\n\r\n"
+        );
         Part::Bytes(reply.into_bytes())
     };
     let elsewhere = FakeKubo::start().await.unwrap();
@@ -192,16 +227,32 @@ async fn redirects_are_followed_ten_times() {
     kubo.set_rules(vec![Rule::new("", vec![moved("/api/v0/again")])]);
     let failure = client.id().await.unwrap_err().to_string();
     let url = format!("http://{}/api/v0/again", kubo.authority());
-    assert_eq!(failure, format!("Post \"{url}\": stopped after 10 redirects"));
+    assert_eq!(
+        failure,
+        format!("Post \"{url}\": stopped after 10 redirects")
+    );
 }
 
 #[tokio::test]
 async fn http_proxy_receives_absolute_urls() {
     let (proxy, _) = fake().await;
     let body = format!("{{\"ID\":\"{PEER_ID}\"}}");
-    proxy.set_rules(vec![Rule::reply("http://kubo.example:5001/api/v0/id", "200 OK", &body)]);
-    let port = proxy.multiaddr().rsplit('/').next().unwrap().parse().unwrap();
-    let before = HttpProxy { endpoint: Endpoint::Ip([127, 0, 0, 1].into(), port), authorization: None };
+    proxy.set_rules(vec![Rule::reply(
+        "http://kubo.example:5001/api/v0/id",
+        "200 OK",
+        &body,
+    )]);
+    let port = proxy
+        .multiaddr()
+        .rsplit('/')
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap();
+    let before = HttpProxy {
+        endpoint: Endpoint::Ip([127, 0, 0, 1].into(), port),
+        authorization: None,
+    };
     let client = Client::with_endpoint(
         Endpoint::Name("kubo.example".into(), 5001, None),
         Some(before),
@@ -214,19 +265,31 @@ async fn http_proxy_receives_absolute_urls() {
     proxy.stop().await;
     let failure = client.id().await.unwrap_err().to_string();
     let cause = format!("proxyconnect tcp: dial tcp {address}: connect: connection refused");
-    assert_eq!(failure, format!("Post \"http://kubo.example:5001/api/v0/id\": {cause}"));
+    assert_eq!(
+        failure,
+        format!("Post \"http://kubo.example:5001/api/v0/id\": {cause}")
+    );
 }
 
 #[tokio::test]
 async fn concurrent_calls_get_their_own_responses() {
     let (kubo, client) = fake().await;
     let cids: Vec<Cid> = (0..500_u32)
-        .map(|i| Cid::new_v1(0x55, multihash::Multihash::wrap(0, &i.to_be_bytes()).unwrap()))
+        .map(|i| {
+            Cid::new_v1(
+                0x55,
+                multihash::Multihash::wrap(0, &i.to_be_bytes()).unwrap(),
+            )
+        })
         .collect();
     let (tx, rx) = mpsc::channel(1);
     let feed = async {
         for cid in &cids {
-            let block = Block { cid: *cid, data: Bytes::from(cid.to_string()), is_spare: false };
+            let block = Block {
+                cid: *cid,
+                data: Bytes::from(cid.to_string()),
+                is_spare: false,
+            };
             tx.send(vec![block]).await.unwrap();
         }
         drop(tx);
@@ -238,7 +301,10 @@ async fn concurrent_calls_get_their_own_responses() {
         let client = client.clone();
         async move { assert_eq!(client.block_get(cid).await.unwrap(), cid.to_string()) }
     });
-    futures::stream::iter(calls).buffer_unordered(64).collect::<Vec<()>>().await;
+    futures::stream::iter(calls)
+        .buffer_unordered(64)
+        .collect::<Vec<()>>()
+        .await;
 }
 
 #[tokio::test]
@@ -248,8 +314,10 @@ async fn gzip_responses_are_decompressed() {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(body.as_bytes()).unwrap();
     let compressed = encoder.finish().unwrap();
-    let head =
-        format!("HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: {}\r\n\r\n", compressed.len());
+    let head = format!(
+        "HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: {}\r\n\r\n",
+        compressed.len()
+    );
     let parts = vec![Part::Bytes(head.into_bytes()), Part::Bytes(compressed)];
     kubo.set_rules(vec![Rule::new("/id", parts)]);
     assert_eq!(client.id().await.unwrap().id.unwrap().to_string(), PEER_ID);
@@ -258,7 +326,11 @@ async fn gzip_responses_are_decompressed() {
 #[tokio::test]
 async fn response_that_closes_its_connection_reaches_a_busy_task() {
     let (kubo, client) = fake().await;
-    kubo.set_rules(vec![Rule::reply("files/stat", "200 OK", r#"{"CumulativeSize":7}"#)]);
+    kubo.set_rules(vec![Rule::reply(
+        "files/stat",
+        "200 OK",
+        r#"{"CumulativeSize":7}"#,
+    )]);
     let cid = cid(ALPHA);
     // Tokio allows a task 128 operations in one poll. A task with many requests can use them up at any point.
     for n_used in 110..128 {
@@ -276,30 +348,59 @@ async fn response_that_closes_its_connection_reaches_a_busy_task() {
 #[tokio::test]
 async fn connections_are_reused() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
+    let address = format!(
+        "/ip4/127.0.0.1/tcp/{}",
+        listener.local_addr().unwrap().port()
+    );
     let (kubo, _) = fake().await;
-    let client = Client::with_options(Options { node_multiaddress: address, ..options(&kubo) }).unwrap();
+    let client = Client::with_options(Options {
+        node_multiaddress: address,
+        ..options(&kubo)
+    })
+    .unwrap();
     let server = async {
         let (mut socket, _) = listener.accept().await.unwrap();
         let body = format!("{{\"ID\":\"{PEER_ID}\"}}");
-        let reply = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        let reply = format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
         let mut buffer = [0; 4096];
         for _ in 0..50 {
-            assert!(tokio::io::AsyncReadExt::read(&mut socket, &mut buffer).await.unwrap() > 0);
-            tokio::io::AsyncWriteExt::write_all(&mut socket, reply.as_bytes()).await.unwrap();
+            assert!(
+                tokio::io::AsyncReadExt::read(&mut socket, &mut buffer)
+                    .await
+                    .unwrap()
+                    > 0
+            );
+            tokio::io::AsyncWriteExt::write_all(&mut socket, reply.as_bytes())
+                .await
+                .unwrap();
         }
         // The server closes the idle connection, so the next request must open a new one.
         drop(socket);
         let (mut socket, _) = listener.accept().await.unwrap();
-        assert!(tokio::io::AsyncReadExt::read(&mut socket, &mut buffer).await.unwrap() > 0);
-        tokio::io::AsyncWriteExt::write_all(&mut socket, reply.as_bytes()).await.unwrap();
+        assert!(
+            tokio::io::AsyncReadExt::read(&mut socket, &mut buffer)
+                .await
+                .unwrap()
+                > 0
+        );
+        tokio::io::AsyncWriteExt::write_all(&mut socket, reply.as_bytes())
+            .await
+            .unwrap();
     };
     let calls = async {
         for _ in 0..51 {
             client.id().await.unwrap();
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), futures::future::join(server, calls)).await.unwrap();
+    tokio::time::timeout(
+        Duration::from_secs(20),
+        futures::future::join(server, calls),
+    )
+    .await
+    .unwrap();
 }
 
 // The following tests check failures and their messages.
@@ -313,7 +414,11 @@ async fn error_messages_match_go() {
             "{\"Message\":\"broken\",\"Code\":0,\"Type\":\"error\"}\n",
             "IPFS error (id). Code: 500. Message: broken",
         ),
-        ("500 X", "{\"message\":\"lower\"}", "IPFS error (id). Code: 500. Message: lower"),
+        (
+            "500 X",
+            "{\"message\":\"lower\"}",
+            "IPFS error (id). Code: 500. Message: lower",
+        ),
         ("500 X", "null", "IPFS error (id). Code: 500. Message: "),
         ("500 X", "{}", "IPFS error (id). Code: 500. Message: "),
         (
@@ -321,30 +426,69 @@ async fn error_messages_match_go() {
             "403 - Forbidden\n",
             "IPFS request failed (is it running?) (id). Code 403: 403 - Forbidden\n",
         ),
-        ("404 X", "[1]", "IPFS request failed (is it running?) (id). Code 404: [1]"),
-        ("500 X", "\"text\"", "IPFS request failed (is it running?) (id). Code 500: \"text\""),
-        ("200 OK", "{}", "failed to parse peer ID: invalid cid: cid too short"),
+        (
+            "404 X",
+            "[1]",
+            "IPFS request failed (is it running?) (id). Code 404: [1]",
+        ),
+        (
+            "500 X",
+            "\"text\"",
+            "IPFS request failed (is it running?) (id). Code 500: \"text\"",
+        ),
+        (
+            "200 OK",
+            "{}",
+            "failed to parse peer ID: invalid cid: cid too short",
+        ),
         (
             "200 OK",
             "{\"ID\":\"notapeer\"}",
             "failed to parse peer ID: invalid cid: selected encoding not supported",
         ),
         ("200 OK", "", "unexpected end of JSON input"),
-        ("200 OK", "not json", "invalid character 'o' in literal null (expecting 'u')"),
+        (
+            "200 OK",
+            "not json",
+            "invalid character 'o' in literal null (expecting 'u')",
+        ),
     ] {
         kubo.set_rules(vec![Rule::reply("/id", status, body)]);
-        assert_eq!(client.id().await.unwrap_err().to_string(), expected, "{status} {body}");
+        assert_eq!(
+            client.id().await.unwrap_err().to_string(),
+            expected,
+            "{status} {body}"
+        );
     }
     kubo.set_rules(vec![Rule::new("/id", vec![])]);
     let url = format!("http://{}/api/v0/id", kubo.authority());
-    assert_eq!(client.id().await.unwrap_err().to_string(), format!("Post \"{url}\": EOF"));
-    kubo.set_rules(vec![Rule::new("/id", vec![Part::Bytes(b"HTTP/1.1 200 OK\r\nX".to_vec())])]);
-    assert_eq!(client.id().await.unwrap_err().to_string(), format!("Post \"{url}\": unexpected EOF"));
+    assert_eq!(
+        client.id().await.unwrap_err().to_string(),
+        format!("Post \"{url}\": EOF")
+    );
+    kubo.set_rules(vec![Rule::new(
+        "/id",
+        vec![Part::Bytes(b"HTTP/1.1 200 OK\r\nX".to_vec())],
+    )]);
+    assert_eq!(
+        client.id().await.unwrap_err().to_string(),
+        format!("Post \"{url}\": unexpected EOF")
+    );
     let cut = b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{\"ID\"".to_vec();
     kubo.set_rules(vec![Rule::new("/id", vec![Part::Bytes(cut)])]);
     assert_eq!(client.id().await.unwrap_err().to_string(), "unexpected EOF");
-    kubo.set_rules(vec![Rule::new("/id", vec![Part::Bytes(b"no HTTP at all\r\n\r\n".to_vec())])]);
-    assert!(client.id().await.unwrap_err().to_string().contains("malformed HTTP response"));
+    kubo.set_rules(vec![Rule::new(
+        "/id",
+        vec![Part::Bytes(b"no HTTP at all\r\n\r\n".to_vec())],
+    )]);
+    assert!(
+        client
+            .id()
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("malformed HTTP response")
+    );
 }
 
 #[tokio::test]
@@ -361,8 +505,9 @@ async fn unreachable_daemon_is_rate_limited_until_it_responds() {
     let authority = kubo.authority();
     let address = kubo.multiaddr().to_owned();
     kubo.stop().await;
-    let expected =
-        format!("Post \"http://{authority}/api/v0/id\": dial tcp {authority}: connect: connection refused");
+    let expected = format!(
+        "Post \"http://{authority}/api/v0/id\": dial tcp {authority}: connect: connection refused"
+    );
     let start = Instant::now();
     for _ in 0..12 {
         let failure = client.id().await.unwrap_err().to_string();
@@ -377,12 +522,17 @@ async fn unreachable_daemon_is_rate_limited_until_it_responds() {
         for _ in 0..3 {
             let (mut socket, _) = listener.accept().unwrap();
             let _ = socket.read(&mut [0; 4096]).unwrap();
-            socket.write_all(b"HTTP/1.1 500 X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n").unwrap();
+            socket
+                .write_all(b"HTTP/1.1 500 X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+                .unwrap();
         }
     });
     for _ in 0..3 {
         let failure = client.id().await.unwrap_err().to_string();
-        assert_eq!(failure, "IPFS request failed (is it running?) (id). Code 500: ");
+        assert_eq!(
+            failure,
+            "IPFS request failed (is it running?) (id). Code 500: "
+        );
     }
     assert!(client.inner.daemon.is_responding());
     server.join().unwrap();
@@ -401,18 +551,27 @@ async fn each_call_has_a_timeout() {
     let expected = format!("Post \"{origin}/repo/stat?size-only=true\": context deadline exceeded");
     assert_eq!(client.repo_stat().await.unwrap_err().to_string(), expected);
     let expected = format!("Post \"{origin}/pin/rm?arg={ALPHA}\": context deadline exceeded");
-    assert_eq!(client.unpin(&cid(ALPHA)).await.unwrap_err().to_string(), expected);
+    assert_eq!(
+        client.unpin(&cid(ALPHA)).await.unwrap_err().to_string(),
+        expected
+    );
     let head = Part::Bytes(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec());
     let key = format!("{{\"Key\":{{\"/\":\"{ALPHA}\"}}}}\n");
     let key = Part::Bytes(format!("{:x}\r\n{key}\r\n", key.len()).into_bytes());
-    kubo.set_rules(vec![Rule::new("repo/gc", vec![head.clone(), key, Part::Hang])]);
+    kubo.set_rules(vec![Rule::new(
+        "repo/gc",
+        vec![head.clone(), key, Part::Hang],
+    )]);
     let (keys, failure) = client.repo_gc().await;
     assert_eq!(keys.len(), 1);
     assert_eq!(failure.unwrap().to_string(), "context deadline exceeded");
     kubo.set_rules(vec![Rule::new("pin/ls", vec![head, Part::Hang])]);
     let listed: Vec<_> = client.pin_ls(&["recursive"]).collect().await;
     let failure = listed[0].as_ref().unwrap_err().to_string();
-    assert_eq!(failure, "aborting pin/ls operation: context deadline exceeded");
+    assert_eq!(
+        failure,
+        "aborting pin/ls operation: context deadline exceeded"
+    );
 }
 
 #[tokio::test]
@@ -420,7 +579,10 @@ async fn zero_timeout_fails_without_sending_a_request() {
     let (kubo, client) = fake_with(|options| options.ipfs_request_timeout = Duration::ZERO).await;
     let url = format!("http://{}/api/v0/id", kubo.authority());
     let failure = client.id().await.unwrap_err().to_string();
-    assert_eq!(failure, format!("Post \"{url}\": context deadline exceeded"));
+    assert_eq!(
+        failure,
+        format!("Post \"{url}\": context deadline exceeded")
+    );
     assert!(kubo.saw("").is_empty());
 }
 
@@ -463,11 +625,13 @@ async fn invalid_addresses_are_skipped() {
     let body = format!("{{\"ID\":\"{PEER_ID}\",\"Addresses\":{addresses}}}");
     kubo.set_rules(vec![Rule::reply("/id", "200 OK", &body)]);
     assert_eq!(client.id().await.unwrap().addresses.unwrap().len(), 2);
-    let body =
-        "{\"id\":\"QmYyQSo1c1Ym7orWxLYvCrM2EmxFTANf8wXmmE7DWjhx5N\",\"addresses\":null,\"Extra\":{\"a\":1}}";
+    let body = "{\"id\":\"QmYyQSo1c1Ym7orWxLYvCrM2EmxFTANf8wXmmE7DWjhx5N\",\"addresses\":null,\"Extra\":{\"a\":1}}";
     kubo.set_rules(vec![Rule::reply("/id", "200 OK", body)]);
     let id = client.id().await.unwrap();
-    assert_eq!(id.id.unwrap().to_string(), "QmYyQSo1c1Ym7orWxLYvCrM2EmxFTANf8wXmmE7DWjhx5N");
+    assert_eq!(
+        id.id.unwrap().to_string(),
+        "QmYyQSo1c1Ym7orWxLYvCrM2EmxFTANf8wXmmE7DWjhx5N"
+    );
     assert_eq!(id.addresses, Some(Vec::new()));
     let body = "{\"Peers\":[{\"Peer\":\"bad\"}]}";
     kubo.set_rules(vec![Rule::reply("swarm/peers", "200 OK", body)]);

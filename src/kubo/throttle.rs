@@ -174,7 +174,12 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         throttle.on_connect_error("connection refused");
         let results = waiting.now_or_never().unwrap();
-        assert!(results.iter().all(|response| response == &Err("connection refused".into())), "{results:?}");
+        assert!(
+            results
+                .iter()
+                .all(|response| response == &Err("connection refused".into())),
+            "{results:?}"
+        );
         // A later request waits for its own connection attempt instead of failing with the earlier connection error.
         assert!(throttle.pass().now_or_never().is_none());
     }

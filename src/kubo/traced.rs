@@ -31,7 +31,13 @@ impl Traced {
             span.set("http.request.method", || Value::Text("POST".to_owned()));
             span.set("url.path", || Value::Text(format!("/api/v0/{endpoint}")));
             span.set("url.query", || Value::Text(query.to_owned()));
-            Box::new(Self { began: Instant::now(), sent, received: 0, status: NO_RESPONSE_STATUS, span })
+            Box::new(Self {
+                began: Instant::now(),
+                sent,
+                received: 0,
+                status: NO_RESPONSE_STATUS,
+                span,
+            })
         })
     }
 
@@ -43,7 +49,8 @@ impl Traced {
     /// Records the status code of the response.
     pub(super) fn on_response(&mut self, status: u16) {
         self.status = status;
-        self.span.set("http.response.status_code", || Value::Number(status.into()));
+        self.span
+            .set("http.response.status_code", || Value::Number(status.into()));
     }
 
     /// Adds the size of a chunk to the response's byte count.
@@ -59,7 +66,10 @@ impl Traced {
 
 impl Drop for Traced {
     fn drop(&mut self) {
-        let sent = self.sent.as_ref().map_or(0, |sent| sent.load(Ordering::Relaxed));
+        let sent = self
+            .sent
+            .as_ref()
+            .map_or(0, |sent| sent.load(Ordering::Relaxed));
         metrics::daemon_request(self.status, sent, self.received, self.began.elapsed());
         if self.status >= 400 {
             let status = self.status;

@@ -91,7 +91,11 @@ impl Outgoing {
 
 impl Upload {
     /// Creates a body that sends `batch` and then every batch from `blocks`.
-    pub(super) fn new(format: Format, blocks: mpsc::Receiver<Vec<Block>>, batch: Vec<Block>) -> Self {
+    pub(super) fn new(
+        format: Format,
+        blocks: mpsc::Receiver<Vec<Block>>,
+        batch: Vec<Block>,
+    ) -> Self {
         let mut upload = Self {
             format,
             blocks,
@@ -305,8 +309,10 @@ impl UploadState {
             )));
         }
         if self.n_unconfirmed > 0 {
-            let text =
-                format!("block/put: the daemon did not confirm {} of the blocks sent", self.n_unconfirmed);
+            let text = format!(
+                "block/put: the daemon did not confirm {} of the blocks sent",
+                self.n_unconfirmed
+            );
             return Err(Error::Reply(text));
         }
         Ok(())
@@ -315,7 +321,9 @@ impl UploadState {
 
 /// Decrements the count of a multihash, and returns whether it was present.
 fn take(counts: &mut HashMap<Multihash<64>, usize>, hash: &Multihash<64>) -> bool {
-    let Some(n) = counts.get_mut(hash) else { return false };
+    let Some(n) = counts.get_mut(hash) else {
+        return false;
+    };
     *n -= 1;
     if *n == 0 {
         counts.remove(hash);

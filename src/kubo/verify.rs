@@ -60,8 +60,12 @@ impl Error {
     pub fn is_unverifiable(&self) -> bool {
         match self {
             Self::Refused { status, .. } => (400..500).contains(status) && *status != 429,
-            Self::Daemon { message, status, .. } => {
-                (400..500).contains(status) || message.contains(NO_DECODER) || message.ends_with(NO_BYTES)
+            Self::Daemon {
+                message, status, ..
+            } => {
+                (400..500).contains(status)
+                    || message.contains(NO_DECODER)
+                    || message.ends_with(NO_BYTES)
             }
             _ => false,
         }
@@ -84,7 +88,11 @@ impl Client {
     /// damaged.
     pub async fn verify(&self, pin: &Pin) -> Result<Verified, Error> {
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
-        let options = if self.merges_pins() { "&cluster-verify=true" } else { "" };
+        let options = if self.merges_pins() {
+            "&cluster-verify=true"
+        } else {
+            ""
+        };
         match self.query_pin(&pin.cid, depth, options).await? {
             (IpfsPinStatus::Unpinned, _) => Ok(Verified::NotPinned),
             _ if self.is_go_cluster() => self.observe(pin).await,
@@ -92,9 +100,9 @@ impl Client {
             (IpfsPinStatus::Below(TrackerStatus::UNEXPECTEDLY_UNPINNED), reason) => {
                 Ok(Verified::Damaged(reason))
             }
-            (IpfsPinStatus::Below(status), reason) => {
-                Err(Error::Reply(format!("the lower cluster reports {status}; {reason}")))
-            }
+            (IpfsPinStatus::Below(status), reason) => Err(Error::Reply(format!(
+                "the lower cluster reports {status}; {reason}"
+            ))),
             (status, _) if status.is_pinned(depth) => self.read_offline(pin).await,
             _ => Ok(Verified::NotPinned),
         }
@@ -107,7 +115,11 @@ impl Client {
                 && self.is_pinned_behind_proxy(&pin.cid).await?
                 && self.read_offline(pin).await? == Verified::Whole;
         self.inner.go_cluster.set_observed(&pin.cid, is_whole);
-        if is_whole { Ok(Verified::Whole) } else { Err(Error::Reply(UNOBSERVED.into())) }
+        if is_whole {
+            Ok(Verified::Whole)
+        } else {
+            Err(Error::Reply(UNOBSERVED.into()))
+        }
     }
 
     async fn read_offline(&self, pin: &Pin) -> Result<Verified, Error> {
@@ -121,10 +133,17 @@ impl Client {
             // Kubo reports `NO_BYTES` only in the trailer of an empty response, and a reverse proxy may drop that.
             _ => body.is_empty(),
         };
-        let result = match self.inner.daemon.call(&path, Limit::after(VERIFY_TIMEOUT)).await {
-            Ok(body) if found_no_bytes(&body) => {
-                Err(Error::Daemon { path, status: 200, message: NO_BYTES.to_owned() })
-            }
+        let result = match self
+            .inner
+            .daemon
+            .call(&path, Limit::after(VERIFY_TIMEOUT))
+            .await
+        {
+            Ok(body) if found_no_bytes(&body) => Err(Error::Daemon {
+                path,
+                status: 200,
+                message: NO_BYTES.to_owned(),
+            }),
             result => result,
         };
         match result {
@@ -137,8 +156,13 @@ impl Client {
                 }
             }
             // A status other than 200 or 500 rejects the request and says nothing about the blocks.
-            Err(Error::Daemon { message, status: 200 | 500, .. })
-                if !TRANSIENT_ERRORS.into_iter().any(|text| message.contains(text)) =>
+            Err(Error::Daemon {
+                message,
+                status: 200 | 500,
+                ..
+            }) if !TRANSIENT_ERRORS
+                .into_iter()
+                .any(|text| message.contains(text)) =>
             {
                 Ok(Verified::Damaged(message))
             }
@@ -158,7 +182,11 @@ impl Client {
         } else {
             self.fetch_root(&pin.cid).await?;
         }
-        if self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth) {
+        if self
+            .pin_ls_cid(&pin.cid, pin.max_depth)
+            .await?
+            .is_pinned(pin.max_depth)
+        {
             // Pinning again would remove the existing pin first, and the pin would be lost if a block is still
             // unreadable.
             return match self.verify(pin).await? {
@@ -172,9 +200,15 @@ impl Client {
     /// Makes the daemon read every block of a DAG. `options` is appended to the query.
     pub(super) async fn read_dag(&self, root: &Cid, options: &str) -> Result<(), Error> {
         let path = format!("refs?arg={root}&recursive=true&unique=true{options}");
-        let stall = StallTimer { period: self.pin_timeout(), start: Instant::now() };
-        let mut reply =
-            self.inner.daemon.post(&path, None, Outgoing::Empty, stall.limit(stall.start)).await?;
+        let stall = StallTimer {
+            period: self.pin_timeout(),
+            start: Instant::now(),
+        };
+        let mut reply = self
+            .inner
+            .daemon
+            .post(&path, None, Outgoing::Empty, stall.limit(stall.start))
+            .await?;
         let mut documents = Documents::default();
         while let Some(chunk) = reply.chunk().await? {
             let mut failure = None;

@@ -37,13 +37,23 @@ pub(super) fn listen_kind(addr: &Multiaddr) -> Result<Listen, Error> {
             _ => return Err(Error::UnsupportedListenAddress { addr: addr.clone() }),
         }
     }
-    if is_tcp { Ok(Listen::Tcp) } else { Err(Error::UnsupportedListenAddress { addr: addr.clone() }) }
+    if is_tcp {
+        Ok(Listen::Tcp)
+    } else {
+        Err(Error::UnsupportedListenAddress { addr: addr.clone() })
+    }
 }
 
 /// Whether the address is plain QUIC v1, with no protocol such as WebTransport on top.
 pub(super) fn is_quic(addr: &Multiaddr) -> bool {
-    let mut above = addr.iter().skip_while(|part| !matches!(part, Protocol::Udp(_))).skip(1);
-    matches!((above.next(), above.next()), (Some(Protocol::QuicV1), None | Some(Protocol::P2p(_))))
+    let mut above = addr
+        .iter()
+        .skip_while(|part| !matches!(part, Protocol::Udp(_)))
+        .skip(1);
+    matches!(
+        (above.next(), above.next()),
+        (Some(Protocol::QuicV1), None | Some(Protocol::P2p(_)))
+    )
 }
 
 /// Returns the addresses to announce to other peers, sorted by their bytes as in the Go implementation.
@@ -56,11 +66,18 @@ pub fn announced<'a>(
     no_announce: &[Multiaddr],
 ) -> Vec<Multiaddr> {
     let mut addrs: Vec<Multiaddr> = if announce.is_empty() {
-        listening.filter(|addr| !is_link_local(addr)).cloned().collect()
+        listening
+            .filter(|addr| !is_link_local(addr))
+            .cloned()
+            .collect()
     } else {
         announce.to_vec()
     };
-    addrs.retain(|addr| !no_announce.iter().any(|rule| rule == addr || is_masked(addr, rule)));
+    addrs.retain(|addr| {
+        !no_announce
+            .iter()
+            .any(|rule| rule == addr || is_masked(addr, rule))
+    });
     addrs.sort_by(|a, b| a.as_ref().cmp(b.as_ref()));
     addrs.dedup();
     addrs
@@ -76,11 +93,18 @@ pub(super) fn from_observation(
     let observed = split_peer(observed).map_or_else(|| observed.clone(), |(_, addr)| addr);
     let is_foreign =
         |seen: &IpAddr| !seen.is_loopback() && listening.iter().all(|own| ip(own) != Some(*seen));
-    let Some(seen) = ip(&observed).filter(is_foreign) else { return Vec::new() };
+    let Some(seen) = ip(&observed).filter(is_foreign) else {
+        return Vec::new();
+    };
     let same_family = |own: &&Multiaddr| ip(own).is_some_and(|own| own.is_ipv4() == seen.is_ipv4());
-    let exposed = listening.iter().filter(same_family).filter(|own| !is_loopback(own));
+    let exposed = listening
+        .iter()
+        .filter(same_family)
+        .filter(|own| !is_loopback(own));
     match is_dialled {
-        true => exposed.filter_map(|own| own.replace(0, |_| Some(seen.into()))).collect(),
+        true => exposed
+            .filter_map(|own| own.replace(0, |_| Some(seen.into())))
+            .collect(),
         false => vec![observed],
     }
 }
@@ -106,7 +130,10 @@ pub(super) fn claimed_by(peer: &PeerId, addr: &Multiaddr) -> Option<Multiaddr> {
 /// Whether the address contains a DNS name.
 pub(super) fn is_dns(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| {
-        matches!(part, Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_))
+        matches!(
+            part,
+            Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_)
+        )
     })
 }
 
@@ -117,12 +144,16 @@ pub(super) fn is_dnsaddr(addr: &Multiaddr) -> bool {
 
 /// Whether the address is that of a WebSocket, with or without TLS.
 pub(super) fn is_websocket(addr: &Multiaddr) -> bool {
-    addr.iter().any(|part| matches!(part, Protocol::Ws(_) | Protocol::Wss(_)))
+    addr.iter()
+        .any(|part| matches!(part, Protocol::Ws(_) | Protocol::Wss(_)))
 }
 
 /// Whether the address is that of a WebSocket with TLS.
 pub(super) fn is_secure_websocket(addr: &Multiaddr) -> bool {
-    is_websocket(addr) && addr.iter().any(|part| matches!(part, Protocol::Tls | Protocol::Wss(_)))
+    is_websocket(addr)
+        && addr
+            .iter()
+            .any(|part| matches!(part, Protocol::Tls | Protocol::Wss(_)))
 }
 
 /// Whether an address has a host name or a public IP address.
@@ -150,7 +181,9 @@ pub(super) fn is_relayed(addr: &Multiaddr) -> bool {
 /// Loopback addresses are useless if the peer connected from a private network. Only public addresses are useful if it
 /// connected from the internet.
 pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
-    let Some(claimed_ip) = ip(claimed) else { return is_dns(claimed) };
+    let Some(claimed_ip) = ip(claimed) else {
+        return is_dns(claimed);
+    };
     match reach_of_connection(seen) {
         Reach::Host => true,
         Reach::Site => reach(claimed_ip) != Reach::Host,
@@ -161,7 +194,14 @@ pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
 /// Classifies the remote address of a connection. A DNS name may stand for a private address, so it counts as one.
 pub(super) fn reach_of_connection(seen: &Multiaddr) -> Reach {
     // An inbound relayed connection has neither an IP address nor a name.
-    ip(seen).map_or(if is_dns(seen) && !is_relayed(seen) { Reach::Site } else { Reach::World }, reach)
+    ip(seen).map_or(
+        if is_dns(seen) && !is_relayed(seen) {
+            Reach::Site
+        } else {
+            Reach::World
+        },
+        reach,
+    )
 }
 
 /// The scope in which an IP address is reachable.
@@ -183,7 +223,9 @@ pub(super) fn reach(ip: IpAddr) -> Reach {
     }
     /// Whether the address is private, link-local, or in the carrier-grade NAT range 100.64.0.0/10.
     fn is_site4(ip: Ipv4Addr) -> bool {
-        ip.is_private() || ip.is_link_local() || (ip.octets()[0] == 100 && ip.octets()[1] & 0xc0 == 64)
+        ip.is_private()
+            || ip.is_link_local()
+            || (ip.octets()[0] == 100 && ip.octets()[1] & 0xc0 == 64)
     }
     match ip {
         ip if ip.is_loopback() => Reach::Host,
@@ -247,14 +289,34 @@ mod tests {
 
     #[test]
     fn listen_addresses_are_classified_by_transport() {
-        assert_eq!(listen_kind(&addrs(&["/ip4/0.0.0.0/tcp/9096"])[0]).unwrap(), Listen::Tcp);
-        assert_eq!(listen_kind(&addrs(&["/ip4/0.0.0.0/udp/9096/quic"])[0]).unwrap(), Listen::Ignored);
-        assert_eq!(listen_kind(&addrs(&["/ip4/0.0.0.0/udp/9096/quic-v1"])[0]).unwrap(), Listen::Quic);
+        assert_eq!(
+            listen_kind(&addrs(&["/ip4/0.0.0.0/tcp/9096"])[0]).unwrap(),
+            Listen::Tcp
+        );
+        assert_eq!(
+            listen_kind(&addrs(&["/ip4/0.0.0.0/udp/9096/quic"])[0]).unwrap(),
+            Listen::Ignored
+        );
+        assert_eq!(
+            listen_kind(&addrs(&["/ip4/0.0.0.0/udp/9096/quic-v1"])[0]).unwrap(),
+            Listen::Quic
+        );
         let above = "/ip4/0.0.0.0/udp/9096/quic-v1/webtransport";
         assert_eq!(listen_kind(&addrs(&[above])[0]).unwrap(), Listen::Ignored);
-        assert_eq!(listen_kind(&addrs(&["/ip6/::/tcp/9096/ws"])[0]).unwrap(), Listen::Tcp);
-        assert_eq!(listen_kind(&addrs(&["/ip6/::/tcp/9096/wss"])[0]).unwrap(), Listen::SecureWebSocket);
-        for text in ["/ip4/0.0.0.0/tcp/9096/tls", "/ip4/1.2.3.4", "/ip4/1.2.3.4/ws", "/dns4/a.b/tcp/1"] {
+        assert_eq!(
+            listen_kind(&addrs(&["/ip6/::/tcp/9096/ws"])[0]).unwrap(),
+            Listen::Tcp
+        );
+        assert_eq!(
+            listen_kind(&addrs(&["/ip6/::/tcp/9096/wss"])[0]).unwrap(),
+            Listen::SecureWebSocket
+        );
+        for text in [
+            "/ip4/0.0.0.0/tcp/9096/tls",
+            "/ip4/1.2.3.4",
+            "/ip4/1.2.3.4/ws",
+            "/dns4/a.b/tcp/1",
+        ] {
             assert!(listen_kind(&addrs(&[text])[0]).is_err(), "{text}");
         }
     }
@@ -275,30 +337,60 @@ mod tests {
             addrs(&["/ip4/127.0.0.1/tcp/1", "/ip4/192.0.2.2/tcp/1"])
         );
         let announce = addrs(&["/dns4/example.com/tcp/9096", "/ip4/10.9.9.9/tcp/9096"]);
-        assert_eq!(announced(listening.iter(), &announce, &rules), announce[..1]);
+        assert_eq!(
+            announced(listening.iter(), &announce, &rules),
+            announce[..1]
+        );
         assert!(
-            announced(listening.iter(), &[], &addrs(&["/ip4/0.0.0.0/ipcidr/0", "/ip6/::/ipcidr/0"]))
-                .is_empty()
+            announced(
+                listening.iter(),
+                &[],
+                &addrs(&["/ip4/0.0.0.0/ipcidr/0", "/ip6/::/ipcidr/0"])
+            )
+            .is_empty()
         );
     }
 
     #[test]
     fn observed_address_is_announced_only_behind_a_nat() {
-        let listening = addrs(&["/ip4/127.0.0.1/tcp/9096", "/ip4/172.17.0.2/tcp/9096"]).into_iter().collect();
-        let announced = |text: &str, is_dialled| from_observation(&addrs(&[text])[0], is_dialled, &listening);
-        assert_eq!(announced("/ip4/192.168.0.5/tcp/40000", true), addrs(&["/ip4/192.168.0.5/tcp/9096"]));
-        assert_eq!(announced("/ip4/192.168.0.5/tcp/19096", false), addrs(&["/ip4/192.168.0.5/tcp/19096"]));
-        for text in ["/ip4/172.17.0.2/tcp/40000", "/ip4/127.0.0.2/tcp/9096", "/dns4/balancer/tcp/9096"] {
-            assert_eq!((announced(text, true), announced(text, false)), (vec![], vec![]), "{text}");
+        let listening = addrs(&["/ip4/127.0.0.1/tcp/9096", "/ip4/172.17.0.2/tcp/9096"])
+            .into_iter()
+            .collect();
+        let announced =
+            |text: &str, is_dialled| from_observation(&addrs(&[text])[0], is_dialled, &listening);
+        assert_eq!(
+            announced("/ip4/192.168.0.5/tcp/40000", true),
+            addrs(&["/ip4/192.168.0.5/tcp/9096"])
+        );
+        assert_eq!(
+            announced("/ip4/192.168.0.5/tcp/19096", false),
+            addrs(&["/ip4/192.168.0.5/tcp/19096"])
+        );
+        for text in [
+            "/ip4/172.17.0.2/tcp/40000",
+            "/ip4/127.0.0.2/tcp/9096",
+            "/dns4/balancer/tcp/9096",
+        ] {
+            assert_eq!(
+                (announced(text, true), announced(text, false)),
+                (vec![], vec![]),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn claimed_addresses_depend_on_where_a_peer_is_seen() {
-        let seen = addrs(&["/ip4/127.0.0.1/tcp/5", "/ip4/10.0.0.7/tcp/5", "/ip4/203.0.113.9/tcp/5"]);
+        let seen = addrs(&[
+            "/ip4/127.0.0.1/tcp/5",
+            "/ip4/10.0.0.7/tcp/5",
+            "/ip4/203.0.113.9/tcp/5",
+        ]);
         let kept = |text: &str| {
             let claimed = addrs(&[text]);
-            seen.iter().map(|seen| is_plausible(&claimed[0], seen)).collect::<Vec<_>>()
+            seen.iter()
+                .map(|seen| is_plausible(&claimed[0], seen))
+                .collect::<Vec<_>>()
         };
         assert_eq!(kept("/ip4/127.0.0.1/tcp/9096"), [true, false, false]);
         assert_eq!(kept("/ip4/10.0.0.7/tcp/9096"), [true, true, false]);

@@ -28,7 +28,10 @@ pub struct Quota {
 impl Quota {
     /// A quota that limits each peer, but not their sum.
     pub const fn each(per_peer: usize) -> Self {
-        Self { per_peer, total: Semaphore::MAX_PERMITS }
+        Self {
+            per_peer,
+            total: Semaphore::MAX_PERMITS,
+        }
     }
 }
 
@@ -48,17 +51,32 @@ pub struct Permit {
 impl Admission {
     /// Creates one pool for trusted peers and one for untrusted peers.
     pub fn new(trusted: Quota, untrusted: Quota) -> Self {
-        Self { trusted: Pool::new(trusted), untrusted: Pool::new(untrusted) }
+        Self {
+            trusted: Pool::new(trusted),
+            untrusted: Pool::new(untrusted),
+        }
     }
 
     /// Waits until a peer may use `amount` units. Returns `None` if that is more than its quota.
     pub async fn admit(&self, peer: PeerId, is_trusted: bool, amount: usize) -> Option<Permit> {
-        let pool = if is_trusted { &self.trusted } else { &self.untrusted };
-        let amount = u32::try_from(amount).ok().filter(|_| amount <= pool.per_peer)?;
+        let pool = if is_trusted {
+            &self.trusted
+        } else {
+            &self.untrusted
+        };
+        let amount = u32::try_from(amount)
+            .ok()
+            .filter(|_| amount <= pool.per_peer)?;
         // Acquire the peer's own quota before the shared pool, so that one peer cannot fill the pool's wait queue.
         let of_peer = pool.share_of(peer).acquire_many_owned(amount).await.ok()?;
-        let of_pool = Arc::clone(&pool.total).acquire_many_owned(amount).await.ok()?;
-        Some(Permit { _of_peer: of_peer, _of_pool: of_pool })
+        let of_pool = Arc::clone(&pool.total)
+            .acquire_many_owned(amount)
+            .await
+            .ok()?;
+        Some(Permit {
+            _of_peer: of_peer,
+            _of_pool: of_pool,
+        })
     }
 }
 
@@ -73,23 +91,33 @@ pub(super) struct Pool {
 impl Pool {
     pub(super) fn new(quota: Quota) -> Self {
         let total = Arc::new(Semaphore::new(quota.total));
-        Self { per_peer: quota.per_peer.min(quota.total), total, shares: Mutex::default() }
+        Self {
+            per_peer: quota.per_peer.min(quota.total),
+            total,
+            shares: Mutex::default(),
+        }
     }
 
     /// Acquires one unit of capacity without waiting. Returns `None` if none is free.
     pub(super) fn try_admit(&self, peer: PeerId) -> Option<Permit> {
         let of_peer = self.share_of(peer).try_acquire_owned().ok()?;
-        Some(Permit { _of_peer: of_peer, _of_pool: Arc::clone(&self.total).try_acquire_owned().ok()? })
+        Some(Permit {
+            _of_peer: of_peer,
+            _of_pool: Arc::clone(&self.total).try_acquire_owned().ok()?,
+        })
     }
 
     fn share_of(&self, peer: PeerId) -> Arc<Semaphore> {
         let mut shares = self.shares.lock();
-        shares.get(&peer).and_then(Weak::upgrade).unwrap_or_else(|| {
-            shares.retain(|_, share| share.strong_count() > 0);
-            let share = Arc::new(Semaphore::new(self.per_peer));
-            shares.insert(peer, Arc::downgrade(&share));
-            share
-        })
+        shares
+            .get(&peer)
+            .and_then(Weak::upgrade)
+            .unwrap_or_else(|| {
+                shares.retain(|_, share| share.strong_count() > 0);
+                let share = Arc::new(Semaphore::new(self.per_peer));
+                shares.insert(peer, Arc::downgrade(&share));
+                share
+            })
     }
 }
 
@@ -118,11 +146,30 @@ mod tests {
 
     #[test]
     fn any_number_of_untrusted_peers_leaves_the_trusted_pool_free() {
-        let admission = Admission::new(Quota { per_peer: 2, total: 3 }, Quota { per_peer: 1, total: 2 });
-        let admit = |peer, is_trusted| admission.admit(peer, is_trusted, 1).now_or_never().flatten();
-        let untrusted: Vec<_> = (0..100).filter_map(|_| admit(PeerId::random(), false)).collect();
+        let admission = Admission::new(
+            Quota {
+                per_peer: 2,
+                total: 3,
+            },
+            Quota {
+                per_peer: 1,
+                total: 2,
+            },
+        );
+        let admit = |peer, is_trusted| {
+            admission
+                .admit(peer, is_trusted, 1)
+                .now_or_never()
+                .flatten()
+        };
+        let untrusted: Vec<_> = (0..100)
+            .filter_map(|_| admit(PeerId::random(), false))
+            .collect();
         assert_eq!(untrusted.len(), 2);
-        assert!(admission.untrusted.shares.lock().len() <= 3, "refused peers are forgotten");
+        assert!(
+            admission.untrusted.shares.lock().len() <= 3,
+            "refused peers are forgotten"
+        );
 
         let greedy = PeerId::random();
         let trusted: Vec<_> = (0..100).filter_map(|_| admit(greedy, true)).collect();
@@ -131,6 +178,9 @@ mod tests {
 
         drop(untrusted);
         assert!(admit(PeerId::random(), false).is_some());
-        assert!(matches!(admission.admit(greedy, true, 3).now_or_never(), Some(None)));
+        assert!(matches!(
+            admission.admit(greedy, true, 3).now_or_never(),
+            Some(None)
+        ));
     }
 }

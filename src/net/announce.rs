@@ -38,7 +38,10 @@ impl Network {
     /// Announces this peer as a provider of a block in both DHTs. Succeeds if at least one server has confirmed it.
     pub async fn provide(&self, cid: &Cid) -> Result<(), Error> {
         let key = cid.hash().to_bytes();
-        match tokio::join!(self.provide_in(Scope::Wan, &key), self.provide_in(Scope::Lan, &key)) {
+        match tokio::join!(
+            self.provide_in(Scope::Wan, &key),
+            self.provide_in(Scope::Lan, &key)
+        ) {
             (Ok(()), _) | (_, Ok(())) => Ok(()),
             (Err(Error::NoDhtPeers), Err(cause)) | (Err(cause), _) => Err(cause),
         }
@@ -48,17 +51,34 @@ impl Network {
         let servers = self.closest_servers(scope, key).await?;
         let mut sends = Vec::new();
         for server in &servers {
-            sends
-                .push(timeout(SINGLE_RECORD_TIMEOUT, self.add_provider(scope, server, std::iter::once(key))));
+            sends.push(timeout(
+                SINGLE_RECORD_TIMEOUT,
+                self.add_provider(scope, server, std::iter::once(key)),
+            ));
         }
-        let is_confirmed = join_all(sends).await.iter().any(|sent| matches!(sent, Ok(Ok(()))));
-        if is_confirmed { Ok(()) } else { Err(Error::NotProvided) }
+        let is_confirmed = join_all(sends)
+            .await
+            .iter()
+            .any(|sent| matches!(sent, Ok(Ok(()))));
+        if is_confirmed {
+            Ok(())
+        } else {
+            Err(Error::NotProvided)
+        }
     }
 
     /// Looks up the twenty servers of a DHT that are closest to a key and respond.
     pub async fn closest_servers(&self, scope: Scope, key: &[u8]) -> Result<Vec<Contact>, Error> {
         let (respond_to, answer) = oneshot::channel();
-        self.ask(Cmd::FindServers { scope, key: Key::from(key.to_vec()), respond_to }, answer).await?
+        self.ask(
+            Cmd::FindServers {
+                scope,
+                key: Key::from(key.to_vec()),
+                respond_to,
+            },
+            answer,
+        )
+        .await?
     }
 
     /// Tells a DHT server that this peer provides the blocks with these multihashes, and waits for its confirmation.
@@ -68,9 +88,14 @@ impl Network {
         server: &Contact,
         multihashes: impl Iterator<Item = &'a [u8]>,
     ) -> io::Result<()> {
-        timeout(STALL_TIMEOUT, self.dial_at(server)).await?.map_err(io::Error::other)?;
+        timeout(STALL_TIMEOUT, self.dial_at(server))
+            .await?
+            .map_err(io::Error::other)?;
         let protocols = [scope.protocol_name()];
-        let (mut stream, _) = self.open_connected(server.peer, &protocols).await.map_err(io::Error::other)?;
+        let (mut stream, _) = self
+            .open_connected(server.peer, &protocols)
+            .await
+            .map_err(io::Error::other)?;
         let local_peer = self.local_peer.to_bytes();
         let mut provider = field(PEER_ID_TAG, &local_peer);
         for addr in record_addrs(scope, self.listen_addrs()) {
@@ -114,7 +139,10 @@ async fn write(stream: &mut Stream, messages: &mut Vec<u8>) -> io::Result<()> {
 
 /// Appends a DHT message with its length prefix. `rest` holds its further encoded fields.
 fn append_message(messages: &mut Vec<u8>, kind: u8, key: &[u8], rest: &[u8]) {
-    append_with_length(messages, &[&[TYPE_TAG, kind][..], &field(KEY_TAG, key)[..], rest].concat());
+    append_with_length(
+        messages,
+        &[&[TYPE_TAG, kind][..], &field(KEY_TAG, key)[..], rest].concat(),
+    );
 }
 
 /// Encodes a length-delimited protobuf field.
@@ -138,7 +166,11 @@ mod tests {
 
     #[test]
     fn wan_records_have_private_addresses_only_if_there_are_no_others() {
-        let own = ["/dns4/example.com/tcp/1", "/ip4/11.1.0.1/tcp/1", "/ip4/10.0.0.7/tcp/1"];
+        let own = [
+            "/dns4/example.com/tcp/1",
+            "/ip4/11.1.0.1/tcp/1",
+            "/ip4/10.0.0.7/tcp/1",
+        ];
         let own: Vec<Multiaddr> = own.iter().map(|text| text.parse().unwrap()).collect();
         assert_eq!(record_addrs(Scope::Wan, own.clone()), own[..2]);
         assert_eq!(record_addrs(Scope::Wan, own[2..].to_vec()), own[2..]);

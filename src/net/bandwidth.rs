@@ -53,21 +53,31 @@ impl Traffic {
         Self {
             counts: Counts::default(),
             by_protocol: RwLock::default(),
-            last: Mutex::new(Sample { at: now, bandwidths: Bandwidths::new() }),
+            last: Mutex::new(Sample {
+                at: now,
+                bandwidths: Bandwidths::new(),
+            }),
         }
     }
 
     /// Returns the byte totals per protocol since startup. The rates are left at zero.
     pub(super) fn totals(&self) -> Bandwidths {
         let by_protocol = self.by_protocol.read();
-        by_protocol.iter().map(|(protocol, counters)| (protocol.clone(), counters.totals())).collect()
+        by_protocol
+            .iter()
+            .map(|(protocol, counters)| (protocol.clone(), counters.totals()))
+            .collect()
     }
 
     /// Returns the number of open streams per protocol, as `[inbound, outbound]`.
     pub(super) fn open_streams(&self) -> BTreeMap<String, [i64; 2]> {
         let by_protocol = self.by_protocol.read();
-        let n_open = |counters: &Counters| [0, 1].map(|i| counters.n_open[i].load(Ordering::Relaxed));
-        by_protocol.iter().map(|(protocol, counters)| (protocol.clone(), n_open(counters))).collect()
+        let n_open =
+            |counters: &Counters| [0, 1].map(|i| counters.n_open[i].load(Ordering::Relaxed));
+        by_protocol
+            .iter()
+            .map(|(protocol, counters)| (protocol.clone(), n_open(counters)))
+            .collect()
     }
 
     /// Returns totals since startup and rates since the previous sample. Samples are at least [`MIN_SAMPLE`] apart.
@@ -81,13 +91,19 @@ impl Traffic {
             let old = last.bandwidths.get(protocol).copied().unwrap_or_default();
             let rate = |new: i64, old: i64| (new - old) as f64 / elapsed.as_secs_f64();
             (bandwidth.rate_in, bandwidth.rate_out) = if is_new_sample {
-                (rate(bandwidth.total_in, old.total_in), rate(bandwidth.total_out, old.total_out))
+                (
+                    rate(bandwidth.total_in, old.total_in),
+                    rate(bandwidth.total_out, old.total_out),
+                )
             } else {
                 (old.rate_in, old.rate_out)
             };
         }
         if is_new_sample {
-            *last = Sample { at: now, bandwidths: bandwidths.clone() };
+            *last = Sample {
+                at: now,
+                bandwidths: bandwidths.clone(),
+            };
         }
         bandwidths
     }
@@ -113,7 +129,11 @@ impl Counters {
 
     fn totals(&self) -> Bandwidth {
         let read = |counter: &AtomicI64| counter.load(Ordering::Relaxed);
-        Bandwidth { total_in: read(&self.bytes_in), total_out: read(&self.bytes_out), ..Bandwidth::default() }
+        Bandwidth {
+            total_in: read(&self.bytes_in),
+            total_out: read(&self.bytes_out),
+            ..Bandwidth::default()
+        }
     }
 }
 
@@ -134,7 +154,8 @@ enum Outcome {
 impl Negotiation {
     fn read(&mut self, bytes: &[u8]) -> Outcome {
         let remaining = MAX_NEGOTIATION_BYTES - self.seen.len();
-        self.seen.extend_from_slice(&bytes[..bytes.len().min(remaining)]);
+        self.seen
+            .extend_from_slice(&bytes[..bytes.len().min(remaining)]);
         let mut rest = &self.seen[..];
         while let Ok((len, behind)) = unsigned_varint::decode::usize(rest) {
             let Some(line) = behind.get(..len) else { break };
@@ -147,7 +168,11 @@ impl Negotiation {
                 _ => return Outcome::Unclear,
             }
         }
-        if self.seen.len() >= MAX_NEGOTIATION_BYTES { Outcome::Unclear } else { Outcome::Open }
+        if self.seen.len() >= MAX_NEGOTIATION_BYTES {
+            Outcome::Unclear
+        } else {
+            Outcome::Open
+        }
     }
 }
 
@@ -163,8 +188,17 @@ impl<M> Counted<M> {
     }
 
     fn stream<S>(&self, inner: S, is_inbound: bool) -> CountedStream<S> {
-        let state = State::Negotiating { is_inbound, negotiation: Negotiation::default(), n_in: 0, n_out: 0 };
-        CountedStream { inner, traffic: Arc::clone(&self.traffic), state }
+        let state = State::Negotiating {
+            is_inbound,
+            negotiation: Negotiation::default(),
+            n_in: 0,
+            n_out: 0,
+        };
+        CountedStream {
+            inner,
+            traffic: Arc::clone(&self.traffic),
+            state,
+        }
     }
 }
 
@@ -195,7 +229,10 @@ where
         Pin::new(&mut self.inner).poll_close(cx)
     }
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<StreamMuxerEvent, Self::Error>> {
+    fn poll(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<StreamMuxerEvent, Self::Error>> {
         Pin::new(&mut self.inner).poll(cx)
     }
 }
@@ -208,17 +245,34 @@ pub(super) struct CountedStream<S> {
 }
 
 enum State {
-    Negotiating { is_inbound: bool, negotiation: Negotiation, n_in: usize, n_out: usize },
-    Agreed { counters: Arc<Counters>, is_inbound: bool },
+    Negotiating {
+        is_inbound: bool,
+        negotiation: Negotiation,
+        n_in: usize,
+        n_out: usize,
+    },
+    Agreed {
+        counters: Arc<Counters>,
+        is_inbound: bool,
+    },
 }
 
 impl<S> CountedStream<S> {
     /// Counts `bytes` that were read (`is_in`) or written.
     fn count(&mut self, bytes: &[u8], is_in: bool) {
-        let (new_in, new_out) = if is_in { (bytes.len(), 0) } else { (0, bytes.len()) };
+        let (new_in, new_out) = if is_in {
+            (bytes.len(), 0)
+        } else {
+            (0, bytes.len())
+        };
         match &mut self.state {
             State::Agreed { counters, .. } => counters.add(new_in, new_out),
-            State::Negotiating { is_inbound, negotiation, n_in, n_out } => {
+            State::Negotiating {
+                is_inbound,
+                negotiation,
+                n_in,
+                n_out,
+            } => {
                 *n_in += new_in;
                 *n_out += new_out;
                 // Parse only the listener's side of the negotiation: writes on inbound streams, reads on outbound
@@ -235,7 +289,10 @@ impl<S> CountedStream<S> {
                 counters.add(*n_in, *n_out);
                 let is_inbound = *is_inbound;
                 counters.opened(is_inbound, 1);
-                self.state = State::Agreed { counters, is_inbound };
+                self.state = State::Agreed {
+                    counters,
+                    is_inbound,
+                };
             }
         }
     }
@@ -243,14 +300,22 @@ impl<S> CountedStream<S> {
 
 impl<S> Drop for CountedStream<S> {
     fn drop(&mut self) {
-        if let State::Agreed { counters, is_inbound } = &self.state {
+        if let State::Agreed {
+            counters,
+            is_inbound,
+        } = &self.state
+        {
             counters.opened(*is_inbound, -1);
         }
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for CountedStream<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_read(cx, buf);
         if let Poll::Ready(Ok(n)) = polled {
             self.count(&buf[..n], true);
@@ -260,7 +325,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedStream<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for CountedStream<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_write(cx, buf);
         if let Poll::Ready(Ok(n)) = polled {
             self.count(&buf[..n], false);
@@ -290,20 +359,38 @@ mod tests {
 
     #[test]
     fn negotiated_protocol_is_found_after_rejections() {
-        let bytes =
-            [line("/multistream/1.0.0"), line("na"), line("/ipfs/id/1.0.0"), b"payload".to_vec()].concat();
+        let bytes = [
+            line("/multistream/1.0.0"),
+            line("na"),
+            line("/ipfs/id/1.0.0"),
+            b"payload".to_vec(),
+        ]
+        .concat();
         let mut at_once = Negotiation::default();
-        assert_eq!(at_once.read(&bytes), Outcome::Agreed("/ipfs/id/1.0.0".into()));
+        assert_eq!(
+            at_once.read(&bytes),
+            Outcome::Agreed("/ipfs/id/1.0.0".into())
+        );
         let mut by_byte = Negotiation::default();
         let outcomes: Vec<Outcome> = bytes.iter().map(|byte| by_byte.read(&[*byte])).collect();
         let agreed_at = bytes.len() - "payload".len() - 1;
-        assert!(outcomes[..agreed_at].iter().all(|outcome| *outcome == Outcome::Open));
-        assert_eq!(outcomes[agreed_at], Outcome::Agreed("/ipfs/id/1.0.0".into()));
+        assert!(
+            outcomes[..agreed_at]
+                .iter()
+                .all(|outcome| *outcome == Outcome::Open)
+        );
+        assert_eq!(
+            outcomes[agreed_at],
+            Outcome::Agreed("/ipfs/id/1.0.0".into())
+        );
     }
 
     #[test]
     fn invalid_negotiation_yields_no_protocol() {
-        assert_eq!(Negotiation::default().read(&line("hello")), Outcome::Unclear);
+        assert_eq!(
+            Negotiation::default().read(&line("hello")),
+            Outcome::Unclear
+        );
         assert_eq!(Negotiation::default().read(&[0]), Outcome::Unclear);
         assert_eq!(Negotiation::default().read(&[0xff; 4096]), Outcome::Unclear);
     }
@@ -319,8 +406,17 @@ mod tests {
         assert_eq!((first["/a"].rate_in, first["/a"].rate_out), (10.0, 1.0));
         traffic.of("/a").add(50, 0);
         let too_soon = traffic.read(start + Duration::from_millis(10_500));
-        assert_eq!((too_soon["/a"].total_in, too_soon["/a"].rate_in), (150, 10.0));
-        assert_eq!(traffic.read(start + Duration::from_secs(15))["/a"].rate_in, 10.0);
-        assert_eq!(traffic.read(start + Duration::from_secs(20))["/a"].rate_in, 0.0);
+        assert_eq!(
+            (too_soon["/a"].total_in, too_soon["/a"].rate_in),
+            (150, 10.0)
+        );
+        assert_eq!(
+            traffic.read(start + Duration::from_secs(15))["/a"].rate_in,
+            10.0
+        );
+        assert_eq!(
+            traffic.read(start + Duration::from_secs(20))["/a"].rate_in,
+            0.0
+        );
     }
 }

@@ -83,7 +83,11 @@ impl Behaviour {
             relay
         });
         // UPnP port mapping is useless for a peer that listens only on loopback.
-        let opens_ports = plan.settings.listen.iter().any(|addr| !addrs::is_loopback(addr));
+        let opens_ports = plan
+            .settings
+            .listen
+            .iter()
+            .any(|addr| !addrs::is_loopback(addr));
         let gossip = |settings: &GossipSettings| gossip::behaviour(keypair, settings);
         let dht = |scope| {
             let records = Records::new(local_peer, plan.content.clone());

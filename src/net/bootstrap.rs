@@ -50,7 +50,9 @@ impl Round {
 
     /// Returns the next peer to dial, or `None` if no dial should start now.
     pub(super) fn next(&mut self) -> Option<PeerId> {
-        if self.dialling.len() >= MAX_DIALS || self.reached.len() + self.dialling.len() >= self.wanted {
+        if self.dialling.len() >= MAX_DIALS
+            || self.reached.len() + self.dialling.len() >= self.wanted
+        {
             return None;
         }
         let peer = self.candidates.pop_front()?;
@@ -69,8 +71,8 @@ impl Round {
 
     /// Returns whether this bootstrap round has finished. If so, sends the peers that it reached to the waiting caller.
     pub(super) fn is_done(&mut self) -> bool {
-        let is_done =
-            self.dialling.is_empty() && (self.reached.len() >= self.wanted || self.candidates.is_empty());
+        let is_done = self.dialling.is_empty()
+            && (self.reached.len() >= self.wanted || self.candidates.is_empty());
         if is_done && let Some(respond_to) = self.respond_to.take() {
             // A send error is ignored, because the caller may no longer be waiting for the result.
             let _ = respond_to.send(std::mem::take(&mut self.reached));
@@ -88,7 +90,10 @@ mod tests {
         let peers: Vec<PeerId> = (0..4).map(|_| PeerId::random()).collect();
         let (tx, mut rx) = oneshot::channel();
         let mut round = Round::new(2, peers.clone(), Some(tx));
-        assert_eq!((round.next(), round.next(), round.next()), (Some(peers[0]), Some(peers[1]), None));
+        assert_eq!(
+            (round.next(), round.next(), round.next()),
+            (Some(peers[0]), Some(peers[1]), None)
+        );
         assert!(round.on_ended(&peers[0], false));
         assert_eq!(round.next(), Some(peers[2]));
         assert!(!round.on_ended(&peers[3], true));

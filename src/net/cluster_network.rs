@@ -32,7 +32,11 @@ pub trait ClusterNetwork: Send + Sync + 'static {
     fn speaks(&self, peer: &PeerId, protocol: &str) -> bool;
     fn has_trusted_quota(&self, peer: &PeerId) -> bool;
     fn bandwidth(&self) -> Bandwidths;
-    fn subscribe(&self, topic: &str, validator: Validator) -> Result<mpsc::Receiver<Message>, Error>;
+    fn subscribe(
+        &self,
+        topic: &str,
+        validator: Validator,
+    ) -> Result<mpsc::Receiver<Message>, Error>;
     fn publish(&self, topic: &str, data: Vec<u8>);
     fn subscribers(&self, topic: &str) -> Option<watch::Receiver<usize>>;
 
@@ -98,7 +102,11 @@ impl ClusterNetwork for Network {
         Self::bandwidth(self)
     }
 
-    fn subscribe(&self, topic: &str, validator: Validator) -> Result<mpsc::Receiver<Message>, Error> {
+    fn subscribe(
+        &self,
+        topic: &str,
+        validator: Validator,
+    ) -> Result<mpsc::Receiver<Message>, Error> {
         Self::subscribe(self, topic, validator)
     }
 

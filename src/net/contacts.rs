@@ -61,12 +61,29 @@ pub(super) struct Contacts {
 }
 
 impl Contacts {
-    pub(super) fn opened(&self, id: ConnectionId, peer: PeerId, addr: &Multiaddr, is_outbound: bool) {
+    pub(super) fn opened(
+        &self,
+        id: ConnectionId,
+        peer: PeerId,
+        addr: &Multiaddr,
+        is_outbound: bool,
+    ) {
         let addr = addrs::split_peer(addr).map_or_else(|| addr.clone(), |(_, addr)| addr);
         let mut by_id = self.by_id.write();
-        let identity =
-            by_id.values().find(|other| other.peer == peer).and_then(|other| other.identity.clone());
-        by_id.insert(id, Connection { peer, addr, is_outbound, latency: None, identity });
+        let identity = by_id
+            .values()
+            .find(|other| other.peer == peer)
+            .and_then(|other| other.identity.clone());
+        by_id.insert(
+            id,
+            Connection {
+                peer,
+                addr,
+                is_outbound,
+                latency: None,
+                identity,
+            },
+        );
     }
 
     pub(super) fn closed(&self, id: ConnectionId) {
@@ -91,13 +108,21 @@ impl Contacts {
     }
 
     pub(super) fn identified(&self, peer: PeerId, info: &identify::Info) {
-        let mut protocols: Vec<String> = info.protocols.iter().map(StreamProtocol::to_string).collect();
+        let mut protocols: Vec<String> = info
+            .protocols
+            .iter()
+            .map(StreamProtocol::to_string)
+            .collect();
         protocols.sort_unstable();
         let identity = Arc::new(Identity {
             public_key: info.public_key.encode_protobuf(),
             agent: info.agent_version.clone(),
             protocols,
-            addrs: info.listen_addrs.iter().filter_map(|addr| addrs::claimed_by(&peer, addr)).collect(),
+            addrs: info
+                .listen_addrs
+                .iter()
+                .filter_map(|addr| addrs::claimed_by(&peer, addr))
+                .collect(),
         });
         let mut by_id = self.by_id.write();
         for known in by_id.values_mut().filter(|known| known.peer == peer) {
@@ -108,7 +133,11 @@ impl Contacts {
     /// Returns the ids of the connections that match a predicate.
     pub(super) fn find(&self, matches: impl Fn(&Connection) -> bool) -> Vec<ConnectionId> {
         let by_id = self.by_id.read();
-        by_id.iter().filter(|(_, known)| matches(known)).map(|(id, _)| *id).collect()
+        by_id
+            .iter()
+            .filter(|(_, known)| matches(known))
+            .map(|(id, _)| *id)
+            .collect()
     }
 }
 
@@ -124,7 +153,10 @@ impl Network {
     /// Returns the identify data of a peer that is connected to the embedded node's swarm.
     pub fn identity_of(&self, peer: &PeerId) -> Option<Arc<Identity>> {
         let by_id = self.shared.contacts.by_id.read();
-        by_id.values().filter(|known| known.peer == *peer).find_map(|known| known.identity.clone())
+        by_id
+            .values()
+            .filter(|known| known.peer == *peer)
+            .find_map(|known| known.identity.clone())
     }
 
     /// Returns all peers in the peerstore with their addresses, whether connected or not.
@@ -134,7 +166,10 @@ impl Network {
         store
             .by_priority(now)
             .into_iter()
-            .map(|peer| Contact { peer, addrs: store.addrs(&peer, now) })
+            .map(|peer| Contact {
+                peer,
+                addrs: store.addrs(&peer, now),
+            })
             .collect()
     }
 
@@ -160,7 +195,12 @@ impl Network {
             let now = Instant::now();
             let mut store = self.shared.peerstore();
             for addr in contact.addrs.iter().take(super::dht::MAX_ADDRS_PER_PEER) {
-                store.add(contact.peer, addr.clone(), Some(super::peerstore::RECENT_TTL), now);
+                store.add(
+                    contact.peer,
+                    addr.clone(),
+                    Some(super::peerstore::RECENT_TTL),
+                    now,
+                );
             }
         }
         self.dial(contact.peer).await
@@ -169,6 +209,14 @@ impl Network {
     /// Closes all connections to a peer, or only those at `addr`. Returns the number of closed connections.
     pub async fn disconnect(&self, peer: PeerId, addr: Option<Multiaddr>) -> Result<usize, Error> {
         let (respond_to, answer) = oneshot::channel();
-        self.ask(Cmd::Disconnect { peer, addr, respond_to }, answer).await
+        self.ask(
+            Cmd::Disconnect {
+                peer,
+                addr,
+                respond_to,
+            },
+            answer,
+        )
+        .await
     }
 }

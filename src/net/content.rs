@@ -61,12 +61,23 @@ impl Records {
     /// Creates an empty store. Without `local_content`, the store rejects all records.
     pub(super) fn new(local_peer: PeerId, local_content: Option<Content>) -> Self {
         let (values, by_key) = (HashMap::new(), HashMap::new());
-        Self { local_peer, local_content, values, by_key, ages: BTreeMap::new(), n_added: 0 }
+        Self {
+            local_peer,
+            local_content,
+            values,
+            by_key,
+            ages: BTreeMap::new(),
+            n_added: 0,
+        }
     }
 
     fn has(&self, key: &Key) -> bool {
-        let Some(Content { blocks, .. }) = &self.local_content else { return false };
-        let Ok(hash) = Multihash::from_bytes(key.as_ref()) else { return false };
+        let Some(Content { blocks, .. }) = &self.local_content else {
+            return false;
+        };
+        let Ok(hash) = Multihash::from_bytes(key.as_ref()) else {
+            return false;
+        };
         blocks.size(&Cid::new_v1(RAW, hash)).is_some()
     }
 }
@@ -76,16 +87,25 @@ impl RecordStore for Records {
     type ProvidedIter<'a> = Empty<Cow<'a, ProviderRecord>>;
 
     fn get(&self, key: &Key) -> Option<Cow<'_, Record>> {
-        self.values.get(key).filter(|record| !record.is_expired(Instant::now())).map(Cow::Borrowed)
+        self.values
+            .get(key)
+            .filter(|record| !record.is_expired(Instant::now()))
+            .map(Cow::Borrowed)
     }
 
     /// Stores a value if the validator prefers it to the stored value.
     fn put(&mut self, mut record: Record) -> store::Result<()> {
-        let Some(Content { judge, .. }) = &self.local_content else { return Err(store::Error::MaxRecords) };
+        let Some(Content { judge, .. }) = &self.local_content else {
+            return Err(store::Error::MaxRecords);
+        };
         let stored = self.values.get(&record.key);
         if stored.is_some_and(|stored| stored.value == record.value) {
             // Republishing the same value only renews its expiry.
-        } else if !judge(record.key.as_ref(), &record.value, stored.map(|stored| &stored.value[..])) {
+        } else if !judge(
+            record.key.as_ref(),
+            &record.value,
+            stored.map(|stored| &stored.value[..]),
+        ) {
             return Err(store::Error::ValueTooLarge);
         }
         if stored.is_none() && self.values.len() >= MAX_VALUES {
@@ -117,8 +137,9 @@ impl RecordStore for Records {
         }
         self.remove_provider(&record.key, &record.provider);
         let of_key = self.by_key.get(&record.key);
-        if let Some((_, oldest)) =
-            of_key.filter(|known| known.len() >= MAX_PROVIDERS).and_then(|known| known.first())
+        if let Some((_, oldest)) = of_key
+            .filter(|known| known.len() >= MAX_PROVIDERS)
+            .and_then(|known| known.first())
         {
             let (key, provider) = (oldest.key.clone(), oldest.provider);
             self.remove_provider(&key, &provider);
@@ -129,16 +150,26 @@ impl RecordStore for Records {
             let (key, provider) = (key.clone(), *provider);
             self.remove_provider(&key, &provider);
         }
-        self.ages.insert(self.n_added, (record.key.clone(), record.provider));
-        self.by_key.entry(record.key.clone()).or_default().push((self.n_added, record));
+        self.ages
+            .insert(self.n_added, (record.key.clone(), record.provider));
+        self.by_key
+            .entry(record.key.clone())
+            .or_default()
+            .push((self.n_added, record));
         self.n_added += 1;
         Ok(())
     }
 
     fn providers(&self, key: &Key) -> Vec<ProviderRecord> {
-        let known = self.by_key.get(key).into_iter().flatten().map(|(_, record)| record.clone());
-        let local_content =
-            self.has(key).then(|| ProviderRecord::new(key.clone(), self.local_peer, Vec::new()));
+        let known = self
+            .by_key
+            .get(key)
+            .into_iter()
+            .flatten()
+            .map(|(_, record)| record.clone());
+        let local_content = self
+            .has(key)
+            .then(|| ProviderRecord::new(key.clone(), self.local_peer, Vec::new()));
         local_content.into_iter().chain(known).collect()
     }
 
@@ -147,8 +178,13 @@ impl RecordStore for Records {
     }
 
     fn remove_provider(&mut self, key: &Key, provider: &PeerId) {
-        let Some(known) = self.by_key.get_mut(key) else { return };
-        if let Some(at) = known.iter().position(|(_, record)| record.provider == *provider) {
+        let Some(known) = self.by_key.get_mut(key) else {
+            return;
+        };
+        if let Some(at) = known
+            .iter()
+            .position(|(_, record)| record.provider == *provider)
+        {
             let (age, _) = known.remove(at);
             self.ages.remove(&age);
         }
@@ -168,7 +204,10 @@ impl Network {
     /// when the search ends. Dropping the receiver cancels the search.
     pub async fn find_providers(&self, cid: &Cid) -> Result<mpsc::Receiver<Contact>, Error> {
         let (found, providers) = mpsc::channel(MAX_FOUND);
-        let cmd = Cmd::FindProviders { key: key(cid), found };
+        let cmd = Cmd::FindProviders {
+            key: key(cid),
+            found,
+        };
         self.commands.send(cmd).await.map_err(|_| Error::Stopped)?;
         Ok(providers)
     }
@@ -176,7 +215,15 @@ impl Network {
     /// Puts a value into both DHTs. Succeeds if at least one peer accepted the value.
     pub async fn put_value(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), Error> {
         let (respond_to, answer) = oneshot::channel();
-        self.ask(Cmd::PutValue { key: Key::from(key), value, respond_to }, answer).await?
+        self.ask(
+            Cmd::PutValue {
+                key: Key::from(key),
+                value,
+                respond_to,
+            },
+            answer,
+        )
+        .await?
     }
 
     /// Searches both DHTs for the values of a key, and yields them unvalidated as they arrive. The channel closes when
@@ -184,7 +231,10 @@ impl Network {
     pub async fn get_values(&self, key: Vec<u8>) -> Result<mpsc::Receiver<Vec<u8>>, Error> {
         let (found, values) = mpsc::channel(MAX_FOUND);
         self.commands
-            .send(Cmd::GetValues { key: Key::from(key), found })
+            .send(Cmd::GetValues {
+                key: Key::from(key),
+                found,
+            })
             .await
             .map_err(|_| Error::Stopped)?;
         Ok(values)
@@ -211,8 +261,12 @@ mod tests {
 
     /// Returns a test fixture with one local block and a DHT value validator that prefers higher values.
     fn content(block: Cid) -> Content {
-        let judge: Judge = |key, value, stored| key == b"key" && stored.is_none_or(|stored| stored < value);
-        Content { blocks: Arc::new(One(block)), judge }
+        let judge: Judge =
+            |key, value, stored| key == b"key" && stored.is_none_or(|stored| stored < value);
+        Content {
+            blocks: Arc::new(One(block)),
+            judge,
+        }
     }
 
     #[test]
@@ -228,11 +282,19 @@ mod tests {
         assert_eq!(put(&key, 2), (true, Some(2)));
         assert_eq!(put(&key, 3), (true, Some(3)));
         assert_eq!(put(&Key::from(b"other".to_vec()), 3), (false, None));
-        assert!(Records::new(PeerId::random(), None).put(Record::new(key, vec![1])).is_err());
+        assert!(
+            Records::new(PeerId::random(), None)
+                .put(Record::new(key, vec![1]))
+                .is_err()
+        );
     }
 
     fn record(n: usize, provider: PeerId) -> ProviderRecord {
-        ProviderRecord::new(key(&cid(n)), provider, vec!["/ip4/10.0.0.7/tcp/1".parse().unwrap()])
+        ProviderRecord::new(
+            key(&cid(n)),
+            provider,
+            vec!["/ip4/10.0.0.7/tcp/1".parse().unwrap()],
+        )
     }
 
     #[test]
@@ -242,21 +304,34 @@ mod tests {
         for _ in 0..2 {
             records.add_provider(record(1, other)).unwrap();
         }
-        let providers: Vec<PeerId> =
-            records.providers(&key(&cid(1))).iter().map(|record| record.provider).collect();
+        let providers: Vec<PeerId> = records
+            .providers(&key(&cid(1)))
+            .iter()
+            .map(|record| record.provider)
+            .collect();
         assert_eq!(providers, [local, other]);
         assert!(records.providers(&key(&cid(2))).is_empty());
-        assert!(records.providers(&Key::from(b"no hash".to_vec())).is_empty());
+        assert!(
+            records
+                .providers(&Key::from(b"no hash".to_vec()))
+                .is_empty()
+        );
         let crowd: Vec<PeerId> = (0..=MAX_PROVIDERS).map(|_| PeerId::random()).collect();
         for peer in &crowd {
             records.add_provider(record(2, *peer)).unwrap();
         }
         let providers = records.providers(&key(&cid(2)));
-        assert_eq!((providers.len(), providers[0].provider), (MAX_PROVIDERS, crowd[1]));
+        assert_eq!(
+            (providers.len(), providers[0].provider),
+            (MAX_PROVIDERS, crowd[1])
+        );
         for n in 10..10 + MAX_RECORDS {
             records.add_provider(record(n, other)).unwrap();
         }
-        assert_eq!((records.ages.len(), records.by_key.len()), (MAX_RECORDS, MAX_RECORDS));
+        assert_eq!(
+            (records.ages.len(), records.by_key.len()),
+            (MAX_RECORDS, MAX_RECORDS)
+        );
         assert!(records.providers(&key(&cid(2))).is_empty());
         records.remove_provider(&key(&cid(10)), &other);
         assert!(records.providers(&key(&cid(10))).is_empty());

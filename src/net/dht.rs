@@ -65,7 +65,12 @@ impl Scope {
 }
 
 /// Creates an empty DHT. The WAN DHT stays in client mode until this peer is known to be reachable.
-pub(super) fn behaviour(local_peer: PeerId, scope: Scope, records: Records, query_timeout: Duration) -> Dht {
+pub(super) fn behaviour(
+    local_peer: PeerId,
+    scope: Scope,
+    records: Records,
+    query_timeout: Duration,
+) -> Dht {
     let mut config = kad::Config::new(scope.protocol());
     config
         .set_kbucket_inserts(BucketInserts::Manual)
@@ -95,7 +100,8 @@ pub(super) fn routable(
     seen: &Multiaddr,
     ours: &[Multiaddr],
 ) -> Vec<Multiaddr> {
-    let shares_ip = |own: &Multiaddr| addrs::ip(own).is_some_and(|own| addrs::ip(seen) == Some(own));
+    let shares_ip =
+        |own: &Multiaddr| addrs::ip(own).is_some_and(|own| addrs::ip(seen) == Some(own));
     let is_near = addrs::reach_of_connection(seen) != Reach::World || ours.iter().any(shares_ip);
     let may_enter = !addrs::is_relayed(seen) && (scope == Scope::Wan || is_near);
     if !may_enter {
@@ -121,7 +127,10 @@ pub(super) fn is_routable_addr(scope: Scope, is_loopback_only: bool, addr: &Mult
 
 /// Whether a peer at `addrs` can join the WAN routing table without exceeding the limit of entries per IP prefix.
 /// `existing` holds the addresses that are already in the table.
-pub(super) fn is_diverse<'a>(existing: impl Iterator<Item = &'a Multiaddr>, addrs: &[Multiaddr]) -> bool {
+pub(super) fn is_diverse<'a>(
+    existing: impl Iterator<Item = &'a Multiaddr>,
+    addrs: &[Multiaddr],
+) -> bool {
     let wanted: Vec<Prefix> = addrs.iter().filter_map(prefix).collect();
     let mut counts = vec![0; wanted.len()];
     for known in existing.filter_map(prefix) {
@@ -156,7 +165,10 @@ mod tests {
 
     #[test]
     fn routing_table_accepts_only_addresses_in_its_scope() {
-        let relayed = format!("/ip4/203.0.113.1/tcp/1/p2p/{}/p2p-circuit", PeerId::random());
+        let relayed = format!(
+            "/ip4/203.0.113.1/tcp/1/p2p/{}/p2p-circuit",
+            PeerId::random()
+        );
         let claimed = addrs(&[
             "/ip4/127.0.0.1/tcp/1",
             "/ip4/10.0.0.7/tcp/1",
@@ -168,15 +180,34 @@ mod tests {
             routable(scope, false, &claimed, &seen.parse().unwrap(), &addrs(ours))
         };
         let host = "/ip4/127.0.0.1/tcp/5".parse().unwrap();
-        assert_eq!(routable(Scope::Lan, true, &claimed, &host, &[]), claimed[..3]);
-        assert_eq!(enters(Scope::Wan, "/ip4/203.0.113.9/tcp/5", &[]), claimed[2..3]);
-        assert_eq!(enters(Scope::Lan, "/ip4/10.0.0.7/tcp/5", &[]), claimed[1..3]);
-        assert_eq!(enters(Scope::Lan, "/ip4/127.0.0.1/tcp/5", &[]), claimed[1..3]);
-        assert_eq!(enters(Scope::Lan, "/dns4/cluster-0/tcp/5", &[]), claimed[1..3]);
+        assert_eq!(
+            routable(Scope::Lan, true, &claimed, &host, &[]),
+            claimed[..3]
+        );
+        assert_eq!(
+            enters(Scope::Wan, "/ip4/203.0.113.9/tcp/5", &[]),
+            claimed[2..3]
+        );
+        assert_eq!(
+            enters(Scope::Lan, "/ip4/10.0.0.7/tcp/5", &[]),
+            claimed[1..3]
+        );
+        assert_eq!(
+            enters(Scope::Lan, "/ip4/127.0.0.1/tcp/5", &[]),
+            claimed[1..3]
+        );
+        assert_eq!(
+            enters(Scope::Lan, "/dns4/cluster-0/tcp/5", &[]),
+            claimed[1..3]
+        );
         assert_eq!(enters(Scope::Lan, "/ip4/203.0.113.9/tcp/5", &[]), []);
         // A peer with our own public IP address is behind the same NAT gateway, so it enters the LAN table.
         assert_eq!(
-            enters(Scope::Lan, "/ip4/203.0.113.9/tcp/5", &["/ip4/203.0.113.9/tcp/9096"]),
+            enters(
+                Scope::Lan,
+                "/ip4/203.0.113.9/tcp/5",
+                &["/ip4/203.0.113.9/tcp/9096"]
+            ),
             claimed[1..3]
         );
         assert_eq!(enters(Scope::Wan, &relayed, &[]), []);
@@ -192,8 +223,14 @@ mod tests {
             }
         }
         assert_eq!(known.len(), MAX_PEERS_PER_PREFIX);
-        assert!(is_diverse(known.iter(), &addrs(&["/ip4/198.51.100.1/tcp/1"])));
-        assert!(is_diverse(known.iter(), &addrs(&["/ip6/2001:db8::1/tcp/1"])));
+        assert!(is_diverse(
+            known.iter(),
+            &addrs(&["/ip4/198.51.100.1/tcp/1"])
+        ));
+        assert!(is_diverse(
+            known.iter(),
+            &addrs(&["/ip6/2001:db8::1/tcp/1"])
+        ));
     }
 
     #[test]
@@ -202,6 +239,9 @@ mod tests {
             let records = Records::new(PeerId::random(), None);
             behaviour(PeerId::random(), scope, records, Duration::from_secs(1)).mode()
         };
-        assert_eq!((mode(Scope::Lan), mode(Scope::Wan)), (Mode::Server, Mode::Client));
+        assert_eq!(
+            (mode(Scope::Lan), mode(Scope::Wan)),
+            (Mode::Server, Mode::Client)
+        );
     }
 }

@@ -30,7 +30,10 @@ pub(super) fn resolver_config() -> (ResolverConfig, ResolverOpts) {
     read_system_conf().unwrap_or_else(|cause| {
         debug!(target: "swarm2", "no name server is configured: {cause}");
         let local = NameServerConfig::udp_and_tcp(Ipv4Addr::LOCALHOST.into());
-        (ResolverConfig::from_parts(None, Vec::new(), vec![local]), ResolverOpts::default())
+        (
+            ResolverConfig::from_parts(None, Vec::new(), vec![local]),
+            ResolverOpts::default(),
+        )
     })
 }
 
@@ -52,10 +55,18 @@ pub(super) struct Dialer<T> {
 
 impl<T> Dialer<T> {
     pub(super) fn new(inner: T, filter: AddressFilter) -> Self {
-        let state = Arc::new(Mutex::new(SocketState { inner, listening: HashSet::new() }));
+        let state = Arc::new(Mutex::new(SocketState {
+            inner,
+            listening: HashSet::new(),
+        }));
         let sockets = Sockets { state, filter };
         let resolving = with_resolver(sockets.with(AddressFilter::default()));
-        Self { sockets, resolving, filtering: None, created_at: Instant::now() }
+        Self {
+            sockets,
+            resolving,
+            filtering: None,
+            created_at: Instant::now(),
+        }
     }
 }
 
@@ -68,7 +79,11 @@ where
     type ListenerUpgrade = <dns::tokio::Transport<Sockets<T>> as Transport>::ListenerUpgrade;
     type Dial = <dns::tokio::Transport<Sockets<T>> as Transport>::Dial;
 
-    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<Self::Error>> {
+    fn listen_on(
+        &mut self,
+        id: ListenerId,
+        addr: Multiaddr,
+    ) -> Result<(), TransportError<Self::Error>> {
         self.resolving.listen_on(id, addr)
     }
 
@@ -89,8 +104,9 @@ where
         if !filter.applies_to(&addr) {
             return self.resolving.dial(addr, options);
         }
-        let filtering =
-            self.filtering.get_or_insert_with(|| with_resolver(self.sockets.with(filter.clone())));
+        let filtering = self
+            .filtering
+            .get_or_insert_with(|| with_resolver(self.sockets.with(filter.clone())));
         filtering.dial(addr, options)
     }
 
@@ -116,7 +132,10 @@ struct SocketState<T> {
 impl<T> Sockets<T> {
     /// Returns the same sockets with another filter.
     fn with(&self, filter: AddressFilter) -> Self {
-        Self { state: Arc::clone(&self.state), filter }
+        Self {
+            state: Arc::clone(&self.state),
+            filter,
+        }
     }
 }
 
@@ -126,7 +145,11 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
     type ListenerUpgrade = T::ListenerUpgrade;
     type Dial = T::Dial;
 
-    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<T::Error>> {
+    fn listen_on(
+        &mut self,
+        id: ListenerId,
+        addr: Multiaddr,
+    ) -> Result<(), TransportError<T::Error>> {
         self.state.lock().inner.listen_on(id, addr)
     }
 
@@ -134,10 +157,16 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
         self.state.lock().inner.remove_listener(id)
     }
 
-    fn dial(&mut self, addr: Multiaddr, mut options: DialOpts) -> Result<T::Dial, TransportError<T::Error>> {
+    fn dial(
+        &mut self,
+        addr: Multiaddr,
+        mut options: DialOpts,
+    ) -> Result<T::Dial, TransportError<T::Error>> {
         // A transport may use any of the IP addresses in a malformed multiaddress.
         for ip in addrs::ips(&addr) {
-            self.filter.check(ip).map_err(|cause| TransportError::Other(io::Error::other(cause)))?;
+            self.filter
+                .check(ip)
+                .map_err(|cause| TransportError::Other(io::Error::other(cause)))?;
         }
         let mut state = self.state.lock();
         let bare = addrs::split_peer(&addr).map_or_else(|| addr.clone(), |(_, bare)| bare);
@@ -147,8 +176,12 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
         }
         // libp2p dials from its listening port. If the target is that port at another address of this machine, the
         // socket would connect to itself.
-        let is_own_port =
-            tcp_port(&addr).is_some_and(|port| state.listening.iter().any(|own| tcp_port(own) == Some(port)));
+        let is_own_port = tcp_port(&addr).is_some_and(|port| {
+            state
+                .listening
+                .iter()
+                .any(|own| tcp_port(own) == Some(port))
+        });
         if is_own_port && addrs::ip(&addr).is_some_and(|ip| UdpSocket::bind((ip, 0)).is_ok()) {
             options.port_use = PortUse::New;
         }
@@ -162,8 +195,12 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
         let mut state = self.state.lock();
         let event = ready!(Pin::new(&mut state.inner).poll(cx));
         match &event {
-            TransportEvent::NewAddress { listen_addr, .. } => _ = state.listening.insert(listen_addr.clone()),
-            TransportEvent::AddressExpired { listen_addr, .. } => _ = state.listening.remove(listen_addr),
+            TransportEvent::NewAddress { listen_addr, .. } => {
+                _ = state.listening.insert(listen_addr.clone())
+            }
+            TransportEvent::AddressExpired { listen_addr, .. } => {
+                _ = state.listening.remove(listen_addr)
+            }
             _ => {}
         }
         Poll::Ready(event)
@@ -171,5 +208,11 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
 }
 
 fn tcp_port(addr: &Multiaddr) -> Option<u16> {
-    addr.iter().find_map(|part| if let Protocol::Tcp(port) = part { Some(port) } else { None })
+    addr.iter().find_map(|part| {
+        if let Protocol::Tcp(port) = part {
+            Some(port)
+        } else {
+            None
+        }
+    })
 }

@@ -68,7 +68,15 @@ pub(super) async fn import(mut names: Vec<Multiaddr>, network: Network, stop: Ca
                     Some(0),
                     Instant::now(),
                 );
-                if network.commands.send(Cmd::Found { peer, addrs: vec![addr] }).await.is_err() {
+                if network
+                    .commands
+                    .send(Cmd::Found {
+                        peer,
+                        addrs: vec![addr],
+                    })
+                    .await
+                    .is_err()
+                {
                     return;
                 }
             }
@@ -115,11 +123,14 @@ async fn resolve_host(addr: Multiaddr) -> Vec<Multiaddr> {
         Some(Protocol::Dns6(host)) => (host.into_owned(), false, true),
         _ => return vec![addr],
     };
-    let Ok(Ok(found)) = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, 0))).await else {
+    let Ok(Ok(found)) = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, 0))).await
+    else {
         return Vec::new();
     };
     let wanted = found.filter(|socket| if socket.is_ipv4() { wants_v4 } else { wants_v6 });
-    wanted.filter_map(|socket| addr.replace(0, |_| Some(socket.ip().into()))).collect()
+    wanted
+        .filter_map(|socket| addr.replace(0, |_| Some(socket.ip().into())))
+        .collect()
 }
 
 /// Replaces a `/dnsaddr` address with those that its TXT records list. Any other address is returned as it is.
@@ -129,13 +140,20 @@ async fn expand(name: &Multiaddr) -> Vec<Multiaddr> {
     }
     let (config, options) = resolver_config();
     let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
-    let Ok(resolver) = builder.with_options(options).build() else { return Vec::new() };
+    let Ok(resolver) = builder.with_options(options).build() else {
+        return Vec::new();
+    };
     let look_up = async |host: String| {
-        let Ok(response) = resolver.txt_lookup(format!("_dnsaddr.{host}")).await else { return Vec::new() };
-        let texts = response.answers().iter().filter_map(|record| match &record.data {
-            RData::TXT(text) => String::from_utf8(text.txt_data.concat()).ok(),
-            _ => None,
-        });
+        let Ok(response) = resolver.txt_lookup(format!("_dnsaddr.{host}")).await else {
+            return Vec::new();
+        };
+        let texts = response
+            .answers()
+            .iter()
+            .filter_map(|record| match &record.data {
+                RData::TXT(text) => String::from_utf8(text.txt_data.concat()).ok(),
+                _ => None,
+            });
         texts.collect()
     };
     expand_with(name, &look_up).await
@@ -155,10 +173,14 @@ where
                 Some(Protocol::Dnsaddr(host)) if n_lookups < MAX_LOOKUPS => {
                     n_lookups += 1;
                     let suffix: Multiaddr = entry.iter().skip(1).collect();
-                    lookups.push(look_up(host.into_owned()).map(move |texts| matching(&texts, &suffix)));
+                    lookups.push(
+                        look_up(host.into_owned()).map(move |texts| matching(&texts, &suffix)),
+                    );
                 }
                 Some(Protocol::Dnsaddr(_)) | None => {}
-                Some(_) if found.len() < MAX_ADDRS && !found.contains(&entry) => found.push(entry.clone()),
+                Some(_) if found.len() < MAX_ADDRS && !found.contains(&entry) => {
+                    found.push(entry.clone())
+                }
                 Some(_) => {}
             }
         }
@@ -171,12 +193,17 @@ where
 
 /// Returns the addresses in TXT records that end in `suffix`, which is usually a peer ID or empty.
 fn matching(texts: &[String], suffix: &Multiaddr) -> Vec<Multiaddr> {
-    let listed = texts.iter().filter_map(|text| text.strip_prefix("dnsaddr=")?.parse::<Multiaddr>().ok());
-    let complete = listed.filter_map(|addr| match (addrs::split_peer(&addr), addrs::split_peer(suffix)) {
-        _ if addr.ends_with(suffix) => Some(addr),
-        (None, Some((peer, rest))) if rest.is_empty() => addr.with_p2p(peer).ok(),
-        _ => None,
-    });
+    let listed = texts
+        .iter()
+        .filter_map(|text| text.strip_prefix("dnsaddr=")?.parse::<Multiaddr>().ok());
+    let complete =
+        listed.filter_map(
+            |addr| match (addrs::split_peer(&addr), addrs::split_peer(suffix)) {
+                _ if addr.ends_with(suffix) => Some(addr),
+                (None, Some((peer, rest))) if rest.is_empty() => addr.with_p2p(peer).ok(),
+                _ => None,
+            },
+        );
     complete.collect()
 }
 
@@ -196,7 +223,11 @@ impl<T: Send + 'static> Transport for Expander<T> {
     type ListenerUpgrade = <Boxed<T> as Transport>::ListenerUpgrade;
     type Dial = BoxFuture<'static, io::Result<T>>;
 
-    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>> {
+    fn listen_on(
+        &mut self,
+        id: ListenerId,
+        addr: Multiaddr,
+    ) -> Result<(), TransportError<io::Error>> {
         self.0.lock().listen_on(id, addr)
     }
 
@@ -204,7 +235,11 @@ impl<T: Send + 'static> Transport for Expander<T> {
         self.0.lock().remove_listener(id)
     }
 
-    fn dial(&mut self, addr: Multiaddr, options: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
+    fn dial(
+        &mut self,
+        addr: Multiaddr,
+        options: DialOpts,
+    ) -> Result<Self::Dial, TransportError<io::Error>> {
         // The relay client dials its relay through the swarm, and so comes back here with the relay's own address.
         if !addrs::is_dnsaddr(&addr) || addrs::is_relayed(&addr) {
             return self.0.lock().dial(addr, options);
@@ -213,7 +248,8 @@ impl<T: Send + 'static> Transport for Expander<T> {
         Ok(Box::pin(async move {
             let mut waiting = VecDeque::from(expand(&addr).await);
             let mut dials = FuturesUnordered::new();
-            let mut failure = io::Error::other("the name has no dnsaddr record with a usable address");
+            let mut failure =
+                io::Error::other("the name has no dnsaddr record with a usable address");
             loop {
                 while dials.len() < MAX_CONCURRENT_DIALS
                     && let Some(addr) = waiting.pop_front()
@@ -259,7 +295,11 @@ mod tests {
             std::future::ready(addrs.iter().map(|addr| format!("dnsaddr={addr}")).collect())
         };
         let name = format!("/dnsaddr/top.test/p2p/{wanted}").parse().unwrap();
-        let found: Vec<String> = expand_with(&name, &look_up).await.iter().map(ToString::to_string).collect();
+        let found: Vec<String> = expand_with(&name, &look_up)
+            .await
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let expected = ["/ip4/11.0.0.2/tcp/1", "/dns4/host.test/tcp/443/wss"];
         assert_eq!(found, expected.map(|addr| format!("{addr}/p2p/{wanted}")));
     }
@@ -279,6 +319,9 @@ mod tests {
     #[tokio::test]
     async fn localhost_resolves_to_loopback() {
         let resolved = resolve(&"/dns4/localhost/tcp/1".parse().unwrap()).await;
-        assert_eq!(resolved, ["/ip4/127.0.0.1/tcp/1".parse::<Multiaddr>().unwrap()]);
+        assert_eq!(
+            resolved,
+            ["/ip4/127.0.0.1/tcp/1".parse::<Multiaddr>().unwrap()]
+        );
     }
 }

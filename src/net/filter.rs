@@ -31,7 +31,10 @@ pub struct Filtered {
 impl AddressFilter {
     /// Creates a filter from ranges such as `/ip4/10.0.0.0/ipcidr/8`.
     pub fn new(ranges: Vec<Multiaddr>) -> Self {
-        Self { ranges: ranges.into(), exemptions: Arc::default() }
+        Self {
+            ranges: ranges.into(),
+            exemptions: Arc::default(),
+        }
     }
 
     /// Sets the function that lists the exempt addresses. Only the first call has an effect.
@@ -48,20 +51,34 @@ impl AddressFilter {
     pub fn check(&self, ip: IpAddr) -> Result<(), Filtered> {
         let ip = ip.to_canonical();
         let addr = Multiaddr::from(ip);
-        match self.ranges.iter().find(|range| addrs::is_masked(&addr, range)) {
-            Some(range) => Err(Filtered { ip, range: range.clone() }),
+        match self
+            .ranges
+            .iter()
+            .find(|range| addrs::is_masked(&addr, range))
+        {
+            Some(range) => Err(Filtered {
+                ip,
+                range: range.clone(),
+            }),
             None => Ok(()),
         }
     }
 
     /// Whether the result of resolving `addr` must be checked, because `addr` is neither harmless nor exempt.
     pub(super) fn applies_to(&self, addr: &Multiaddr) -> bool {
-        let is_suspect =
-            !self.is_empty() && (addrs::is_dns(addr) || addrs::ips(addr).any(|ip| self.check(ip).is_err()));
+        let is_suspect = !self.is_empty()
+            && (addrs::is_dns(addr) || addrs::ips(addr).any(|ip| self.check(ip).is_err()));
         let is_same_socket = |exempt: &Multiaddr| exempt.iter().take(2).eq(addr.iter().take(2));
-        let is_exempt = || self.exemptions.get().is_some_and(|list| list().iter().any(is_same_socket));
-        let n_hosts =
-            addrs::ips(addr).count() + addr.protocol_stack().filter(|name| name.starts_with("dns")).count();
+        let is_exempt = || {
+            self.exemptions
+                .get()
+                .is_some_and(|list| list().iter().any(is_same_socket))
+        };
+        let n_hosts = addrs::ips(addr).count()
+            + addr
+                .protocol_stack()
+                .filter(|name| name.starts_with("dns"))
+                .count();
         is_suspect && (n_hosts > 1 || !is_exempt())
     }
 }
@@ -74,7 +91,12 @@ mod tests {
     fn only_the_exempt_host_and_port_escape_a_range() {
         let addr = |text: &str| text.parse::<Multiaddr>().unwrap();
         let filter = AddressFilter::new(vec![addr("/ip4/10.0.0.0/ipcidr/8")]);
-        filter.exempt(Box::new(move || vec![addr("/ip4/10.0.0.7/tcp/4001/ws"), addr("/dns4/a.test/tcp/1")]));
+        filter.exempt(Box::new(move || {
+            vec![
+                addr("/ip4/10.0.0.7/tcp/4001/ws"),
+                addr("/dns4/a.test/tcp/1"),
+            ]
+        }));
         for (text, is_checked) in [
             ("/ip4/10.0.0.7/tcp/4001", false),
             ("/ip4/10.0.0.7/tcp/22", true),

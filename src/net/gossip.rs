@@ -4,7 +4,9 @@ mod single_stream;
 
 use std::time::Duration;
 
-use libp2p::gossipsub::{self, ConfigBuilder, MessageAuthenticity, MessageId, TopicHash, ValidationMode};
+use libp2p::gossipsub::{
+    self, ConfigBuilder, MessageAuthenticity, MessageId, TopicHash, ValidationMode,
+};
 use libp2p::identity::Keypair;
 
 pub(super) use self::single_stream::Gossip;
@@ -102,7 +104,10 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
 /// Returns a message's id: the first 16 bytes of the author's peer id, then the message's sequence number. Go:
 /// `clusterhost.go:227`.
 fn message_id(message: &gossipsub::Message) -> MessageId {
-    let mut id = message.source.map(|peer| peer.to_bytes()).unwrap_or_default();
+    let mut id = message
+        .source
+        .map(|peer| peer.to_bytes())
+        .unwrap_or_default();
     id.truncate(16);
     id.extend_from_slice(&message.sequence_number.unwrap_or_default().to_be_bytes());
     MessageId(id)
@@ -120,10 +125,15 @@ mod tests {
             let message = gossipsub::Message {
                 source: Some(item["metric"]["peer"].as_str().unwrap().parse().unwrap()),
                 data: Vec::new(),
-                sequence_number: Some(u64::from_str_radix(item["seqno"].as_str().unwrap(), 16).unwrap()),
+                sequence_number: Some(
+                    u64::from_str_radix(item["seqno"].as_str().unwrap(), 16).unwrap(),
+                ),
                 topic: gossipsub::TopicHash::from_raw("monitor.metrics"),
             };
-            assert_eq!(hex::encode(message_id(&message).0), item["id"].as_str().unwrap());
+            assert_eq!(
+                hex::encode(message_id(&message).0),
+                item["id"].as_str().unwrap()
+            );
         }
     }
 
@@ -138,8 +148,13 @@ mod tests {
             exchanges_peers: true,
         };
         assert!(behaviour(&Keypair::generate_ed25519(), &settings).is_ok());
-        let error =
-            behaviour(&Keypair::generate_ed25519(), &GossipSettings { history_gossip: 7, ..settings });
+        let error = behaviour(
+            &Keypair::generate_ed25519(),
+            &GossipSettings {
+                history_gossip: 7,
+                ..settings
+            },
+        );
         assert!(matches!(error, Err(Error::GossipSettings { .. })));
     }
 }

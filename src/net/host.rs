@@ -111,13 +111,27 @@ impl Host {
     }
 
     async fn run(args: HostArgs, streams: Arc<Streams>) -> Result<Self, Error> {
-        let HostArgs { keypair, secret, listen, tasks } = args;
+        let HostArgs {
+            keypair,
+            secret,
+            listen,
+            tasks,
+        } = args;
         let mut swarm = swarm(&keypair, secret, Arc::clone(&streams))?;
         let listening = listen_on(&mut swarm, &listen).await?;
         let (dials, inbox) = mpsc::channel(MAX_DIALS);
-        let worker = Worker { swarm, dials: inbox, waiting: HashMap::new() };
+        let worker = Worker {
+            swarm,
+            dials: inbox,
+            waiting: HashMap::new(),
+        };
         tasks.spawn("libp2p host of an api", worker.run(tasks.token()));
-        Ok(Self { local_peer: keypair.public().to_peer_id(), streams, dials, listening: listening.into() })
+        Ok(Self {
+            local_peer: keypair.public().to_peer_id(),
+            streams,
+            dials,
+            listening: listening.into(),
+        })
     }
 
     /// Returns the peer id of the host.
@@ -128,7 +142,10 @@ impl Host {
     /// Returns the listen addresses of the host, each with the `/p2p/<id>` suffix.
     pub fn listen_addrs(&self) -> Vec<Multiaddr> {
         let peer = Protocol::P2p(self.local_peer);
-        self.listening.iter().map(|addr| addr.clone().with(peer.clone())).collect()
+        self.listening
+            .iter()
+            .map(|addr| addr.clone().with(peer.clone()))
+            .collect()
     }
 
     /// Opens a stream to a peer. Dials the peer at `addrs` first if it is not connected.
@@ -140,21 +157,34 @@ impl Host {
     ) -> Result<Stream, Error> {
         if self.streams.link(&peer).is_none() {
             let (respond_to, answer) = oneshot::channel();
-            let dial = Dial { peer, addrs: addrs.to_vec(), respond_to };
+            let dial = Dial {
+                peer,
+                addrs: addrs.to_vec(),
+                respond_to,
+            };
             self.dials.send(dial).await.map_err(|_| Error::Stopped)?;
             let dialled = answer.await.map_err(|_| Error::Stopped)?;
             dialled.map_err(|reason| Error::Dial { peer, reason })?;
         }
-        let failed = |reason: String| Error::Open { peer, reason: format!("{protocol}: {reason}") };
-        let link = self.streams.link(&peer).ok_or_else(|| failed("the connection was closed".into()))?;
+        let failed = |reason: String| Error::Open {
+            peer,
+            reason: format!("{protocol}: {reason}"),
+        };
+        let link = self
+            .streams
+            .link(&peer)
+            .ok_or_else(|| failed("the connection was closed".into()))?;
         match self.streams.request(link, &[protocol]).await {
             Some(Ok((stream, _))) => Ok(stream),
-            Some(Err(NegotiationError::Unsupported)) => {
-                Err(Error::Unsupported { peer, protocols: protocol.to_owned() })
-            }
-            Some(Err(NegotiationError::Timeout(limit))) => {
-                Err(Error::OpenTimeout { peer, protocols: protocol.to_owned(), limit })
-            }
+            Some(Err(NegotiationError::Unsupported)) => Err(Error::Unsupported {
+                peer,
+                protocols: protocol.to_owned(),
+            }),
+            Some(Err(NegotiationError::Timeout(limit))) => Err(Error::OpenTimeout {
+                peer,
+                protocols: protocol.to_owned(),
+                limit,
+            }),
             Some(Err(NegotiationError::Failed(reason))) => Err(failed(reason)),
             None => Err(failed("the connection was closed".into())),
         }
@@ -184,8 +214,8 @@ fn swarm(
         .with_max_pending_incoming(Some(MAX_PENDING))
         .with_max_established_per_peer(Some(MAX_PER_PEER))
         .with_max_established(Some(MAX_CONNECTIONS));
-    let identify =
-        identify::Config::new(String::new(), keypair.public()).with_agent_version(CLUSTER_AGENT.to_owned());
+    let identify = identify::Config::new(String::new(), keypair.public())
+        .with_agent_version(CLUSTER_AGENT.to_owned());
     let behaviour = Behaviour {
         limits: connection_limits::Behaviour::new(limits),
         identify: Identify::new(identify),
@@ -199,7 +229,10 @@ fn swarm(
 }
 
 /// Binds the TCP listen addresses and waits until each listener has reported an address.
-async fn listen_on(swarm: &mut Swarm<Behaviour>, configured: &[Multiaddr]) -> Result<Vec<Multiaddr>, Error> {
+async fn listen_on(
+    swarm: &mut Swarm<Behaviour>,
+    configured: &[Multiaddr],
+) -> Result<Vec<Multiaddr>, Error> {
     let mut waiting: HashMap<ListenerId, Multiaddr> = HashMap::new();
     for addr in configured {
         match addrs::listen_kind(addr)? {
@@ -208,9 +241,10 @@ async fn listen_on(swarm: &mut Swarm<Behaviour>, configured: &[Multiaddr]) -> Re
             }
             addrs::Listen::Tcp => {
                 check_free(addr)?;
-                let id = swarm
-                    .listen_on(addr.clone())
-                    .map_err(|e| Error::Listen { addr: addr.clone(), reason: e.to_string() })?;
+                let id = swarm.listen_on(addr.clone()).map_err(|e| Error::Listen {
+                    addr: addr.clone(),
+                    reason: e.to_string(),
+                })?;
                 waiting.insert(id, addr.clone());
             }
             addrs::Listen::Quic | addrs::Listen::Ignored => {
@@ -219,21 +253,37 @@ async fn listen_on(swarm: &mut Swarm<Behaviour>, configured: &[Multiaddr]) -> Re
         }
     }
     if waiting.is_empty() && !configured.is_empty() {
-        let addrs = configured.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let addrs = configured
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
         return Err(Error::NoListenAddress { addrs });
     }
     let mut listening = Vec::new();
     let deadline = tokio::time::Instant::now() + LISTEN_TIMEOUT;
     while !waiting.is_empty() {
-        let Ok(event) = tokio::time::timeout_at(deadline, swarm.select_next_some()).await else { break };
+        let Ok(event) = tokio::time::timeout_at(deadline, swarm.select_next_some()).await else {
+            break;
+        };
         match event {
-            SwarmEvent::NewListenAddr { listener_id, address } => {
+            SwarmEvent::NewListenAddr {
+                listener_id,
+                address,
+            } => {
                 waiting.remove(&listener_id);
                 listening.push(address);
             }
-            SwarmEvent::ListenerClosed { listener_id, reason: Err(e), .. } => {
+            SwarmEvent::ListenerClosed {
+                listener_id,
+                reason: Err(e),
+                ..
+            } => {
                 if let Some(addr) = waiting.remove(&listener_id) {
-                    return Err(Error::Listen { addr, reason: e.to_string() });
+                    return Err(Error::Listen {
+                        addr,
+                        reason: e.to_string(),
+                    });
                 }
             }
             _ => {}
@@ -262,7 +312,14 @@ impl Worker {
         }
     }
 
-    fn on_dial(&mut self, Dial { peer, addrs, respond_to }: Dial) {
+    fn on_dial(
+        &mut self,
+        Dial {
+            peer,
+            addrs,
+            respond_to,
+        }: Dial,
+    ) {
         let opts = DialOpts::peer_id(peer).addresses(addrs).build();
         let connection = opts.connection_id();
         match self.swarm.dial(opts) {
@@ -277,11 +334,19 @@ impl Worker {
 
     fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
-            SwarmEvent::ConnectionEstablished { connection_id, .. } => self.answer(connection_id, Ok(())),
-            SwarmEvent::OutgoingConnectionError { connection_id, error, .. } => {
+            SwarmEvent::ConnectionEstablished { connection_id, .. } => {
+                self.answer(connection_id, Ok(()))
+            }
+            SwarmEvent::OutgoingConnectionError {
+                connection_id,
+                error,
+                ..
+            } => {
                 self.answer(connection_id, Err(reason(&error)));
             }
-            SwarmEvent::ListenerClosed { reason, addresses, .. } => {
+            SwarmEvent::ListenerClosed {
+                reason, addresses, ..
+            } => {
                 warn!(target: "cluster", ?addresses, ?reason, "a listener of an api has ended");
             }
             SwarmEvent::IncomingConnectionError { error, .. } => {
@@ -308,7 +373,12 @@ mod tests {
 
     fn args(secret: Option<[u8; 32]>, listen: &[&str], tasks: &Tasks) -> HostArgs {
         let listen = listen.iter().map(|addr| addr.parse().unwrap()).collect();
-        HostArgs { keypair: Keypair::generate_ed25519(), secret, listen, tasks: tasks.clone() }
+        HostArgs {
+            keypair: Keypair::generate_ed25519(),
+            secret,
+            listen,
+            tasks: tasks.clone(),
+        }
     }
 
     const ANY: &[&str] = &["/ip4/127.0.0.1/tcp/0"];
@@ -326,11 +396,15 @@ mod tests {
             let (peer, mut theirs) = within("their stream", streams.recv()).await.unwrap();
             assert_eq!(peer, client.local_peer());
             let mut text = String::new();
-            within("the text", theirs.read_to_string(&mut text)).await.unwrap();
+            within("the text", theirs.read_to_string(&mut text))
+                .await
+                .unwrap();
             theirs.write_all(b"world").await.unwrap();
             theirs.close().await.unwrap();
             let mut answer = String::new();
-            within("the answer", ours.read_to_string(&mut answer)).await.unwrap();
+            within("the answer", ours.read_to_string(&mut answer))
+                .await
+                .unwrap();
             assert_eq!((text.as_str(), answer.as_str()), ("hello", "world"));
         }
         tasks.stop();
@@ -351,7 +425,9 @@ mod tests {
                 written.unwrap();
                 let (_, mut theirs) = within("their stream", streams.recv()).await.unwrap();
                 let mut byte = [0];
-                within("a byte", theirs.read_exact(&mut byte)).await.unwrap();
+                within("a byte", theirs.read_exact(&mut byte))
+                    .await
+                    .unwrap();
                 open.push((ours, theirs));
             } else {
                 let mut byte = [0];
@@ -369,15 +445,32 @@ mod tests {
         let client = Host::start(args(None, &[], &tasks)).await.unwrap();
         let addrs = server.listening.to_vec();
         let opened = within("a refusal", client.open(server.local_peer(), &addrs, HTTP)).await;
-        assert!(matches!(opened, Err(Error::Unsupported { .. })), "{:?}", opened.err());
+        assert!(
+            matches!(opened, Err(Error::Unsupported { .. })),
+            "{:?}",
+            opened.err()
+        );
         let other = Keypair::generate_ed25519().public().to_peer_id();
-        let wrong = within("a refusal", client.open(other, &addrs, HTTP)).await.unwrap_err().to_string();
-        assert!(wrong.starts_with(&format!("failed to dial {other}: ")), "{wrong}");
+        let wrong = within("a refusal", client.open(other, &addrs, HTTP))
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(
+            wrong.starts_with(&format!("failed to dial {other}: ")),
+            "{wrong}"
+        );
         let private = Host::start(args(Some([7; 32]), &[], &tasks)).await.unwrap();
         let secret = within("a refusal", private.open(server.local_peer(), &addrs, HTTP)).await;
-        assert!(matches!(secret, Err(Error::Dial { .. })), "{:?}", secret.err());
+        assert!(
+            matches!(secret, Err(Error::Dial { .. })),
+            "{:?}",
+            secret.err()
+        );
         let taken = addrs[0].to_string();
-        let again = Host::start(args(None, &[&taken], &tasks)).await.err().unwrap();
+        let again = Host::start(args(None, &[&taken], &tasks))
+            .await
+            .err()
+            .unwrap();
         assert!(matches!(again, Error::AddressInUse { .. }), "{again}");
         tasks.stop();
     }

@@ -265,8 +265,18 @@ impl Network {
     }
 
     /// Like [`Network::start_open`]. If `announce` is not empty, it replaces the addresses that the swarm detects.
-    pub async fn start_open_announcing(args: OpenArgs, announce: Vec<Multiaddr>) -> Result<Self, Error> {
-        Self::start_open_with(args, OpenOptions { announce, ..OpenOptions::default() }).await
+    pub async fn start_open_announcing(
+        args: OpenArgs,
+        announce: Vec<Multiaddr>,
+    ) -> Result<Self, Error> {
+        Self::start_open_with(
+            args,
+            OpenOptions {
+                announce,
+                ..OpenOptions::default()
+            },
+        )
+        .await
     }
 
     /// Like [`Network::start_open`], with further settings.
@@ -286,9 +296,19 @@ impl Network {
         let streams = Streams::new(local_peer, plan.dial_timeout);
         let (bitswap, of_bitswap) = Bitswap::new(std::mem::take(&mut plan.bitswap));
         let shared = Arc::new(Shared::new(Instant::now(), streams, bitswap));
-        let network = Self { local_peer, commands, shared };
+        let network = Self {
+            local_peer,
+            commands,
+            shared,
+        };
         let mut without_peer_id = Vec::new();
-        for InitialAddr { addr, ttl, priority, origin } in &plan.known {
+        for InitialAddr {
+            addr,
+            ttl,
+            priority,
+            origin,
+        } in &plan.known
+        {
             match network.store_addr(addr, *ttl, Some(*priority)) {
                 Ok(_) => {}
                 Err(Error::NoPeerId { addr }) if addrs::is_dns(&addr) => without_peer_id.push(addr),
@@ -355,7 +375,9 @@ impl Network {
     /// Returns the IP addresses at which a peer is known, except those of relays and of this machine's loopback.
     pub fn ips_of(&self, peer: &PeerId) -> BTreeSet<IpAddr> {
         let known = self.shared.peerstore().addrs(peer, Instant::now());
-        let direct = known.iter().filter(|addr| !addrs::is_relayed(addr) && !addrs::is_loopback(addr));
+        let direct = known
+            .iter()
+            .filter(|addr| !addrs::is_relayed(addr) && !addrs::is_loopback(addr));
         direct.filter_map(addrs::ip).collect()
     }
 
@@ -377,13 +399,19 @@ impl Network {
     /// Returns the lines of the peerstore file: the addresses of the peers that were configured or have completed a
     /// handshake, sorted by dial priority. Peers that were only discovered are left out.
     pub fn peerstore_lines(&self) -> Vec<String> {
-        self.shared.peerstore().saved_addrs(Instant::now()).iter().map(ToString::to_string).collect()
+        self.shared
+            .peerstore()
+            .saved_addrs(Instant::now())
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     /// Dials known peers by priority until `wanted` are connected or none is left. Returns the newly connected peers.
     pub async fn bootstrap(&self, wanted: usize) -> Result<Vec<PeerId>, Error> {
         let (respond_to, answer) = oneshot::channel();
-        self.ask(Cmd::Bootstrap { wanted, respond_to }, answer).await
+        self.ask(Cmd::Bootstrap { wanted, respond_to }, answer)
+            .await
     }
 
     /// Dials a peer at its known addresses. Succeeds immediately if the peer is already connected.
@@ -393,15 +421,28 @@ impl Network {
     }
 
     /// Subscribes to a topic. Yields the messages of other peers that `validator` accepts, but not our own.
-    pub fn subscribe(&self, topic: &str, validator: Validator) -> Result<mpsc::Receiver<Message>, Error> {
+    pub fn subscribe(
+        &self,
+        topic: &str,
+        validator: Validator,
+    ) -> Result<mpsc::Receiver<Message>, Error> {
         let mut topics = self.shared.topics.write();
         if topics.contains_key(topic) {
-            return Err(Error::AlreadySubscribed { topic: topic.to_owned() });
+            return Err(Error::AlreadySubscribed {
+                topic: topic.to_owned(),
+            });
         }
         let (messages, reader) = mpsc::channel(MAX_MESSAGES);
         let (subscribers, _) = watch::channel(0);
-        let known = Arc::new(Topic { ident: IdentTopic::new(topic), subscribers });
-        self.command(Cmd::Subscribe { topic: Arc::clone(&known), validator, messages })?;
+        let known = Arc::new(Topic {
+            ident: IdentTopic::new(topic),
+            subscribers,
+        });
+        self.command(Cmd::Subscribe {
+            topic: Arc::clone(&known),
+            validator,
+            messages,
+        })?;
         topics.insert(topic.to_owned(), known);
         Ok(reader)
     }
@@ -454,7 +495,9 @@ impl Network {
             return Err(Error::NoPeerId { addr: addr.clone() });
         };
         if peer != self.local_peer {
-            self.shared.peerstore().import(peer, addr, ttl, priority, Instant::now());
+            self.shared
+                .peerstore()
+                .import(peer, addr, ttl, priority, Instant::now());
         }
         Ok(peer)
     }

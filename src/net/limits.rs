@@ -59,7 +59,10 @@ impl Resources {
     pub(super) fn new(config: &config::ResourceManager) -> Self {
         if !config.enabled {
             info!(target: "cluster", "go-libp2p Resource Manager DISABLED");
-            return Self { max_connections: None, max_incoming: None };
+            return Self {
+                max_connections: None,
+                max_incoming: None,
+            };
         }
         let max_memory_bytes = match config.memory_limit_bytes {
             0 => (total_memory_bytes() / 4).max(MEBIBYTE),
@@ -106,21 +109,30 @@ pub(super) fn hard_limits(marks: Watermarks, resources: Resources) -> Connection
 /// Returns the lower bound of the inbound connection limit: twice the connection manager's high-water mark, and at
 /// least [`MIN_INCOMING`].
 fn floor(marks: Watermarks) -> u32 {
-    u32::try_from(marks.high.saturating_mul(2)).unwrap_or(u32::MAX).max(MIN_INCOMING)
+    u32::try_from(marks.high.saturating_mul(2))
+        .unwrap_or(u32::MAX)
+        .max(MIN_INCOMING)
 }
 
 /// Returns the machine's total memory in bytes, or `u64::MAX` if it is unknown.
 fn total_memory_bytes() -> u64 {
     let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let kibibytes = text.lines().find_map(|line| {
-        line.strip_prefix("MemTotal:")?.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()
+        line.strip_prefix("MemTotal:")?
+            .trim()
+            .strip_suffix("kB")?
+            .trim()
+            .parse::<u64>()
+            .ok()
     });
     kibibytes.map_or(u64::MAX, |kibibytes| kibibytes * 1024)
 }
 
 /// Returns the process's limit on open file descriptors.
 fn open_files_limit() -> u64 {
-    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
+    rustix::process::getrlimit(rustix::process::Resource::Nofile)
+        .current
+        .unwrap_or(u64::MAX)
 }
 
 /// The open connections, each with its peer and the time it was established.
@@ -152,8 +164,9 @@ impl Connections {
         if self.by_id.len() <= marks.high {
             return Vec::new();
         }
-        let is_spared =
-            |peer: &PeerId, since: Instant| now.duration_since(since) < marks.grace || is_protected(peer);
+        let is_spared = |peer: &PeerId, since: Instant| {
+            now.duration_since(since) < marks.grace || is_protected(peer)
+        };
         let mut candidates: Vec<(Instant, ConnectionId)> = self
             .by_id
             .iter()
@@ -172,19 +185,40 @@ mod tests {
 
     #[test]
     fn limits_are_derived_from_resource_config() {
-        let off =
-            config::ResourceManager { enabled: false, memory_limit_bytes: 1, file_descriptors_limit: 1 };
-        assert_eq!(Resources::new(&off), Resources { max_connections: None, max_incoming: None });
+        let off = config::ResourceManager {
+            enabled: false,
+            memory_limit_bytes: 1,
+            file_descriptors_limit: 1,
+        };
+        assert_eq!(
+            Resources::new(&off),
+            Resources {
+                max_connections: None,
+                max_incoming: None
+            }
+        );
         let set = config::ResourceManager {
             enabled: true,
             memory_limit_bytes: 5000 * MEBIBYTE,
             file_descriptors_limit: 300,
         };
-        assert_eq!(Resources::new(&set), Resources { max_connections: Some(300), max_incoming: Some(5000) });
-        let automatic =
-            config::ResourceManager { enabled: true, memory_limit_bytes: 0, file_descriptors_limit: 0 };
+        assert_eq!(
+            Resources::new(&set),
+            Resources {
+                max_connections: Some(300),
+                max_incoming: Some(5000)
+            }
+        );
+        let automatic = config::ResourceManager {
+            enabled: true,
+            memory_limit_bytes: 0,
+            file_descriptors_limit: 0,
+        };
         let resolved = Resources::new(&automatic);
-        assert!(resolved.max_connections > Some(100) && resolved.max_incoming >= Some(1), "{resolved:?}");
+        assert!(
+            resolved.max_connections > Some(100) && resolved.max_incoming >= Some(1),
+            "{resolved:?}"
+        );
     }
 
     #[test]
@@ -193,15 +227,27 @@ mod tests {
         let peers: Vec<PeerId> = (0..6).map(|_| PeerId::random()).collect();
         let mut connections = Connections::default();
         for (i, peer) in peers.iter().enumerate() {
-            connections.opened(ConnectionId::new_unchecked(i), *peer, start + Duration::from_secs(i as u64));
+            connections.opened(
+                ConnectionId::new_unchecked(i),
+                *peer,
+                start + Duration::from_secs(i as u64),
+            );
         }
-        let marks = Watermarks { high: 5, low: 3, grace: Duration::from_secs(10) };
+        let marks = Watermarks {
+            high: 5,
+            low: 3,
+            grace: Duration::from_secs(10),
+        };
         let is_protected = |peer: &PeerId| *peer == peers[0];
         let excess = |now| connections.excess(marks, is_protected, now);
         assert!(excess(start + Duration::from_secs(10)).is_empty());
         let ids = [1, 2, 3].map(ConnectionId::new_unchecked);
         assert_eq!(excess(start + Duration::from_secs(60)), ids);
         connections.closed(ConnectionId::new_unchecked(5));
-        assert!(connections.excess(marks, is_protected, start + Duration::from_secs(60)).is_empty());
+        assert!(
+            connections
+                .excess(marks, is_protected, start + Duration::from_secs(60))
+                .is_empty()
+        );
     }
 }

@@ -11,8 +11,8 @@ use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
 use libp2p::identify;
 use libp2p::swarm::{
-    ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, THandler, THandlerInEvent, THandlerOutEvent,
-    ToSwarm,
+    ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, THandler, THandlerInEvent,
+    THandlerOutEvent, ToSwarm,
 };
 
 /// Maximum number of distinct observed addresses. It is enough for a peer that moves to another network.
@@ -26,7 +26,10 @@ pub(super) struct Identify {
 
 impl Identify {
     pub(super) fn new(config: identify::Config) -> Self {
-        Self { inner: identify::Behaviour::new(config), observed: HashSet::new() }
+        Self {
+            inner: identify::Behaviour::new(config),
+            observed: HashSet::new(),
+        }
     }
 
     /// Sends this peer's current addresses to `peers`.
@@ -50,7 +53,8 @@ impl NetworkBehaviour for Identify {
         local_addr: &Multiaddr,
         remote_addr: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
-        self.inner.handle_pending_inbound_connection(id, local_addr, remote_addr)
+        self.inner
+            .handle_pending_inbound_connection(id, local_addr, remote_addr)
     }
 
     fn handle_established_inbound_connection(
@@ -60,7 +64,8 @@ impl NetworkBehaviour for Identify {
         local_addr: &Multiaddr,
         remote_addr: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.inner.handle_established_inbound_connection(id, peer, local_addr, remote_addr)
+        self.inner
+            .handle_established_inbound_connection(id, peer, local_addr, remote_addr)
     }
 
     fn handle_pending_outbound_connection(
@@ -70,7 +75,8 @@ impl NetworkBehaviour for Identify {
         addrs: &[Multiaddr],
         role: Endpoint,
     ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
-        self.inner.handle_pending_outbound_connection(id, peer, addrs, role)
+        self.inner
+            .handle_pending_outbound_connection(id, peer, addrs, role)
     }
 
     fn handle_established_outbound_connection(
@@ -81,21 +87,31 @@ impl NetworkBehaviour for Identify {
         role: Endpoint,
         port_use: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.inner.handle_established_outbound_connection(id, peer, addr, role, port_use)
+        self.inner
+            .handle_established_outbound_connection(id, peer, addr, role, port_use)
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         self.inner.on_swarm_event(event);
     }
 
-    fn on_connection_handler_event(&mut self, peer: PeerId, id: ConnectionId, event: THandlerOutEvent<Self>) {
+    fn on_connection_handler_event(
+        &mut self,
+        peer: PeerId,
+        id: ConnectionId,
+        event: THandlerOutEvent<Self>,
+    ) {
         self.inner.on_connection_handler_event(peer, id, event);
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
+    fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
         loop {
             match self.inner.poll(cx) {
-                Poll::Ready(ToSwarm::NewExternalAddrCandidate(addr)) if !self.lets_through(&addr) => {}
+                Poll::Ready(ToSwarm::NewExternalAddrCandidate(addr))
+                    if !self.lets_through(&addr) => {}
                 polled => return polled,
             }
         }
@@ -112,8 +128,14 @@ mod tests {
     fn observed_addresses_are_bounded() {
         let config = identify::Config::new(String::new(), Keypair::generate_ed25519().public());
         let mut identify = Identify::new(config);
-        let addr = |port: usize| format!("/ip4/203.0.113.1/tcp/{port}").parse::<Multiaddr>().unwrap();
-        let n_through = (0..1000).filter(|port| identify.lets_through(&addr(*port))).count();
+        let addr = |port: usize| {
+            format!("/ip4/203.0.113.1/tcp/{port}")
+                .parse::<Multiaddr>()
+                .unwrap()
+        };
+        let n_through = (0..1000)
+            .filter(|port| identify.lets_through(&addr(*port)))
+            .count();
         assert_eq!(n_through, MAX_OBSERVED);
         assert!(identify.lets_through(&addr(0)));
     }

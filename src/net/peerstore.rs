@@ -77,7 +77,13 @@ fn last(a: &Option<Instant>, b: &Option<Instant>) -> Ordering {
 impl Peerstore {
     /// Stores an address (without `/p2p`) or extends its expiry. A `ttl` of `None` means no expiry. If the store is
     /// full, the entry that expires first is evicted.
-    pub(super) fn add(&mut self, peer: PeerId, addr: Multiaddr, ttl: Option<Duration>, now: Instant) {
+    pub(super) fn add(
+        &mut self,
+        peer: PeerId,
+        addr: Multiaddr,
+        ttl: Option<Duration>,
+        now: Instant,
+    ) {
         if self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&peer) && !self.evict_peer() {
             return;
         }
@@ -107,7 +113,9 @@ impl Peerstore {
         now: Instant,
     ) {
         self.add(peer, addr, ttl, now);
-        let Some(known) = self.peers.get_mut(&peer) else { return };
+        let Some(known) = self.peers.get_mut(&peer) else {
+            return;
+        };
         known.priority = priority.unwrap_or(known.priority);
         if let Some(ttl) = ttl.filter(|_| priority.is_some() || known.is_saved(now)) {
             known.save_until(now + ttl);
@@ -119,7 +127,9 @@ impl Peerstore {
         let until = |known: &PeerRecord| known.addrs.iter().map(|(_, until)| *until).max_by(last);
         let expiring = self.peers.iter().filter(|(_, known)| !known.is_connected);
         let expiring = expiring.filter_map(|(peer, known)| Some((until(known)??, *peer)));
-        let Some((_, peer)) = expiring.min_by_key(|(until, _)| *until) else { return false };
+        let Some((_, peer)) = expiring.min_by_key(|(until, _)| *until) else {
+            return false;
+        };
         self.peers.remove(&peer).is_some()
     }
 
@@ -132,10 +142,16 @@ impl Peerstore {
 
     /// Records whether a peer is connected. Its addresses stay valid while connected, and for [`RECENT_TTL`] after.
     pub(super) fn set_connected(&mut self, peer: &PeerId, is_connected: bool, now: Instant) {
-        let Some(known) = self.peers.get_mut(peer) else { return };
+        let Some(known) = self.peers.get_mut(peer) else {
+            return;
+        };
         if known.is_connected && !is_connected {
             known.save_until(now + RECENT_TTL);
-            for until in known.addrs.iter_mut().filter_map(|(_, until)| until.as_mut()) {
+            for until in known
+                .addrs
+                .iter_mut()
+                .filter_map(|(_, until)| until.as_mut())
+            {
                 *until = (*until).max(now + RECENT_TTL);
             }
         }
@@ -164,28 +180,45 @@ impl Peerstore {
 
     /// Returns the valid addresses of a peer.
     pub(super) fn addrs(&self, peer: &PeerId, now: Instant) -> Vec<Multiaddr> {
-        let Some(known) = self.peers.get(peer) else { return Vec::new() };
-        let valid = known.addrs.iter().filter(|(_, until)| known.is_valid(*until, now));
+        let Some(known) = self.peers.get(peer) else {
+            return Vec::new();
+        };
+        let valid = known
+            .addrs
+            .iter()
+            .filter(|(_, until)| known.is_valid(*until, now));
         valid.map(|(addr, _)| addr.clone()).collect()
     }
 
     /// Returns the peers that have valid addresses, sorted by priority and then by id.
     pub(super) fn by_priority(&self, now: Instant) -> Vec<PeerId> {
-        let has_addrs = |known: &PeerRecord| known.addrs.iter().any(|(_, until)| known.is_valid(*until, now));
+        let has_addrs = |known: &PeerRecord| {
+            known
+                .addrs
+                .iter()
+                .any(|(_, until)| known.is_valid(*until, now))
+        };
         let mut peers: Vec<(u32, PeerId)> = self
             .peers
             .iter()
             .filter(|(_, known)| has_addrs(known))
             .map(|(peer, known)| (known.priority, *peer))
             .collect();
-        peers.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| a.1.to_bytes().cmp(&b.1.to_bytes())));
+        peers.sort_by(|a, b| {
+            a.0.cmp(&b.0)
+                .then_with(|| a.1.to_bytes().cmp(&b.1.to_bytes()))
+        });
         peers.into_iter().map(|(_, peer)| peer).collect()
     }
 
     /// Returns the addresses that belong in the peerstore file, ordered as by [`Peerstore::full_addrs`].
     pub(super) fn saved_addrs(&self, now: Instant) -> Vec<Multiaddr> {
         let mut peers = self.by_priority(now);
-        peers.retain(|peer| self.peers.get(peer).is_some_and(|known| known.is_saved(now)));
+        peers.retain(|peer| {
+            self.peers
+                .get(peer)
+                .is_some_and(|known| known.is_saved(now))
+        });
         self.full_addrs(&peers, now)
     }
 
@@ -275,15 +308,28 @@ mod tests {
         let (wanted, connected, now) = (PeerId::random(), PeerId::random(), Instant::now());
         let mut store = Peerstore::default();
         store.add(wanted, addr("/ip4/10.0.0.1/tcp/1"), None, now);
-        store.add(connected, addr("/ip4/10.0.0.2/tcp/1"), Some(RECENT_TTL), now);
+        store.add(
+            connected,
+            addr("/ip4/10.0.0.2/tcp/1"),
+            Some(RECENT_TTL),
+            now,
+        );
         store.set_connected(&connected, true, now);
         let first = PeerId::random();
         store.add(first, addr("/ip4/10.0.0.3/tcp/1"), Some(RECENT_TTL), now);
         for _ in 0..MAX_PEERS + 10 {
-            store.add(PeerId::random(), addr("/ip4/10.0.0.3/tcp/1"), Some(2 * RECENT_TTL), now);
+            store.add(
+                PeerId::random(),
+                addr("/ip4/10.0.0.3/tcp/1"),
+                Some(2 * RECENT_TTL),
+                now,
+            );
         }
         assert_eq!(store.by_priority(now).len(), MAX_PEERS);
-        assert_eq!([wanted, connected, first].map(|peer| store.addrs(&peer, now).len()), [1, 1, 0]);
+        assert_eq!(
+            [wanted, connected, first].map(|peer| store.addrs(&peer, now).len()),
+            [1, 1, 0]
+        );
     }
 
     #[test]
@@ -297,7 +343,12 @@ mod tests {
         // Addresses with an expiry time are evicted in favour of new addresses.
         let (other, new) = (PeerId::random(), addr("/ip4/10.0.0.2/tcp/1"));
         for port in 0..1000 {
-            store.add(other, addr(&format!("/ip4/10.0.0.1/tcp/{port}")), Some(RECENT_TTL), now);
+            store.add(
+                other,
+                addr(&format!("/ip4/10.0.0.1/tcp/{port}")),
+                Some(RECENT_TTL),
+                now,
+            );
         }
         store.add(other, new.clone(), Some(RECENT_TTL), now + RECENT_TTL / 2);
         assert_eq!(store.addrs(&other, now).len(), MAX_ADDRS_PER_PEER);
@@ -309,8 +360,17 @@ mod tests {
         let (peer, now) = (PeerId::random(), Instant::now());
         let mut store = Peerstore::default();
         store.add(peer, addr("/ip4/10.0.0.1/tcp/1"), Some(RECENT_TTL), now);
-        store.import(peer, addr("/ip4/10.0.0.1/tcp/1"), Some(RECENT_TTL), None, now);
-        assert_eq!((store.by_priority(now), store.saved_addrs(now)), (vec![peer], vec![]));
+        store.import(
+            peer,
+            addr("/ip4/10.0.0.1/tcp/1"),
+            Some(RECENT_TTL),
+            None,
+            now,
+        );
+        assert_eq!(
+            (store.by_priority(now), store.saved_addrs(now)),
+            (vec![peer], vec![])
+        );
         store.set_connected(&peer, true, now);
         store.set_connected(&peer, false, now);
         assert_eq!(store.saved_addrs(now).len(), 1);
@@ -318,7 +378,8 @@ mod tests {
 
     #[test]
     fn discovery_does_not_keep_a_peer_in_the_file() {
-        let ([neighbour, member, configured], now) = ([(); 3].map(|()| PeerId::random()), Instant::now());
+        let ([neighbour, member, configured], now) =
+            ([(); 3].map(|()| PeerId::random()), Instant::now());
         let (mut store, address) = (Peerstore::default(), addr("/ip4/10.0.0.1/tcp/1"));
         store.import(neighbour, address.clone(), Some(FILE_TTL), Some(1), now);
         store.import(member, address.clone(), Some(FILE_TTL), Some(2), now);
@@ -328,6 +389,9 @@ mod tests {
         store.add(neighbour, address.clone(), Some(RECENT_TTL), soon);
         store.import(member, address, Some(RECENT_TTL), None, soon);
         assert_eq!(store.by_priority(later).len(), 3);
-        assert_eq!(store.saved_addrs(later), store.full_addrs(&[configured, member], later));
+        assert_eq!(
+            store.saved_addrs(later),
+            store.full_addrs(&[configured, member], later)
+        );
     }
 }

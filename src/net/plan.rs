@@ -17,7 +17,8 @@ use super::mdns::Service;
 use super::{AddressFilter, Certificate, NetworkArgs, addrs, peerstore};
 
 /// The identify agent version of a cluster peer. It is informational and not meant to be parsed.
-pub(super) const CLUSTER_AGENT: &str = concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION"), " (1.1.6)");
+pub(super) const CLUSTER_AGENT: &str =
+    concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION"), " (1.1.6)");
 
 /// The identify agent version of the embedded node.
 const NODE_AGENT: &str = concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION"), " (node)");
@@ -26,7 +27,11 @@ const NODE_AGENT: &str = concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION"), 
 const NODE_PROTOCOL_VERSION: &str = "ipfs/0.1.0";
 
 /// Connection manager settings of the embedded node. Go: Kubo `config/init.go`.
-const NODE_MARKS: Watermarks = Watermarks { high: 96, low: 32, grace: Duration::from_secs(20) };
+const NODE_MARKS: Watermarks = Watermarks {
+    high: 96,
+    low: 32,
+    grace: Duration::from_secs(20),
+};
 
 /// The embedded node's timeout for a dial, and again for its handshake. Go's `DialTimeout` is 15 s for both together.
 const NODE_DIAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -150,7 +155,12 @@ impl Plan {
             origin,
         };
         let from_file = (1..).zip(&args.peerstore).map(|(priority, addr)| {
-            known(addr, Some(peerstore::FILE_TTL), priority, "peer from the peerstore file")
+            known(
+                addr,
+                Some(peerstore::FILE_TTL),
+                priority,
+                "peer from the peerstore file",
+            )
         });
         let configured = config.peer_addresses.iter();
         let configured = configured.map(|addr| known(addr, None, 0, "cluster.peer_addresses"));
@@ -178,7 +188,12 @@ impl Plan {
 
     /// Returns the configuration of the embedded node's swarm.
     pub(super) fn of_node(args: OpenArgs) -> Self {
-        let known = |addr| InitialAddr { addr, ttl: None, priority: 0, origin: "the bootstrap list" };
+        let known = |addr| InitialAddr {
+            addr,
+            ttl: None,
+            priority: 0,
+            origin: "the bootstrap list",
+        };
         let discovers = args.mdns && !is_local(&args.listen);
         let settings = Settings {
             // If the node listens only on loopback, the LAN DHT also accepts loopback addresses.
@@ -204,7 +219,10 @@ impl Plan {
             agent: NODE_AGENT,
             protocol_version: NODE_PROTOCOL_VERSION,
             gossip: None,
-            content: Some(Content { blocks: Arc::clone(&args.blocks), judge: args.judge }),
+            content: Some(Content {
+                blocks: Arc::clone(&args.blocks),
+                judge: args.judge,
+            }),
             bitswap: bitswap::Options {
                 digest: args.digest,
                 bans_unsolicited: true,
@@ -229,14 +247,21 @@ fn is_local(listen: &[Multiaddr]) -> bool {
 impl From<&config::Cluster> for Settings {
     fn from(config: &config::Cluster) -> Self {
         let manager = &config.connection_manager;
-        let priority_peers =
-            config.peer_addresses.iter().filter_map(addrs::split_peer).map(|(peer, _)| peer).collect();
+        let priority_peers = config
+            .peer_addresses
+            .iter()
+            .filter_map(addrs::split_peer)
+            .map(|(peer, _)| peer)
+            .collect();
         Self {
             listen: config.listen_multiaddress.clone(),
             is_loopback_only: false,
             has_quic: false,
             is_ipfs_node: false,
-            options: OpenOptions { announce: config.announce_multiaddress.clone(), ..OpenOptions::default() },
+            options: OpenOptions {
+                announce: config.announce_multiaddress.clone(),
+                ..OpenOptions::default()
+            },
             no_announce: config.no_announce_multiaddress.clone(),
             marks: Watermarks {
                 high: usize::try_from(manager.high_water).unwrap_or(usize::MAX),

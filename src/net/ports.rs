@@ -47,7 +47,9 @@ pub fn moved(addrs: &[Multiaddr]) -> Option<Vec<Multiaddr>> {
     let mut is_moved = false;
     for addr in addrs {
         // Skip an address whose port was already replaced, because an earlier address had the same port.
-        let Some(port) = port(addr).filter(|port| *port != 0 && free.contains(addr)) else { continue };
+        let Some(port) = port(addr).filter(|port| *port != 0 && free.contains(addr)) else {
+            continue;
+        };
         if check_free(addr).is_ok() {
             continue;
         }
@@ -58,7 +60,9 @@ pub fn moved(addrs: &[Multiaddr]) -> Option<Vec<Multiaddr>> {
             !is_own && there.all(|addr| check_free(&with_port(addr, *new)).is_ok())
         };
         let new = nearby.find(is_free_for_all).unwrap_or(0);
-        let there = free.iter_mut().filter(|addr| self::port(addr) == Some(port));
+        let there = free
+            .iter_mut()
+            .filter(|addr| self::port(addr) == Some(port));
         there.for_each(|addr| *addr = with_port(addr, new));
         is_moved = true;
     }
@@ -120,12 +124,14 @@ mod tests {
             // Bind two consecutive ports.
             let first = TcpListener::bind("127.0.0.1:0").unwrap();
             let next = first.local_addr().unwrap().port().checked_add(1);
-            if let Some(second) = next.and_then(|port| TcpListener::bind(("127.0.0.1", port)).ok()) {
+            if let Some(second) = next.and_then(|port| TcpListener::bind(("127.0.0.1", port)).ok())
+            {
                 break (first, second);
             }
         };
         let port_of = |socket: &TcpListener| socket.local_addr().unwrap().port();
-        let own = [port_of(&first), port_of(&second)].map(|port| format!("/ip4/127.0.0.1/tcp/{port}"));
+        let own =
+            [port_of(&first), port_of(&second)].map(|port| format!("/ip4/127.0.0.1/tcp/{port}"));
         let free = moved(&addrs(&own)).unwrap();
         assert_ne!(free[0], free[1]);
         assert!(free.iter().all(|addr| check_free(addr).is_ok()), "{free:?}");

@@ -43,12 +43,20 @@ pub(super) struct GreetingCheck<S> {
 
 impl<S> GreetingCheck<S> {
     pub(super) const fn new(socket: S, result: Arc<Mutex<Greeting>>) -> Self {
-        Self { socket, expected: GREETING, result }
+        Self {
+            socket,
+            expected: GREETING,
+            result,
+        }
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for GreetingCheck<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
         let n_read = ready!(Pin::new(&mut self.socket).poll_read(cx, buf))?;
         let n_compared = n_read.min(self.expected.len());
         if n_compared > 0 {
@@ -64,7 +72,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for GreetingCheck<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for GreetingCheck<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.socket).poll_write(cx, buf)
     }
 
@@ -96,7 +108,10 @@ impl SecretMismatchLog {
 
     fn is_new(&self, remote: Multiaddr, now: Instant) -> bool {
         let mut logged = self.logged.lock();
-        if logged.get(&remote).is_some_and(|at| now.duration_since(*at) < WARNING_INTERVAL) {
+        if logged
+            .get(&remote)
+            .is_some_and(|at| now.duration_since(*at) < WARNING_INTERVAL)
+        {
             return false;
         }
         if logged.len() >= MAX_REMOTES {
@@ -115,7 +130,10 @@ fn key(remote: &Multiaddr, is_incoming: bool) -> Multiaddr {
     if !is_incoming {
         return remote.clone();
     }
-    remote.iter().filter(|part| !matches!(part, Protocol::Tcp(_) | Protocol::P2p(_))).collect()
+    remote
+        .iter()
+        .filter(|part| !matches!(part, Protocol::Tcp(_) | Protocol::P2p(_)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -134,9 +152,14 @@ mod tests {
     #[test]
     fn tracked_remotes_are_bounded() {
         let (mismatch_log, start) = (SecretMismatchLog::default(), Instant::now());
-        let remote =
-            |i: usize| format!("/ip4/192.0.{}.{}/tcp/1", i / 256, i % 256).parse::<Multiaddr>().unwrap();
-        let n_logged = (0..2 * MAX_REMOTES).filter(|i| mismatch_log.is_new(remote(*i), start)).count();
+        let remote = |i: usize| {
+            format!("/ip4/192.0.{}.{}/tcp/1", i / 256, i % 256)
+                .parse::<Multiaddr>()
+                .unwrap()
+        };
+        let n_logged = (0..2 * MAX_REMOTES)
+            .filter(|i| mismatch_log.is_new(remote(*i), start))
+            .count();
         assert_eq!(n_logged, MAX_REMOTES);
         assert!(mismatch_log.is_new(remote(3 * MAX_REMOTES), start + WARNING_INTERVAL));
     }

@@ -119,7 +119,9 @@ pub struct Stats {
 impl Network {
     /// Returns the statistics of this swarm since startup.
     pub fn stats(&self) -> Stats {
-        let (counts, read) = (&self.shared.traffic.counts, |n: &AtomicU64| n.load(Ordering::Relaxed));
+        let (counts, read) = (&self.shared.traffic.counts, |n: &AtomicU64| {
+            n.load(Ordering::Relaxed)
+        });
         let mut opened = Vec::new();
         let mut key_types = Vec::new();
         for (dir, direction) in DIRECTIONS.into_iter().enumerate() {
@@ -146,7 +148,8 @@ impl Network {
         key_types.retain(|(_, _, n)| *n > 0);
         let with = |dir: usize| DIRECTIONS[dir];
         Stats {
-            connections: [0, 1].map(|dir| (with(dir), counts.connections[dir].load(Ordering::Relaxed))),
+            connections: [0, 1]
+                .map(|dir| (with(dir), counts.connections[dir].load(Ordering::Relaxed))),
             opened,
             key_types,
             identified: [0, 1].map(|dir| (with(dir), read(&counts.identified[dir]))),

@@ -39,9 +39,17 @@ impl TestPeer {
         };
         let tasks = Tasks::new();
         let keypair = Keypair::generate_ed25519();
-        let args =
-            NetworkArgs { keypair, secret: None, config: &config, peerstore: vec![], tasks: tasks.clone() };
-        Self { network: Network::start(args).await.unwrap(), tasks }
+        let args = NetworkArgs {
+            keypair,
+            secret: None,
+            config: &config,
+            peerstore: vec![],
+            tasks: tasks.clone(),
+        };
+        Self {
+            network: Network::start(args).await.unwrap(),
+            tasks,
+        }
     }
 
     pub(super) fn id(&self) -> PeerId {
@@ -49,7 +57,9 @@ impl TestPeer {
     }
 
     pub(super) fn knows(&self, other: &Self) {
-        let addr = other.network.listen_addrs()[0].clone().with(Protocol::P2p(other.id()));
+        let addr = other.network.listen_addrs()[0]
+            .clone()
+            .with(Protocol::P2p(other.id()));
         self.network.add_addr(&addr).unwrap();
     }
 
@@ -116,11 +126,16 @@ impl RawPeer {
             .boxed();
         let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(LIMIT);
         let behaviour = Behaviour {
-            identify: identify::Behaviour::new(identify::Config::new(String::new(), keypair.public())),
+            identify: identify::Behaviour::new(identify::Config::new(
+                String::new(),
+                keypair.public(),
+            )),
             streams: streams::Behaviour::new(Arc::clone(&streams)),
         };
         let mut swarm = Swarm::new(transport, behaviour, id, config);
-        swarm.dial(target.network.listen_addrs()[0].clone()).unwrap();
+        swarm
+            .dial(target.network.listen_addrs()[0].clone())
+            .unwrap();
         let tasks = Tasks::new();
         let stop = tasks.token();
         tasks.spawn("raw swarm", async move {

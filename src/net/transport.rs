@@ -30,7 +30,9 @@ use libp2p::identity::Keypair;
 use libp2p::pnet::{PnetConfig, PnetError, PreSharedKey};
 use libp2p::tcp::tokio::TcpStream;
 use libp2p::{PeerId, Transport, noise, quic, relay, tcp, tls, yamux};
-use multistream_select::{Negotiated, NegotiationError, Version, dialer_select_proto, listener_select_proto};
+use multistream_select::{
+    Negotiated, NegotiationError, Version, dialer_select_proto, listener_select_proto,
+};
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 
@@ -89,7 +91,16 @@ type Connected = Boxed<(PeerId, StreamMuxerBox)>;
 
 /// Builds the transport. If there is a secret, only peers that have it reach the security handshake.
 pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
-    let Args { keypair, secret, is_ipfs_node, dial_timeout, has_quic, traffic, relayed, options } = args;
+    let Args {
+        keypair,
+        secret,
+        is_ipfs_node,
+        dial_timeout,
+        has_quic,
+        traffic,
+        relayed,
+        options,
+    } = args;
     if secret.is_none() && std::env::var_os(FORCE_PRIVATE).is_some_and(|value| value == "1") {
         return Err(Error::NotPrivate);
     }
@@ -107,24 +118,38 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
         mismatch_log: (!has_quic).then(Arc::default),
     };
     // DNS is resolved beneath the WebSockets, because the HTTP upgrade and TLS need the host name.
-    let web_sockets =
-        WebSockets::new(Dialer::new(sockets(), options.filter.clone()), options.certificate.clone());
-    let unresolved =
-        relayed.map(|socket, _| erased(socket)).or_transport(web_sockets.map(|socket, _| erased(socket)));
-    let unresolved = handshake.clone().over(unresolved.map(|socket, _| socket.into_inner()).boxed());
+    let web_sockets = WebSockets::new(
+        Dialer::new(sockets(), options.filter.clone()),
+        options.certificate.clone(),
+    );
+    let unresolved = relayed
+        .map(|socket, _| erased(socket))
+        .or_transport(web_sockets.map(|socket, _| erased(socket)));
+    let unresolved = handshake
+        .clone()
+        .over(unresolved.map(|socket, _| socket.into_inner()).boxed());
     let traffic = Arc::clone(&handshake.traffic);
     let mut direct = handshake.over(sockets().map(|socket, _| erased(socket)).boxed());
     if has_quic {
-        let on_udp =
-            quic::tokio::Transport::new(quic_config(keypair, dial_timeout)).map(move |(peer, muxer), _| {
-                (peer, StreamMuxerBox::new(Counted::new(muxer, Arc::clone(&traffic))))
-            });
-        direct = on_udp.or_transport(direct).map(|connected, _| connected.into_inner()).boxed();
+        let on_udp = quic::tokio::Transport::new(quic_config(keypair, dial_timeout)).map(
+            move |(peer, muxer), _| {
+                (
+                    peer,
+                    StreamMuxerBox::new(Counted::new(muxer, Arc::clone(&traffic))),
+                )
+            },
+        );
+        direct = on_udp
+            .or_transport(direct)
+            .map(|connected, _| connected.into_inner())
+            .boxed();
     }
     // The DNS transport must come last, because it claims every address that contains a host name.
     let direct = Dialer::new(direct, options.filter.clone());
     let direct = TransportTimeout::with_outgoing_timeout(direct, 2 * dial_timeout);
-    let all = unresolved.or_transport(direct).map(|connected, _| connected.into_inner());
+    let all = unresolved
+        .or_transport(direct)
+        .map(|connected, _| connected.into_inner());
     Ok(Expander::new(all.boxed()).boxed())
 }
 
@@ -151,7 +176,9 @@ fn sockets() -> Map<tcp::tokio::Transport, fn(TcpStream, ConnectedPoint) -> TcpS
     tcp::tokio::Transport::new(tcp::Config::default().nodelay(true)).map(|stream: TcpStream, _| {
         // Errors are ignored, because libp2p's pings also find a dead connection, only later.
         let socket = SockRef::from(&stream.0);
-        let probes = TcpKeepalive::new().with_time(DEAD_AFTER).with_interval(KEEPALIVE_PROBE_EVERY);
+        let probes = TcpKeepalive::new()
+            .with_time(DEAD_AFTER)
+            .with_interval(KEEPALIVE_PROBE_EVERY);
         let _ = socket.set_tcp_keepalive(&probes);
         #[cfg(target_os = "linux")]
         let _ = socket.set_tcp_user_timeout(Some(DEAD_AFTER));
@@ -183,10 +210,15 @@ enum HandshakeError {
     SecretMismatch(&'static str),
     #[error("the connection was interrupted during the handshake")]
     Interrupted,
-    #[error("no security protocol in common, or the connection was closed, as it is if the secrets differ")]
+    #[error(
+        "no security protocol in common, or the connection was closed, as it is if the secrets differ"
+    )]
     NoSecurity,
     #[error("the {protocol} handshake failed: {reason}")]
-    Security { protocol: &'static str, reason: String },
+    Security {
+        protocol: &'static str,
+        reason: String,
+    },
     #[error("no stream multiplexer in common")]
     NoMuxer,
     #[error("the handshake took too long")]
@@ -208,7 +240,9 @@ impl Handshake {
     fn over(self, sockets: Boxed<Socket>) -> Connected {
         let sockets = TransportTimeout::with_outgoing_timeout(sockets, self.dial_timeout);
         let sockets = TransportTimeout::with_ingoing_timeout(sockets, ACCEPT_TIMEOUT);
-        sockets.and_then(move |socket, endpoint| self.clone().run(socket, endpoint)).boxed()
+        sockets
+            .and_then(move |socket, endpoint| self.clone().run(socket, endpoint))
+            .boxed()
     }
 
     async fn run(
@@ -216,7 +250,11 @@ impl Handshake {
         socket: Socket,
         endpoint: ConnectedPoint,
     ) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
-        let limit = if endpoint.is_dialer() { self.dial_timeout } else { ACCEPT_TIMEOUT };
+        let limit = if endpoint.is_dialer() {
+            self.dial_timeout
+        } else {
+            ACCEPT_TIMEOUT
+        };
         let deadline = tokio::time::Instant::now() + limit;
         let mismatch_log = self.mismatch_log.clone();
         let result = self.run_until(deadline, socket, endpoint.clone()).await;
@@ -313,8 +351,12 @@ fn secure<U, C, E>(
     protocol: &'static str,
 ) -> BoxFuture<'static, Result<(PeerId, Socket), HandshakeError>>
 where
-    U: InboundConnectionUpgrade<Negotiated<Socket>, Output = (PeerId, C), Error = E, Info = &'static str>
-        + OutboundConnectionUpgrade<Negotiated<Socket>, Output = (PeerId, C), Error = E>,
+    U: InboundConnectionUpgrade<
+            Negotiated<Socket>,
+            Output = (PeerId, C),
+            Error = E,
+            Info = &'static str,
+        > + OutboundConnectionUpgrade<Negotiated<Socket>, Output = (PeerId, C), Error = E>,
     <U as InboundConnectionUpgrade<Negotiated<Socket>>>::Future: Send + 'static,
     <U as OutboundConnectionUpgrade<Negotiated<Socket>>>::Future: Send + 'static,
     C: Duplex + 'static,
@@ -322,7 +364,10 @@ where
 {
     let done = move |secured: Result<(PeerId, C), E>| match secured {
         Ok((peer, socket)) => Ok((peer, erased(socket))),
-        Err(e) => Err(HandshakeError::Security { protocol, reason: e.to_string() }),
+        Err(e) => Err(HandshakeError::Security {
+            protocol,
+            reason: e.to_string(),
+        }),
     };
     match role {
         Endpoint::Dialer => upgrade.upgrade_outbound(socket, protocol).map(done).boxed(),
@@ -334,5 +379,7 @@ async fn within<T>(
     deadline: tokio::time::Instant,
     work: impl Future<Output = T>,
 ) -> Result<T, HandshakeError> {
-    tokio::time::timeout_at(deadline, work).await.map_err(|_| HandshakeError::TooSlow)
+    tokio::time::timeout_at(deadline, work)
+        .await
+        .map_err(|_| HandshakeError::TooSlow)
 }

@@ -49,7 +49,9 @@ impl Certificate {
                         current.send_replace(config);
                         info!(target: "node", "using the new certificate in {}", chain.display());
                     }
-                    Err(cause) => warn!(target: "node", "{cause}; the previous certificate stays in use"),
+                    Err(cause) => {
+                        warn!(target: "node", "{cause}; the previous certificate stays in use")
+                    }
                 }
             }
         });
@@ -59,8 +61,15 @@ impl Certificate {
 
 async fn read(chain: &Path, key: &Path) -> Result<PemFiles, String> {
     let failed = |path: &Path, cause| format!("cannot read {}: {cause}", path.display());
-    let chain_pem = tokio::fs::read(chain).await.map_err(|cause| failed(chain, cause))?;
-    Ok([chain_pem, tokio::fs::read(key).await.map_err(|cause| failed(key, cause))?])
+    let chain_pem = tokio::fs::read(chain)
+        .await
+        .map_err(|cause| failed(chain, cause))?;
+    Ok([
+        chain_pem,
+        tokio::fs::read(key)
+            .await
+            .map_err(|cause| failed(key, cause))?,
+    ])
 }
 
 fn parse([chain_pem, key_pem]: PemFiles, chain: &Path, key: &Path) -> Result<tls::Config, String> {
@@ -71,12 +80,18 @@ fn parse([chain_pem, key_pem]: PemFiles, chain: &Path, key: &Path) -> Result<tls
         .filter(|found: &Vec<_>| !found.is_empty())
         .ok_or_else(|| format!("{chain} is not a certificate chain in PEM format"))?;
     // libp2p panics if it cannot tell the format of a key, so that is tried first.
-    let der = PrivateKeyDer::from_pem_slice(&key_pem).ok().map(|key| key.secret_der().to_vec());
+    let der = PrivateKeyDer::from_pem_slice(&key_pem)
+        .ok()
+        .map(|key| key.secret_der().to_vec());
     let der = der.filter(|der| PrivateKeyDer::try_from(der.as_slice()).is_ok());
-    let der = der.ok_or_else(|| format!("{key} is not an unencrypted private key in PEM format"))?;
-    let certificates = certificates.iter().map(|certificate| tls::Certificate::new(certificate.to_vec()));
-    tls::Config::new(tls::PrivateKey::new(der), certificates)
-        .map_err(|cause| format!("the key {key} cannot be used with the certificate {chain}: {cause}"))
+    let der =
+        der.ok_or_else(|| format!("{key} is not an unencrypted private key in PEM format"))?;
+    let certificates = certificates
+        .iter()
+        .map(|certificate| tls::Certificate::new(certificate.to_vec()));
+    tls::Config::new(tls::PrivateKey::new(der), certificates).map_err(|cause| {
+        format!("the key {key} cannot be used with the certificate {chain}: {cause}")
+    })
 }
 
 /// Returns the TLS settings for dials, which trust the system's root certificates besides libp2p's built-in ones.
@@ -132,7 +147,11 @@ where
     type ListenerUpgrade = <websocket::Config<T> as Transport>::ListenerUpgrade;
     type Dial = <websocket::Config<T> as Transport>::Dial;
 
-    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<Self::Error>> {
+    fn listen_on(
+        &mut self,
+        id: ListenerId,
+        addr: Multiaddr,
+    ) -> Result<(), TransportError<Self::Error>> {
         self.use_certificate();
         self.inner.listen_on(id, addr)
     }

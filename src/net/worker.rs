@@ -127,7 +127,10 @@ impl Worker {
     ) -> Result<Self, Error> {
         let local_peer = plan.keypair.public().to_peer_id();
         let (relayed, relay_client) = relay::client::new(local_peer);
-        shared.traffic.counts.set_limits(plan.resources.limits(plan.settings.marks));
+        shared
+            .traffic
+            .counts
+            .set_limits(plan.resources.limits(plan.settings.marks));
         let transport = transport::build(transport::Args {
             keypair: &plan.keypair,
             secret: plan.secret,
@@ -195,21 +198,39 @@ impl Worker {
 
     fn on_cmd(&mut self, cmd: Cmd) {
         match cmd {
-            Cmd::Subscribe { topic, validator, messages } => self.on_subscribe(topic, validator, messages),
+            Cmd::Subscribe {
+                topic,
+                validator,
+                messages,
+            } => self.on_subscribe(topic, validator, messages),
             Cmd::Publish { topic, data } => self.on_publish(&topic, data),
             Cmd::Bootstrap { wanted, respond_to } => self.bootstrap(wanted, Some(respond_to)),
             Cmd::Found { peer, addrs } => self.on_discovered(peer, addrs),
             Cmd::Dial { peer, respond_to } => self.on_dial(peer, respond_to),
-            Cmd::Disconnect { peer, addr, respond_to } => self.on_disconnect(peer, addr.as_ref(), respond_to),
+            Cmd::Disconnect {
+                peer,
+                addr,
+                respond_to,
+            } => self.on_disconnect(peer, addr.as_ref(), respond_to),
             Cmd::Ban { peer } => self.on_ban(peer),
             Cmd::Reserve { peers } => {
-                peers.iter().for_each(|peer| self.swarm.behaviour_mut().limits.bypass_peer_id(peer));
+                peers
+                    .iter()
+                    .for_each(|peer| self.swarm.behaviour_mut().limits.bypass_peer_id(peer));
             }
             Cmd::Reachability(verdict) => self.on_verdict(verdict),
             Cmd::FindProviders { key, found } => self.on_find_providers(&key, found),
-            Cmd::PutValue { key, value, respond_to } => self.on_put_value(&key, &value, respond_to),
+            Cmd::PutValue {
+                key,
+                value,
+                respond_to,
+            } => self.on_put_value(&key, &value, respond_to),
             Cmd::GetValues { key, found } => self.on_get_values(&key, found),
-            Cmd::FindServers { scope, key, respond_to } => self.on_find_servers(scope, &key, respond_to),
+            Cmd::FindServers {
+                scope,
+                key,
+                respond_to,
+            } => self.on_find_servers(scope, &key, respond_to),
         }
     }
 
@@ -224,12 +245,20 @@ impl Worker {
             SwarmEvent::Behaviour(BehaviourEvent::Identify(identify::Event::Sent { .. })) => {
                 self.shared.traffic.counts.identified(true);
             }
-            SwarmEvent::Behaviour(BehaviourEvent::Wan(event)) => self.on_dht_event(Scope::Wan, event),
-            SwarmEvent::Behaviour(BehaviourEvent::Lan(event)) => self.on_dht_event(Scope::Lan, event),
+            SwarmEvent::Behaviour(BehaviourEvent::Wan(event)) => {
+                self.on_dht_event(Scope::Wan, event)
+            }
+            SwarmEvent::Behaviour(BehaviourEvent::Lan(event)) => {
+                self.on_dht_event(Scope::Lan, event)
+            }
             SwarmEvent::Behaviour(BehaviourEvent::Autonat(event)) => self.on_autonat(event),
             SwarmEvent::Behaviour(BehaviourEvent::Upnp(event)) => self.on_upnp(event),
-            SwarmEvent::Behaviour(BehaviourEvent::Relay(event)) => self.reach.on_relay_service(&event),
-            SwarmEvent::Behaviour(BehaviourEvent::RelayClient(event)) => self.on_relay_client(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Relay(event)) => {
+                self.reach.on_relay_service(&event)
+            }
+            SwarmEvent::Behaviour(BehaviourEvent::RelayClient(event)) => {
+                self.on_relay_client(event)
+            }
             SwarmEvent::Behaviour(BehaviourEvent::Dcutr(event)) => self.on_hole_punched(event),
             SwarmEvent::ExternalAddrConfirmed { address } => self.on_confirmed(&address),
             SwarmEvent::ExternalAddrExpired { address } => self.on_unconfirmed(&address),
@@ -245,11 +274,25 @@ impl Worker {
                 result: Err(ping::Failure::Timeout),
                 ..
             })) => self.on_dead(connection),
-            SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
+            SwarmEvent::ConnectionEstablished {
+                peer_id,
+                connection_id,
+                endpoint,
+                ..
+            } => {
                 self.on_connected(peer_id, connection_id, &endpoint);
             }
-            SwarmEvent::ConnectionClosed { peer_id, connection_id, endpoint, num_established, cause } => {
-                self.shared.traffic.counts.connected(endpoint.is_dialer(), -1);
+            SwarmEvent::ConnectionClosed {
+                peer_id,
+                connection_id,
+                endpoint,
+                num_established,
+                cause,
+            } => {
+                self.shared
+                    .traffic
+                    .counts
+                    .connected(endpoint.is_dialer(), -1);
                 self.unidentified.remove(&connection_id);
                 debug!(target: "swarm2", peer = %peer_id, ?cause, "connection closed");
                 self.on_closed(peer_id, connection_id, num_established == 0);
@@ -260,7 +303,11 @@ impl Worker {
             SwarmEvent::OutgoingConnectionError { peer_id, error, .. } => {
                 self.on_dial_failed(peer_id, &error)
             }
-            SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
+            SwarmEvent::IncomingConnectionError {
+                send_back_addr,
+                error,
+                ..
+            } => {
                 debug!(target: "swarm2", from = %send_back_addr, "incoming connection failed: {error}");
             }
             SwarmEvent::NewListenAddr { address, .. } => {
@@ -274,10 +321,16 @@ impl Worker {
                 self.listening.remove(&address);
                 self.announce();
             }
-            SwarmEvent::ListenerClosed { listener_id, addresses, reason } => {
+            SwarmEvent::ListenerClosed {
+                listener_id,
+                addresses,
+                reason,
+            } => {
                 self.on_listener_closed(listener_id, &addresses, reason);
             }
-            SwarmEvent::ListenerError { error, .. } => warn!(target: "cluster", "listener: {error}"),
+            SwarmEvent::ListenerError { error, .. } => {
+                warn!(target: "cluster", "listener: {error}")
+            }
             _ => {}
         }
     }
@@ -289,11 +342,19 @@ impl Worker {
         self.connections.opened(connection, peer, now);
         self.reach.opened(connection, endpoint);
         self.probe_older_connections(peer, addr);
-        self.seen.insert(connection, Remote::new(peer, addr.clone(), endpoint.is_dialer()));
-        self.shared.traffic.counts.connected(endpoint.is_dialer(), 1);
+        self.seen.insert(
+            connection,
+            Remote::new(peer, addr.clone(), endpoint.is_dialer()),
+        );
+        self.shared
+            .traffic
+            .counts
+            .connected(endpoint.is_dialer(), 1);
         self.unidentified.insert(connection, endpoint.is_dialer());
         if self.has_contacts {
-            self.shared.contacts.opened(connection, peer, addr, endpoint.is_dialer());
+            self.shared
+                .contacts
+                .opened(connection, peer, addr, endpoint.is_dialer());
         }
         {
             let mut store = self.shared.peerstore();
@@ -335,7 +396,9 @@ impl Worker {
         if !was_last {
             return;
         }
-        self.shared.peerstore().set_connected(&peer, false, Instant::now());
+        self.shared
+            .peerstore()
+            .set_connected(&peer, false, Instant::now());
         self.shared.protected.lock().remove(&peer);
         self.shared.connected.write().remove(&peer);
         self.shared.streams.emit(PeerEvent::Disconnected(peer));
@@ -350,13 +413,25 @@ impl Worker {
         debug!(target: "identify", %peer, agent = info.agent_version, "identified");
         self.shared.traffic.counts.identified(false);
         if let Some(is_dialer) = self.unidentified.remove(&connection) {
-            self.shared.traffic.counts.key(is_dialer, info.public_key.key_type());
+            self.shared
+                .traffic
+                .counts
+                .key(is_dialer, info.public_key.key_type());
         }
-        let Some(Remote { addr: seen, is_dialled, .. }) = self.seen.get(&connection).cloned() else { return };
+        let Some(Remote {
+            addr: seen,
+            is_dialled,
+            ..
+        }) = self.seen.get(&connection).cloned()
+        else {
+            return;
+        };
         let now = Instant::now();
         // On the public network, only AutoNAT may confirm an address.
         if self.has_contacts && addrs::is_direct(&seen) {
-            self.shared.contacts.record_observed(connection, &info.observed_addr);
+            self.shared
+                .contacts
+                .record_observed(connection, &info.observed_addr);
         } else if !self.has_contacts
             && !addrs::is_relayed(&seen)
             && self.shared.streams.has_trusted_quota(&peer)
@@ -370,14 +445,21 @@ impl Worker {
         if info.protocols.contains(&GOSSIP_PROTOCOL) {
             self.update_gossip_support(peer, |remote| remote.announces_gossip = true);
         }
-        let claimed: Vec<Multiaddr> =
-            info.listen_addrs.iter().filter_map(|addr| addrs::claimed_by(&peer, addr)).collect();
+        let claimed: Vec<Multiaddr> = info
+            .listen_addrs
+            .iter()
+            .filter_map(|addr| addrs::claimed_by(&peer, addr))
+            .collect();
         self.on_routable(peer, &info.protocols, &claimed, &seen);
-        let plausible: Vec<Multiaddr> =
-            claimed.into_iter().filter(|addr| addrs::is_plausible(addr, &seen)).collect();
+        let plausible: Vec<Multiaddr> = claimed
+            .into_iter()
+            .filter(|addr| addrs::is_plausible(addr, &seen))
+            .collect();
         self.track_relay(peer, &info.protocols, &plausible);
         let mut store = self.shared.peerstore();
-        let dialled = is_dialled.then(|| addrs::claimed_by(&peer, &seen)).flatten();
+        let dialled = is_dialled
+            .then(|| addrs::claimed_by(&peer, &seen))
+            .flatten();
         for addr in plausible.into_iter().chain(dialled) {
             store.add(peer, addr, Some(RECENT_TTL), now);
         }

@@ -43,7 +43,11 @@ pub struct Member {
 impl Member {
     /// Describes the member whose cluster peer has the ID `peer`, and whose IPFS node is `node`.
     pub const fn new(peer: PeerId, node: Contact, is_trusted: bool) -> Self {
-        Self { peer, node, is_trusted }
+        Self {
+            peer,
+            node,
+            is_trusted,
+        }
     }
 }
 
@@ -64,14 +68,22 @@ impl ClusterView {
         pin: impl Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync + 'static,
         members: impl Fn() -> Vec<Member> + Send + Sync + 'static,
     ) -> Self {
-        Self { peer, pin: Box::new(pin), members: Arc::new(members) }
+        Self {
+            peer,
+            pin: Box::new(pin),
+            members: Arc::new(members),
+        }
     }
 
     /// Returns a function that lists the IPFS nodes of the trusted members.
     pub(super) fn trusted_nodes(&self) -> Members {
         let members = Arc::clone(&self.members);
         Box::new(move || {
-            members().into_iter().filter(|member| member.is_trusted).map(|member| member.node).collect()
+            members()
+                .into_iter()
+                .filter(|member| member.is_trusted)
+                .map(|member| member.node)
+                .collect()
         })
     }
 }
@@ -86,7 +98,11 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new(swarm: Swarm, is_alone: bool) -> Self {
-        Self { swarm, view: Arc::default(), is_alone }
+        Self {
+            swarm,
+            view: Arc::default(),
+            is_alone,
+        }
     }
 
     /// Sets the cluster peer's view. Only the first call has an effect.
@@ -105,7 +121,10 @@ impl Cluster {
             Some(view) => (view.pin)(cid).map_err(Error::message),
             None if self.is_alone => Ok(repo.pins().get(cid)?.map(|local| match local.kind {
                 PinKind::Recursive => Pin::new(*cid),
-                PinKind::Direct => Pin { max_depth: 0, ..Pin::new(*cid) },
+                PinKind::Direct => Pin {
+                    max_depth: 0,
+                    ..Pin::new(*cid)
+                },
             })),
             None => Err(Error::message("the cluster peer has not started yet")),
         }
@@ -114,7 +133,11 @@ impl Cluster {
     /// Returns the other online members, the trusted ones first. Each IPFS node appears once, so an untrusted member
     /// cannot speak for the node of a trusted one.
     pub(super) fn members(&self) -> Vec<Member> {
-        let mut members = self.view.get().map(|view| (view.members)()).unwrap_or_default();
+        let mut members = self
+            .view
+            .get()
+            .map(|view| (view.members)())
+            .unwrap_or_default();
         members.sort_by_key(|member| !member.is_trusted);
         let mut seen = HashSet::from([self.swarm.local_peer()]);
         members.retain(|member| seen.insert(member.node.peer));
@@ -128,12 +151,22 @@ impl Cluster {
         let holds = |peer: &PeerId| allocations.is_empty() || allocations.contains(peer);
         let mut members = self.members();
         members.retain(|member| holds(&member.peer));
-        members
-            .sort_by_cached_key(|member| (!member.is_trusted, !self.swarm.is_connected(&member.node.peer)));
+        members.sort_by_cached_key(|member| {
+            (
+                !member.is_trusted,
+                !self.swarm.is_connected(&member.node.peer),
+            )
+        });
         let is_local = self.view.get().is_none_or(|view| holds(&view.peer));
-        let local = is_local.then(|| Contact { peer: self.swarm.local_peer(), addrs: Vec::new() });
+        let local = is_local.then(|| Contact {
+            peer: self.swarm.local_peer(),
+            addrs: Vec::new(),
+        });
         self.with_announced_addrs(
-            local.into_iter().chain(members.into_iter().map(|member| member.node)).collect(),
+            local
+                .into_iter()
+                .chain(members.into_iter().map(|member| member.node))
+                .collect(),
         )
     }
 
@@ -145,8 +178,12 @@ impl Cluster {
             if node.peer == self.swarm.local_peer() {
                 node.addrs = self.swarm.addrs();
             }
-            let of_node = connections.iter().filter(|connection| connection.peer == node.peer);
-            if let Some(identity) = of_node.filter_map(|connection| connection.identity.as_ref()).next_back()
+            let of_node = connections
+                .iter()
+                .filter(|connection| connection.peer == node.peer);
+            if let Some(identity) = of_node
+                .filter_map(|connection| connection.identity.as_ref())
+                .next_back()
             {
                 node.addrs.extend(identity.addrs.iter().cloned());
             }

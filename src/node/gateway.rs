@@ -52,7 +52,8 @@ use cluster_compat::http::mux;
 use cluster_compat::http::respond::{self, Body, Response};
 use futures::FutureExt as _;
 use http::header::{
-    ALLOW, CACHE_CONTROL, CONTENT_LOCATION, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, LOCATION,
+    ALLOW, CACHE_CONTROL, CONTENT_LOCATION, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue,
+    LOCATION,
 };
 use http::request::Parts;
 use http::{Method, StatusCode};
@@ -87,8 +88,12 @@ const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=2903040
 const X_IPFS_PATH: HeaderName = HeaderName::from_static("x-ipfs-path");
 const X_IPFS_ROOTS: HeaderName = HeaderName::from_static("x-ipfs-roots");
 /// Characters that are percent-encoded in the headers `X-Ipfs-Path` and `Ipfs-Uri`.
-const PATH_HEADER_ESCAPES: &AsciiSet =
-    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+const PATH_HEADER_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b'/');
 
 /// State shared by the requests to one gateway listener.
 struct Gateway {
@@ -113,39 +118,60 @@ pub(super) enum Audience {
 pub(super) fn handler(core: Arc<Core>, audience: Audience) -> Handler {
     let hosts = Hosts::new(core.config.known_gateways(), !core.config.no_dnslink);
     let tunnels = Arc::new(Semaphore::new(tunnel::MAX_TUNNELS));
-    let access = Arc::new(Access::new(&core.config, &core.network, core.names.links().published()));
+    let access = Arc::new(Access::new(
+        &core.config,
+        &core.network,
+        core.names.links().published(),
+    ));
     let router = routing::Router::new(Arc::clone(&core));
-    make_handler(Arc::new(Gateway { core, access, hosts, audience, tunnels, router }))
+    make_handler(Arc::new(Gateway {
+        core,
+        access,
+        hosts,
+        audience,
+        tunnels,
+        router,
+    }))
 }
 
 fn make_handler(gateway: Arc<Gateway>) -> Handler {
     let access = Arc::clone(&gateway.access);
-    budget::layer(access.layer(Arc::new(move |request: Request, peer: PeerAddr| {
-        let gateway = Arc::clone(&gateway);
-        async move {
-            let (head, body) = request.into_parts();
-            // The host of a published site may be the only one that is exposed, so it serves nothing else.
-            let is_site = host::is_published(gateway.core.names.links(), &head);
-            if let Err(refusal) = gateway.check_host(&head, is_site) {
-                return refusal.into_response(false);
+    budget::layer(
+        access.layer(Arc::new(move |request: Request, peer: PeerAddr| {
+            let gateway = Arc::clone(&gateway);
+            async move {
+                let (head, body) = request.into_parts();
+                // The host of a published site may be the only one that is exposed, so it serves nothing else.
+                let is_site = host::is_published(gateway.core.names.links(), &head);
+                if let Err(refusal) = gateway.check_host(&head, is_site) {
+                    return refusal.into_response(false);
+                }
+                if head.method == Method::CONNECT && !is_site {
+                    return tunnel::open(&gateway, Request::from_parts(head, body), peer);
+                }
+                if gateway.router.serves(&head) && !is_site && !gateway.hosts.is_subdomain(&head) {
+                    return gateway.router.respond(head, body).await;
+                }
+                let result = tokio::time::timeout(TIMEOUT, gateway.handle(&head, is_site)).await;
+                let timed_out = || {
+                    Err(GatewayError::new(
+                        StatusCode::GATEWAY_TIMEOUT,
+                        "the content was not found in time",
+                    ))
+                };
+                let result = result.unwrap_or_else(|_| timed_out());
+                let mut response =
+                    result.unwrap_or_else(|error| error.into_response(accepts_html(&head.headers)));
+                response::add_cors_headers(response.headers_mut());
+                if head.method == Method::HEAD {
+                    without_body(response)
+                } else {
+                    response
+                }
             }
-            if head.method == Method::CONNECT && !is_site {
-                return tunnel::open(&gateway, Request::from_parts(head, body), peer);
-            }
-            if gateway.router.serves(&head) && !is_site && !gateway.hosts.is_subdomain(&head) {
-                return gateway.router.respond(head, body).await;
-            }
-            let result = tokio::time::timeout(TIMEOUT, gateway.handle(&head, is_site)).await;
-            let timed_out =
-                || Err(GatewayError::new(StatusCode::GATEWAY_TIMEOUT, "the content was not found in time"));
-            let result = result.unwrap_or_else(|_| timed_out());
-            let mut response =
-                result.unwrap_or_else(|error| error.into_response(accepts_html(&head.headers)));
-            response::add_cors_headers(response.headers_mut());
-            if head.method == Method::HEAD { without_body(response) } else { response }
-        }
-        .boxed()
-    })))
+            .boxed()
+        })),
+    )
 }
 
 /// A parsed gateway request for content.
@@ -183,8 +209,10 @@ impl ContentRequest<'_> {
 
     /// Like [`Self::reserve`] for a file. Returns how many of its blocks may be read at a time.
     async fn reserve_file(&self, n_bytes: u64) -> Result<usize, GatewayError> {
-        let (reservation, prefetch) =
-            self.budget.reserve_file(if self.is_head { 0 } else { n_bytes }).await?;
+        let (reservation, prefetch) = self
+            .budget
+            .reserve_file(if self.is_head { 0 } else { n_bytes })
+            .await?;
         if let Some(reservation) = reservation {
             let _ = self.reservation.set(reservation);
         }
@@ -202,13 +230,17 @@ impl ContentRequest<'_> {
     /// Returns whether the content path has segments after its root.
     fn is_below_root(&self) -> bool {
         match &self.path {
-            Path::Immutable { segments, .. } | Path::Mutable { segments, .. } => !segments.is_empty(),
+            Path::Immutable { segments, .. } | Path::Mutable { segments, .. } => {
+                !segments.is_empty()
+            }
         }
     }
 
     /// Returns the `filename` parameter, which is empty if it is absent.
     fn filename(&self) -> String {
-        Query::parse_paths(self.raw_query).get("filename").to_owned()
+        Query::parse_paths(self.raw_query)
+            .get("filename")
+            .to_owned()
     }
 
     /// Returns the URL prefix for links to other content on this gateway.
@@ -223,13 +255,19 @@ impl ContentRequest<'_> {
     fn with_slash(&self) -> String {
         // Extra slashes are trimmed, because a URL that starts with `//` names a host.
         let url_path = headers::escape(&format!("/{}/", self.url_path.trim_matches('/')));
-        if self.raw_query.is_empty() { url_path } else { format!("{url_path}?{}", self.raw_query) }
+        if self.raw_query.is_empty() {
+            url_path
+        } else {
+            format!("{url_path}?{}", self.raw_query)
+        }
     }
 
     /// Returns the `Content-Location`: the same URL with an explicit `format` parameter, so that caches can ignore
     /// `Accept`.
     fn location(&self) -> Option<HeaderValue> {
-        let format = self.format.filter(|format| self.query.get("format") != format.query_value())?;
+        let format = self
+            .format
+            .filter(|format| self.query.get("format") != format.query_value())?;
         let mut query = self.query.clone();
         query.set("format", format.query_value());
         if format == Format::Car {
@@ -266,9 +304,10 @@ impl Gateway {
         let url_path = mux::decoded_path(&head.uri);
         let bad_request = |message: &str| GatewayError::new(StatusCode::BAD_REQUEST, message);
         let raw_query = head.uri.query().unwrap_or_default();
-        for (what, len, limit) in
-            [("path", url_path.len(), path::MAX_PATH_BYTES), ("query", raw_query.len(), MAX_QUERY_BYTES)]
-        {
+        for (what, len, limit) in [
+            ("path", url_path.len(), path::MAX_PATH_BYTES),
+            ("query", raw_query.len(), MAX_QUERY_BYTES),
+        ] {
             if len > limit {
                 let message = format!("the {what} has {len} bytes, the limit is {limit}");
                 return Err(GatewayError::new(StatusCode::URI_TOO_LONG, message));
@@ -280,12 +319,19 @@ impl Gateway {
             return redirect(StatusCode::MOVED_PERMANENTLY, &location);
         }
         let missing = || GatewayError::new(StatusCode::NOT_FOUND, "404 page not found");
-        let (text, origin, allows_deserialized) =
-            match self.hosts.route(self.core.names.links(), head, url_path).await? {
-                Route::Content { path, origin, allows_deserialized } => (path, origin, allows_deserialized),
-                Route::Moved(location) => return redirect(StatusCode::MOVED_PERMANENTLY, &location),
-                Route::Missing => return Err(missing()),
-            };
+        let (text, origin, allows_deserialized) = match self
+            .hosts
+            .route(self.core.names.links(), head, url_path)
+            .await?
+        {
+            Route::Content {
+                path,
+                origin,
+                allows_deserialized,
+            } => (path, origin, allows_deserialized),
+            Route::Moved(location) => return redirect(StatusCode::MOVED_PERMANENTLY, &location),
+            Route::Missing => return Err(missing()),
+        };
         if !text.starts_with("/ipfs/") && !text.starts_with("/ipns/") {
             return Err(missing());
         }
@@ -311,8 +357,7 @@ impl Gateway {
         }
         let is_head = head.method == Method::HEAD;
         let headers = &head.headers;
-        let is_published =
-            matches!(&path, Path::Mutable { name, .. } if self.core.names.links().is_published(name));
+        let is_published = matches!(&path, Path::Mutable { name, .. } if self.core.names.links().is_published(name));
         let mut request = ContentRequest {
             text,
             path,
@@ -330,7 +375,8 @@ impl Gateway {
             car,
         };
         let result = self.content(&request).await;
-        let mut response = result.unwrap_or_else(|error| error.into_response(accepts_html(headers)));
+        let mut response =
+            result.unwrap_or_else(|error| error.into_response(accepts_html(headers)));
         if let Some(reservation) = request.reservation.take() {
             response = reservation.attach(response);
         }
@@ -341,7 +387,8 @@ impl Gateway {
         if let Some(location) = request.location() {
             response_headers.insert(CONTENT_LOCATION, location);
         }
-        let path = percent_encode(&byte_text::to_bytes(&request.text), PATH_HEADER_ESCAPES).to_string();
+        let path =
+            percent_encode(&byte_text::to_bytes(&request.text), PATH_HEADER_ESCAPES).to_string();
         if let Ok(path) = HeaderValue::try_from(path) {
             response_headers.insert(X_IPFS_PATH, path);
         }
@@ -355,8 +402,10 @@ impl Gateway {
         let is_cached = is_only_if_cached(request.headers);
         let is_offline = is_cached || self.core.config.no_fetch;
         let missing = || {
-            let message =
-                format!("{} not in local datastore", cluster_compat::go::quote::quote_name(&request.text));
+            let message = format!(
+                "{} not in local datastore",
+                cluster_compat::go::quote::quote_name(&request.text)
+            );
             GatewayError::new(StatusCode::PRECONDITION_FAILED, message)
         };
         let filter = self.core.denylist.as_ref().map(Denylist::filter);
@@ -365,19 +414,27 @@ impl Gateway {
         }
         if request.format == Some(Format::Record) {
             let has_peers = !self.core.swarm.connections().is_empty();
-            let result =
-                record::serve(&cluster_only::names(&self.core), is_offline || !has_peers, request).await;
+            let result = record::serve(
+                &cluster_only::names(&self.core),
+                is_offline || !has_peers,
+                request,
+            )
+            .await;
             let is_missing = |error: &GatewayError| is_cached && error.status.is_server_error();
             return result.map_err(|error| if is_missing(&error) { missing() } else { error });
         }
-        let source = cluster_only::source(&self.core, is_offline).filtered(filter).recording();
+        let source = cluster_only::source(&self.core, is_offline)
+            .filtered(filter)
+            .recording();
         if !is_cached {
             let found = resolve_request(&source, request).await?;
             return respond(source, found, request).await;
         }
         // An `only-if-cached` request fails instead of waiting for missing content.
         match tokio::time::timeout(CACHED_TIMEOUT, resolve_request(&source, request)).await {
-            Ok(Ok(Lookup::Content(resolved, _))) if !is_local(&source, &resolved, request).await => {
+            Ok(Ok(Lookup::Content(resolved, _)))
+                if !is_local(&source, &resolved, request).await =>
+            {
                 Err(missing())
             }
             Ok(Ok(found)) => respond(source, found, request).await,
@@ -399,16 +456,28 @@ enum Lookup {
 }
 
 /// Resolves the request's path, and applies the website's `_redirects` rules if the path does not exist.
-async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Result<Lookup, GatewayError> {
+async fn resolve_request(
+    source: &Source,
+    request: &ContentRequest<'_>,
+) -> Result<Lookup, GatewayError> {
     let failed = |cause: &Error| GatewayError::unresolved(&request.text, cause);
-    let (path, max_age) = source.follow(request.path.clone()).await.map_err(|cause| failed(&cause))?;
+    let (path, max_age) = source
+        .follow(request.path.clone())
+        .await
+        .map_err(|cause| failed(&cause))?;
     source.enter(&path)?;
     cluster_only::check_root(source, &path).await?;
     let cause = match source.resolve(&path).await {
         Ok(resolved) => {
             denied::check(source, &path, &resolved, request).await?;
             let name = headers::file_name(&request.text).to_owned();
-            return Ok(Lookup::Content(Resolved { max_age, ..resolved }, name));
+            return Ok(Lookup::Content(
+                Resolved {
+                    max_age,
+                    ..resolved
+                },
+                name,
+            ));
         }
         Err(cause) => cause,
     };
@@ -418,18 +487,25 @@ async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Resul
     if let (Some(Format::Car), Path::Immutable { root, .. }) = (request.format, &path) {
         return Ok(Lookup::Absent(*root));
     }
-    let wants_page = request.format.is_none() || request.is_site && request.format == Some(Format::Json);
+    let wants_page =
+        request.format.is_none() || request.is_site && request.format == Some(Format::Json);
     if wants_page && request.origin != Origin::Shared {
         match website::fallback(&source.unrecorded(), &path, request).await? {
             Some(website::Fallback::Response(response)) => return Ok(Lookup::Response(response)),
             Some(website::Fallback::Path(other)) => {
                 denied::enter_target(source, &other, request)?;
                 let resolved = source.resolve(&other).await;
-                let resolved =
-                    resolved.map_err(|cause| GatewayError::unresolved(&other.to_string(), &cause))?;
+                let resolved = resolved
+                    .map_err(|cause| GatewayError::unresolved(&other.to_string(), &cause))?;
                 denied::check(source, &other, &resolved, request).await?;
                 let name = headers::file_name(&other.to_string()).to_owned();
-                return Ok(Lookup::Content(Resolved { max_age, ..resolved }, name));
+                return Ok(Lookup::Content(
+                    Resolved {
+                        max_age,
+                        ..resolved
+                    },
+                    name,
+                ));
             }
             None => {}
         }
@@ -448,7 +524,9 @@ async fn respond(
     let (resolved, name) = match found {
         Lookup::Content(resolved, name) => (resolved, name),
         Lookup::Response(response) => return Ok(response),
-        Lookup::Absent(root) => return car::serve_absence_proof(source, root, path_blocks, request).await,
+        Lookup::Absent(root) => {
+            return car::serve_absence_proof(source, root, path_blocks, request).await;
+        }
     };
     let native_format = Format::of_codec(resolved.cid.codec());
     let etags = etags(&resolved, native_format, &path_blocks, request)?;
@@ -474,20 +552,26 @@ async fn respond(
             Some(Format::Raw) => block::raw(&source, &resolved, request).await?,
             Some(Format::Car) => car::serve(source, path_blocks, &resolved, request).await?,
             Some(Format::Tar) => serve_tar(source, &resolved, request).await?,
-            Some(Format::DagJson | Format::DagCbor) => block::document(&source, &resolved, request).await?,
+            Some(Format::DagJson | Format::DagCbor) => {
+                block::document(&source, &resolved, request).await?
+            }
             _ if native_format.is_some() || !resolved.remainder.is_empty() => {
                 block::document(&source, &resolved, request).await?
             }
             _ => serve_unixfs(&source, &resolved, &name, request).await?,
         },
     };
-    let is_inlined = resolved.long_cid.is_some() || resolved.cid.hash().code() == ipld::names::IDENTITY;
+    let is_inlined =
+        resolved.long_cid.is_some() || resolved.cid.hash().code() == ipld::names::IDENTITY;
     if is_inlined && request.origin == Origin::Shared {
         response.extensions_mut().insert(access::Inlined);
     }
     let headers = response.headers_mut();
     if !headers.contains_key(LOCATION) && !headers.contains_key(ETAG) {
-        if let Some(etag) = etags.first().and_then(|etag| HeaderValue::from_str(etag).ok()) {
+        if let Some(etag) = etags
+            .first()
+            .and_then(|etag| HeaderValue::from_str(etag).ok())
+        {
             headers.insert(ETAG, etag);
         }
         let cache_policy = if request.is_mutable() {
@@ -517,18 +601,25 @@ async fn serve_unixfs(
         return block::raw(source, resolved, request).await;
     }
     let entry = unixfs::stat(source, resolved.cid).await?;
-    let mtime = entry.mtime.map(|(secs, _)| secs).filter(|_| !request.is_published);
+    let mtime = entry
+        .mtime
+        .map(|(secs, _)| secs)
+        .filter(|_| !request.is_published);
     match &entry.kind {
-        EntryKind::File if ranges::is_unchanged(request.headers, mtime) => {
-            Ok(not_modified(&headers::etag(&resolved.cid, None), resolved, request))
-        }
+        EntryKind::File if ranges::is_unchanged(request.headers, mtime) => Ok(not_modified(
+            &headers::etag(&resolved.cid, None),
+            resolved,
+            request,
+        )),
         EntryKind::File => {
             let etag = headers::etag(&resolved.cid, None);
             file::serve(source, &entry, request, name, &etag).await
         }
         EntryKind::Symlink(target) => {
             let mut response = Response::new(Body::whole(target.clone()));
-            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("inode/symlink"));
+            response
+                .headers_mut()
+                .insert(CONTENT_TYPE, HeaderValue::from_static("inode/symlink"));
             Ok(response)
         }
         EntryKind::Directory => listing::serve(source, &entry, resolved, request).await,
@@ -542,23 +633,37 @@ async fn serve_tar(
     request: &ContentRequest<'_>,
 ) -> Result<Response, GatewayError> {
     let entry = unixfs::stat(&source, resolved.cid).await?;
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let now = std::time::SystemTime::now()
+        .duration_since(std::time::UNIX_EPOCH)
+        .unwrap_or_default();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     let pieces = tar::pack(
         source.reader(),
         entry,
         resolved.cid.to_string().into_bytes(),
-        tar::Times { now, has_fractions: false },
+        tar::Times {
+            now,
+            has_fractions: false,
+        },
     );
     let mut response = Response::new(response::prefetched_body(pieces, 1).await?);
     let name = format!("{}.tar", resolved.cid);
-    block::set_content_headers(&mut response, Format::Tar, request, headers::Disposition::Attachment, &name);
+    block::set_content_headers(
+        &mut response,
+        Format::Tar,
+        request,
+        headers::Disposition::Attachment,
+        &name,
+    );
     Ok(response)
 }
 
 /// Returns whether the request has `Cache-Control: only-if-cached`. See RFC 9111, section 5.2.1.7.
 fn is_only_if_cached(headers: &HeaderMap) -> bool {
-    let directives = headers.get_all(CACHE_CONTROL).into_iter().filter_map(|value| value.to_str().ok());
+    let directives = headers
+        .get_all(CACHE_CONTROL)
+        .into_iter()
+        .filter_map(|value| value.to_str().ok());
     directives
         .flat_map(|value| value.split(','))
         .any(|query_value| query_value.trim().eq_ignore_ascii_case("only-if-cached"))
@@ -566,7 +671,12 @@ fn is_only_if_cached(headers: &HeaderMap) -> bool {
 
 /// Returns whether the blocks for a response are stored locally. Checks at most [`MAX_CHECKED`] blocks.
 async fn is_local(source: &Source, resolved: &Resolved, request: &ContentRequest<'_>) -> bool {
-    Export::new(source.unrecorded().reader(), blocks_of(resolved.cid, request)).is_local(MAX_CHECKED).await
+    Export::new(
+        source.unrecorded().reader(),
+        blocks_of(resolved.cid, request),
+    )
+    .is_local(MAX_CHECKED)
+    .await
 }
 
 /// Returns the blocks that the response for `cid` consists of.
@@ -575,9 +685,10 @@ fn blocks_of(cid: super::Cid, request: &ContentRequest<'_>) -> ExportSpec {
         Some(Format::Car) => request.car.wanted(Vec::new(), cid, u64::MAX),
         Some(Format::Tar) => car::Options::default().wanted(Vec::new(), cid, u64::MAX),
         None | Some(Format::Json | Format::Cbor) => car::Options::default().entity_spec(cid),
-        Some(_) => {
-            ExportSpec { rest: Some((cid, ExportScope::Block)), ..car::Options::default().entity_spec(cid) }
-        }
+        Some(_) => ExportSpec {
+            rest: Some((cid, ExportScope::Block)),
+            ..car::Options::default().entity_spec(cid)
+        },
     }
 }
 

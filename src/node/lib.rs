@@ -73,7 +73,9 @@ pub use self::names::keystore;
 pub use self::names::published::CurrentVersions;
 use self::names::published::PublishedHosts;
 use self::names::{Names, Replicas};
-pub use self::network::connectivity::{ConnectivityMonitor, ConnectivityStatus, DhtState, Sighting, Visitor};
+pub use self::network::connectivity::{
+    ConnectivityMonitor, ConnectivityStatus, DhtState, Sighting, Visitor,
+};
 use self::network::fetch::{Fetcher, Searcher};
 pub use self::network::fetch::{Holders, router_lists};
 use self::network::peer_lists::PeerLists;
@@ -167,12 +169,16 @@ impl Core {
 
     /// Like [`Self::source`] for a request that only passes content on. It works even if the node is full.
     fn reading_source(&self, is_offline: bool) -> Source {
-        self.source_with((!is_offline).then(|| self.fetcher.session().for_reading()), is_offline)
+        self.source_with(
+            (!is_offline).then(|| self.fetcher.session().for_reading()),
+            is_offline,
+        )
     }
 
     /// Like [`Self::reading_source`], but it refuses what the denylists deny.
     fn filtered_source(&self, is_offline: bool) -> Source {
-        self.reading_source(is_offline).filtered(self.denylist.as_ref().map(Denylist::filter))
+        self.reading_source(is_offline)
+            .filtered(self.denylist.as_ref().map(Denylist::filter))
     }
 
     /// Returns a block source for a gateway request. If the node has no connected peers, the source resolves IPNS names
@@ -182,8 +188,16 @@ impl Core {
         self.source_with(session, is_offline || self.swarm.connections().is_empty())
     }
 
-    fn source_with(&self, session: Option<network::fetch::Session>, has_offline_names: bool) -> Source {
-        Source::new(self.repo.clone(), session, Some((self.names.clone(), has_offline_names)))
+    fn source_with(
+        &self,
+        session: Option<network::fetch::Session>,
+        has_offline_names: bool,
+    ) -> Source {
+        Source::new(
+            self.repo.clone(),
+            session,
+            Some((self.names.clone(), has_offline_names)),
+        )
     }
 
     /// Returns the addresses at which other IPFS nodes can reach this node.
@@ -208,7 +222,9 @@ impl Core {
 
     fn request_stop(&self) -> Result<(), Error> {
         if !self.is_alone {
-            return Err(Error::message("this node stops with the cluster peer it belongs to"));
+            return Err(Error::message(
+                "this node stops with the cluster peer it belongs to",
+            ));
         }
         self.stop_requested.cancel();
         Ok(())
@@ -233,13 +249,27 @@ impl Node {
     }
 
     /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
-    pub fn start_with(args: NodeArgs, options: NodeOptions) -> BoxFuture<'static, Result<Self, Error>> {
+    pub fn start_with(
+        args: NodeArgs,
+        options: NodeOptions,
+    ) -> BoxFuture<'static, Result<Self, Error>> {
         Box::pin(Self::assemble(args, options))
     }
 
     async fn assemble(args: NodeArgs, options: NodeOptions) -> Result<Self, Error> {
-        let NodeOptions { blockstore, network, published_hosts, site_listeners, memory_limit } = options;
-        let NodeArgs { mut config, folder: dir, keypair, is_alone } = args;
+        let NodeOptions {
+            blockstore,
+            network,
+            published_hosts,
+            site_listeners,
+            memory_limit,
+        } = options;
+        let NodeArgs {
+            mut config,
+            folder: dir,
+            keypair,
+            is_alone,
+        } = args;
         let node_dir = config.path(&dir);
         cluster_compat::config::make_folder(&node_dir).map_err(Error::Start)?;
         let marker = node_dir.join(UNFINISHED_ADOPTION);
@@ -278,7 +308,10 @@ impl Node {
             peer_lists: Arc::clone(&peer_lists),
             is_alone,
             mdns: config.mdns,
-            blocks: Arc::new(ServedBlocks { repo: repo.clone(), denylist: denylist.clone() }),
+            blocks: Arc::new(ServedBlocks {
+                repo: repo.clone(),
+                denylist: denylist.clone(),
+            }),
             announced: provide_strategy::content(
                 &repo,
                 config.provide_strategy,
@@ -286,16 +319,33 @@ impl Node {
             ),
             tasks: tasks.clone(),
         });
-        let swarm = swarm.await.map_err(|cause| Error::Start(cause.to_string()))?;
-        let effective = Embedded { bootstrap: peer_lists.get().bootstrap, ..config.clone() };
-        let searcher = Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::Start)?;
+        let swarm = swarm
+            .await
+            .map_err(|cause| Error::Start(cause.to_string()))?;
+        let effective = Embedded {
+            bootstrap: peer_lists.get().bootstrap,
+            ..config.clone()
+        };
+        let searcher =
+            Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::Start)?;
         let fetcher = Fetcher::start(swarm.clone(), searcher, &repo, &tasks);
-        let links = DnsLinks::new(&config.dnslinks).with_published(PublishedHosts::new(&published_hosts));
+        let links =
+            DnsLinks::new(&config.dnslinks).with_published(PublishedHosts::new(&published_hosts));
         let cluster = Cluster::new(swarm.clone(), is_alone);
         let content = Content::new(cluster.clone(), repo.clone());
-        let replicas = Replicas::new(cluster.clone(), network.cluster_only_gateway || network.routing_api);
-        let names =
-            Names::new(&node_dir, keypair.clone(), repo.clone(), swarm.clone(), links, replicas, &tasks);
+        let replicas = Replicas::new(
+            cluster.clone(),
+            network.cluster_only_gateway || network.routing_api,
+        );
+        let names = Names::new(
+            &node_dir,
+            keypair.clone(),
+            repo.clone(),
+            swarm.clone(),
+            links,
+            replicas,
+            &tasks,
+        );
         tasks.spawn("names", names.clone().republish(tasks.token()));
         let peering = Peering::start(swarm.clone(), &peer_lists.get().peering, tasks.clone())?;
         let core = Arc::new(Core {
@@ -321,35 +371,70 @@ impl Node {
         let connectivity = connectivity::start(&core, &node_dir, secret.is_some(), &tasks);
         let serving = Tasks::new();
         let (socket, listener) = bind_socket(&dir).await?;
-        let options =
-            ConnOptions { max_header_bytes: MAX_HEADER_BYTES, large_bodies: true, ..ConnOptions::default() };
-        let trusted = Access { token: String::new(), origins: Vec::new() };
+        let options = ConnOptions {
+            max_header_bytes: MAX_HEADER_BYTES,
+            large_bodies: true,
+            ..ConnOptions::default()
+        };
+        let trusted = Access {
+            token: String::new(),
+            origins: Vec::new(),
+        };
         let handler = connectivity.layer(rpc::handler(Arc::clone(&core), trusted));
-        serving.spawn("node rpc", conn::serve(listener, handler, options, serving.token()));
+        serving.spawn(
+            "node rpc",
+            conn::serve(listener, handler, options, serving.token()),
+        );
         for listener in api_listeners {
             let addr = listener.local_addr();
             info!(target: "node", "IPFS RPC: {addr}");
-            let access = Access { token: core.config.api_token.clone(), origins: origins(&addr) };
+            let access = Access {
+                token: core.config.api_token.clone(),
+                origins: origins(&addr),
+            };
             let handler = rpc::handler(Arc::clone(&core), access);
-            serving.spawn("node rpc", conn::serve(listener, handler, options, serving.token()));
+            serving.spawn(
+                "node rpc",
+                conn::serve(listener, handler, options, serving.token()),
+            );
         }
         for listener in gateway_listeners {
             info!(target: "node", "IPFS gateway: {}", listener.local_addr());
             let handler = gateway::handler(Arc::clone(&core), gateway::Audience::Everything);
-            serving.spawn("node gateway", conn::serve(listener, handler, options, serving.token()));
+            serving.spawn(
+                "node gateway",
+                conn::serve(listener, handler, options, serving.token()),
+            );
         }
         for listener in site_listeners {
             info!(target: "node", "Published sites: {}", listener.local_addr());
             let handler = gateway::handler(Arc::clone(&core), gateway::Audience::Sites);
-            serving.spawn("node sites", conn::serve(listener, handler, options, serving.token()));
+            serving.spawn(
+                "node sites",
+                conn::serve(listener, handler, options, serving.token()),
+            );
         }
-        let store = StoreMonitor { repo: core.repo.downgrade(), damage: Arc::default() };
-        tasks.spawn_until_stopped("node repair", heal::run(Arc::clone(&core), Arc::clone(&store.damage)));
+        let store = StoreMonitor {
+            repo: core.repo.downgrade(),
+            damage: Arc::default(),
+        };
+        tasks.spawn_until_stopped(
+            "node repair",
+            heal::run(Arc::clone(&core), Arc::clone(&store.damage)),
+        );
         if let Some(denylist) = &core.denylist {
             denylist.watch(&tasks);
         }
         upkeep::start(&core.repo, scrub_interval, &tasks);
-        Ok(Self { core, socket, apis, gateways, serving, store, connectivity })
+        Ok(Self {
+            core,
+            socket,
+            apis,
+            gateways,
+            serving,
+            store,
+            connectivity,
+        })
     }
 
     /// Returns a handle for observing the block store.
@@ -370,8 +455,18 @@ impl Node {
 
     /// Returns a function that says which parts of the denylists are not in force. It returns nothing if all are.
     pub fn denylist_fault(&self) -> impl Fn() -> String + Send + Sync + use<> {
-        let denylist = self.core.denylist.as_ref().map(Arc::downgrade).unwrap_or_default();
-        move || denylist.upgrade().map(|denylist| denylist.fault()).unwrap_or_default()
+        let denylist = self
+            .core
+            .denylist
+            .as_ref()
+            .map(Arc::downgrade)
+            .unwrap_or_default();
+        move || {
+            denylist
+                .upgrade()
+                .map(|denylist| denylist.fault())
+                .unwrap_or_default()
+        }
     }
 
     /// Returns a handle for observing the connection to the public DHT.
@@ -420,7 +515,11 @@ impl Node {
 
     /// Gives the node access to the versions of published names. Only the first call has an effect.
     pub fn set_versions(&self, versions: impl CurrentVersions + 'static) {
-        self.core.names.links().published().set_versions(Box::new(versions));
+        self.core
+            .names
+            .links()
+            .published()
+            .set_versions(Box::new(versions));
     }
 
     /// Returns the number of stored blocks and their total size in bytes.
@@ -458,12 +557,21 @@ impl Node {
 /// Opens the repository. Like Kubo, it stores and pins the empty directory in a new repository.
 fn open(args: &RepoArgs) -> Result<Repo, Error> {
     let repo = Repo::open(args)?;
-    repo.blocks().health.wait_for_within(Coverage::Complete, INDEX_START_TIMEOUT);
+    repo.blocks()
+        .health
+        .wait_for_within(Coverage::Complete, INDEX_START_TIMEOUT);
     if repo.is_new() {
-        let (block, pin) = (empty_directory_block(), Pin { kind: PinKind::Recursive, name: String::new() });
+        let (block, pin) = (
+            empty_directory_block(),
+            Pin {
+                kind: PinKind::Recursive,
+                name: String::new(),
+            },
+        );
         // A node without free space must still start, so that space can be freed.
-        if let Err(cause) =
-            repo.put(std::slice::from_ref(&block)).and_then(|()| repo.pins().set(block.cid, pin))
+        if let Err(cause) = repo
+            .put(std::slice::from_ref(&block))
+            .and_then(|()| repo.pins().set(block.cid, pin))
         {
             warn!(target: "node", "the empty directory is not stored: {cause}");
         }
@@ -475,7 +583,11 @@ fn open(args: &RepoArgs) -> Result<Repo, Error> {
 fn empty_directory_block() -> Block {
     let hash = Code::Sha2_256.digest(EMPTY_DIRECTORY);
     let cid = Cid::new_v0(hash).unwrap_or_else(|_| Cid::new_v1(ipld::DAG_PB, hash));
-    Block { cid, data: Bytes::from_static(EMPTY_DIRECTORY), is_spare: false }
+    Block {
+        cid,
+        data: Bytes::from_static(EMPTY_DIRECTORY),
+        is_spare: false,
+    }
 }
 
 /// Loads the key pair from the node's directory, generating it on first use.
@@ -483,7 +595,9 @@ fn identity(dir: &Path) -> Result<Keypair, Error> {
     let path = dir.join(IDENTITY);
     let failed = |cause: cluster_compat::config::Error| Error::Start(cause.to_string());
     if !path.exists() {
-        Identity::generate().and_then(|identity| identity.save(&path)).map_err(failed)?;
+        Identity::generate()
+            .and_then(|identity| identity.save(&path))
+            .map_err(failed)?;
     }
     // Environment variables are ignored, because they override the cluster peer's identity and not the node's.
     let (identity, _) = Identity::load(&path, &path, &Env::default()).map_err(failed)?;
@@ -494,14 +608,18 @@ fn identity(dir: &Path) -> Result<Keypair, Error> {
 pub fn socket_address(dir: &Path) -> Option<Multiaddr> {
     let path = dir.join(SOCKET);
     // The multiaddress encoding adds its own leading slash to the path.
-    path.to_str().map(|text| Multiaddr::from(Protocol::Unix(text.trim_start_matches('/').into())))
+    path.to_str()
+        .map(|text| Multiaddr::from(Protocol::Unix(text.trim_start_matches('/').into())))
 }
 
 /// Binds the RPC socket and restricts it to this user.
 async fn bind_socket(dir: &Path) -> Result<(Multiaddr, Listener), Error> {
     let path = dir.join(SOCKET);
-    let addr = socket_address(dir).ok_or_else(|| Error::Start(format!("{} is not UTF-8", path.display())))?;
-    let listener = Listener::bind(&addr).await.map_err(|cause| Error::Start(cause.to_string()))?;
+    let addr = socket_address(dir)
+        .ok_or_else(|| Error::Start(format!("{} is not UTF-8", path.display())))?;
+    let listener = Listener::bind(&addr)
+        .await
+        .map_err(|cause| Error::Start(cause.to_string()))?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))
         .map_err(|cause| Error::Start(format!("{}: {cause}", path.display())))?;
     Ok((addr, listener))
@@ -513,7 +631,12 @@ fn origins(addr: &Multiaddr) -> Vec<String> {
     let port = net::ports::port(addr).unwrap_or_default();
     ["localhost", "127.0.0.1", "[::1]"]
         .into_iter()
-        .flat_map(|host| [format!("http://{host}:{port}"), format!("https://{host}:{port}")])
+        .flat_map(|host| {
+            [
+                format!("http://{host}:{port}"),
+                format!("https://{host}:{port}"),
+            ]
+        })
         .collect()
 }
 
@@ -521,5 +644,7 @@ fn origins(addr: &Multiaddr) -> Vec<String> {
 async fn blocking<R: Send + 'static>(
     job: impl FnOnce() -> Result<R, Error> + Send + 'static,
 ) -> Result<R, Error> {
-    tokio::task::spawn_blocking(job).await.map_err(|_| Error::Stopped)?
+    tokio::task::spawn_blocking(job)
+        .await
+        .map_err(|_| Error::Stopped)?
 }

@@ -94,7 +94,11 @@ pub(super) struct Search {
 
 impl Default for Search {
     fn default() -> Self {
-        Self { timeout: SEARCH_TIMEOUT, max_records: SEARCH_RECORDS, skips_cache: false }
+        Self {
+            timeout: SEARCH_TIMEOUT,
+            max_records: SEARCH_RECORDS,
+            skips_cache: false,
+        }
     }
 }
 
@@ -153,7 +157,10 @@ impl Names {
 
     /// Returns a clone that looks names up as `search` says.
     pub(super) fn with_search(&self, search: Search) -> Self {
-        Self { search, ..self.clone() }
+        Self {
+            search,
+            ..self.clone()
+        }
     }
 
     /// Returns the DNSLink resolver.
@@ -172,7 +179,9 @@ impl Names {
             return Ok(Some(self.keypair.clone()));
         }
         let (keystore, name) = (self.keystore.clone(), name.to_owned());
-        Ok(blocking(move || keystore.get(&name)).await?.map(|key| key.keypair))
+        Ok(blocking(move || keystore.get(&name))
+            .await?
+            .map(|key| key.keypair))
     }
 
     /// Loads a key by its name or by its peer ID. Go: Kubo `keylookup`.
@@ -193,9 +202,13 @@ impl Names {
     /// Lists all keys: `self` first, and then the others sorted by name.
     pub(super) async fn all(&self) -> Result<Vec<(String, Keypair)>, Error> {
         let keystore = self.keystore.clone();
-        let others =
-            blocking(move || keystore.list()).await?.into_iter().map(|(name, key)| (name, key.keypair));
-        Ok(std::iter::once((SELF.to_owned(), self.keypair.clone())).chain(others).collect())
+        let others = blocking(move || keystore.list())
+            .await?
+            .into_iter()
+            .map(|(name, key)| (name, key.keypair));
+        Ok(std::iter::once((SELF.to_owned(), self.keypair.clone()))
+            .chain(others)
+            .collect())
     }
 
     /// Stores a key durably under a name that is not in use.
@@ -223,7 +236,9 @@ impl Names {
             return Ok((key, false));
         }
         if to.is_empty() || to.len() > MAX_KEY_NAME {
-            return Err(Error::message(format!("key name must have 1 to {MAX_KEY_NAME} bytes")));
+            return Err(Error::message(format!(
+                "key name must have 1 to {MAX_KEY_NAME} bytes"
+            )));
         }
         let (keystore, from, to) = (self.keystore.clone(), from.to_owned(), to.to_owned());
         let replaces = blocking(move || keystore.rename(&from, &to, may_replace)).await?;
@@ -238,7 +253,8 @@ impl Names {
                 return Err(Error::message("cannot remove key with name 'self'"));
             }
             let key = self.key(name).await?;
-            let key = key.ok_or_else(|| Error::message(format!("no key named {name} was found")))?;
+            let key =
+                key.ok_or_else(|| Error::message(format!("no key named {name} was found")))?;
             keys.push((name.clone(), key));
         }
         let (keystore, names) = (self.keystore.clone(), names.to_vec());
@@ -248,7 +264,14 @@ impl Names {
 
     /// Signs a new IPNS record with `key`, stores it, and publishes it to the DHTs.
     pub(super) async fn publish(&self, key: &Keypair, args: PublishArgs) -> Result<(), Error> {
-        let PublishArgs { value, lifetime, ttl, sequence, allow_offline, is_offline } = args;
+        let PublishArgs {
+            value,
+            lifetime,
+            ttl,
+            sequence,
+            allow_offline,
+            is_offline,
+        } = args;
         let name = key.public().to_peer_id();
         let before = self.latest(&name, is_offline).await?;
         let sequence = match (sequence, &before) {
@@ -261,9 +284,16 @@ impl Names {
             (Some(wanted), _) => wanted,
             (None, None) => 0,
             // The sequence number is incremented only if the value changes.
-            (None, Some(before)) => before.sequence.saturating_add(u64::from(before.value != value)),
+            (None, Some(before)) => before
+                .sequence
+                .saturating_add(u64::from(before.value != value)),
         };
-        let content = RecordContent { value, sequence, ttl, lifetime };
+        let content = RecordContent {
+            value,
+            sequence,
+            ttl,
+            lifetime,
+        };
         if is_offline {
             return self.sign_and_store(key, content).await.map(drop);
         }
@@ -281,7 +311,10 @@ impl Names {
         key: &Keypair,
         publication: RecordContent,
     ) -> Result<Result<(), net::Error>, Error> {
-        let (name, bytes) = (key.public().to_peer_id(), self.sign_and_store(key, publication).await?);
+        let (name, bytes) = (
+            key.public().to_peer_id(),
+            self.sign_and_store(key, publication).await?,
+        );
         let published = self.distribute(name, bytes).await;
         if published.is_ok() {
             self.published.lock().insert(name, Instant::now());
@@ -291,20 +324,49 @@ impl Names {
 
     /// Sends a record to the members and the DHTs, and returns the outcome for the DHTs.
     async fn distribute(&self, name: PeerId, bytes: Vec<u8>) -> Result<(), net::Error> {
-        let to_dhts = self.swarm.put_value(ipns::routing_key(&name), bytes.clone());
+        let to_dhts = self
+            .swarm
+            .put_value(ipns::routing_key(&name), bytes.clone());
         tokio::join!(to_dhts, self.replicas.send(name, bytes, false)).0
     }
 
     /// Signs and stores a record, and returns its bytes.
-    async fn sign_and_store(&self, key: &Keypair, publication: RecordContent) -> Result<Vec<u8>, Error> {
-        let RecordContent { value, sequence, ttl, lifetime } = publication;
+    async fn sign_and_store(
+        &self,
+        key: &Keypair,
+        publication: RecordContent,
+    ) -> Result<Vec<u8>, Error> {
+        let RecordContent {
+            value,
+            sequence,
+            ttl,
+            lifetime,
+        } = publication;
         let name = key.public().to_peer_id();
-        let end = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_add(lifetime);
-        let expires_at =
-            Time::from_unix(i64::try_from(end.as_secs()).unwrap_or(i64::MAX), end.subsec_nanos());
-        let record = Record { value, sequence, expires_at: expires_at.to_string(), ttl };
+        let end = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .saturating_add(lifetime);
+        let expires_at = Time::from_unix(
+            i64::try_from(end.as_secs()).unwrap_or(i64::MAX),
+            end.subsec_nanos(),
+        );
+        let record = Record {
+            value,
+            sequence,
+            expires_at: expires_at.to_string(),
+            ttl,
+        };
         let bytes = ipns::sign(&record, key).map_err(Error::message)?;
-        self.store_record(name, SignedRecord { record, bytes: bytes.clone() }, lifetime).await?;
+        self.store_record(
+            name,
+            SignedRecord {
+                record,
+                bytes: bytes.clone(),
+            },
+            lifetime,
+        )
+        .await?;
         Ok(bytes)
     }
 
@@ -315,13 +377,23 @@ impl Names {
         signed: SignedRecord,
         lifetime: Duration,
     ) -> Result<(), Error> {
-        let Self { repo, cache, replicas, .. } = self.clone();
+        let Self {
+            repo,
+            cache,
+            replicas,
+            ..
+        } = self.clone();
         // Both happen in the blocking task, which completes even if the request is dropped.
         blocking(move || {
             // A republication must not overwrite a record that was published since it read the old one.
             let (_writing, row) = (replicas.writing.lock(), name.to_bytes());
-            let stored = repo.name_record(&row)?.map(|bytes| ipns::verify(&name, &bytes, SystemTime::now()));
-            if stored.and_then(Result::ok).is_some_and(|stored| stored.sequence > signed.record.sequence) {
+            let stored = repo
+                .name_record(&row)?
+                .map(|bytes| ipns::verify(&name, &bytes, SystemTime::now()));
+            if stored
+                .and_then(Result::ok)
+                .is_some_and(|stored| stored.sequence > signed.record.sequence)
+            {
                 return Ok(());
             }
             repo.set_name_record(&row, signed.bytes.clone(), lifetime)?;
@@ -348,12 +420,19 @@ impl Names {
             true => self.start_lookup(name, UNIX_EPOCH).await?.finish().await,
             false => None,
         };
-        let others = found.into_iter().chain(self.cache.last_known(name)).map(|signed| signed.record);
+        let others = found
+            .into_iter()
+            .chain(self.cache.last_known(name))
+            .map(|signed| signed.record);
         Ok(others.chain(stored).max_by_key(|record| record.sequence))
     }
 
     /// Resolves an IPNS name or a DNSLink domain by one step. The result may be another name.
-    pub(super) async fn resolve_once(&self, name: &str, is_offline: bool) -> Result<Resolution, Error> {
+    pub(super) async fn resolve_once(
+        &self,
+        name: &str,
+        is_offline: bool,
+    ) -> Result<Resolution, Error> {
         match parse_ipns_name(name) {
             Some(peer) => self.lookup(&peer, is_offline).await,
             None => {
@@ -387,14 +466,21 @@ impl Names {
             let step = self.resolve_once(&name, is_offline).await?;
             max_age = max_age.min(step.max_age);
             let Some(next) = step.path.strip_prefix("/ipns/") else {
-                return Ok(Resolution { path: step.path + &rest, max_age });
+                return Ok(Resolution {
+                    path: step.path + &rest,
+                    max_age,
+                });
             };
             let (next, below) = next
                 .split_once('/')
-                .map_or((next, String::new()), |(next, below)| (next, format!("/{below}")));
+                .map_or((next, String::new()), |(next, below)| {
+                    (next, format!("/{below}"))
+                });
             (name, rest) = (next.to_owned(), below + &rest);
         }
-        Err(Error::message("could not resolve name (recursion limit exceeded)"))
+        Err(Error::message(
+            "could not resolve name (recursion limit exceeded)",
+        ))
     }
 
     async fn lookup(&self, name: &PeerId, is_offline: bool) -> Result<Resolution, Error> {
@@ -405,11 +491,18 @@ impl Names {
                 found.value
             )));
         }
-        Ok(Resolution { max_age: found.cache_ttl(SystemTime::now()), path: found.value })
+        Ok(Resolution {
+            max_age: found.cache_ttl(SystemTime::now()),
+            path: found.value,
+        })
     }
 
     /// Returns the newest unexpired record of a name. If `is_offline` is set, the DHTs are not searched.
-    pub(super) async fn record(&self, name: &PeerId, is_offline: bool) -> Result<SignedRecord, Error> {
+    pub(super) async fn record(
+        &self,
+        name: &PeerId,
+        is_offline: bool,
+    ) -> Result<SignedRecord, Error> {
         if self.is_within_cluster {
             return self.cluster_record(name, is_offline).await;
         }
@@ -419,15 +512,25 @@ impl Names {
             return Ok(cached);
         }
         if is_offline {
-            return self.valid_local_record(name).await?.ok_or_else(|| Error::message(UNRESOLVED));
+            return self
+                .valid_local_record(name)
+                .await?
+                .ok_or_else(|| Error::message(UNRESOLVED));
         }
         if self.search == Search::default() {
             let start = |outcome| {
-                self.tasks.spawn_until_stopped("name lookup", self.clone().run_shared_lookup(*name, outcome));
+                self.tasks.spawn_until_stopped(
+                    "name lookup",
+                    self.clone().run_shared_lookup(*name, outcome),
+                );
             };
             return self.cache.share_lookup(*name, start).await;
         }
-        let found = self.start_lookup(name, SystemTime::now()).await?.finish().await;
+        let found = self
+            .start_lookup(name, SystemTime::now())
+            .await?
+            .finish()
+            .await;
         self.conclude_lookup(name, found).await
     }
 
@@ -444,7 +547,11 @@ impl Names {
             Ok(mut lookup) => {
                 let provisional = lookup.provisional().await;
                 outcome.send_replace(Some(self.conclude_lookup(&name, provisional.clone()).await));
-                if let Some(newer) = lookup.finish().await.filter(|last| Some(last) != provisional.as_ref()) {
+                if let Some(newer) = lookup
+                    .finish()
+                    .await
+                    .filter(|last| Some(last) != provisional.as_ref())
+                {
                     self.cache.insert(name, newer);
                 }
             }
@@ -472,14 +579,19 @@ impl Names {
             (None, Some(local)) if !self.swarm.connections().is_empty() => local,
             (None, _) => return Err(Error::message(UNRESOLVED)),
         };
-        Ok(if self.search.skips_cache { best } else { self.cache.insert(*name, best) })
+        Ok(if self.search.skips_cache {
+            best
+        } else {
+            self.cache.insert(*name, best)
+        })
     }
 
     /// Returns the locally stored record of a name, unless it has expired.
     async fn valid_local_record(&self, name: &PeerId) -> Result<Option<SignedRecord>, Error> {
         let (repo, row) = (self.repo.clone(), name.to_bytes());
         let bytes = blocking(move || Ok(repo.name_record(&row)?)).await?;
-        let stored = bytes.and_then(|bytes| SignedRecord::read(name, bytes, SystemTime::now()).ok());
+        let stored =
+            bytes.and_then(|bytes| SignedRecord::read(name, bytes, SystemTime::now()).ok());
         Ok(stored.or_else(|| self.replicas.guest(name)))
     }
 
@@ -493,10 +605,17 @@ impl Names {
     ) -> Result<(), Error> {
         let now = SystemTime::now();
         let signed = SignedRecord::read(name, bytes, now).map_err(Error::message)?;
-        if self.valid_local_record(name).await?.is_some_and(|stored| stored.supersedes(&signed)) {
-            return Err(Error::message("can't replace a newer value with an older value"));
+        if self
+            .valid_local_record(name)
+            .await?
+            .is_some_and(|stored| stored.supersedes(&signed))
+        {
+            return Err(Error::message(
+                "can't replace a newer value with an older value",
+            ));
         }
-        self.store_record(*name, signed.clone(), signed.record.remaining_lifetime(now)).await?;
+        self.store_record(*name, signed.clone(), signed.record.remaining_lifetime(now))
+            .await?;
         if is_offline {
             return Ok(());
         }
@@ -526,24 +645,51 @@ impl Names {
         let mut next = REPUBLISH_EVERY;
         for (key_name, key) in self.all().await? {
             let name = key.public().to_peer_id();
-            let Some(record) = self.local_record(&name).await? else { continue };
-            let (repo, row, remaining) =
-                (self.repo.clone(), name.to_bytes(), record.remaining_lifetime(SystemTime::now()));
+            let Some(record) = self.local_record(&name).await? else {
+                continue;
+            };
+            let (repo, row, remaining) = (
+                self.repo.clone(),
+                name.to_bytes(),
+                record.remaining_lifetime(SystemTime::now()),
+            );
             let lifetime = blocking(move || Ok(repo.name_lifetime(&row)?)).await?;
             // A record without a stored lifetime gets the default lifetime, or its remaining lifetime if that is
             // longer.
             let lifetime = lifetime.unwrap_or_else(|| LIFETIME.max(remaining));
-            let every = REPUBLISH_EVERY.min(lifetime / 3).max(MIN_REPUBLISH_INTERVAL);
+            let every = REPUBLISH_EVERY
+                .min(lifetime / 3)
+                .max(MIN_REPUBLISH_INTERVAL);
             let published = self.published.lock().get(&name).copied();
             let due = published.map_or(Duration::ZERO, |at| every.saturating_sub(at.elapsed()));
             // Without connected peers, a record is renewed only after half of its lifetime has passed.
             let can_defer = self.swarm.connections().is_empty() && remaining > lifetime / 2;
             if can_defer || !due.is_zero() {
-                next = next.min(if can_defer { RETRY_EVERY.min(every) } else { due });
+                next = next.min(if can_defer {
+                    RETRY_EVERY.min(every)
+                } else {
+                    due
+                });
                 continue;
             }
-            let Record { value, sequence, ttl, .. } = record;
-            match self.sign_and_publish(&key, RecordContent { value, sequence, ttl, lifetime }).await? {
+            let Record {
+                value,
+                sequence,
+                ttl,
+                ..
+            } = record;
+            match self
+                .sign_and_publish(
+                    &key,
+                    RecordContent {
+                        value,
+                        sequence,
+                        ttl,
+                        lifetime,
+                    },
+                )
+                .await?
+            {
                 Ok(()) => info!(target: "namesys", key = key_name, "published again"),
                 Err(cause) => {
                     debug!(target: "namesys", key = key_name, "nobody took the record: {cause}");
@@ -560,7 +706,9 @@ impl Names {
 pub(super) fn parse_ipns_name(text: &str) -> Option<PeerId> {
     cluster_compat::types::check_id_length(text).ok()?;
     let of_cid = || {
-        let cid = parse_cid(text).ok().filter(|cid| cid.codec() == LIBP2P_KEY)?;
+        let cid = parse_cid(text)
+            .ok()
+            .filter(|cid| cid.codec() == LIBP2P_KEY)?;
         PeerId::from_multihash(*cid.hash()).ok()
     };
     text.parse().ok().or_else(of_cid)

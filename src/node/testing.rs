@@ -22,7 +22,11 @@ pub(super) fn repo() -> (tempfile::TempDir, Repo) {
         owner: "test".into(),
     };
     let repo = Repo::open(&args).unwrap();
-    assert!(repo.blocks().health.wait_for_within(Coverage::Complete, Duration::from_secs(120)));
+    assert!(
+        repo.blocks()
+            .health
+            .wait_for_within(Coverage::Complete, Duration::from_secs(120))
+    );
     (dir, repo)
 }
 
@@ -40,5 +44,9 @@ pub(super) fn node(links: &[Cid]) -> Block {
 /// Creates a block with the given codec and a SHA2-256 CIDv1.
 pub(super) fn block_with_codec(codec: u64, data: &[u8]) -> Block {
     let cid = Cid::new_v1(codec, Code::Sha2_256.digest(data));
-    Block { cid, data: Bytes::copy_from_slice(data), is_spare: false }
+    Block {
+        cid,
+        data: Bytes::copy_from_slice(data),
+        is_spare: false,
+    }
 }

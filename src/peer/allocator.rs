@@ -83,16 +83,24 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
     if wanted < 0 {
         let n_kept = usize::try_from(max).unwrap_or(0);
         let zones = zones(args);
-        let (complete, others) =
-            in_tie_break_order(&groups.current).into_iter().partition(|peer| args.complete.contains(peer));
+        let (complete, others) = in_tie_break_order(&groups.current)
+            .into_iter()
+            .partition(|peer| args.complete.contains(peer));
         let mut kept = spread(complete, &[], n_kept, |peer| &zones[peer]);
-        kept.extend(spread(others, &kept, n_kept - kept.len(), |peer| &zones[peer]));
+        kept.extend(spread(others, &kept, n_kept - kept.len(), |peer| {
+            &zones[peer]
+        }));
         return Ok(kept);
     }
     if needed <= 0 {
         return Ok(args.current.to_vec());
     }
-    let available: Vec<PeerId> = groups.preferred.keys().chain(groups.candidates.keys()).copied().collect();
+    let available: Vec<PeerId> = groups
+        .preferred
+        .keys()
+        .chain(groups.candidates.keys())
+        .copied()
+        .collect();
     if i64::try_from(available.len()).unwrap_or(i64::MAX) < needed {
         return Err(not_enough(args.cid, needed, wanted, &available));
     }
@@ -108,9 +116,16 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
     }
     let (zones, mut chosen): (_, Vec<PeerId>) = (zones(args), groups.current.into_keys().collect());
     let n_wanted = chosen.len() + n_new;
-    let (preferred, others) = ordered.into_iter().partition(|peer| groups.preferred.contains_key(peer));
+    let (preferred, others) = ordered
+        .into_iter()
+        .partition(|peer| groups.preferred.contains_key(peer));
     for candidates in [preferred, others] {
-        chosen.extend(spread(candidates, &chosen, n_wanted - chosen.len(), |peer| &zones[peer]));
+        chosen.extend(spread(
+            candidates,
+            &chosen,
+            n_wanted - chosen.len(),
+            |peer| &zones[peer],
+        ));
     }
     Ok(chosen)
 }
@@ -139,9 +154,15 @@ pub fn spread<'a>(
 ) -> Vec<PeerId> {
     let mut chosen = Vec::new();
     while chosen.len() < n {
-        let crowded =
-            |at: &usize| crowding(zone_of(&candidates[*at]), staying.iter().chain(&chosen).map(&zone_of));
-        let Some(best) = (0..candidates.len()).min_by_key(crowded) else { break };
+        let crowded = |at: &usize| {
+            crowding(
+                zone_of(&candidates[*at]),
+                staying.iter().chain(&chosen).map(&zone_of),
+            )
+        };
+        let Some(best) = (0..candidates.len()).min_by_key(crowded) else {
+            break;
+        };
         chosen.push(candidates.remove(best));
     }
     chosen
@@ -149,10 +170,17 @@ pub fn spread<'a>(
 
 /// Returns the failure domains of the currently allocated peers and of all peers that have metrics.
 fn zones(args: &AllocateArgs<'_>) -> BTreeMap<PeerId, Zone> {
-    let mut zones: BTreeMap<PeerId, Zone> = args.current.iter().map(|peer| (*peer, Zone::new())).collect();
+    let mut zones: BTreeMap<PeerId, Zone> = args
+        .current
+        .iter()
+        .map(|peer| (*peer, Zone::new()))
+        .collect();
     for metric in args.metrics.iter().flat_map(|(_, metrics)| metrics) {
         if let Some(peer) = metric.peer {
-            zones.entry(peer).or_default().extend(metric.partitionable.then(|| metric.value.clone()));
+            zones
+                .entry(peer)
+                .or_default()
+                .extend(metric.partitionable.then(|| metric.value.clone()));
         }
     }
     zones
@@ -173,13 +201,19 @@ type Peers = BTreeMap<PeerId, TieBreaker>;
 type TieBreaker = [u8; 16];
 
 fn tie_breaker(cid: &[u8], peer: &PeerId) -> TieBreaker {
-    Blake2b::<U16>::new().chain_update(cid).chain_update(peer.to_bytes()).finalize().into()
+    Blake2b::<U16>::new()
+        .chain_update(cid)
+        .chain_update(peer.to_bytes())
+        .finalize()
+        .into()
 }
 
 /// Sorts peers by the hash that breaks ties between equally good allocation candidates.
 fn in_tie_break_order(peers: &Peers) -> Vec<PeerId> {
-    let mut tie_breakers: Vec<(TieBreaker, PeerId)> =
-        peers.iter().map(|(peer, tie_breaker)| (*tie_breaker, *peer)).collect();
+    let mut tie_breakers: Vec<(TieBreaker, PeerId)> = peers
+        .iter()
+        .map(|(peer, tie_breaker)| (*tie_breaker, *peer))
+        .collect();
     tie_breakers.sort_unstable();
     tie_breakers.into_iter().map(|(_, peer)| peer).collect()
 }
@@ -193,7 +227,11 @@ fn not_enough(cid: &Cid, needed: i64, wanted: i64, available: &[PeerId]) -> Erro
     for peer in available {
         error!(target: "cluster", "    - {peer}");
     }
-    Error::NotEnough { needed, wanted, available: available.len() }
+    Error::NotEnough {
+        needed,
+        wanted,
+        available: available.len(),
+    }
 }
 
 /// The eligible peers in three groups: already allocated, preferred by the user, and other candidates. Peers that lack
@@ -212,13 +250,24 @@ impl Groups {
                 *n_metrics.entry(peer).or_default() += 1;
             }
         }
-        for holder in args.complete.iter().filter(|peer| args.current.contains(peer)) {
+        for holder in args
+            .complete
+            .iter()
+            .filter(|peer| args.current.contains(peer))
+        {
             n_metrics.insert(*holder, args.metrics.len());
         }
-        let mut groups = Self { current: Peers::new(), preferred: Peers::new(), candidates: Peers::new() };
+        let mut groups = Self {
+            current: Peers::new(),
+            preferred: Peers::new(),
+            candidates: Peers::new(),
+        };
         let cid = args.cid.to_bytes();
         for (peer, n) in n_metrics {
-            if n != args.metrics.len() || args.blacklist.contains(&peer) || !(args.is_eligible)(&peer) {
+            if n != args.metrics.len()
+                || args.blacklist.contains(&peer)
+                || !(args.is_eligible)(&peer)
+            {
                 continue;
             }
             let group = if args.current.contains(&peer) {
@@ -237,7 +286,9 @@ impl Groups {
 /// Sorts `peers` in the `balanced` order: peers are grouped by metric value (such as a tag), and the groups take turns
 /// to supply the next peer.
 fn order(metrics: &[(String, Vec<Metric>)], peers: &Peers) -> Vec<PeerId> {
-    let Some(mut root) = Level::build(metrics, peers) else { return Vec::new() };
+    let Some(mut root) = Level::build(metrics, peers) else {
+        return Vec::new();
+    };
     std::iter::from_fn(|| root.draw()).collect()
 }
 
@@ -264,7 +315,11 @@ enum Contents {
 /// Returns the weight of a metric. Negative free space counts as the maximum: Go peers report it for an IPFS daemon
 /// without a storage limit, whose free space overflows the signed field.
 fn weight_of(metric: &Metric) -> i64 {
-    if metric.name == "freespace" && metric.weight < 0 { i64::MAX } else { metric.weight }
+    if metric.name == "freespace" && metric.weight < 0 {
+        i64::MAX
+    } else {
+        metric.weight
+    }
 }
 
 impl Level {
@@ -274,13 +329,16 @@ impl Level {
         let mut groups: Vec<(String, i64, Peers)> = Vec::new();
         let mut by_value: BTreeMap<&str, usize> = BTreeMap::new();
         for metric in samples {
-            let Some((peer, tie_breaker)) = metric.peer.and_then(|peer| peers.get_key_value(&peer)) else {
+            let Some((peer, tie_breaker)) = metric.peer.and_then(|peer| peers.get_key_value(&peer))
+            else {
                 continue;
             };
             // Peers with equal values are grouped only if the metric is partitionable. Otherwise three peers with 100
             // free bytes each would outweigh one with 200.
-            let existing =
-                metric.partitionable.then(|| by_value.get(metric.value.as_str()).copied()).flatten();
+            let existing = metric
+                .partitionable
+                .then(|| by_value.get(metric.value.as_str()).copied())
+                .flatten();
             if let Some(group) = existing.and_then(|i| groups.get_mut(i)) {
                 group.1 = group.1.saturating_add(weight_of(metric));
                 group.2.insert(*peer, *tie_breaker);
@@ -289,7 +347,11 @@ impl Level {
             if metric.partitionable {
                 by_value.insert(&metric.value, groups.len());
             }
-            groups.push((metric.value.clone(), weight_of(metric), Peers::from([(*peer, *tie_breaker)])));
+            groups.push((
+                metric.value.clone(),
+                weight_of(metric),
+                Peers::from([(*peer, *tie_breaker)]),
+            ));
         }
         let mut partitions: Vec<(TieBreaker, Partition)> = groups
             .into_iter()
@@ -297,13 +359,26 @@ impl Level {
                 let first = *peers.values().min()?;
                 let (aggregate, contents) = match Self::build(deeper, &peers) {
                     Some(level) => {
-                        let below =
-                            level.partitions.iter().fold(0_i64, |sum, p| sum.saturating_add(p.aggregate));
+                        let below = level
+                            .partitions
+                            .iter()
+                            .fold(0_i64, |sum, p| sum.saturating_add(p.aggregate));
                         (weight.saturating_add(below), Contents::Level(level))
                     }
-                    None => (weight, Contents::Peers(in_tie_break_order(&peers).into_iter().rev().collect())),
+                    None => (
+                        weight,
+                        Contents::Peers(in_tie_break_order(&peers).into_iter().rev().collect()),
+                    ),
                 };
-                Some((first, Partition { value, weight, aggregate, contents }))
+                Some((
+                    first,
+                    Partition {
+                        value,
+                        weight,
+                        aggregate,
+                        contents,
+                    },
+                ))
             })
             .collect();
         partitions.sort_by(|(first_a, a), (first_b, b)| {
@@ -312,7 +387,13 @@ impl Level {
                 .then_with(|| a.value.as_bytes().cmp(b.value.as_bytes()))
                 .then(first_a.cmp(first_b))
         });
-        Some(Self { partitions: partitions.into_iter().map(|(_, partition)| partition).collect(), next: 0 })
+        Some(Self {
+            partitions: partitions
+                .into_iter()
+                .map(|(_, partition)| partition)
+                .collect(),
+            next: 0,
+        })
     }
 
     /// Removes and returns the next peer in round-robin order, or `None` if all have been drawn.
@@ -353,12 +434,20 @@ mod tests {
     }
 
     fn freespace(free: &[(u8, i64)]) -> (String, Vec<Metric>) {
-        let metrics = free.iter().map(|(n, w)| metric("freespace", *n, &w.to_string(), *w, false)).collect();
+        let metrics = free
+            .iter()
+            .map(|(n, w)| metric("freespace", *n, &w.to_string(), *w, false))
+            .collect();
         ("freespace".into(), metrics)
     }
 
     fn groups(tags: &[(u8, &str)]) -> (String, Vec<Metric>) {
-        ("tag:group".into(), tags.iter().map(|(n, tag)| metric("tag:group", *n, tag, 0, true)).collect())
+        (
+            "tag:group".into(),
+            tags.iter()
+                .map(|(n, tag)| metric("tag:group", *n, tag, 0, true))
+                .collect(),
+        )
     }
 
     #[derive(Default)]
@@ -379,8 +468,11 @@ mod tests {
 
     fn run_allocate(request: &Request) -> Result<Vec<u8>, String> {
         let cid = Cid::default();
-        let (current, blacklist, preferred) =
-            (peers(&request.current), peers(&request.blacklist), peers(&request.preferred));
+        let (current, blacklist, preferred) = (
+            peers(&request.current),
+            peers(&request.blacklist),
+            peers(&request.preferred),
+        );
         let ineligible = peers(&request.ineligible);
         let result = allocate(&AllocateArgs {
             cid: &cid,
@@ -394,7 +486,9 @@ mod tests {
             is_eligible: &|peer| !ineligible.contains(peer),
         });
         let number = |chosen: PeerId| (0..=255).find(|n| peer(*n) == chosen).unwrap();
-        result.map(|chosen| chosen.into_iter().map(number).collect()).map_err(|e| e.to_string())
+        result
+            .map(|chosen| chosen.into_iter().map(number).collect())
+            .map_err(|e| e.to_string())
     }
 
     #[track_caller]
@@ -415,40 +509,99 @@ mod tests {
 
     #[test]
     fn peers_are_drawn_in_turn_from_nested_partitions() {
-        let regions =
-            [(1, "a-us"), (2, "a-us"), (3, "b-eu"), (4, "b-eu"), (5, "b-eu"), (6, "c-au"), (7, "c-au")];
-        let zones = [(1, "us1"), (2, "us2"), (3, "eu1"), (4, "eu1"), (5, "eu2"), (6, "au1"), (7, "au1")];
-        let free = [(1, 100), (2, 500), (3, 200), (4, 400), (5, 10), (6, 50), (7, 600)];
+        let regions = [
+            (1, "a-us"),
+            (2, "a-us"),
+            (3, "b-eu"),
+            (4, "b-eu"),
+            (5, "b-eu"),
+            (6, "c-au"),
+            (7, "c-au"),
+        ];
+        let zones = [
+            (1, "us1"),
+            (2, "us2"),
+            (3, "eu1"),
+            (4, "eu1"),
+            (5, "eu2"),
+            (6, "au1"),
+            (7, "au1"),
+        ];
+        let free = [
+            (1, 100),
+            (2, 500),
+            (3, 200),
+            (4, 400),
+            (5, 10),
+            (6, 50),
+            (7, 600),
+        ];
         let pinqueue = |n| if n == 7 { ("1", -1) } else { ("0", 0) };
         let metrics = vec![
-            ("region".into(), regions.map(|(n, v)| metric("region", n, v, 0, true)).to_vec()),
-            ("az".into(), zones.map(|(n, v)| metric("az", n, v, 0, true)).to_vec()),
+            (
+                "region".into(),
+                regions
+                    .map(|(n, v)| metric("region", n, v, 0, true))
+                    .to_vec(),
+            ),
+            (
+                "az".into(),
+                zones.map(|(n, v)| metric("az", n, v, 0, true)).to_vec(),
+            ),
             (
                 "pinqueue".into(),
-                (1..=7).map(|n| metric("pinqueue", n, pinqueue(n).0, pinqueue(n).1, true)).collect(),
+                (1..=7)
+                    .map(|n| metric("pinqueue", n, pinqueue(n).0, pinqueue(n).1, true))
+                    .collect(),
             ),
             freespace(&free),
         ];
-        check(&Request { min: 7, max: 7, metrics, ..Request::default() }, &[6, 4, 2, 7, 5, 1, 3]);
+        check(
+            &Request {
+                min: 7,
+                max: 7,
+                metrics,
+                ..Request::default()
+            },
+            &[6, 4, 2, 7, 5, 1, 3],
+        );
     }
 
     #[test]
     fn allocation_aims_for_max_and_accepts_min() {
-        let request = Request { min: 1, max: 3, metrics: equal_peers(5), ..Request::default() };
+        let request = Request {
+            min: 1,
+            max: 3,
+            metrics: equal_peers(5),
+            ..Request::default()
+        };
         check(&request, &in_tie_break_order(&[1, 2, 3, 4, 5])[..3]);
         check(
-            &Request { min: 1, max: 5, metrics: equal_peers(3), ..Request::default() },
+            &Request {
+                min: 1,
+                max: 5,
+                metrics: equal_peers(3),
+                ..Request::default()
+            },
             &in_tie_break_order(&[1, 2, 3]),
         );
     }
 
     #[test]
     fn too_few_peers_are_an_error_that_names_the_numbers() {
-        let error = run_allocate(&Request { min: 4, max: 4, metrics: equal_peers(3), ..Request::default() });
+        let error = run_allocate(&Request {
+            min: 4,
+            max: 4,
+            metrics: equal_peers(3),
+            ..Request::default()
+        });
         let text = "not enough peers to allocate CID. Needed at least: 4. Wanted at most: 4. Available candidates: \
                     3. See logs for more info.";
         assert_eq!(error, Err(text.into()));
-        let error = run_allocate(&Request { metrics: equal_peers(3), ..Request::default() });
+        let error = run_allocate(&Request {
+            metrics: equal_peers(3),
+            ..Request::default()
+        });
         assert_eq!(error, Err("bad replication factors: 0/0".into()));
     }
 
@@ -464,7 +617,13 @@ mod tests {
         let all = in_tie_break_order(&[1, 2, 3, 4, 5]);
         check(&request, &all[..2]);
         // A peer that has the content is kept even though it is last in the tie-breaking order.
-        check(&Request { complete: vec![all[4]], ..request }, &[all[4], all[0]]);
+        check(
+            &Request {
+                complete: vec![all[4]],
+                ..request
+            },
+            &[all[4], all[0]],
+        );
     }
 
     #[test]
@@ -488,15 +647,29 @@ mod tests {
                 *n_pins.entry(allocate(&args).unwrap()[0]).or_default() += 1;
             }
         }
-        assert!(n_pins.len() == 5 && n_pins.values().all(|n| (40..=120).contains(n)), "{n_pins:?}");
+        assert!(
+            n_pins.len() == 5 && n_pins.values().all(|n| (40..=120).contains(n)),
+            "{n_pins:?}"
+        );
     }
 
     #[test]
     fn allocations_are_unchanged_while_min_peers_are_healthy() {
-        let request =
-            Request { min: 2, max: 3, current: vec![9, 2, 1], metrics: equal_peers(5), ..Request::default() };
+        let request = Request {
+            min: 2,
+            max: 3,
+            current: vec![9, 2, 1],
+            metrics: equal_peers(5),
+            ..Request::default()
+        };
         check(&request, &[9, 2, 1]);
-        check(&Request { preferred: vec![4, 5], ..request }, &[9, 2, 1]);
+        check(
+            &Request {
+                preferred: vec![4, 5],
+                ..request
+            },
+            &[9, 2, 1],
+        );
     }
 
     #[test]
@@ -511,25 +684,48 @@ mod tests {
         };
         let new = in_tie_break_order(&[3, 4, 5])[0];
         check(&request, &[1, 2, new]);
-        let [a, b] = in_tie_break_order(&[4, 5])[..] else { panic!("expected two peers") };
-        check(&Request { blacklist: vec![1, 3], ..request }, &[2, a, b]);
+        let [a, b] = in_tie_break_order(&[4, 5])[..] else {
+            panic!("expected two peers")
+        };
+        check(
+            &Request {
+                blacklist: vec![1, 3],
+                ..request
+            },
+            &[2, a, b],
+        );
     }
 
     #[test]
     fn preferred_peers_come_first_and_are_topped_up() {
-        let request =
-            Request { min: 1, max: 3, preferred: vec![5, 4], metrics: equal_peers(5), ..Request::default() };
-        let [a, b] = in_tie_break_order(&[4, 5])[..] else { panic!("expected two peers") };
+        let request = Request {
+            min: 1,
+            max: 3,
+            preferred: vec![5, 4],
+            metrics: equal_peers(5),
+            ..Request::default()
+        };
+        let [a, b] = in_tie_break_order(&[4, 5])[..] else {
+            panic!("expected two peers")
+        };
         check(&request, &[a, b, in_tie_break_order(&[1, 2, 3])[0]]);
         check(&Request { max: 1, ..request }, &[a]);
     }
 
     #[test]
     fn peers_without_every_metric_are_ignored() {
-        let metrics =
-            vec![groups(&[(1, "default"), (2, "default"), (3, "default")]), freespace(&[(1, 10), (3, 20)])];
+        let metrics = vec![
+            groups(&[(1, "default"), (2, "default"), (3, "default")]),
+            freespace(&[(1, 10), (3, 20)]),
+        ];
         check(
-            &Request { min: 1, max: 3, preferred: vec![2], metrics: metrics.clone(), ..Request::default() },
+            &Request {
+                min: 1,
+                max: 3,
+                preferred: vec![2],
+                metrics: metrics.clone(),
+                ..Request::default()
+            },
             &[3, 1],
         );
         let error = run_allocate(&Request {
@@ -551,19 +747,41 @@ mod tests {
             groups(&[(1, "a"), (2, "a"), (3, "b"), (4, "b")]),
             freespace(&[(1, 400), (2, 300), (3, 10), (4, 20)]),
         ];
-        check(&Request { min: 2, max: 2, metrics, ..Request::default() }, &[1, 4]);
+        check(
+            &Request {
+                min: 2,
+                max: 2,
+                metrics,
+                ..Request::default()
+            },
+            &[1, 4],
+        );
     }
 
     #[test]
     fn equal_free_space_does_not_add_up() {
         let metrics = vec![freespace(&[(1, 100), (2, 100), (3, 100), (4, 200)])];
-        check(&Request { min: 1, max: 1, metrics, ..Request::default() }, &[4]);
+        check(
+            &Request {
+                min: 1,
+                max: 1,
+                metrics,
+                ..Request::default()
+            },
+            &[4],
+        );
     }
 
     #[test]
     fn pin_everywhere_has_empty_allocations() {
         check(
-            &Request { min: -1, max: -1, current: vec![1], metrics: equal_peers(3), ..Request::default() },
+            &Request {
+                min: -1,
+                max: -1,
+                current: vec![1],
+                metrics: equal_peers(3),
+                ..Request::default()
+            },
             &[],
         );
     }

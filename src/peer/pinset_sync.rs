@@ -100,10 +100,20 @@ impl PinsetSync {
         db: Arc<dyn Kv>,
     ) -> Arc<Self> {
         let peer = network.local_peer();
-        let cached = network.peerstore_lines().into_iter().filter_map(|line| parse_multiaddr(&line).ok());
-        let addrs = cached.chain(contacts.bootstrap).chain(config.peer_addresses.iter().cloned());
+        let cached = network
+            .peerstore_lines()
+            .into_iter()
+            .filter_map(|line| parse_multiaddr(&line).ok());
+        let addrs = cached
+            .chain(contacts.bootstrap)
+            .chain(config.peer_addresses.iter().cloned());
         let ids: Vec<Option<PeerId>> = addrs.map(|addr| multiaddr_peer(&addr)).collect();
-        let told_of: BTreeSet<PeerId> = ids.iter().flatten().copied().filter(|id| *id != peer).collect();
+        let told_of: BTreeSet<PeerId> = ids
+            .iter()
+            .flatten()
+            .copied()
+            .filter(|id| *id != peer)
+            .collect();
         let has_unnamed = ids.contains(&None);
         let is_synced = match consensus.dag_heads() {
             // A Raft member that has no pins knows that there are none once its consensus is ready.
@@ -136,7 +146,11 @@ impl PinsetSync {
     /// Waits until this peer knows the pinset.
     pub(crate) async fn synced(&self) {
         // The wait cannot fail, because `self` keeps the sender alive.
-        let _ = self.is_synced.subscribe().wait_for(|is_synced| *is_synced).await;
+        let _ = self
+            .is_synced
+            .subscribe()
+            .wait_for(|is_synced| *is_synced)
+            .await;
     }
 
     /// Fails if this peer does not know the pinset. The error says what to do.
@@ -150,7 +164,11 @@ impl PinsetSync {
             ));
         }
         let unanswered = self.unanswered.lock();
-        let named: Vec<String> = unanswered.iter().take(MAX_NAMED).map(PeerId::to_string).collect();
+        let named: Vec<String> = unanswered
+            .iter()
+            .take(MAX_NAMED)
+            .map(PeerId::to_string)
+            .collect();
         let awaited = match unanswered.len().saturating_sub(MAX_NAMED) {
             _ if named.is_empty() => "another member".to_owned(),
             0 => named.join(", "),
@@ -166,8 +184,16 @@ impl PinsetSync {
     /// Returns this peer's position for another peer.
     pub(crate) fn position(&self) -> Position {
         let is_synced = self.is_synced();
-        let awaited = if is_synced { Vec::new() } else { self.told_of.iter().copied().collect() };
-        Position { is_synced, heads: self.consensus.dag_heads().unwrap_or_default(), awaited }
+        let awaited = if is_synced {
+            Vec::new()
+        } else {
+            self.told_of.iter().copied().collect()
+        };
+        Position {
+            is_synced,
+            heads: self.consensus.dag_heads().unwrap_or_default(),
+            awaited,
+        }
     }
 
     /// Takes the operator's word that this peer's pinset is complete.
@@ -185,7 +211,8 @@ impl PinsetSync {
         if !self.is_synced() && self.consensus.dag_heads().is_some() {
             let db = Arc::clone(&self.db);
             let written =
-                base::task::spawn_blocking(move || kv::write(&*db, |t| sync_state::set(t, true))).await;
+                base::task::spawn_blocking(move || kv::write(&*db, |t| sync_state::set(t, true)))
+                    .await;
             let written = written.map_err(|cause| Error::internal(cause.to_string()))?;
             written.map_err(|cause| Error::internal(cause.to_string()))?;
         }
@@ -202,14 +229,19 @@ impl PinsetSync {
         }
         let merges = stream::iter(self.trusted_neighbours()).map(|peer| async move {
             // A peer that cannot be asked has no changes to offer.
-            let Ok(position) = self.position_of(peer).await else { return Ok(()) };
-            timeout(MERGE_TIMEOUT, self.consensus.merge_heads(Some(peer), &position.heads)).await.map_err(
-                |_| {
-                    Error::internal(format!(
-                        "this peer is still fetching the changes of {peer}; try again later"
-                    ))
-                },
+            let Ok(position) = self.position_of(peer).await else {
+                return Ok(());
+            };
+            timeout(
+                MERGE_TIMEOUT,
+                self.consensus.merge_heads(Some(peer), &position.heads),
             )
+            .await
+            .map_err(|_| {
+                Error::internal(format!(
+                    "this peer is still fetching the changes of {peer}; try again later"
+                ))
+            })
         });
         merges.buffer_unordered(MAX_CONCURRENT).try_collect().await
     }
@@ -221,8 +253,15 @@ impl PinsetSync {
             return Ok(());
         }
         let (n_members, n_needed) = (members.len(), members.len() / 2 + 1);
-        let answers = stream::iter(members).map(|peer| self.confirms(peer)).buffer_unordered(MAX_CONCURRENT);
-        match answers.filter(|confirms| future::ready(*confirms)).take(n_needed).count().await {
+        let answers = stream::iter(members)
+            .map(|peer| self.confirms(peer))
+            .buffer_unordered(MAX_CONCURRENT);
+        match answers
+            .filter(|confirms| future::ready(*confirms))
+            .take(n_needed)
+            .count()
+            .await
+        {
             n_confirmed if n_confirmed == n_needed => Ok(()),
             n => Err(Error::internal(format!(
                 "it has compared its pinset with only {n} of {n_members} members, itself included"
@@ -235,9 +274,16 @@ impl PinsetSync {
             return true;
         }
         match self.position_of(peer).await {
-            Ok(Position { is_synced, heads, .. }) => {
+            Ok(Position {
+                is_synced, heads, ..
+            }) => {
                 is_synced
-                    && timeout(MERGE_TIMEOUT, self.consensus.merge_heads(Some(peer), &heads)).await.is_ok()
+                    && timeout(
+                        MERGE_TIMEOUT,
+                        self.consensus.merge_heads(Some(peer), &heads),
+                    )
+                    .await
+                    .is_ok()
             }
             Err(rpc::Error::Server(_)) => {
                 // A pin that the peer lists may still be on its way here.
@@ -279,9 +325,14 @@ impl PinsetSync {
     /// not serve all of their history. If such a peer responds again, it did not fail halfway, and nobody has the rest.
     async fn round(&self, partial: &mut BTreeSet<PeerId>) -> bool {
         let was_partial = std::mem::take(partial);
-        let mut asked: BTreeSet<PeerId> =
-            self.told_of.iter().copied().chain(self.trusted_neighbours()).collect();
-        let (mut wave, mut unanswered): (Vec<PeerId>, _) = (asked.iter().copied().collect(), BTreeSet::new());
+        let mut asked: BTreeSet<PeerId> = self
+            .told_of
+            .iter()
+            .copied()
+            .chain(self.trusted_neighbours())
+            .collect();
+        let (mut wave, mut unanswered): (Vec<PeerId>, _) =
+            (asked.iter().copied().collect(), BTreeSet::new());
         // Connected peers respond first, and one of them may be enough.
         wave.sort_by_cached_key(|peer| !self.rpc.is_connected(peer));
         while !wave.is_empty() {
@@ -309,7 +360,11 @@ impl PinsetSync {
     }
 
     async fn ask(&self, peer: PeerId) -> Answer {
-        let Position { is_synced, heads, awaited } = match self.position_of(peer).await {
+        let Position {
+            is_synced,
+            heads,
+            awaited,
+        } = match self.position_of(peer).await {
             Ok(position) => position,
             Err(rpc::Error::Server(_)) => return self.compare_pins(peer).await,
             Err(_) => return Answer::Open,
@@ -317,9 +372,19 @@ impl PinsetSync {
         if !self.consensus.is_trusted(&peer) {
             let own = self.consensus.dag_heads().unwrap_or_default();
             let has_more = heads.iter().any(|head| !own.contains(head));
-            return if has_more { Answer::Open } else { Answer::Exhausted(Vec::new()) };
+            return if has_more {
+                Answer::Open
+            } else {
+                Answer::Exhausted(Vec::new())
+            };
         }
-        if timeout(MERGE_TIMEOUT, self.consensus.merge_heads(Some(peer), &heads)).await.is_err() {
+        if timeout(
+            MERGE_TIMEOUT,
+            self.consensus.merge_heads(Some(peer), &heads),
+        )
+        .await
+        .is_err()
+        {
             return Answer::Open;
         }
         match (self.consensus.is_caught_up().await, is_synced) {
@@ -334,15 +399,20 @@ impl PinsetSync {
     /// this peer's state. A newer pin shows nothing, because a cleaned peer accepts and replicates writes.
     async fn compare_pins(&self, peer: PeerId) -> Answer {
         let pinset = self.consensus.pinset();
-        let is_old = |pin: &Pin| kv::read(&*self.db, |view| predates_state(view, pin)).unwrap_or(false);
+        let is_old =
+            |pin: &Pin| kv::read(&*self.db, |view| predates_state(view, pin)).unwrap_or(false);
         let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
-        let replies = self.rpc.stream(peer, Call::StatusAll, stream::iter([filter.into()]).boxed());
-        let rows =
-            replies.and_then(|reply| future::ready(wire::status::decode(&reply, peer).map_err(Into::into)));
+        let replies = self
+            .rpc
+            .stream(peer, Call::StatusAll, stream::iter([filter.into()]).boxed());
+        let rows = replies.and_then(|reply| {
+            future::ready(wire::status::decode(&reply, peer).map_err(Into::into))
+        });
         let compared = async {
             let (mut rows, mut has_old_pins) = (rows.take(MAX_COMPARED_PINS), false);
             while let Some(row) = rows.try_next().await? {
-                let is_unpin = Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none();
+                let is_unpin =
+                    Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none();
                 match pinset.get(&row.cid) {
                     _ if is_unpin => {}
                     Ok(Some(pin)) => has_old_pins |= is_old(&pin),
@@ -355,8 +425,17 @@ impl PinsetSync {
             Ok(Ok(Some(has_old_pins))) => has_old_pins,
             // A peer that does not trust this one only announces its heads, and announces nothing if it has none.
             Ok(Err(rpc::Error::Authorization(_))) => {
-                let reached_at = *self.listening_since.lock().entry(peer).or_insert_with(Instant::now);
-                let Ok(page) = pinset.pages().try_next().await.map(Option::unwrap_or_default) else {
+                let reached_at = *self
+                    .listening_since
+                    .lock()
+                    .entry(peer)
+                    .or_insert_with(Instant::now);
+                let Ok(page) = pinset
+                    .pages()
+                    .try_next()
+                    .await
+                    .map(Option::unwrap_or_default)
+                else {
                     return Answer::Open;
                 };
                 if page.is_empty() && reached_at.elapsed() < self.max_silence {
@@ -374,13 +453,18 @@ impl PinsetSync {
     }
 
     async fn position_of(&self, peer: PeerId) -> Result<Position, rpc::Error> {
-        let reply = self.rpc.call(peer, Call::Heads, NOTHING.to_vec(), Some(HEADS_TIMEOUT)).await?;
+        let reply = self
+            .rpc
+            .call(peer, Call::Heads, NOTHING.to_vec(), Some(HEADS_TIMEOUT))
+            .await?;
         Ok(decode_position(&reply)?)
     }
 
     fn trusted_neighbours(&self) -> Vec<PeerId> {
         let mut peers = self.network.connected_peers();
-        peers.retain(|peer| self.consensus.is_trusted(peer) && self.network.speaks(peer, rpc::PROTOCOL));
+        peers.retain(|peer| {
+            self.consensus.is_trusted(peer) && self.network.speaks(peer, rpc::PROTOCOL)
+        });
         peers
     }
 }
@@ -415,11 +499,18 @@ mod tests {
     fn only_an_older_or_a_removed_pin_predates_the_state() {
         let (db, cid) = (Mem::new(), "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq");
         sync_state::init(&db).unwrap();
-        let new = Pin { timestamp: Time::now(), ..Pin::new(parse_cid(cid).unwrap()) };
-        let old = Pin { timestamp: Time::from_unix(1, 0), ..new.clone() };
+        let new = Pin {
+            timestamp: Time::now(),
+            ..Pin::new(parse_cid(cid).unwrap())
+        };
+        let old = Pin {
+            timestamp: Time::from_unix(1, 0),
+            ..new.clone()
+        };
         let predates = |pin: &Pin| kv::read(&db, |view| predates_state(view, pin)).unwrap();
         assert!(predates(&old) && !predates(&new));
-        let remove = |key: &str| kv::write(&db, |t| t.put(Table::Former, key.as_bytes(), b"")).unwrap();
+        let remove =
+            |key: &str| kv::write(&db, |t| t.put(Table::Former, key.as_bytes(), b"")).unwrap();
         remove("/ANOTHER");
         assert!(!predates(&old));
         remove(&wire::key::of_cid(&old.cid));

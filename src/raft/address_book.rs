@@ -29,18 +29,30 @@ pub(super) async fn run(local: Arc<RaftNode>, network: Network) {
         loop {
             let mut now: BTreeSet<PeerId> = {
                 let metrics = metrics.borrow_and_update();
-                metrics.membership_config.membership().nodes().map(|(member, _)| member.0).collect()
+                metrics
+                    .membership_config
+                    .membership()
+                    .nodes()
+                    .map(|(member, _)| member.0)
+                    .collect()
             };
             if now.is_empty() {
                 // A Raft engine that has just started has not loaded the membership yet, so keep the previous one.
                 now.clone_from(&members);
             }
             departed.retain(|_, (since, _)| since.elapsed() < RETAIN_ADDRS_FOR);
-            for peer in members.difference(&now).filter(|peer| **peer != network.local_peer()) {
+            for peer in members
+                .difference(&now)
+                .filter(|peer| **peer != network.local_peer())
+            {
                 departed.insert(*peer, (Instant::now(), network.addrs_of(&[*peer])));
                 network.forget(peer);
             }
-            for addr in now.iter().filter_map(|peer| departed.remove(peer)).flat_map(|(_, addrs)| addrs) {
+            for addr in now
+                .iter()
+                .filter_map(|peer| departed.remove(peer))
+                .flat_map(|(_, addrs)| addrs)
+            {
                 if let Err(cause) = network.add_addr(&addr) {
                     debug!(target: "raft", "{addr} is not remembered: {cause}");
                 }

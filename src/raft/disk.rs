@@ -100,7 +100,10 @@ pub(super) struct WeakWriteQueue {
 
 impl WeakWriteQueue {
     pub(super) fn upgrade(&self) -> Option<WriteQueue> {
-        Some(WriteQueue { queue: self.queue.upgrade()?, sticky_error: Arc::clone(&self.sticky_error) })
+        Some(WriteQueue {
+            queue: self.queue.upgrade()?,
+            sticky_error: Arc::clone(&self.sticky_error),
+        })
     }
 }
 
@@ -109,11 +112,17 @@ impl WriteQueue {
     pub(super) fn start(disk: &Arc<dyn Disk>, tasks: &Tasks) -> Self {
         let (queue, writes) = mpsc::channel(MAX_QUEUED_WRITES);
         Arc::clone(disk).serve(writes, tasks);
-        Self { queue, sticky_error: StickyError::default() }
+        Self {
+            queue,
+            sticky_error: StickyError::default(),
+        }
     }
 
     pub(super) fn downgrade(&self) -> WeakWriteQueue {
-        WeakWriteQueue { queue: self.queue.downgrade(), sticky_error: Arc::clone(&self.sticky_error) }
+        WeakWriteQueue {
+            queue: self.queue.downgrade(),
+            sticky_error: Arc::clone(&self.sticky_error),
+        }
     }
 
     /// Runs `job` in a transaction. On success the write is durable; on failure it has had no effect.
@@ -125,7 +134,10 @@ impl WriteQueue {
         // Sending fails only if the caller no longer waits for the result.
         let done = Completion::new(move |outcome| drop(respond_to.send(outcome)));
         self.send(Box::new(job), done, false).await?;
-        response.await.map_err(|_| closed())?.map_err(Error::Message)
+        response
+            .await
+            .map_err(|_| closed())?
+            .map_err(Error::Message)
     }
 
     /// Queues `job` without waiting for the transaction; `done` receives the result. If the job fails, all later writes
@@ -139,7 +151,12 @@ impl WriteQueue {
     }
 
     async fn send(&self, job: Job, done: Completion, is_async: bool) -> Result<(), Error> {
-        let write = QueuedWrite { job, done, is_async, sticky_error: Arc::clone(&self.sticky_error) };
+        let write = QueuedWrite {
+            job,
+            done,
+            is_async,
+            sticky_error: Arc::clone(&self.sticky_error),
+        };
         self.queue.send(write).await.map_err(|_| closed())
     }
 
@@ -157,7 +174,10 @@ fn closed() -> Error {
 }
 
 /// Returns `first` and the writes queued behind it, up to the size limit of a group commit.
-pub(super) fn take_group(first: QueuedWrite, writes: &mut mpsc::Receiver<QueuedWrite>) -> Vec<QueuedWrite> {
+pub(super) fn take_group(
+    first: QueuedWrite,
+    writes: &mut mpsc::Receiver<QueuedWrite>,
+) -> Vec<QueuedWrite> {
     let mut group = vec![first];
     while group.len() < MAX_QUEUED_WRITES
         && let Ok(write) = writes.try_recv()
@@ -169,13 +189,20 @@ pub(super) fn take_group(first: QueuedWrite, writes: &mut mpsc::Receiver<QueuedW
 
 /// Commits a group of writes in one transaction and reports the result to each caller.
 pub(super) fn write_group(kv: &dyn Kv, group: Vec<QueuedWrite>) {
-    let Some(sticky_error) = group.first().map(|write| Arc::clone(&write.sticky_error)) else { return };
+    let Some(sticky_error) = group.first().map(|write| Arc::clone(&write.sticky_error)) else {
+        return;
+    };
     debug_assert!(
-        group.iter().all(|write| Arc::ptr_eq(&write.sticky_error, &sticky_error)),
+        group
+            .iter()
+            .all(|write| Arc::ptr_eq(&write.sticky_error, &sticky_error)),
         "a failed asynchronous write must block the whole queue"
     );
     let is_async = group.iter().any(|write| write.is_async);
-    let (jobs, waiting): (Vec<_>, Vec<_>) = group.into_iter().map(|write| (write.job, write.done)).unzip();
+    let (jobs, waiting): (Vec<_>, Vec<_>) = group
+        .into_iter()
+        .map(|write| (write.job, write.done))
+        .unzip();
     let earlier_error = sticky_error.lock().clone();
     let response = match earlier_error {
         Some(cause) => Err(cause),

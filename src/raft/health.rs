@@ -14,7 +14,11 @@ use crate::protocol::{Reply, Request};
 const LAG_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns this node's view of the Raft cluster. The replication lag of each member comes from the leader.
-pub(super) async fn report(local: &RaftNode, client: &LeaderClient, ask_leader: bool) -> RaftHealth {
+pub(super) async fn report(
+    local: &RaftNode,
+    client: &LeaderClient,
+    ask_leader: bool,
+) -> RaftHealth {
     let metrics = local.metrics();
     let leader = local.leader_of(&metrics);
     let lags = match leader {
@@ -33,7 +37,10 @@ pub(super) async fn report(local: &RaftNode, client: &LeaderClient, ask_leader: 
         peer: member.0,
         peername: String::new(),
         voter: voters.contains(member),
-        lag: lags.iter().find(|(peer, _)| *peer == member.0).map(|(_, lag)| *lag),
+        lag: lags
+            .iter()
+            .find(|(peer, _)| *peer == member.0)
+            .map(|(_, lag)| *lag),
     });
     let mut members: Vec<RaftMember> = members.collect();
     members.sort_by_cached_key(|member| member.peer.to_string());

@@ -22,7 +22,9 @@ pub(super) struct OriginDigest(Sha256);
 impl OriginDigest {
     pub(super) fn new(members: &BTreeSet<Member>) -> Self {
         let mut digest = Self(Sha256::new());
-        members.iter().for_each(|member| digest.add(&member.0.to_bytes()));
+        members
+            .iter()
+            .for_each(|member| digest.add(&member.0.to_bytes()));
         if members.len() == 1 {
             // A peer that founds a cluster alone need not agree on the digest with anyone, so random bytes are added to
             // make it unique.
@@ -51,7 +53,9 @@ pub(super) async fn assign_id(local: Arc<RaftNode>) {
         if local.leader() == Some(local.peer) {
             let batch = BatchWriter::default().finish(&rng::bytes(), *local.applied.borrow());
             // If the proposal fails, the current leader or its successor tries again.
-            local.handle_request(local.peer, Request::Propose(batch)).await;
+            local
+                .handle_request(local.peer, Request::Propose(batch))
+                .await;
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }

@@ -54,7 +54,11 @@ pub(super) fn parse_handshake(mut bytes: &[u8]) -> Option<Handshake<'_>> {
         None => None,
         Some((cluster_id, at)) => Some((*cluster_id, decode_log_id(at).ok()?)),
     };
-    Some(Handshake { cluster, incarnation, membership })
+    Some(Handshake {
+        cluster,
+        incarnation,
+        membership,
+    })
 }
 
 pub(super) struct IncarnationGate {
@@ -85,22 +89,27 @@ struct Registry {
 
 impl Registry {
     fn cluster(&self) -> Option<ClusterIdentity> {
-        self.cluster.map(|cluster| ClusterIdentity { id: self.cluster_id.or(cluster.id), ..cluster })
+        self.cluster.map(|cluster| ClusterIdentity {
+            id: self.cluster_id.or(cluster.id),
+            ..cluster
+        })
     }
 
     fn check_cluster(&mut self, peer: &PeerId, handshake: &Handshake<'_>) -> Result<(), String> {
         let own = self.cluster().ok_or(NO_CLUSTER)?;
         // A version 1.0.0 handshake identifies the sender's cluster by its id at most, so assume that the missing part
         // of the cluster identity matches ours.
-        let theirs = handshake
-            .cluster
-            .unwrap_or(ClusterIdentity { id: handshake.membership.map(|(id, _)| id), ..own });
+        let theirs = handshake.cluster.unwrap_or(ClusterIdentity {
+            id: handshake.membership.map(|(id, _)| id),
+            ..own
+        });
         if own.matches(&theirs) {
             self.foreign_peers.remove(peer);
             return Ok(());
         }
-        let refusal =
-            format!("{peer} is refused, because it belongs to {theirs} and this peer belongs to {own}");
+        let refusal = format!(
+            "{peer} is refused, because it belongs to {theirs} and this peer belongs to {own}"
+        );
         if self.foreign_peers.insert(*peer) {
             error!(target: "raft", "{refusal}");
         }
@@ -126,15 +135,22 @@ struct IncarnationRecord {
 
 impl IncarnationGate {
     /// Loads the incarnation id of the data directory, or creates one. Fails if the directory belongs to another peer.
-    pub(super) async fn open(disk: &Arc<dyn Disk>, writes: &WriteQueue, peer: PeerId) -> Result<Self, Error> {
+    pub(super) async fn open(
+        disk: &Arc<dyn Disk>,
+        writes: &WriteQueue,
+        peer: PeerId,
+    ) -> Result<Self, Error> {
         let read = |view: &dyn store::KvRead| {
-            let cluster = schema::last(view)?.map(|_| schema::cluster(view)).transpose()?;
+            let cluster = schema::last(view)?
+                .map(|_| schema::cluster(view))
+                .transpose()?;
             Ok::<_, store::Error>((schema::incarnation(view)?, schema::owner(view)?, cluster))
         };
         let (id, owner, cluster) = kv::read(disk.kv(), read)?;
         let me = peer.to_bytes();
         if let Some(owner) = owner.filter(|owner| *owner != me) {
-            let owner = PeerId::from_bytes(&owner).map_or_else(|_| hex::encode(&owner), |p| p.to_string());
+            let owner =
+                PeerId::from_bytes(&owner).map_or_else(|_| hex::encode(&owner), |p| p.to_string());
             return Err(Error::Message(format!(
                 "{} holds the raft state of {owner}, and this peer is {peer}: restore its identity.json, or move the \
                  folder away and start with --bootstrap",
@@ -146,12 +162,23 @@ impl IncarnationGate {
             None => {
                 let id = rng::bytes::<ID_BYTES>().to_vec();
                 let new_id = id.clone();
-                writes.commit(move |t| schema::put_incarnation(t, &new_id, &me)).await?;
+                writes
+                    .commit(move |t| schema::put_incarnation(t, &new_id, &me))
+                    .await?;
                 id
             }
         };
-        let registry = Mutex::new(Registry { cluster, ..Registry::default() });
-        Ok(Self { disk: Arc::clone(disk), writes: writes.downgrade(), id, peer, registry })
+        let registry = Mutex::new(Registry {
+            cluster,
+            ..Registry::default()
+        });
+        Ok(Self {
+            disk: Arc::clone(disk),
+            writes: writes.downgrade(),
+            id,
+            peer,
+            registry,
+        })
     }
 
     /// Returns the cluster of this data directory, or `None` if none has been chosen yet.
@@ -162,9 +189,13 @@ impl IncarnationGate {
     /// Binds a data directory without a log to `cluster`. Does nothing if the directory already has a cluster.
     pub(super) async fn bind(&self, cluster: ClusterIdentity) -> Result<(), Error> {
         if self.cluster().is_none() {
-            let writes =
-                self.writes.upgrade().ok_or_else(|| Error::Message("consensus is shutdown".into()))?;
-            writes.commit(move |t| schema::put_cluster(t, &cluster)).await?;
+            let writes = self
+                .writes
+                .upgrade()
+                .ok_or_else(|| Error::Message("consensus is shutdown".into()))?;
+            writes
+                .commit(move |t| schema::put_cluster(t, &cluster))
+                .await?;
             self.lock().cluster = Some(cluster);
         }
         Ok(())
@@ -196,7 +227,9 @@ impl IncarnationGate {
         handshake.extend_from_slice(&self.id);
         // The initial membership (log index 0) is not sent. It does not prove that a leader admitted this node, because
         // any peer with an empty directory can write that entry itself.
-        let membership_at = registry.membership_at.filter(|at| registry.is_member && at.index > 0);
+        let membership_at = registry
+            .membership_at
+            .filter(|at| registry.is_member && at.index > 0);
         if let (Some(cluster_id), Some(membership_at)) = (registry.cluster_id, membership_at) {
             handshake.extend_from_slice(&cluster_id);
             handshake.extend_from_slice(&encode_log_id(&membership_at));
@@ -207,13 +240,20 @@ impl IncarnationGate {
     /// Checks a peer's handshake. The peer must belong to this cluster. It must also use the data directory that is on
     /// record for it, unless a leader has since admitted it with a new one.
     pub(super) fn admit(&self, peer: &PeerId, handshake: &[u8]) -> Result<(), String> {
-        let parsed = parse_handshake(handshake).ok_or_else(|| format!("{peer} does not say who it is"))?;
+        let parsed =
+            parse_handshake(handshake).ok_or_else(|| format!("{peer} does not say who it is"))?;
         let mut registry = self.lock();
         registry.check_cluster(peer, &parsed)?;
         let (presented, membership_at) = (parsed.incarnation, parsed.membership.map(|(_, at)| at));
-        let Registry { incarnations: records, membership_at: local_membership_at, .. } = &mut *registry;
+        let Registry {
+            incarnations: records,
+            membership_at: local_membership_at,
+            ..
+        } = &mut *registry;
         if !records.contains_key(peer) {
-            let stored = kv::read(self.disk.kv(), |view| schema::incarnation_of(view, &peer.to_bytes()));
+            let stored = kv::read(self.disk.kv(), |view| {
+                schema::incarnation_of(view, &peer.to_bytes())
+            });
             let stored = stored.map_err(|cause: store::Error| cause.to_string())?;
             let is_persisted = stored.is_some();
             let incarnation = stored.unwrap_or_else(|| presented.to_vec());
@@ -221,10 +261,18 @@ impl IncarnationGate {
             let seen_at = seen_at.map_err(|cause| cause.to_string())?;
             records.insert(
                 *peer,
-                IncarnationRecord { incarnation, since: None, seen_at, is_persisted, conflicting_id: None },
+                IncarnationRecord {
+                    incarnation,
+                    since: None,
+                    seen_at,
+                    is_persisted,
+                    conflicting_id: None,
+                },
             );
         }
-        let Some(member) = records.get_mut(peer) else { return Ok(()) };
+        let Some(member) = records.get_mut(peer) else {
+            return Ok(());
+        };
         if member.incarnation == *presented {
             let seen_at = membership_at.or(*local_membership_at);
             if seen_at > member.seen_at {
@@ -259,14 +307,21 @@ impl IncarnationGate {
 
     /// Whether an incarnation (data directory id) is on record for `peer`, in memory or on disk.
     pub(super) fn has_record(&self, peer: &PeerId) -> bool {
-        let stored = || kv::read(self.disk.kv(), |view| schema::incarnation_of(view, &peer.to_bytes()));
+        let stored = || {
+            kv::read(self.disk.kv(), |view| {
+                schema::incarnation_of(view, &peer.to_bytes())
+            })
+        };
         self.lock().incarnations.contains_key(peer)
             || stored().is_ok_and(|stored: Option<Vec<u8>>| stored.is_some())
     }
 
     /// Whether a process has tried to connect as `peer` with a different data directory id than the one on record.
     pub(super) fn has_conflicting_incarnation(&self, peer: &PeerId) -> bool {
-        self.lock().incarnations.get(peer).is_some_and(|record| record.conflicting_id.is_some())
+        self.lock()
+            .incarnations
+            .get(peer)
+            .is_some_and(|record| record.conflicting_id.is_some())
     }
 
     /// Forgets, in memory only, which data directory `peer` uses, so that the peer can connect with a new one.
@@ -302,7 +357,9 @@ impl IncarnationGate {
         let written = writes.commit(move |t| {
             new.iter().try_for_each(|(peer, id, seen_at)| {
                 schema::put_incarnation_of(t, peer, Some(id))?;
-                seen_at.iter().try_for_each(|at| schema::put_seen_at(t, id, at))
+                seen_at
+                    .iter()
+                    .try_for_each(|at| schema::put_seen_at(t, id, at))
             })
         });
         written.await
@@ -328,12 +385,19 @@ mod tests {
         let both = Membership::new(vec![[Member(me), Member(other)].into()], ());
         let members = |index| StoredMembership::new(Some(at(index)), both.clone());
         let handshake = |incarnation: u8, index| {
-            [&[incarnation; ID_BYTES], &[0; ID_BYTES], &encode_log_id(&at(index))[..]].concat()
+            [
+                &[incarnation; ID_BYTES],
+                &[0; ID_BYTES],
+                &encode_log_id(&at(index))[..],
+            ]
+            .concat()
         };
         let started = async |index| {
             let gate = IncarnationGate::open(&disk, &writes, me).await.unwrap();
             gate.bind(ClusterIdentity::default()).await.unwrap();
-            gate.update_membership(&members(index), &writes).await.unwrap();
+            gate.update_membership(&members(index), &writes)
+                .await
+                .unwrap();
             gate
         };
         let gate = started(10).await;

@@ -61,13 +61,20 @@ impl JoinFence {
     /// but no stored minimum, nothing is restricted. A node without a log has to learn the minimum from its peers.
     pub(super) fn open(deps: &EngineDeps, config: &config::Raft) -> Result<Self, store::Error> {
         let min_log_id = kv::read(deps.disk.kv(), |view| match schema::last(view)? {
-            Some(_) => Ok::<_, store::Error>(OnceLock::from(schema::min_log_id(view)?.unwrap_or_default())),
+            Some(_) => Ok::<_, store::Error>(OnceLock::from(
+                schema::min_log_id(view)?.unwrap_or_default(),
+            )),
             None => Ok(OnceLock::new()),
         })?;
         Ok(Self {
             min_log_id,
             search: Semaphore::new(1),
-            founders: config.init_peerset.iter().copied().filter(|peer| *peer != deps.peer).collect(),
+            founders: config
+                .init_peerset
+                .iter()
+                .copied()
+                .filter(|peer| *peer != deps.peer)
+                .collect(),
             transport: Arc::clone(&deps.transport),
             writes: deps.writes.downgrade(),
             request_timeout: config.heartbeat_timeout.to_std(),
@@ -78,20 +85,26 @@ impl JoinFence {
     /// Whether a log that ends with `last` is recent enough for this node to support its owner in an election. False
     /// until this node has learned the minimum log id to require.
     pub(super) fn is_reached_by(&self, last: Option<LogId>) -> bool {
-        self.min_log_id.get().is_some_and(|min_log_id| last.unwrap_or_default() >= *min_log_id)
+        self.min_log_id
+            .get()
+            .is_some_and(|min_log_id| last.unwrap_or_default() >= *min_log_id)
     }
 
     /// Whether this node may accept entries and snapshots from the leader with this vote.
     pub(super) async fn may_follow(&self, leader: Vote) -> bool {
-        self.establish_min_log_id(leader.leader_id.node_id.0, Sender::Leader(leader)).await;
-        self.min_log_id.get().is_some_and(|min_log_id| leader.leader_id >= min_log_id.leader_id)
+        self.establish_min_log_id(leader.leader_id.node_id.0, Sender::Leader(leader))
+            .await;
+        self.min_log_id
+            .get()
+            .is_some_and(|min_log_id| leader.leader_id >= min_log_id.leader_id)
     }
 
     /// Whether this node may vote for a candidate whose log ends with `last`. A node that started without a log may
     /// have to ask its peers first. It does not ask if `last` is `None`, which marks a liveness check.
     pub(super) async fn may_support(&self, candidate: PeerId, last: Option<LogId>) -> bool {
         if let Some(last) = last {
-            self.establish_min_log_id(candidate, Sender::Candidate(last)).await;
+            self.establish_min_log_id(candidate, Sender::Candidate(last))
+                .await;
         }
         self.is_reached_by(last)
     }
@@ -102,7 +115,9 @@ impl JoinFence {
         }
         // Only one request at a time may trigger the queries to other peers. Wait for a turn instead of giving up, or
         // frequent requests from a stale peer could starve the real leader.
-        let Ok(Ok(_permit)) = tokio::time::timeout(self.request_timeout, self.search.acquire()).await else {
+        let Ok(Ok(_permit)) =
+            tokio::time::timeout(self.request_timeout, self.search.acquire()).await
+        else {
             return;
         };
         if self.min_log_id.get().is_some() {
@@ -117,12 +132,21 @@ impl JoinFence {
             None if self.is_founder(from).await => LogId::default(),
             None => return tokio::time::sleep(RETRY_BACKOFF).await,
         };
-        debug_assert!(self.min_log_id.get().is_none(), "the minimum log id must be established only once");
-        let Some(writes) = self.writes.upgrade() else { return };
-        match writes.commit(move |t| schema::put_min_log_id(t, &min_log_id)).await {
+        debug_assert!(
+            self.min_log_id.get().is_none(),
+            "the minimum log id must be established only once"
+        );
+        let Some(writes) = self.writes.upgrade() else {
+            return;
+        };
+        match writes
+            .commit(move |t| schema::put_min_log_id(t, &min_log_id))
+            .await
+        {
             Ok(()) => drop(self.min_log_id.set(min_log_id)),
             Err(cause) => {
-                self.warned.call_once(|| warn!(target: "raft", "this peer cannot join for now: {cause}"));
+                self.warned
+                    .call_once(|| warn!(target: "raft", "this peer cannot join for now: {cause}"));
                 tokio::time::sleep(RETRY_BACKOFF).await;
             }
         }
@@ -134,13 +158,22 @@ impl JoinFence {
 
     /// Returns the leader's read index as a log id, if a quorum confirms the leader now.
     async fn confirmed_read_index(&self, leader: PeerId, vote: Vote) -> Option<LogId> {
-        let Ok(Reply::Index(index)) = self.call(leader, Request::ReadIndex).await else { return None };
+        let Ok(Reply::Index(index)) = self.call(leader, Request::ReadIndex).await else {
+            return None;
+        };
         // The read index has no term, and belongs to the term of `vote` only if that term is still current. To check
         // that, send a request with the lowest possible vote: the leader always rejects it, and the rejection reveals
         // its current vote.
-        let present = self.call(leader, Request::Vote { vote: Vote::default(), last: None }).await;
-        let is_same_term =
-            matches!(present, Ok(Reply::Voted { vote: now, .. }) if now.leader_id == vote.leader_id);
+        let present = self
+            .call(
+                leader,
+                Request::Vote {
+                    vote: Vote::default(),
+                    last: None,
+                },
+            )
+            .await;
+        let is_same_term = matches!(present, Ok(Reply::Voted { vote: now, .. }) if now.leader_id == vote.leader_id);
         is_same_term.then(|| LogId::new(vote.leader_id, index))
     }
 
@@ -148,7 +181,14 @@ impl JoinFence {
     /// `init_peerset` report that the membership has never changed.
     async fn is_founder(&self, from: PeerId) -> bool {
         let probe = |peer| self.call(peer, Request::Probe { last: None });
-        if !matches!(probe(from).await, Ok(Reply::Probed { is_member: true, known_by: 0, .. })) {
+        if !matches!(
+            probe(from).await,
+            Ok(Reply::Probed {
+                is_member: true,
+                known_by: 0,
+                ..
+            })
+        ) {
             return false;
         }
         let responses = join_all(self.founders.iter().copied().map(probe)).await;

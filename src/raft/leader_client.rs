@@ -39,7 +39,11 @@ pub(super) enum DeliveryError {
 
 impl DeliveryError {
     pub(super) fn without_reply(cause: String, was_sent: bool) -> Self {
-        if was_sent { Self::NoReply(cause) } else { Self::NotSent(cause) }
+        if was_sent {
+            Self::NoReply(cause)
+        } else {
+            Self::NotSent(cause)
+        }
     }
 
     fn cause(&self) -> &str {
@@ -75,7 +79,10 @@ struct ReadRounds {
 
 impl Default for ReadBarrier {
     fn default() -> Self {
-        Self { round_permit: Semaphore::new(1), rounds: Mutex::default() }
+        Self {
+            round_permit: Semaphore::new(1),
+            rounds: Mutex::default(),
+        }
     }
 }
 
@@ -89,8 +96,9 @@ impl LeaderClient {
     /// call.
     pub(super) async fn catch_up(&self) -> Result<(), String> {
         let deadline = self.deadline();
-        let index =
-            timeout_at(deadline, self.read_index(deadline)).await.map_err(|_| self.no_leader_error())??;
+        let index = timeout_at(deadline, self.read_index(deadline))
+            .await
+            .map_err(|_| self.no_leader_error())??;
         self.wait_applied(index).await?;
         operation::note_quorum(false);
         Ok(())
@@ -115,7 +123,11 @@ impl LeaderClient {
                     round,
                     "ReadIndex rounds must not overlap"
                 );
-                *self.read_barrier.rounds.lock() = ReadRounds { n_started: round, confirmed: round, index };
+                *self.read_barrier.rounds.lock() = ReadRounds {
+                    n_started: round,
+                    confirmed: round,
+                    index,
+                };
                 Ok(index)
             }
             Ok((_, other)) => Err(format!("unexpected reply {other:?}")),
@@ -155,19 +167,29 @@ impl LeaderClient {
         while let Some(leader) = self.leader(deadline).await {
             was_sent = true;
             let (started_at, pending) = (Instant::now(), self.send_once(leader, request.clone()));
-            let response = if matches!(request, Request::Members { is_removal: false, .. }) {
+            let response = if matches!(
+                request,
+                Request::Members {
+                    is_removal: false,
+                    ..
+                }
+            ) {
                 // Adding a member includes transferring the pinset, so this request does not count against the
                 // deadline.
                 let response = pending.await;
                 deadline += started_at.elapsed();
                 response
             } else {
-                let Ok(response) = timeout_at(deadline, pending).await else { break };
+                let Ok(response) = timeout_at(deadline, pending).await else {
+                    break;
+                };
                 response
             };
             let failure = match response {
                 Ok(Reply::NotLeader(_)) => {
-                    self.local.wait_for_leader(Some(leader), self.retry_delay.min(time_left(deadline))).await;
+                    self.local
+                        .wait_for_leader(Some(leader), self.retry_delay.min(time_left(deadline)))
+                        .await;
                     continue;
                 }
                 Ok(Reply::Failed(text)) => DeliveryError::Refused(text),
@@ -182,7 +204,9 @@ impl LeaderClient {
             if matches!(failure, DeliveryError::NoReply(_)) {
                 // A failed leader is normally replaced within two heartbeat timeouts.
                 let election = self.local.heartbeat_timeout * 2;
-                self.local.wait_for_leader(Some(leader), election.min(time_left(deadline))).await;
+                self.local
+                    .wait_for_leader(Some(leader), election.min(time_left(deadline)))
+                    .await;
             } else if timeout_at(deadline, sleep(self.retry_delay)).await.is_err() {
                 return Err(failure);
             }
@@ -220,7 +244,10 @@ impl LeaderClient {
                 return Ok(local.handle_request(leader, request).await);
             }
             debug!(target: "raft", "redirecting to leader: {leader}");
-            self.transport.send(leader, request).await.unwrap_or_else(|_| Err("the leader was lost".into()))
+            self.transport
+                .send(leader, request)
+                .await
+                .unwrap_or_else(|_| Err("the leader was lost".into()))
         };
         tokio::select! {
             biased;
@@ -234,7 +261,10 @@ impl RaftNode {
     /// Waits up to `limit` for the entry at `index` to be applied to the local pinset. Returns whether it was applied.
     pub(super) async fn is_applied(&self, index: u64, limit: Duration) -> bool {
         let mut applied = self.applied.clone();
-        matches!(timeout(limit, applied.wait_for(|applied| *applied >= index)).await, Ok(Ok(_)))
+        matches!(
+            timeout(limit, applied.wait_for(|applied| *applied >= index)).await,
+            Ok(Ok(_))
+        )
     }
 }
 

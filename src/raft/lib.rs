@@ -136,7 +136,8 @@ pub struct Raft {
 impl Raft {
     /// Loads the Raft state and starts the member. `is_staging` decides whether a peer without a log founds a cluster.
     pub async fn start(args: RaftArgs) -> Result<Arc<Self>, Error> {
-        let startup = Startup::without_survey(&args.network, &args.config, args.is_staging, &args.tasks)?;
+        let startup =
+            Startup::without_survey(&args.network, &args.config, args.is_staging, &args.tasks)?;
         let raft = Self::launch(args, startup).await?;
         let supervised = Arc::clone(&raft);
         raft.tasks.spawn_until_stopped("raft start-up", async move {
@@ -146,12 +147,23 @@ impl Raft {
     }
 
     /// Starts a member according to the start-up decision. The caller must run [`Raft::supervise`].
-    pub fn launch(args: RaftArgs, startup: Startup) -> BoxFuture<'static, Result<Arc<Self>, Error>> {
+    pub fn launch(
+        args: RaftArgs,
+        startup: Startup,
+    ) -> BoxFuture<'static, Result<Arc<Self>, Error>> {
         Box::pin(Self::assemble(args, startup))
     }
 
     async fn assemble(args: RaftArgs, startup: Startup) -> Result<Arc<Self>, Error> {
-        let RaftArgs { config, peer, db, network, is_staging, events, tasks } = args;
+        let RaftArgs {
+            config,
+            peer,
+            db,
+            network,
+            is_staging,
+            events,
+            tasks,
+        } = args;
         let pinset = Pinset::new(Arc::new(db.clone()));
         let indexer = Indexer::start(&tasks, &db, |row| Ok(row));
         let directory = db.folder().to_owned();
@@ -160,7 +172,12 @@ impl Raft {
         let gate = Arc::new(IncarnationGate::open(&disk, &writes, peer).await?);
         let recorder = startup.apply(&gate, &writes).await?;
         let stall_timeout = config.network_timeout.to_std();
-        let links = Links::new(network.clone(), Arc::clone(&gate), stall_timeout, tasks.clone());
+        let links = Links::new(
+            network.clone(),
+            Arc::clone(&gate),
+            stall_timeout,
+            tasks.clone(),
+        );
         let raft = Self::run(RunArgs {
             config,
             peer,
@@ -179,11 +196,17 @@ impl Raft {
         tasks.spawn_until_stopped("raft contacts", departures);
         let members = Arc::downgrade(&raft);
         network.protect_members(Arc::new(move || {
-            members.upgrade().map(|raft| raft.members()).unwrap_or_default()
+            members
+                .upgrade()
+                .map(|raft| raft.members())
+                .unwrap_or_default()
         }));
         server::start(&network, &raft.local, &gate, directory, &tasks)
             .map_err(|cause| Error::Message(cause.to_string()))?;
-        tasks.spawn_until_stopped("raft cluster id", identity::assign_id(Arc::clone(&raft.local)));
+        tasks.spawn_until_stopped(
+            "raft cluster id",
+            identity::assign_id(Arc::clone(&raft.local)),
+        );
         if let Some(recorder) = recorder {
             tasks.spawn_until_stopped("raft member file", recorder.run(Arc::clone(&raft.local)));
         }
@@ -202,7 +225,9 @@ impl Raft {
 
     /// Whether the cluster has committed the removal of this member. Until then the cluster may still need its vote.
     pub async fn is_removal_confirmed(&self) -> bool {
-        let Some(startup) = self.startup.get() else { return false };
+        let Some(startup) = self.startup.get() else {
+            return false;
+        };
         startup.is_removal_confirmed(&self.local).await
     }
 
@@ -236,7 +261,9 @@ impl Raft {
             gate: Arc::clone(&gate),
             transport: Arc::clone(&transport),
             disk_stall_timeout: config.heartbeat_timeout.to_std(),
-            max_entries: usize::try_from(config.max_append_entries).unwrap_or(1).max(1),
+            max_entries: usize::try_from(config.max_append_entries)
+                .unwrap_or(1)
+                .max(1),
             panic_guard: tasks.panic_guard("the Raft engine"),
         };
         let (disk, progress) = (Arc::clone(&deps.disk), Arc::clone(&deps.progress));
@@ -269,7 +296,10 @@ impl Raft {
         };
         tasks.spawn_until_stopped("raft elections", election_timer.run());
         tasks.spawn_until_stopped("raft engine", deps.keep_running(engine_tx, tasks.token()));
-        tasks.spawn_until_stopped("raft members", membership::complete_changes(Arc::clone(&local)));
+        tasks.spawn_until_stopped(
+            "raft members",
+            membership::complete_changes(Arc::clone(&local)),
+        );
         let compaction = compact_log(Arc::clone(&local), config.clone());
         tasks.spawn_until_stopped("raft snapshots", compaction);
         let client = LeaderClient {
@@ -313,7 +343,13 @@ impl Raft {
             if is_voter && self.local.leader_of(&metrics).is_some() {
                 let at = self.proposals.client.deliver(Request::ReadIndex).await;
                 if let Ok(Reply::Index(at)) = at
-                    && self.local.applied.clone().wait_for(|applied| *applied >= at).await.is_ok()
+                    && self
+                        .local
+                        .applied
+                        .clone()
+                        .wait_for(|applied| *applied >= at)
+                        .await
+                        .is_ok()
                 {
                     return;
                 }
@@ -323,7 +359,11 @@ impl Raft {
     }
 
     async fn change_members(&self, peer: PeerId, is_removal: bool) -> Result<(), Error> {
-        let changed = self.proposals.client.deliver(Request::Members { peer, is_removal }).await;
+        let changed = self
+            .proposals
+            .client
+            .deliver(Request::Members { peer, is_removal })
+            .await;
         changed.map(drop).map_err(Error::Message)
     }
 }
@@ -372,7 +412,9 @@ fn engine_config(config: &config::Raft) -> Config {
     let lease = millis(config.leader_lease_timeout).max(4);
     Config {
         cluster_name: "ipfs-cluster".into(),
-        heartbeat_interval: (millis(config.heartbeat_timeout) / 10).min(lease / 3).max(1),
+        heartbeat_interval: (millis(config.heartbeat_timeout) / 10)
+            .min(lease / 3)
+            .max(1),
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
         enable_elect: false,
@@ -403,12 +445,22 @@ async fn bootstrap_log(
         info!(target: "raft", "peer is ready to join a cluster");
         return Ok(());
     }
-    let members: std::collections::BTreeSet<Member> =
-        config.init_peerset.iter().copied().chain([peer]).map(Member).collect();
-    let names: Vec<String> = members.iter().map(|member| format!("        {member}\n")).collect();
+    let members: std::collections::BTreeSet<Member> = config
+        .init_peerset
+        .iter()
+        .copied()
+        .chain([peer])
+        .map(Member)
+        .collect();
+    let names: Vec<String> = members
+        .iter()
+        .map(|member| format!("        {member}\n"))
+        .collect();
     info!(target: "raft", multiline = true, "initializing raft cluster with the following voters:\n{}", names.concat());
-    let entry =
-        Entry { log_id: LogId::default(), payload: Payload::Membership(Membership::new(vec![members], ())) };
+    let entry = Entry {
+        log_id: LogId::default(),
+        payload: Payload::Membership(Membership::new(vec![members], ())),
+    };
     let initial = writes.commit(move |t| {
         schema::put_entry(t, &entry)?;
         schema::put_min_log_id(t, &entry.log_id)?;
@@ -453,8 +505,17 @@ impl Consensus for Raft {
         Ok(())
     }
 
-    async fn log_if(&self, read: Option<&Stored>, pin: Pin, is_removal: bool) -> Result<bool, Error> {
-        let change = if is_removal { EncodedChange::unpin(&pin.cid) } else { EncodedChange::pin(&pin) };
+    async fn log_if(
+        &self,
+        read: Option<&Stored>,
+        pin: Pin,
+        is_removal: bool,
+    ) -> Result<bool, Error> {
+        let change = if is_removal {
+            EncodedChange::unpin(&pin.cid)
+        } else {
+            EncodedChange::pin(&pin)
+        };
         let condition = protocol::Condition::of(read.map(|read| &read.bytes[..]));
         let is_written = self.proposals.try_write(change.on(&condition)).await?;
         if is_written {
@@ -509,7 +570,8 @@ impl Consensus for Raft {
     }
 
     async fn ready(&self) -> bool {
-        let (mut removed, stall_timeout) = (self.removed.clone(), self.wait_for_leader + READY_MARGIN);
+        let (mut removed, stall_timeout) =
+            (self.removed.clone(), self.wait_for_leader + READY_MARGIN);
         tokio::select! {
             biased;
             has_joined = wait_while_progressing(self.join(), self.local.progress.subscribe(), stall_timeout) => has_joined,
@@ -528,7 +590,11 @@ impl Consensus for Raft {
     }
 
     async fn read_barrier(&self) -> Result<(), Error> {
-        self.proposals.client.catch_up().await.map_err(|cause| Error::not_applied(&cause))
+        self.proposals
+            .client
+            .catch_up()
+            .await
+            .map_err(|cause| Error::not_applied(&cause))
     }
 
     async fn wait_for_pending_writes(&self) {
@@ -540,7 +606,11 @@ impl Consensus for Raft {
     }
 
     async fn prepare_backup(&self) -> Result<(), Error> {
-        self.proposals.client.catch_up().await.map_err(Error::Message)
+        self.proposals
+            .client
+            .catch_up()
+            .await
+            .map_err(Error::Message)
     }
 
     async fn stop(&self) -> Result<(), Error> {

@@ -28,8 +28,9 @@ use super::incarnation::IncarnationGate;
 use super::network::{RpcResult, Transport};
 use super::snapshot::TempFile;
 use crate::protocol::{
-    GO_PROTOCOL, IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL, Reply,
-    Request, SNAPSHOT_PROTOCOL, SnapshotHeader, decode_reply, encode_request, encode_snapshot_header,
+    GO_PROTOCOL, IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL,
+    Reply, Request, SNAPSHOT_PROTOCOL, SnapshotHeader, decode_reply, encode_request,
+    encode_snapshot_header,
 };
 
 /// Maximum number of requests queued for one member, for example while it is being dialled. Further requests fail.
@@ -65,7 +66,13 @@ impl Links {
         stall_timeout: Duration,
         tasks: Tasks,
     ) -> Self {
-        Self { network, gate, stall_timeout, tasks, links: Mutex::default() }
+        Self {
+            network,
+            gate,
+            stall_timeout,
+            tasks,
+            links: Mutex::default(),
+        }
     }
 
     fn link(&self, peer: PeerId) -> mpsc::Sender<QueuedRequest> {
@@ -92,10 +99,19 @@ impl Links {
         file: TempFile,
     ) -> Result<Reply, String> {
         let text = |cause: io::Error| cause.to_string();
-        let opened = self.network.open(to, &[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL]).await;
+        let opened = self
+            .network
+            .open(to, &[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL])
+            .await;
         let (mut stream, protocol) = opened.map_err(|cause| cause.to_string())?;
-        exchange_handshakes(&mut stream, &to, &self.gate, protocol != SNAPSHOT_PROTOCOL, self.stall_timeout)
-            .await?;
+        exchange_handshakes(
+            &mut stream,
+            &to,
+            &self.gate,
+            protocol != SNAPSHOT_PROTOCOL,
+            self.stall_timeout,
+        )
+        .await?;
         let mut pins = tokio::fs::File::open(file.path()).await.map_err(text)?;
         let mut chunk = encode_snapshot_header(&header);
         loop {
@@ -103,18 +119,30 @@ impl Links {
                 framing::write(&mut stream, &chunk).await?;
                 stream.flush().await
             };
-            timeout(self.stall_timeout, write).await.map_err(|_| NO_RESPONSE)?.map_err(text)?;
+            timeout(self.stall_timeout, write)
+                .await
+                .map_err(|_| NO_RESPONSE)?
+                .map_err(text)?;
             if chunk.is_empty() {
                 break;
             }
             chunk.clear();
             let mut part = tokio::io::AsyncReadExt::take(&mut pins, CHUNK_BYTES as u64);
-            tokio::io::AsyncReadExt::read_to_end(&mut part, &mut chunk).await.map_err(text)?;
+            tokio::io::AsyncReadExt::read_to_end(&mut part, &mut chunk)
+                .await
+                .map_err(text)?;
         }
         // Installing a large snapshot takes long, so the follower sends empty keepalive frames until it replies.
         loop {
-            let read = timeout(self.stall_timeout, framing::read(&mut stream, MAX_FRAME_BYTES)).await;
-            let reply = read.map_err(|_| NO_RESPONSE)?.map_err(text)?.ok_or("the connection was lost")?;
+            let read = timeout(
+                self.stall_timeout,
+                framing::read(&mut stream, MAX_FRAME_BYTES),
+            )
+            .await;
+            let reply = read
+                .map_err(|_| NO_RESPONSE)?
+                .map_err(text)?
+                .ok_or("the connection was lost")?;
             if !reply.is_empty() {
                 return Ok(decode_reply(&reply).map_err(|cause| cause.to_string())?.1);
             }
@@ -140,19 +168,29 @@ async fn exchange_handshakes(
         framing::read(stream, MAX_FRAME_BYTES).await
     };
     let theirs = timeout(limit, exchange).await.map_err(|_| NO_RESPONSE)?;
-    gate.admit(peer, &theirs.map_err(|cause| cause.to_string())?.ok_or(NO_RESPONSE)?)
+    gate.admit(
+        peer,
+        &theirs
+            .map_err(|cause| cause.to_string())?
+            .ok_or(NO_RESPONSE)?,
+    )
 }
 
 #[async_trait]
 impl Transport for Links {
     fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<RpcResult> {
         let (respond_to, response) = oneshot::channel();
-        if let Err(refused) = self.link(to).try_send(QueuedRequest { request, respond_to }) {
+        if let Err(refused) = self.link(to).try_send(QueuedRequest {
+            request,
+            respond_to,
+        }) {
             let queued = match refused {
-                mpsc::error::TrySendError::Full(queued) | mpsc::error::TrySendError::Closed(queued) => queued,
+                mpsc::error::TrySendError::Full(queued)
+                | mpsc::error::TrySendError::Closed(queued) => queued,
             };
-            let _ =
-                queued.respond_to.send(Err(format!("{MAX_QUEUED_REQUESTS} requests wait for {to} already")));
+            let _ = queued.respond_to.send(Err(format!(
+                "{MAX_QUEUED_REQUESTS} requests wait for {to} already"
+            )));
         }
         response
     }
@@ -197,15 +235,24 @@ impl Link {
     }
 
     async fn open(&self) -> Result<Stream, String> {
-        let opened = self.network.open(self.peer, &[IDENTIFIED_PROTOCOL, PROTOCOL]).await;
+        let opened = self
+            .network
+            .open(self.peer, &[IDENTIFIED_PROTOCOL, PROTOCOL])
+            .await;
         let (mut stream, protocol) = opened.map_err(|cause| {
             if self.network.speaks(&self.peer, GO_PROTOCOL) {
                 return format!("{} {}", self.peer, super::GO_PEER_ADVICE);
             }
             cause.to_string()
         })?;
-        exchange_handshakes(&mut stream, &self.peer, &self.gate, protocol != PROTOCOL, self.stall_timeout)
-            .await?;
+        exchange_handshakes(
+            &mut stream,
+            &self.peer,
+            &self.gate,
+            protocol != PROTOCOL,
+            self.stall_timeout,
+        )
+        .await?;
         Ok(stream)
     }
 
@@ -222,7 +269,9 @@ impl Link {
                 number += 1;
                 let frame = encode_request(number, &queued.request);
                 if frame.len() > MAX_FRAME_BYTES {
-                    let _ = queued.respond_to.send(Err(format!("a request of {} bytes", frame.len())));
+                    let _ = queued
+                        .respond_to
+                        .send(Err(format!("a request of {} bytes", frame.len())));
                 } else {
                     lock().insert(number, queued.respond_to);
                     framing::write(&mut writer, &frame).await?;
@@ -241,7 +290,8 @@ impl Link {
             loop {
                 let frame = framing::read(&mut reader, MAX_FRAME_BYTES).await?;
                 let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)?;
-                let (number, reply) = crate::protocol::decode_reply(&frame).map_err(io::Error::other)?;
+                let (number, reply) =
+                    crate::protocol::decode_reply(&frame).map_err(io::Error::other)?;
                 if let Some(respond_to) = lock().remove(&number) {
                     let _ = respond_to.send(Ok(reply));
                 }

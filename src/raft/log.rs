@@ -47,9 +47,15 @@ impl Log {
         if start >= first {
             return Ok(newest);
         }
-        let older = kv::read(self.disk.kv(), |view| read_entries(view, start, end.min(first), max_bytes))?;
+        let older = kv::read(self.disk.kv(), |view| {
+            read_entries(view, start, end.min(first), max_bytes)
+        })?;
         let is_all = max_bytes == usize::MAX || older.is_empty();
-        Ok(if is_all { [older, newest].concat() } else { older })
+        Ok(if is_all {
+            [older, newest].concat()
+        } else {
+            older
+        })
     }
 }
 
@@ -62,22 +68,28 @@ fn read_entries(
     let (mut entries, mut n_bytes) = (Vec::new(), 0);
     let mut damaged = None;
     let after = start.checked_sub(1).map(schema::key);
-    view.scan(Table::RaftLog, b"", after.as_ref().map(<[u8; 8]>::as_slice), &mut |key, row| {
-        if schema::index(key) >= end || (!entries.is_empty() && n_bytes + row.len() > max_bytes) {
-            return ControlFlow::Break(());
-        }
-        n_bytes += row.len();
-        match schema::entry(key, row) {
-            Ok(entry) => {
-                entries.push(entry);
-                ControlFlow::Continue(())
+    view.scan(
+        Table::RaftLog,
+        b"",
+        after.as_ref().map(<[u8; 8]>::as_slice),
+        &mut |key, row| {
+            if schema::index(key) >= end || (!entries.is_empty() && n_bytes + row.len() > max_bytes)
+            {
+                return ControlFlow::Break(());
             }
-            Err(cause) => {
-                damaged = Some(cause);
-                ControlFlow::Break(())
+            n_bytes += row.len();
+            match schema::entry(key, row) {
+                Ok(entry) => {
+                    entries.push(entry);
+                    ControlFlow::Continue(())
+                }
+                Err(cause) => {
+                    damaged = Some(cause);
+                    ControlFlow::Break(())
+                }
             }
-        }
-    })?;
+        },
+    )?;
     damaged.map_or(Ok(entries), Err)
 }
 
@@ -112,9 +124,15 @@ impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<Member>> {
-        let state = kv::read(self.disk.kv(), |view| Ok((schema::purged(view)?, schema::last(view)?)));
-        let (last_purged_log_id, last_log_id) = state.map_err(|cause: store::Error| unreadable(cause))?;
-        Ok(LogState { last_purged_log_id, last_log_id })
+        let state = kv::read(self.disk.kv(), |view| {
+            Ok((schema::purged(view)?, schema::last(view)?))
+        });
+        let (last_purged_log_id, last_log_id) =
+            state.map_err(|cause: store::Error| unreadable(cause))?;
+        Ok(LogState {
+            last_purged_log_id,
+            last_log_id,
+        })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -123,14 +141,21 @@ impl RaftLogStorage<Types> for Log {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError<Member>> {
         let vote = *vote;
-        self.writes.commit(move |t| schema::put_vote(t, &vote)).await.map_err(unwritable)
+        self.writes
+            .commit(move |t| schema::put_vote(t, &vote))
+            .await
+            .map_err(unwritable)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError<Member>> {
         kv::read(self.disk.kv(), schema::vote).map_err(unreadable)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<(), StorageError<Member>>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: LogFlushed<Types>,
+    ) -> Result<(), StorageError<Member>>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
@@ -140,8 +165,12 @@ impl RaftLogStorage<Types> for Log {
             self.unstable.begin_write(&entries);
             let unstable = Arc::clone(&self.unstable);
             let write = move |t: &mut dyn store::KvWrite| {
-                entries.iter().try_for_each(|entry| schema::put_entry(t, entry))?;
-                entries.last().map_or(Ok(()), |last| schema::put_last(t, Some(&last.log_id)))
+                entries
+                    .iter()
+                    .try_for_each(|entry| schema::put_entry(t, entry))?;
+                entries
+                    .last()
+                    .map_or(Ok(()), |last| schema::put_last(t, Some(&last.log_id)))
             };
             self.writes
                 .enqueue(write, move |outcome| unstable.finish_write(outcome))
@@ -157,7 +186,10 @@ impl RaftLogStorage<Types> for Log {
         let truncated = self.writes.commit(move |t| {
             remove(t, since.index, u64::MAX)?;
             let before = since.index.checked_sub(1);
-            let last = before.map(|index| last_at(t.as_read(), index)).transpose()?.flatten();
+            let last = before
+                .map(|index| last_at(t.as_read(), index))
+                .transpose()?
+                .flatten();
             schema::put_last(t, last.as_ref())
         });
         truncated.await.map_err(unwritable)?;
@@ -169,8 +201,13 @@ impl RaftLogStorage<Types> for Log {
     /// openraft requests the purge while a snapshot is still being installed, when a crash could lose both the entries
     /// and the snapshot.
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError<Member>> {
-        let purgeable = self.purgeable.wait_for(|index| *index >= upto.index).await.map(drop);
-        purgeable.map_err(|_| unwritable("the pinset does not include what the log should forget"))?;
+        let purgeable = self
+            .purgeable
+            .wait_for(|index| *index >= upto.index)
+            .await
+            .map(drop);
+        purgeable
+            .map_err(|_| unwritable("the pinset does not include what the log should forget"))?;
         let purged = self.writes.commit(move |t| {
             remove(t, 0, upto.index.saturating_add(1))?;
             schema::put_purged(t, &upto)?;
@@ -197,12 +234,18 @@ fn last_at(view: &dyn KvRead, index: u64) -> Result<Option<LogId>, store::Error>
 fn remove(t: &mut dyn store::KvWrite, start: u64, end: u64) -> Result<(), store::Error> {
     let mut keys = Vec::new();
     let after = start.checked_sub(1).map(schema::key);
-    t.scan(Table::RaftLog, b"", after.as_ref().map(<[u8; 8]>::as_slice), &mut |key, _| {
-        if schema::index(key) >= end {
-            return ControlFlow::Break(());
-        }
-        keys.push(schema::index(key));
-        ControlFlow::Continue(())
-    })?;
-    keys.into_iter().try_for_each(|index| t.delete(Table::RaftLog, &schema::key(index)).map(drop))
+    t.scan(
+        Table::RaftLog,
+        b"",
+        after.as_ref().map(<[u8; 8]>::as_slice),
+        &mut |key, _| {
+            if schema::index(key) >= end {
+                return ControlFlow::Break(());
+            }
+            keys.push(schema::index(key));
+            ControlFlow::Continue(())
+        },
+    )?;
+    keys.into_iter()
+        .try_for_each(|index| t.delete(Table::RaftLog, &schema::key(index)).map(drop))
 }

@@ -28,7 +28,9 @@ const MAX_LAG: u64 = 64;
 pub(super) async fn complete_changes(local: Arc<RaftNode>) {
     loop {
         tokio::time::sleep(local.heartbeat_timeout).await;
-        let Ok(_permit) = local.changes.try_acquire() else { continue };
+        let Ok(_permit) = local.changes.try_acquire() else {
+            continue;
+        };
         let steps = async {
             local.leave_joint().await?;
             local.promote_learner().await
@@ -42,7 +44,10 @@ pub(super) async fn complete_changes(local: Arc<RaftNode>) {
 
 /// Whether `member` lags behind the leader's log by at most [`MAX_LAG`] entries.
 fn has_caught_up(metrics: &Metrics, member: &Member) -> bool {
-    let matched = metrics.replication.as_ref().and_then(|replication| *replication.get(member)?);
+    let matched = metrics
+        .replication
+        .as_ref()
+        .and_then(|replication| *replication.get(member)?);
     matched.is_some_and(|at| at.index + MAX_LAG >= metrics.last_log_index.unwrap_or(0))
 }
 
@@ -59,7 +64,9 @@ impl RaftNode {
         let leads = matches!(leads.await, Ok(true));
         let metrics = self.metrics();
         if !leads || self.leader_of(&metrics) != Some(self.peer) {
-            return Err(Reply::NotLeader(metrics.current_leader.map(|leader| leader.0)));
+            return Err(Reply::NotLeader(
+                metrics.current_leader.map(|leader| leader.0),
+            ));
         }
         Ok(metrics)
     }
@@ -70,7 +77,8 @@ impl RaftNode {
         let [old, new] = &metrics.membership_config.membership().get_joint_config()[..] else {
             return Ok(());
         };
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await?;
+        self.change(ChangeMembers::AddVoterIds(BTreeSet::new()))
+            .await?;
         for member in old.difference(new) {
             self.forget(member).await;
             info!(target: "raft", "peer removed from Raft: {member}");
@@ -81,11 +89,22 @@ impl RaftNode {
     /// Promotes one learner to voter if it has caught up and is reachable.
     async fn promote_learner(&self) -> Result<(), Reply> {
         let metrics = self.as_leader().await?;
-        let learners: Vec<Member> = metrics.membership_config.membership().learner_ids().collect();
-        for learner in learners.into_iter().filter(|learner| has_caught_up(&metrics, learner)) {
+        let learners: Vec<Member> = metrics
+            .membership_config
+            .membership()
+            .learner_ids()
+            .collect();
+        for learner in learners
+            .into_iter()
+            .filter(|learner| has_caught_up(&metrics, learner))
+        {
             let probe = Request::Probe { last: None };
-            if call(&*self.transport, learner.0, probe, self.heartbeat_timeout).await.is_ok() {
-                self.change(ChangeMembers::AddVoterIds([learner].into())).await?;
+            if call(&*self.transport, learner.0, probe, self.heartbeat_timeout)
+                .await
+                .is_ok()
+            {
+                self.change(ChangeMembers::AddVoterIds([learner].into()))
+                    .await?;
                 info!(target: "raft", "peer added to Raft: {learner}");
                 break;
             }
@@ -94,22 +113,35 @@ impl RaftNode {
     }
 
     pub(super) async fn on_members(&self, peer: PeerId, is_removal: bool) -> Result<(), Reply> {
-        let _permit = self.changes.acquire().await.map_err(|_| Reply::Failed("stopping".into()))?;
+        let _permit = self
+            .changes
+            .acquire()
+            .await
+            .map_err(|_| Reply::Failed("stopping".into()))?;
         self.leave_joint().await?;
         let metrics = self.as_leader().await?;
         let members = metrics.membership_config.membership();
         let member = Member(peer);
         let voters: BTreeSet<Member> = members.voter_ids().collect();
-        let (is_voter, is_known) = (voters.contains(&member), members.get_node(&member).is_some());
+        let (is_voter, is_known) = (
+            voters.contains(&member),
+            members.get_node(&member).is_some(),
+        );
         match (is_removal, is_voter) {
             (true, true) if voters.len() == 1 => Err(Reply::Failed(ONLY_MEMBER.into())),
             (true, true) => self.remove(member).await,
-            (true, false) if is_known => self.change(ChangeMembers::RemoveNodes([member].into())).await,
+            (true, false) if is_known => {
+                self.change(ChangeMembers::RemoveNodes([member].into()))
+                    .await
+            }
             // The peer to remove is already absent from this leader's membership. The peer may delete its state when it
             // gets the reply, so confirm first that the earlier removal is committed.
-            (true, false) => {
-                self.engine().ensure_linearizable().await.map(drop).map_err(|_| Reply::NotLeader(None))
-            }
+            (true, false) => self
+                .engine()
+                .ensure_linearizable()
+                .await
+                .map(drop)
+                .map_err(|_| Reply::NotLeader(None)),
             // A voter that has lost its data directory must be removed before it can be added again with its new one.
             (false, true) if voters.len() > 1 && self.has_lost_its_state(&member).await => {
                 self.remove(member).await?;
@@ -117,9 +149,12 @@ impl RaftNode {
             }
             (false, true) => Ok(()),
             // The peer tried to join before, and has lost its state since that attempt.
-            (false, false) if self.gate.has_record(&peer) && self.has_lost_its_state(&member).await => {
+            (false, false)
+                if self.gate.has_record(&peer) && self.has_lost_its_state(&member).await =>
+            {
                 if is_known {
-                    self.change(ChangeMembers::RemoveNodes([member].into())).await?;
+                    self.change(ChangeMembers::RemoveNodes([member].into()))
+                        .await?;
                 }
                 self.forget(&member).await;
                 self.add(member).await
@@ -141,11 +176,14 @@ impl RaftNode {
             }
             true
         };
-        tokio::time::timeout(self.heartbeat_timeout * 4, pending).await.unwrap_or(false)
+        tokio::time::timeout(self.heartbeat_timeout * 4, pending)
+            .await
+            .unwrap_or(false)
     }
 
     async fn remove(&self, member: Member) -> Result<(), Reply> {
-        self.change(ChangeMembers::RemoveVoters([member].into())).await?;
+        self.change(ChangeMembers::RemoveVoters([member].into()))
+            .await?;
         self.forget(&member).await;
         Ok(())
     }
@@ -155,7 +193,10 @@ impl RaftNode {
     async fn forget(&self, member: &Member) {
         let mut batch = BatchWriter::default();
         batch.push(&EncodedChange::forget(&member.0));
-        let batch = batch.finish(&rng::bytes(), self.contact.committed().max(*self.applied.borrow()));
+        let batch = batch.finish(
+            &rng::bytes(),
+            self.contact.committed().max(*self.applied.borrow()),
+        );
         // The write fails if the leader has just removed itself. The failure is ignored, and the members then keep the
         // removed peer's data directory id on record.
         let _ = self.engine().client_write(batch).await;
@@ -165,22 +206,30 @@ impl RaftNode {
     /// up.
     async fn add(&self, member: Member) -> Result<(), Reply> {
         self.wait_until_reachable(&member).await?;
-        self.engine().add_learner(member, EmptyNode::new(), false).await.map_err(error_reply)?;
+        self.engine()
+            .add_learner(member, EmptyNode::new(), false)
+            .await
+            .map_err(error_reply)?;
         // Transferring a large pinset takes long, so keep waiting as long as the learner responds.
-        while tokio::time::timeout(self.network_timeout, self.wait_until_caught_up(&member)).await.is_err() {
+        while tokio::time::timeout(self.network_timeout, self.wait_until_caught_up(&member))
+            .await
+            .is_err()
+        {
             if let Err(unreachable) = self.check_reachable(&member).await {
-                self.change(ChangeMembers::RemoveNodes([member].into())).await?;
+                self.change(ChangeMembers::RemoveNodes([member].into()))
+                    .await?;
                 return Err(unreachable);
             }
         }
-        self.change(ChangeMembers::AddVoterIds([member].into())).await
+        self.change(ChangeMembers::AddVoterIds([member].into()))
+            .await
     }
 
     /// Waits until a learner has caught up, or until this node is no longer the leader.
     async fn wait_until_caught_up(&self, member: &Member) {
         let mut metrics = self.engine().metrics();
-        let caught_up =
-            metrics.wait_for(|metrics| metrics.replication.is_none() || has_caught_up(metrics, member));
+        let caught_up = metrics
+            .wait_for(|metrics| metrics.replication.is_none() || has_caught_up(metrics, member));
         // An error means that the Raft engine has stopped, which the caller's next step reports.
         let _ = caught_up.await;
     }
@@ -203,8 +252,13 @@ impl RaftNode {
         if member.0 == self.peer {
             return Ok(());
         }
-        let pending =
-            call(&*self.transport, member.0, Request::Probe { last: None }, self.network_timeout).await;
+        let pending = call(
+            &*self.transport,
+            member.0,
+            Request::Probe { last: None },
+            self.network_timeout,
+        )
+        .await;
         pending.map(drop).map_err(Reply::Failed)
     }
 
@@ -214,7 +268,11 @@ impl RaftNode {
             0,
             "the caller must hold the membership change permit"
         );
-        self.engine().change_membership(change, false).await.map(drop).map_err(error_reply)
+        self.engine()
+            .change_membership(change, false)
+            .await
+            .map(drop)
+            .map_err(error_reply)
     }
 }
 
@@ -223,9 +281,9 @@ fn error_reply(cause: RaftError<Member, ClientWriteError<Member, EmptyNode>>) ->
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
             Reply::NotLeader(forward.leader_id.map(|leader| leader.0))
         }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(
-            _,
-        ))) => Reply::Failed("another change of the members is under way".into()),
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::InProgress(_),
+        )) => Reply::Failed("another change of the members is under way".into()),
         cause => Reply::Failed(cause.to_string()),
     }
 }

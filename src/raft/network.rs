@@ -11,7 +11,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base::task::PanicGuard;
 use cluster_compat::types::PeerId;
-use openraft::error::{NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::error::{
+    NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
@@ -83,8 +85,11 @@ impl RaftNetworkFactory<Types> for ClientFactory {
     type Network = MemberClient;
 
     async fn new_client(&mut self, target: Member, _: &EmptyNode) -> MemberClient {
-        let (transport, disk, unstable) =
-            (Arc::clone(&self.transport), Arc::clone(&self.disk), Arc::clone(&self.unstable));
+        let (transport, disk, unstable) = (
+            Arc::clone(&self.transport),
+            Arc::clone(&self.disk),
+            Arc::clone(&self.unstable),
+        );
         MemberClient {
             transport,
             disk,
@@ -151,16 +156,26 @@ impl MemberClient {
 
     /// Splits the entries into messages of at most `max_entries`, and sends them all without waiting for replies.
     fn start(&self, rpc: AppendEntriesRequest<Types>) -> InFlight {
-        let mut pending =
-            InFlight { vote: rpc.vote, previous: rpc.prev_log_id, sent: Vec::new(), confirmed: None };
+        let mut pending = InFlight {
+            vote: rpc.vote,
+            previous: rpc.prev_log_id,
+            sent: Vec::new(),
+            confirmed: None,
+        };
         let mut previous = rpc.prev_log_id;
         let mut rest = rpc.entries;
         while let Some(last) = rest.get(self.max_entries.min(rest.len()).wrapping_sub(1)) {
             let last = last.log_id;
             let later = rest.split_off(self.max_entries.min(rest.len()));
-            let request =
-                Request::Append { vote: rpc.vote, previous, committed: rpc.leader_commit, entries: rest };
-            pending.sent.push((last, self.transport.send(self.target.0, request)));
+            let request = Request::Append {
+                vote: rpc.vote,
+                previous,
+                committed: rpc.leader_commit,
+                entries: rest,
+            };
+            pending
+                .sent
+                .push((last, self.transport.send(self.target.0, request)));
             previous = Some(last);
             rest = later;
         }
@@ -173,7 +188,10 @@ impl MemberClient {
         let vote = kv::read(self.disk.kv(), schema::vote).ok().flatten();
         let next = rpc.prev_log_id.map_or(0, |at| at.index + 1);
         vote.is_some_and(|vote| vote.leader_id == rpc.vote.leader_id)
-            && rpc.entries.first().is_some_and(|entry| entry.log_id.index == next)
+            && rpc
+                .entries
+                .first()
+                .is_some_and(|entry| entry.log_id.index == next)
     }
 
     /// Returns the response for openraft when the follower's log does not contain the entry `previous`.
@@ -185,7 +203,11 @@ impl MemberClient {
     fn on_conflict(&self, vote: Vote, previous: Option<LogId>) -> AppendEntriesResponse<Member> {
         let confirmed = self.metrics.get().and_then(|metrics| {
             let metrics = metrics.borrow();
-            *metrics.replication.as_ref().filter(|_| metrics.vote == vote)?.get(&self.target)?
+            *metrics
+                .replication
+                .as_ref()
+                .filter(|_| metrics.vote == vote)?
+                .get(&self.target)?
         });
         if confirmed < previous {
             return AppendEntriesResponse::Conflict;
@@ -202,7 +224,10 @@ impl MemberClient {
     /// `pending`.
     async fn finish(pending: &mut InFlight) -> Result<AppendEntriesResponse<Member>, RpcError> {
         while let Some((last, response)) = pending.sent.first_mut() {
-            let reply = response.await.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable);
+            let reply = response
+                .await
+                .unwrap_or_else(|_| Err(LOST.into()))
+                .map_err(unreachable);
             let last = *last;
             pending.sent.remove(0);
             let outcome = match reply {
@@ -211,7 +236,9 @@ impl MemberClient {
                     continue;
                 }
                 Ok(Reply::HigherVote(vote)) => return Ok(AppendEntriesResponse::HigherVote(vote)),
-                Ok(Reply::Conflict) if pending.confirmed.is_none() => Ok(AppendEntriesResponse::Conflict),
+                Ok(Reply::Conflict) if pending.confirmed.is_none() => {
+                    Ok(AppendEntriesResponse::Conflict)
+                }
                 Ok(reply) => Err(unexpected(&reply)),
                 Err(cause) => Err(cause),
             };
@@ -234,14 +261,23 @@ impl RaftNetwork<Types> for MemberClient {
             return Err(unreachable("this member's disk does not answer"));
         }
         if let (Some(at), true) = (rpc.leader_commit, rpc.entries.is_empty()) {
-            let _ = tokio::time::timeout(COMMIT_SYNC_TIMEOUT, self.unstable.wait_durable(at.index)).await;
+            let _ = tokio::time::timeout(COMMIT_SYNC_TIMEOUT, self.unstable.wait_durable(at.index))
+                .await;
         }
         rpc.leader_commit = self.durable_commit(rpc.leader_commit);
         let (vote, previous, committed) = (rpc.vote, rpc.prev_log_id, rpc.leader_commit);
         if rpc.entries.is_empty() {
-            let request = Request::Append { vote, previous, committed, entries: Vec::new() };
+            let request = Request::Append {
+                vote,
+                previous,
+                committed,
+                entries: Vec::new(),
+            };
             let response = self.transport.send(self.target.0, request).await;
-            return match response.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable)? {
+            return match response
+                .unwrap_or_else(|_| Err(LOST.into()))
+                .map_err(unreachable)?
+            {
                 Reply::Appended => Ok(AppendEntriesResponse::Success),
                 Reply::Conflict => Ok(self.on_conflict(vote, previous)),
                 Reply::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
@@ -260,7 +296,9 @@ impl RaftNetwork<Types> for MemberClient {
             self.pending = Some(self.start(rpc));
         }
         // The messages in flight are stored in `self`, so they survive if openraft cancels this call.
-        let Some(pending) = &mut self.pending else { return Err(unreachable(LOST)) };
+        let Some(pending) = &mut self.pending else {
+            return Err(unreachable(LOST));
+        };
         let responded = Self::finish(pending).await;
         self.pending = None;
         match responded {
@@ -278,10 +316,20 @@ impl RaftNetwork<Types> for MemberClient {
         rpc: VoteRequest<Member>,
         _: RPCOption,
     ) -> Result<VoteResponse<Member>, RpcError> {
-        let request = Request::Vote { vote: rpc.vote, last: rpc.last_log_id };
+        let request = Request::Vote {
+            vote: rpc.vote,
+            last: rpc.last_log_id,
+        };
         let response = self.transport.send(self.target.0, request).await;
-        match response.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable)? {
-            Reply::Voted { vote, is_granted, last } => Ok(VoteResponse::new(vote, last, is_granted)),
+        match response
+            .unwrap_or_else(|_| Err(LOST.into()))
+            .map_err(unreachable)?
+        {
+            Reply::Voted {
+                vote,
+                is_granted,
+                last,
+            } => Ok(VoteResponse::new(vote, last, is_granted)),
             reply => Err(unexpected(&reply)),
         }
     }
@@ -292,15 +340,27 @@ impl RaftNetwork<Types> for MemberClient {
         snapshot: Snapshot<Types>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<Member>, StreamingError<Types, openraft::error::Fatal<Member>>> {
-        let failed = |cause: String| StreamingError::from(Unreachable::from(AnyError::error(cause)));
-        let last = snapshot.meta.last_log_id.ok_or_else(|| failed("a snapshot of nothing".into()))?;
+    ) -> Result<SnapshotResponse<Member>, StreamingError<Types, openraft::error::Fatal<Member>>>
+    {
+        let failed =
+            |cause: String| StreamingError::from(Unreachable::from(AnyError::error(cause)));
+        let last = snapshot
+            .meta
+            .last_log_id
+            .ok_or_else(|| failed("a snapshot of nothing".into()))?;
         let (membership, body) = (snapshot.meta.last_membership, snapshot.snapshot);
-        let header =
-            SnapshotHeader { vote, last, membership, recent: body.recent.clone(), first: body.first };
+        let header = SnapshotHeader {
+            vote,
+            last,
+            membership,
+            recent: body.recent.clone(),
+            first: body.first,
+        };
         let sent = async {
             let file = body.into_file().await.map_err(|cause| cause.to_string())?;
-            self.transport.send_snapshot(self.target.0, header, file).await
+            self.transport
+                .send_snapshot(self.target.0, header, file)
+                .await
         };
         let reply = tokio::select! {
             biased;

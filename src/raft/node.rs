@@ -44,7 +44,10 @@ pub(super) struct LeaderContact {
 
 impl LeaderContact {
     pub(super) fn new() -> Self {
-        Self { at: Mutex::new(Instant::now()), committed: AtomicU64::new(0) }
+        Self {
+            at: Mutex::new(Instant::now()),
+            committed: AtomicU64::new(0),
+        }
     }
 
     /// Returns the time since the last message from a leader, or since this node started if there was none.
@@ -140,7 +143,9 @@ impl RaftNode {
     /// Returns the id of the last log entry. Returns `None` if the log is empty or unreadable; openraft reports read
     /// errors.
     pub(super) fn last(&self) -> Option<LogId> {
-        self.unstable.last().or_else(|| kv::read(self.disk.kv(), schema::last).ok().flatten())
+        self.unstable
+            .last()
+            .or_else(|| kv::read(self.disk.kv(), schema::last).ok().flatten())
     }
 
     /// Returns the id of the last log entry after openraft has processed all requests that were submitted earlier.
@@ -155,7 +160,10 @@ impl RaftNode {
         let metrics = self.metrics();
         let last = metrics.last_log_index.unwrap_or(0);
         let matched = metrics.replication.unwrap_or_default();
-        matched.into_iter().map(|(m, at)| (m.0, last.saturating_sub(at.map_or(0, |at| at.index)))).collect()
+        matched
+            .into_iter()
+            .map(|(m, at)| (m.0, last.saturating_sub(at.map_or(0, |at| at.index))))
+            .collect()
     }
 
     /// Returns the current leader. This node counts as the leader only while a quorum acknowledges it within the lease,
@@ -178,7 +186,11 @@ impl RaftNode {
     }
 
     /// Waits up to `limit` for a leader other than `not`.
-    pub(super) async fn wait_for_leader(&self, not: Option<PeerId>, limit: Duration) -> Option<PeerId> {
+    pub(super) async fn wait_for_leader(
+        &self,
+        not: Option<PeerId>,
+        limit: Duration,
+    ) -> Option<PeerId> {
         let found = async {
             let mut metrics = self.engine().metrics();
             loop {
@@ -219,25 +231,36 @@ impl RaftNode {
     /// Handles a Raft request from another member or from this node itself.
     pub(super) async fn handle_request(&self, from: PeerId, request: Request) -> Reply {
         match request {
-            Request::Append { vote, previous, committed, entries } => {
-                self.on_append(vote, previous, committed, entries).await
-            }
+            Request::Append {
+                vote,
+                previous,
+                committed,
+                entries,
+            } => self.on_append(vote, previous, committed, entries).await,
             Request::Vote { last, .. } if !self.join_fence.may_support(from, last).await => {
-                Reply::Voted { vote: self.metrics().vote, is_granted: false, last: self.last() }
+                Reply::Voted {
+                    vote: self.metrics().vote,
+                    is_granted: false,
+                    last: self.last(),
+                }
             }
-            Request::Vote { vote, last } => match self.engine().vote(VoteRequest::new(vote, last)).await {
-                Ok(response) => Reply::Voted {
-                    vote: response.vote,
-                    is_granted: response.vote_granted,
-                    last: response.last_log_id,
-                },
-                Err(cause) => Reply::Failed(cause.to_string()),
-            },
+            Request::Vote { vote, last } => {
+                match self.engine().vote(VoteRequest::new(vote, last)).await {
+                    Ok(response) => Reply::Voted {
+                        vote: response.vote,
+                        is_granted: response.vote_granted,
+                        last: response.last_log_id,
+                    },
+                    Err(cause) => Reply::Failed(cause.to_string()),
+                }
+            }
             Request::Probe { last } => self.on_probe(from, last).await,
             Request::Propose(batch) => self.on_propose(batch).await,
-            Request::Members { peer, is_removal } => {
-                self.on_members(peer, is_removal).await.err().unwrap_or(Reply::Done)
-            }
+            Request::Members { peer, is_removal } => self
+                .on_members(peer, is_removal)
+                .await
+                .err()
+                .unwrap_or(Reply::Done),
             Request::Lags => Reply::Lags(self.lags()),
             Request::Replace { read, pins } => self.on_replace(read, &pins).await,
             Request::ReadIndex => match self.engine().get_read_log_id().await {
@@ -263,11 +286,18 @@ impl RaftNode {
             self.contact.record(leader_commit.as_ref());
         }
         let last = entries.last().map(|entry| entry.log_id).or(prev_log_id);
-        let response =
-            engine.append_entries(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit });
+        let response = engine.append_entries(AppendEntriesRequest {
+            vote,
+            prev_log_id,
+            entries,
+            leader_commit,
+        });
         match response.await {
             Ok(AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) => {
-                let written = self.unstable.wait_durable(last.map_or(0, |last| last.index)).await;
+                let written = self
+                    .unstable
+                    .wait_durable(last.map_or(0, |last| last.index))
+                    .await;
                 written.map_or_else(Reply::Failed, |()| Reply::Appended)
             }
             Ok(AppendEntriesResponse::Conflict) => Reply::Conflict,
@@ -287,9 +317,15 @@ impl RaftNode {
             last_membership: header.membership,
             snapshot_id: format!("{}-{}", header.last.leader_id.term, header.last.index),
         };
-        let snapshot =
-            Snapshot { meta, snapshot: Box::new(SnapshotBody::received(header.recent, header.first, file)) };
-        match self.engine().install_full_snapshot(header.vote, snapshot).await {
+        let snapshot = Snapshot {
+            meta,
+            snapshot: Box::new(SnapshotBody::received(header.recent, header.first, file)),
+        };
+        match self
+            .engine()
+            .install_full_snapshot(header.vote, snapshot)
+            .await
+        {
             Ok(SnapshotResponse { vote }) if vote > header.vote => Reply::HigherVote(vote),
             Ok(_) => Reply::Done,
             Err(cause) => Reply::Failed(cause.to_string()),

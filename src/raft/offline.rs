@@ -42,7 +42,8 @@ impl RaftDirectory {
     /// Opens the Raft database at `path`. The error message names the configuration setting for that path.
     pub fn open(path: &Path, map_size_bytes: u64) -> Result<Db, store::Error> {
         let opened = Db::open(path, map_size_bytes);
-        opened.map_err(|cause| cause.set_by("consensus.raft.data_folder", "CLUSTER_RAFT_DATAFOLDER"))
+        opened
+            .map_err(|cause| cause.set_by("consensus.raft.data_folder", "CLUSTER_RAFT_DATAFOLDER"))
     }
 
     /// Whether the directory holds a state that ipfs-cluster-rs cannot read: a Go peer's, or a damaged one.
@@ -53,7 +54,9 @@ impl RaftDirectory {
     /// Checks the Raft database for damage and returns the error, if any. Ignores other failures, such as a missing
     /// permission, which are reported when the database is opened. Performs blocking I/O.
     pub fn damage(&self) -> Option<store::Error> {
-        self.check(Scope::Start).err().filter(store::Error::is_damage)
+        self.check(Scope::Start)
+            .err()
+            .filter(store::Error::is_damage)
     }
 
     /// Checks the pages of the database, and the rows that a member needs to start.
@@ -75,7 +78,11 @@ impl RaftDirectory {
             }
             Err(cause) => Err(cause.into()),
             Ok(()) if backups::is_go_state(&self.path) => Ok(Condition::Unreadable),
-            Ok(()) => Ok(if self.members()?.is_some() { Condition::Intact } else { Condition::Empty }),
+            Ok(()) => Ok(if self.members()?.is_some() {
+                Condition::Intact
+            } else {
+                Condition::Empty
+            }),
         }
     }
 
@@ -98,7 +105,9 @@ impl RaftDirectory {
             return Ok(None);
         }
         let db = Self::open(&self.path, self.map_size_bytes)?;
-        let state = kv::read(&db, |view| Ok::<_, Error>((schema::applied(view)?, schema::members(view)?)))?;
+        let state = kv::read(&db, |view| {
+            Ok::<_, Error>((schema::applied(view)?, schema::members(view)?))
+        })?;
         Ok(state.0.map(|_| state.1))
     }
 
@@ -124,18 +133,30 @@ enum Condition {
 /// Checks that the vote, the membership and every log entry can be decoded.
 fn check_rows(view: &dyn KvRead, directory: &Path) -> Result<(), store::Error> {
     let mut checked = schema::vote(view).and(schema::members(view)).map(drop);
-    for read in [schema::last, schema::purged, schema::min_log_id, schema::applied] {
+    for read in [
+        schema::last,
+        schema::purged,
+        schema::min_log_id,
+        schema::applied,
+    ] {
         checked = checked.and_then(|()| read(view).map(drop));
     }
-    view.scan(Table::RaftLog, b"", None, &mut |key, row| match schema::entry(key, row) {
-        Ok(_) => ControlFlow::Continue(()),
-        Err(cause) => {
-            checked = Err(cause);
-            ControlFlow::Break(())
-        }
-    })?;
+    view.scan(
+        Table::RaftLog,
+        b"",
+        None,
+        &mut |key, row| match schema::entry(key, row) {
+            Ok(_) => ControlFlow::Continue(()),
+            Err(cause) => {
+                checked = Err(cause);
+                ControlFlow::Break(())
+            }
+        },
+    )?;
     checked.map_err(|cause| match cause {
-        store::Error::Damaged { table, message } => store::Error::damaged_row(directory, table, message),
+        store::Error::Damaged { table, message } => {
+            store::Error::damaged_row(directory, table, message)
+        }
         other => other,
     })
 }
@@ -145,13 +166,20 @@ fn check_rows(view: &dyn KvRead, directory: &Path) -> Result<(), store::Error> {
 pub fn other_members(directory: &RaftDirectory, peer: PeerId) -> Vec<PeerId> {
     let stored = directory.members().ok().flatten().unwrap_or_default();
     let members: Vec<PeerId> = stored.nodes().map(|(member, _)| member.0).collect();
-    members.iter().copied().filter(|member| *member != peer && members.contains(&peer)).collect()
+    members
+        .iter()
+        .copied()
+        .filter(|member| *member != peer && members.contains(&peer))
+        .collect()
 }
 
 /// Removes a member's state in one durable step, after keeping it as the newest backup unless it is empty. Performs
 /// blocking I/O.
 pub fn clean(directory: &RaftDirectory) -> Result<(), Error> {
-    directory.back_up(directory.condition()?)?.clear().map_err(directory.failed())
+    directory
+        .back_up(directory.condition()?)?
+        .clear()
+        .map_err(directory.failed())
 }
 
 /// Replaces the Raft state with an imported pinset in one durable step. The membership is that of the old state, or
@@ -169,13 +197,14 @@ pub fn import<E: std::fmt::Display>(
         Some(before) => before.membership().voter_ids().collect(),
         None => members.iter().copied().map(Member).collect(),
     };
-    let (staged, n_pins) = Staged::build(&directory.path, directory.map_size_bytes, |db, scratch| {
-        let n_pins = fill(db, pins, overrides, scratch, voters)?;
-        if condition != Condition::Unreadable && store::exists(&directory.path) {
-            directory.carry_over(db)?;
-        }
-        Ok::<_, Error>(n_pins)
-    })?;
+    let (staged, n_pins) =
+        Staged::build(&directory.path, directory.map_size_bytes, |db, scratch| {
+            let n_pins = fill(db, pins, overrides, scratch, voters)?;
+            if condition != Condition::Unreadable && store::exists(&directory.path) {
+                directory.carry_over(db)?;
+            }
+            Ok::<_, Error>(n_pins)
+        })?;
     directory.back_up(condition)?.install(staged)?;
     Ok(n_pins)
 }
@@ -183,13 +212,15 @@ pub fn import<E: std::fmt::Display>(
 /// Replaces the state of a Go peer with a new cluster that has the same pins and members, in one durable step. The Go
 /// peer's files become the newest backup. Returns the number of pins. Performs blocking I/O.
 pub(crate) fn take_over(directory: &RaftDirectory) -> Result<u64, Error> {
-    let (staged, n_pins) = Staged::build(&directory.path, directory.map_size_bytes, |db, scratch| {
-        let (position, pins) = gostore::raft::read(&directory.path, scratch).map_err(message)?;
-        let voters = position.members.into_iter().map(Member).collect();
-        let n_pins = fill(db, pins, &Overrides::default(), scratch, voters)?;
-        kv::write(db, schema::put_taken_over)?;
-        Ok::<_, Error>(n_pins)
-    })?;
+    let (staged, n_pins) =
+        Staged::build(&directory.path, directory.map_size_bytes, |db, scratch| {
+            let (position, pins) =
+                gostore::raft::read(&directory.path, scratch).map_err(message)?;
+            let voters = position.members.into_iter().map(Member).collect();
+            let n_pins = fill(db, pins, &Overrides::default(), scratch, voters)?;
+            kv::write(db, schema::put_taken_over)?;
+            Ok::<_, Error>(n_pins)
+        })?;
     directory.back_up(Condition::Unreadable)?.install(staged)?;
     Ok(n_pins)
 }
@@ -208,10 +239,19 @@ fn fill<E: std::fmt::Display>(
     digest.add(b"import");
     while !kv::write(db, |t| write_some(&mut sorted, &mut digest, t))? {}
     kv::write(db, |t| {
-        schema::put_cluster(t, &ClusterIdentity { origin: digest.finish(), id: None })?;
+        schema::put_cluster(
+            t,
+            &ClusterIdentity {
+                origin: digest.finish(),
+                id: None,
+            },
+        )?;
         let initial = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
         let applied = imported_at();
-        schema::put_members(t, &StoredMembership::new(Some(initial), Membership::new(vec![voters], ())))?;
+        schema::put_members(
+            t,
+            &StoredMembership::new(Some(initial), Membership::new(vec![voters], ())),
+        )?;
         schema::put_applied(t, &applied)?;
         schema::put_purged(t, &applied)?;
         schema::put_last(t, Some(&applied))
@@ -220,10 +260,16 @@ fn fill<E: std::fmt::Display>(
 }
 
 /// Writes as many pins as fit into one transaction. Returns true once all pins are written.
-fn write_some(sorted: &mut Sorted, digest: &mut OriginDigest, t: &mut dyn KvWrite) -> Result<bool, Error> {
+fn write_some(
+    sorted: &mut Sorted,
+    digest: &mut OriginDigest,
+    t: &mut dyn KvWrite,
+) -> Result<bool, Error> {
     let mut n_bytes = 0;
     while n_bytes < MAX_WRITE_BYTES {
-        let Some((key, value)) = sorted.next().map_err(message)? else { return Ok(true) };
+        let Some((key, value)) = sorted.next().map_err(message)? else {
+            return Ok(true);
+        };
         n_bytes += key.len() + value.len();
         digest.add(value);
         t.put(Table::Values, key, value)?;

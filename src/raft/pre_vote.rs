@@ -74,7 +74,11 @@ impl ElectionTimer {
             if metrics.running_state.is_ok() && !*self.removed.borrow() {
                 self.log_leader(&metrics, voters.len());
             }
-            if let Err(cause) = self.gate.update_membership(&metrics.membership_config, &self.writes).await {
+            if let Err(cause) = self
+                .gate
+                .update_membership(&metrics.membership_config, &self.writes)
+                .await
+            {
                 warn!(target: "raft", "writing down the members: {cause}");
             }
             let silence = self.local.contact.silence();
@@ -85,15 +89,23 @@ impl ElectionTimer {
                 tokio::time::sleep(pause).await;
                 continue;
             }
-            let may_campaign = voters.contains(&me) && self.local.join_fence.is_reached_by(self.local.last());
-            if metrics.state.is_leader() || !may_campaign || (silence < leader_timeout && !is_alone) {
+            let may_campaign =
+                voters.contains(&me) && self.local.join_fence.is_reached_by(self.local.last());
+            if metrics.state.is_leader() || !may_campaign || (silence < leader_timeout && !is_alone)
+            {
                 tokio::time::sleep(
-                    pause.min(leader_timeout.saturating_sub(silence)).max(pause / POLLS_PER_TIMEOUT),
+                    pause
+                        .min(leader_timeout.saturating_sub(silence))
+                        .max(pause / POLLS_PER_TIMEOUT),
                 )
                 .await;
                 continue;
             }
-            if is_alone || self.wins_pre_vote(members.get_joint_config(), &metrics).await {
+            if is_alone
+                || self
+                    .wins_pre_vote(members.get_joint_config(), &metrics)
+                    .await
+            {
                 info!(target: "raft", "{} stands for election", self.local.peer);
                 self.campaign(metrics.current_term).await;
                 leader_timeout = self.randomized_timeout();
@@ -109,8 +121,8 @@ impl ElectionTimer {
         let engine = self.local.engine();
         let _ = engine.trigger().elect().await;
         let mut metrics = engine.metrics();
-        let decided =
-            metrics.wait_for(|metrics| metrics.current_term > term && metrics.current_leader.is_some());
+        let decided = metrics
+            .wait_for(|metrics| metrics.current_term > term && metrics.current_leader.is_some());
         let limit = self.election_timeout.mul_f32(1.0 + rng::fraction());
         let has_ended = matches!(tokio::time::timeout(limit, decided).await, Ok(Err(_)));
         if has_ended {
@@ -120,24 +132,40 @@ impl ElectionTimer {
     }
 
     fn randomized_timeout(&self) -> Duration {
-        self.local.heartbeat_timeout.mul_f32(1.0 + 0.2 * rng::fraction())
+        self.local
+            .heartbeat_timeout
+            .mul_f32(1.0 + 0.2 * rng::fraction())
     }
 
     /// Runs a pre-vote round. Returns whether a majority of every voter set would vote for this node.
     async fn wins_pre_vote(&self, configs: &[BTreeSet<Member>], metrics: &Metrics) -> bool {
         let last = self.local.last();
         let me = Member(self.local.peer);
-        let others: BTreeSet<Member> =
-            configs.iter().flatten().copied().filter(|other| *other != me).collect();
+        let others: BTreeSet<Member> = configs
+            .iter()
+            .flatten()
+            .copied()
+            .filter(|other| *other != me)
+            .collect();
         let pending = others.into_iter().map(|other| async move {
             let limit = self.local.heartbeat_timeout / 2;
-            (other, call(&*self.transport, other.0, Request::Probe { last }, limit).await)
+            (
+                other,
+                call(&*self.transport, other.0, Request::Probe { last }, limit).await,
+            )
         });
         let membership_index = metrics.membership_config.log_id().map_or(0, |at| at.index);
         let mut granted = BTreeSet::from([me]);
         let mut pending: FuturesUnordered<_> = pending.collect();
         while let Some((other, response)) = pending.next().await {
-            let Ok(Reply::Probed { is_welcome, is_member, known_by }) = response else { continue };
+            let Ok(Reply::Probed {
+                is_welcome,
+                is_member,
+                known_by,
+            }) = response
+            else {
+                continue;
+            };
             if !is_member && known_by > membership_index {
                 self.removed.send_replace(true);
                 return false;
@@ -147,8 +175,15 @@ impl ElectionTimer {
             }
             // Decide as soon as a quorum agrees, because the old leader may never respond. If the local vote has
             // changed meanwhile, a new leader may exist and must not be deposed.
-            if configs.iter().all(|config| config.intersection(&granted).count() * 2 > config.len()) {
-                let vote = self.local.engine().with_raft_state(|state| *state.vote_ref()).await;
+            if configs
+                .iter()
+                .all(|config| config.intersection(&granted).count() * 2 > config.len())
+            {
+                let vote = self
+                    .local
+                    .engine()
+                    .with_raft_state(|state| *state.vote_ref())
+                    .await;
                 return vote.is_ok_and(|vote| vote == metrics.vote);
             }
         }

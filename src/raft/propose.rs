@@ -88,9 +88,18 @@ impl Proposals {
             n_decided: AtomicU64::new(0),
             deciding: Semaphore::new(1),
         });
-        let collecting = collect(writes, Arc::clone(&client), Arc::clone(&batches), tasks.clone());
+        let collecting = collect(
+            writes,
+            Arc::clone(&client),
+            Arc::clone(&batches),
+            tasks.clone(),
+        );
         tasks.spawn_until_stopped("raft proposals", collecting);
-        Self { queue, client, batches }
+        Self {
+            queue,
+            client,
+            batches,
+        }
     }
 
     /// Proposes a write, and returns once it is committed and visible in the local pinset.
@@ -102,26 +111,51 @@ impl Proposals {
     /// shows the write that came first.
     pub(super) async fn try_write(&self, change: EncodedChange) -> Result<bool, Error> {
         if change.len() > MAX_WRITE_BYTES {
-            let text = format!("a pin of {} bytes; {MAX_WRITE_BYTES} is the most", change.len());
+            let text = format!(
+                "a pin of {} bytes; {MAX_WRITE_BYTES} is the most",
+                change.len()
+            );
             return Err(Error::Message(text));
         }
         let (deadline, is_claimed) = (self.client.deadline(), Arc::new(AtomicBool::new(false)));
         let (respond_to, response) = oneshot::channel();
-        let write = QueuedWrite { change, deadline, is_claimed: Arc::clone(&is_claimed), respond_to };
+        let write = QueuedWrite {
+            change,
+            deadline,
+            is_claimed: Arc::clone(&is_claimed),
+            respond_to,
+        };
         let response = async {
             self.queue.send(write).await.ok()?;
             response.await.ok()
         };
-        let response = timeout_at(deadline, response).await.ok().flatten().unwrap_or_else(|| {
-            let is_late = Instant::now() >= deadline;
-            let cause = if is_late { self.client.no_leader_error() } else { "consensus is shutdown".into() };
-            Err(DeliveryError::without_reply(cause, is_claimed.swap(true, Ordering::Relaxed)))
-        });
+        let response = timeout_at(deadline, response)
+            .await
+            .ok()
+            .flatten()
+            .unwrap_or_else(|| {
+                let is_late = Instant::now() >= deadline;
+                let cause = if is_late {
+                    self.client.no_leader_error()
+                } else {
+                    "consensus is shutdown".into()
+                };
+                Err(DeliveryError::without_reply(
+                    cause,
+                    is_claimed.swap(true, Ordering::Relaxed),
+                ))
+            });
         let Some(index) = response.map_err(DeliveryError::into_error)? else {
-            self.client.catch_up().await.map_err(|cause| DeliveryError::NotSent(cause).into_error())?;
+            self.client
+                .catch_up()
+                .await
+                .map_err(|cause| DeliveryError::NotSent(cause).into_error())?;
             return Ok(false);
         };
-        self.client.wait_applied(index).await.map_err(|cause| Error::not_visible(&cause))?;
+        self.client
+            .wait_applied(index)
+            .await
+            .map_err(|cause| Error::not_visible(&cause))?;
         operation::note_quorum(true);
         Ok(true)
     }
@@ -134,7 +168,11 @@ impl Proposals {
         let n_in_doubt = batches.n_in_doubt.load(Ordering::Relaxed);
         while batches.n_decided.load(Ordering::Relaxed) < n_in_doubt {
             // Commit an empty batch as a barrier: an earlier batch that is not committed before it never will be.
-            if client.local.wait_for_leader(None, client.wait_for_leader).await.is_some()
+            if client
+                .local
+                .wait_for_leader(None, client.wait_for_leader)
+                .await
+                .is_some()
                 && let Ok(Some(index)) = propose(client, &mut Vec::new(), client.deadline()).await
             {
                 batches.last_index.fetch_max(index, Ordering::Relaxed);
@@ -160,12 +198,16 @@ struct LastBatch {
 impl LastBatch {
     fn record(&self, n_writes: usize, took: Duration) {
         self.n_writes.store(n_writes, Ordering::Relaxed);
-        self.micros.store(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.micros.store(
+            u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+            Ordering::Relaxed,
+        );
     }
 
     /// Returns how long the next batch waits for more writes.
     fn linger(&self) -> Duration {
-        Duration::from_micros(self.micros.load(Ordering::Relaxed)).min(MAX_BATCH_DELAY) / LINGER_DIVISOR
+        Duration::from_micros(self.micros.load(Ordering::Relaxed)).min(MAX_BATCH_DELAY)
+            / LINGER_DIVISOR
     }
 }
 
@@ -183,12 +225,16 @@ async fn collect(
             next = writes.recv().await;
         }
         let Some(first) = next.take() else { return };
-        let Ok(permit) = Arc::clone(&batches.permits).acquire_owned().await else { return };
+        let Ok(permit) = Arc::clone(&batches.permits).acquire_owned().await else {
+            return;
+        };
         if first.respond_to.is_closed() || client.leader(first.deadline).await.is_none() {
             continue;
         }
         let exclusive =
-            tokio::time::timeout(MAX_BATCH_DELAY, Arc::clone(&exclusive).acquire_owned()).await.ok();
+            tokio::time::timeout(MAX_BATCH_DELAY, Arc::clone(&exclusive).acquire_owned())
+                .await
+                .ok();
         let (mut n_bytes, mut waiting, mut deadline) = (0, Vec::new(), first.deadline);
         let (mut candidate, until) = (Some(first), Instant::now() + last.linger());
         while let Some(write) = candidate {
@@ -214,7 +260,8 @@ async fn collect(
             waiting.len() == 1 || n_bytes <= MAX_BATCH_BYTES,
             "only a single write may exceed the batch size"
         );
-        let (client, batches, last) = (Arc::clone(&client), Arc::clone(&batches), Arc::clone(&last));
+        let (client, batches, last) =
+            (Arc::clone(&client), Arc::clone(&batches), Arc::clone(&last));
         tasks.spawn_until_stopped("raft batch", async move {
             let (started_at, n_writes) = (Instant::now(), waiting.len());
             let response = propose(&client, &mut waiting, deadline).await;
@@ -228,7 +275,10 @@ async fn collect(
             }
             if let Ok(Some(index)) = response {
                 // Callers send their next writes once this batch is applied locally, so hold the next batch until then.
-                client.local.is_applied(index, client.local.heartbeat_timeout).await;
+                client
+                    .local
+                    .is_applied(index, client.local.heartbeat_timeout)
+                    .await;
             }
             last.record(n_writes, started_at.elapsed());
             drop((permit, exclusive));
@@ -246,10 +296,22 @@ async fn propose(
     loop {
         let mut batch = BatchWriter::default();
         writes.iter().for_each(|write| batch.push(&write.change));
-        let base = client.local.contact.committed().max(*client.local.applied.borrow());
-        match client.deliver_by(Request::Propose(batch.finish(&rng::bytes(), base)), deadline).await? {
+        let base = client
+            .local
+            .contact
+            .committed()
+            .max(*client.local.applied.borrow());
+        match client
+            .deliver_by(
+                Request::Propose(batch.finish(&rng::bytes(), base)),
+                deadline,
+            )
+            .await?
+        {
             (_, Reply::Index(index)) => return Ok(Some(index)),
-            (_, Reply::Replaced(holds)) if holds.len() == writes.len() && holds.contains(&false) => {
+            (_, Reply::Replaced(holds))
+                if holds.len() == writes.len() && holds.contains(&false) =>
+            {
                 for (write, holds) in std::mem::take(writes).into_iter().zip(holds) {
                     match holds {
                         true => writes.push(write),
@@ -260,7 +322,11 @@ async fn propose(
                     return Ok(None);
                 }
             }
-            (_, other) => return Err(DeliveryError::Refused(format!("unexpected reply {other:?}"))),
+            (_, other) => {
+                return Err(DeliveryError::Refused(format!(
+                    "unexpected reply {other:?}"
+                )));
+            }
         }
     }
 }

@@ -31,8 +31,13 @@ impl LeaderClient {
     /// returns.
     pub(super) async fn replace(&self, replacements: &[Replacement]) -> Result<Vec<bool>, Error> {
         let mut pins = BatchWriter::default();
-        replacements.iter().for_each(|replacement| pins.push(&EncodedChange::pin(&replacement.pin)));
-        let read: Vec<_> = replacements.iter().map(|replacement| replacement.read.bytes.clone()).collect();
+        replacements
+            .iter()
+            .for_each(|replacement| pins.push(&EncodedChange::pin(&replacement.pin)));
+        let read: Vec<_> = replacements
+            .iter()
+            .map(|replacement| replacement.read.bytes.clone())
+            .collect();
         let n_bytes = pins.len() + read.iter().map(Vec::len).sum::<usize>();
         if n_bytes > 2 * MAX_WRITE_BYTES {
             return Err(Error::Message(format!(
@@ -40,9 +45,14 @@ impl LeaderClient {
                 2 * MAX_WRITE_BYTES
             )));
         }
-        let request = Request::Replace { read, pins: pins.finish(&rng::bytes(), 0) };
-        let (leader, reply) =
-            self.deliver_by(request, self.deadline()).await.map_err(DeliveryError::into_error)?;
+        let request = Request::Replace {
+            read,
+            pins: pins.finish(&rng::bytes(), 0),
+        };
+        let (leader, reply) = self
+            .deliver_by(request, self.deadline())
+            .await
+            .map_err(DeliveryError::into_error)?;
         let replaced = match reply {
             Reply::Replaced(replaced) if replaced.len() == replacements.len() => replaced,
             other => return Err(Error::in_doubt(&format!("unexpected reply {other:?}"))),
@@ -53,7 +63,11 @@ impl LeaderClient {
         // pinset was current.
         let is_committed = replaced.contains(&true);
         if leader != self.local.peer || !is_committed {
-            let error = if is_committed { Error::not_visible } else { Error::in_doubt };
+            let error = if is_committed {
+                Error::not_visible
+            } else {
+                Error::in_doubt
+            };
             self.catch_up().await.map_err(|cause| error(&cause))?;
         }
         Ok(replaced)
@@ -66,7 +80,9 @@ impl RaftNode {
     pub(super) async fn on_propose(&self, batch: Batch) -> Reply {
         let conditions = batch.conditions().unwrap_or_default();
         if conditions.iter().all(Option::is_none) {
-            let Ok(_permit) = self.proposals.acquire().await else { return Reply::Failed("stopping".into()) };
+            let Ok(_permit) = self.proposals.acquire().await else {
+                return Reply::Failed("stopping".into());
+            };
             return self.write(batch).await;
         }
         let (_permit, last) = match self.exclude_proposals().await {
@@ -95,10 +111,17 @@ impl RaftNode {
                     continue;
                 }
             };
-            let stored = self.pinset.stored(&cid).map_err(|cause| cause.to_string())?;
+            let stored = self
+                .pinset
+                .stored(&cid)
+                .map_err(|cause| cause.to_string())?;
             let found = Condition::of(stored.as_ref().map(|stored| &stored.bytes[..]));
             let is_first = written.insert(cid);
-            holds.push(condition.as_ref().is_none_or(|condition| is_first && *condition == found));
+            holds.push(
+                condition
+                    .as_ref()
+                    .is_none_or(|condition| is_first && *condition == found),
+            );
         }
         if holds.iter().all(|holds| *holds) {
             return Ok(Checked::Holds);
@@ -107,13 +130,20 @@ impl RaftNode {
         let metadata =
             kv::read(self.disk.kv(), snapshot::read_metadata).map_err(|cause| cause.to_string())?;
         let is_applied = metadata.recent.iter().any(|(_, applied)| *applied == id);
-        Ok(if is_applied { Checked::Applied } else { Checked::Fails(holds) })
+        Ok(if is_applied {
+            Checked::Applied
+        } else {
+            Checked::Fails(holds)
+        })
     }
 
     /// Blocks other proposals, and waits until the whole log is applied. Returns the index of its last entry too.
     async fn exclude_proposals(&self) -> Result<(SemaphorePermit<'_>, u64), Reply> {
-        let permit =
-            self.proposals.acquire_many(MAX_PROPOSALS).await.map_err(|_| Reply::Failed("stopping".into()))?;
+        let permit = self
+            .proposals
+            .acquire_many(MAX_PROPOSALS)
+            .await
+            .map_err(|_| Reply::Failed("stopping".into()))?;
         // The log may hold an unapplied entry whose proposer has given up.
         let last = self.last_submitted().await.map_or(0, |last| last.index);
         tokio::select! {
@@ -139,7 +169,9 @@ impl RaftNode {
         };
         let (mut batch, mut replaced) = (BatchWriter::default(), Vec::with_capacity(read.len()));
         for (read, change) in read.iter().zip(&changes) {
-            let Change::Pin(pin) = change else { return Reply::Failed("only pins can be replaced".into()) };
+            let Change::Pin(pin) = change else {
+                return Reply::Failed("only pins can be replaced".into());
+            };
             let stored = match self.pinset.stored(&pin.cid) {
                 Ok(stored) => stored,
                 Err(cause) => return Reply::Failed(cause.to_string()),

@@ -67,8 +67,14 @@ impl EngineDeps {
             max_entries: self.max_entries,
             panic_guard: self.panic_guard.clone(),
         };
-        let engine =
-            Engine::new(Member(self.peer), Arc::clone(&self.config), factory, log, state_machine).await;
+        let engine = Engine::new(
+            Member(self.peer),
+            Arc::clone(&self.config),
+            factory,
+            log,
+            state_machine,
+        )
+        .await;
         let engine = engine.map_err(|cause| Error::Message(cause.to_string()))?;
         metrics.get_or_init(|| engine.metrics());
         Ok(engine)
@@ -80,14 +86,28 @@ impl EngineDeps {
         let vote = kv::read(self.disk.kv(), schema::vote)?;
         match vote.filter(|vote| vote.committed && vote.leader_id.node_id == Member(self.peer)) {
             Some(vote) => {
-                self.writes.commit(move |t| schema::put_vote(t, &Vote { committed: false, ..vote })).await
+                self.writes
+                    .commit(move |t| {
+                        schema::put_vote(
+                            t,
+                            &Vote {
+                                committed: false,
+                                ..vote
+                            },
+                        )
+                    })
+                    .await
             }
             None => Ok(()),
         }
     }
 
     /// Restarts the Raft engine whenever it fails, and publishes each new instance through `engines`.
-    pub(super) async fn keep_running(self, engines: watch::Sender<Engine>, stop: CancellationToken) {
+    pub(super) async fn keep_running(
+        self,
+        engines: watch::Sender<Engine>,
+        stop: CancellationToken,
+    ) {
         loop {
             let mut logged = tokio::select! {
                 biased;
@@ -125,8 +145,12 @@ impl EngineDeps {
     /// elections.
     async fn try_restart(&self) -> Result<Engine, Error> {
         self.writes.clear_error().await;
-        self.writes.commit(|t| schema::put_test_write(t, true)).await?;
-        self.writes.commit(|t| schema::put_test_write(t, false)).await?;
+        self.writes
+            .commit(|t| schema::put_test_write(t, true))
+            .await?;
+        self.writes
+            .commit(|t| schema::put_test_write(t, false))
+            .await?;
         self.start().await
     }
 }

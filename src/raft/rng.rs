@@ -19,7 +19,12 @@ pub(super) fn seed(seed: u64) {
 pub(super) fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     #[cfg(test)]
-    if SEEDED.with_borrow_mut(|rng| rng.as_mut().map(|rng| rand::Rng::fill_bytes(rng, &mut bytes))).is_some()
+    if SEEDED
+        .with_borrow_mut(|rng| {
+            rng.as_mut()
+                .map(|rng| rand::Rng::fill_bytes(rng, &mut bytes))
+        })
+        .is_some()
     {
         return bytes;
     }

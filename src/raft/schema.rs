@@ -71,7 +71,10 @@ pub(super) fn index(key: &[u8]) -> u64 {
 }
 
 fn damaged(table: Table, message: impl std::fmt::Display) -> Error {
-    Error::Damaged { table: table.name(), message: message.to_string() }
+    Error::Damaged {
+        table: table.name(),
+        message: message.to_string(),
+    }
 }
 
 fn read<T, E: std::fmt::Display>(
@@ -80,7 +83,10 @@ fn read<T, E: std::fmt::Display>(
     decode: impl FnOnce(&[u8]) -> Result<T, E>,
 ) -> Result<Option<T>, Error> {
     let value = view.get(Table::RaftState, key)?;
-    value.map(decode).transpose().map_err(|cause| damaged(Table::RaftState, cause))
+    value
+        .map(decode)
+        .transpose()
+        .map_err(|cause| damaged(Table::RaftState, cause))
 }
 
 pub(super) fn vote(view: &dyn KvRead) -> Result<Option<Vote>, Error> {
@@ -128,22 +134,30 @@ pub(super) fn put_applied(t: &mut dyn KvWrite, applied: &LogId) -> Result<(), Er
 
 pub(super) fn members(view: &dyn KvRead) -> Result<StoredMembership, Error> {
     let members = read(view, MEMBERS, decode_membership)?;
-    Ok(StoredMembership::new(read(view, MEMBERS_AT, decode_log_id)?, members.unwrap_or_default()))
+    Ok(StoredMembership::new(
+        read(view, MEMBERS_AT, decode_log_id)?,
+        members.unwrap_or_default(),
+    ))
 }
 
 pub(super) fn put_members(t: &mut dyn KvWrite, members: &StoredMembership) -> Result<(), Error> {
     if let Some(at) = members.log_id() {
         t.put(Table::RaftState, MEMBERS_AT, &encode_log_id(at))?;
     }
-    t.put(Table::RaftState, MEMBERS, &encode_membership(members.membership()))
+    t.put(
+        Table::RaftState,
+        MEMBERS,
+        &encode_membership(members.membership()),
+    )
 }
 
 /// Verifies and decodes a stored log entry. The error names the index of a damaged entry.
 pub(super) fn entry(key: &[u8], row: &[u8]) -> Result<Entry, Error> {
     let at = index(key);
     let broken = |what: &str| damaged(Table::RaftLog, format!("entry {at} {what}"));
-    let (checksum, bytes) =
-        row.split_first_chunk::<CHECKSUM_BYTES>().ok_or_else(|| broken("is cut short"))?;
+    let (checksum, bytes) = row
+        .split_first_chunk::<CHECKSUM_BYTES>()
+        .ok_or_else(|| broken("is cut short"))?;
     if u32::from_be_bytes(*checksum) != crc32fast::hash(bytes) {
         return Err(broken("has another checksum than it was written with"));
     }
@@ -175,7 +189,10 @@ pub(super) fn put_cluster_id(t: &mut dyn KvWrite, id: &BatchId) -> Result<(), Er
 /// Reads the identity of the cluster that this log belongs to.
 pub(super) fn cluster(view: &dyn KvRead) -> Result<ClusterIdentity, Error> {
     let stored = read(view, CLUSTER, ClusterIdentity::decode)?.unwrap_or_default();
-    Ok(ClusterIdentity { id: cluster_id(view)?.or(stored.id), ..stored })
+    Ok(ClusterIdentity {
+        id: cluster_id(view)?.or(stored.id),
+        ..stored
+    })
 }
 
 pub(super) fn put_cluster(t: &mut dyn KvWrite, cluster: &ClusterIdentity) -> Result<(), Error> {
@@ -191,7 +208,10 @@ pub(super) fn put_taken_over(t: &mut dyn KvWrite) -> Result<(), Error> {
 }
 
 pub(super) fn generation(view: &dyn KvRead) -> Result<u64, Error> {
-    Ok(read(view, GENERATION, |bytes| bytes.try_into().map(u64::from_be_bytes))?.unwrap_or(0))
+    Ok(read(view, GENERATION, |bytes| {
+        bytes.try_into().map(u64::from_be_bytes)
+    })?
+    .unwrap_or(0))
 }
 
 pub(super) fn put_generation(t: &mut dyn KvWrite, generation: u64) -> Result<(), Error> {
@@ -239,10 +259,16 @@ fn incarnation_key(peer: &[u8]) -> Vec<u8> {
 
 /// Reads the incarnation (data directory id) that is on record for another member.
 pub(super) fn incarnation_of(view: &dyn KvRead, peer: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-    Ok(view.get(Table::RaftState, &incarnation_key(peer))?.map(<[u8]>::to_vec))
+    Ok(view
+        .get(Table::RaftState, &incarnation_key(peer))?
+        .map(<[u8]>::to_vec))
 }
 
-pub(super) fn put_incarnation_of(t: &mut dyn KvWrite, peer: &[u8], id: Option<&[u8]>) -> Result<(), Error> {
+pub(super) fn put_incarnation_of(
+    t: &mut dyn KvWrite,
+    peer: &[u8],
+    id: Option<&[u8]>,
+) -> Result<(), Error> {
     if let Some(before) = incarnation_of(t.as_read(), peer)? {
         t.delete(Table::RaftState, &[SEEN_AT, &before].concat())?;
     }
@@ -256,6 +282,14 @@ pub(super) fn seen_at(view: &dyn KvRead, incarnation: &[u8]) -> Result<Option<Lo
     read(view, &[SEEN_AT, incarnation].concat(), decode_log_id)
 }
 
-pub(super) fn put_seen_at(t: &mut dyn KvWrite, incarnation: &[u8], at: &LogId) -> Result<(), Error> {
-    t.put(Table::RaftState, &[SEEN_AT, incarnation].concat(), &encode_log_id(at))
+pub(super) fn put_seen_at(
+    t: &mut dyn KvWrite,
+    incarnation: &[u8],
+    at: &LogId,
+) -> Result<(), Error> {
+    t.put(
+        Table::RaftState,
+        &[SEEN_AT, incarnation].concat(),
+        &encode_log_id(at),
+    )
 }

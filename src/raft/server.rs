@@ -22,8 +22,8 @@ use super::link::CHUNK_BYTES;
 use super::node::RaftNode;
 use super::snapshot::TempFile;
 use crate::protocol::{
-    IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL, SNAPSHOT_PROTOCOL,
-    decode_request, decode_snapshot_header, encode_reply,
+    IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL,
+    SNAPSHOT_PROTOCOL, decode_request, decode_snapshot_header, encode_reply,
 };
 
 /// Maximum number of incoming request streams that wait to be accepted. Each member normally opens one.
@@ -31,7 +31,10 @@ const ACCEPT_BACKLOG: usize = 256;
 
 /// Limits on concurrently served request streams. Streams of broken connections may linger beside a member's current
 /// one.
-const STREAMS: Quota = Quota { per_peer: 16, total: 256 };
+const STREAMS: Quota = Quota {
+    per_peer: 16,
+    total: 256,
+};
 
 /// Maximum number of concurrent requests on one stream. At the limit, reading pauses to apply backpressure.
 const MAX_REQUESTS: usize = 1024;
@@ -51,22 +54,52 @@ pub(super) fn start(
     tasks: &Tasks,
 ) -> Result<(), net::Error> {
     let requests = network.accept(&[IDENTIFIED_PROTOCOL, PROTOCOL], ACCEPT_BACKLOG)?;
-    let snapshots = network.accept(&[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL], MAX_SNAPSHOTS)?;
+    let snapshots = network.accept(
+        &[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL],
+        MAX_SNAPSHOTS,
+    )?;
     // Under Raft, every peer that has the secret is trusted.
     let limited = |quota| (network.clone(), Admission::new(quota, Quota::each(0)));
     let (member, admission) = (Arc::clone(local), Arc::clone(gate));
     let serve = move |peer, stream| {
-        log_failure(peer, serve_requests(stream, peer, Arc::clone(&member), Arc::clone(&admission)))
+        log_failure(
+            peer,
+            serve_requests(stream, peer, Arc::clone(&member), Arc::clone(&admission)),
+        )
     };
-    let responses = answer_each(requests, "raft stream".into(), limited(STREAMS), tasks.clone(), serve);
+    let responses = answer_each(
+        requests,
+        "raft stream".into(),
+        limited(STREAMS),
+        tasks.clone(),
+        serve,
+    );
     tasks.spawn("raft requests", responses);
     let (member, admission) = (Arc::clone(local), Arc::clone(gate));
     let serve = move |peer, stream| {
         let file = TempFile::new(&directory);
-        log_failure(peer, receive_snapshot(stream, peer, Arc::clone(&member), Arc::clone(&admission), file))
+        log_failure(
+            peer,
+            receive_snapshot(
+                stream,
+                peer,
+                Arc::clone(&member),
+                Arc::clone(&admission),
+                file,
+            ),
+        )
     };
-    let quota = Quota { per_peer: MAX_SNAPSHOTS, total: MAX_SNAPSHOTS };
-    let responses = answer_each(snapshots, "raft stream".into(), limited(quota), tasks.clone(), serve);
+    let quota = Quota {
+        per_peer: MAX_SNAPSHOTS,
+        total: MAX_SNAPSHOTS,
+    };
+    let responses = answer_each(
+        snapshots,
+        "raft stream".into(),
+        limited(quota),
+        tasks.clone(),
+        serve,
+    );
     tasks.spawn("raft snapshots", responses);
     Ok(())
 }
@@ -84,9 +117,16 @@ async fn exchange_handshakes(
     gate: &IncarnationGate,
     limit: Duration,
 ) -> io::Result<()> {
-    let theirs = timeout(limit, framing::read(stream, MAX_FRAME_BYTES)).await??.unwrap_or_default();
-    let is_identified = parse_handshake(&theirs).is_some_and(|handshake| handshake.cluster.is_some());
-    framing::write(stream, &gate.handshake(is_identified).map_err(io::Error::other)?).await?;
+    let theirs = timeout(limit, framing::read(stream, MAX_FRAME_BYTES))
+        .await??
+        .unwrap_or_default();
+    let is_identified =
+        parse_handshake(&theirs).is_some_and(|handshake| handshake.cluster.is_some());
+    framing::write(
+        stream,
+        &gate.handshake(is_identified).map_err(io::Error::other)?,
+    )
+    .await?;
     stream.flush().await?;
     gate.admit(peer, &theirs).map_err(io::Error::other)
 }
@@ -145,11 +185,15 @@ async fn receive_snapshot(
     let limit = local.network_timeout;
     exchange_handshakes(&mut stream, &peer, &gate, limit).await?;
     let cut = || io::Error::from(io::ErrorKind::UnexpectedEof);
-    let header = timeout(limit, framing::read(&mut stream, MAX_FRAME_BYTES)).await??.ok_or_else(cut)?;
+    let header = timeout(limit, framing::read(&mut stream, MAX_FRAME_BYTES))
+        .await??
+        .ok_or_else(cut)?;
     let header = decode_snapshot_header(&header).map_err(io::Error::other)?;
     let mut pins = tokio::fs::File::create(file.path()).await?;
     loop {
-        let chunk = timeout(limit, framing::read(&mut stream, CHUNK_BYTES)).await??.ok_or_else(cut)?;
+        let chunk = timeout(limit, framing::read(&mut stream, CHUNK_BYTES))
+            .await??
+            .ok_or_else(cut)?;
         if chunk.is_empty() {
             break;
         }

@@ -82,7 +82,10 @@ impl Drop for TempFile {
 impl TempFile {
     /// Chooses a random file name in the directory. Does not create the file.
     pub(super) fn new(directory: &Path) -> Self {
-        Self(directory.join(format!("{TEMP_PREFIX}{:016x}", u64::from_be_bytes(rng::bytes()))))
+        Self(directory.join(format!(
+            "{TEMP_PREFIX}{:016x}",
+            u64::from_be_bytes(rng::bytes())
+        )))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -98,7 +101,11 @@ struct DeferredExport {
 impl SnapshotBody {
     /// Returns a snapshot body without pins.
     pub(super) const fn empty() -> Self {
-        Self { recent: Vec::new(), first: None, source: Source::Nothing }
+        Self {
+            recent: Vec::new(),
+            first: None,
+            source: Source::Nothing,
+        }
     }
 
     /// Wraps a snapshot file that was received from the leader.
@@ -107,7 +114,11 @@ impl SnapshotBody {
         first: Option<BatchId>,
         file: TempFile,
     ) -> Self {
-        Self { recent, first, source: Source::File(file) }
+        Self {
+            recent,
+            first,
+            source: Source::File(file),
+        }
     }
 
     /// Returns the file with the snapshot's pins, and writes the file first if necessary.
@@ -116,10 +127,15 @@ impl SnapshotBody {
             Source::File(file) => Ok(file),
             Source::Nothing => Err(Error::Message("a snapshot without pins".into())),
             Source::DeferredExport(export) => {
-                let export_stopped = || Error::Message("the reader of the snapshot has gone".into());
+                let export_stopped =
+                    || Error::Message("the reader of the snapshot has gone".into());
                 // Sending fails if the export job ran inline and has already finished.
                 let _ = export.start.send(());
-                export.written.await.map_err(|_| export_stopped())?.map_err(Error::Message)
+                export
+                    .written
+                    .await
+                    .map_err(|_| export_stopped())?
+                    .map_err(Error::Message)
             }
         }
     }
@@ -171,32 +187,47 @@ pub(super) async fn capture(disk: &Arc<dyn Disk>) -> Result<(Metadata, SnapshotB
             (Err(cause), None) => drop(respond_to.send(Err(cause.to_string()))),
         }
     }));
-    let metadata = metadata.await.map_err(|_| Error::Message("the pinset was not read".into()))??;
+    let metadata = metadata
+        .await
+        .map_err(|_| Error::Message("the pinset was not read".into()))??;
     let (recent, first) = (metadata.recent.clone(), metadata.first);
     Ok((
         metadata,
-        SnapshotBody { recent, first, source: Source::DeferredExport(DeferredExport { start, written }) },
+        SnapshotBody {
+            recent,
+            first,
+            source: Source::DeferredExport(DeferredExport { start, written }),
+        },
     ))
 }
 
 /// Copies all pins into a temporary file, in key order.
 fn export_pins(view: &dyn KvRead, directory: &Path) -> Result<TempFile, Error> {
     let file = TempFile::new(directory);
-    let failed =
-        |cause: std::io::Error| Error::Message(format!("writing {}: {cause}", file.path().display()));
+    let failed = |cause: std::io::Error| {
+        Error::Message(format!("writing {}: {cause}", file.path().display()))
+    };
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, File::create(file.path()).map_err(failed)?);
     let (mut outcome, mut n_rows) = (Ok(()), 0);
     view.scan(Table::Values, b"", None, &mut |key, value| {
         n_rows += 1;
         outcome = out.write_all(&encode_row(key, value));
-        if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if outcome.is_ok() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     })?;
     outcome.and_then(|()| out.flush()).map_err(failed)?;
     // A damaged page can hide rows from the scan, and the follower would unpin every pin that is missing.
     let n_pins = view.len(Table::Values)?;
     if n_rows != n_pins {
         let message = format!("{n_rows} rows were read where there are {n_pins}");
-        return Err(store::Error::Damaged { table: Table::Values.name(), message }.into());
+        return Err(store::Error::Damaged {
+            table: Table::Values.name(),
+            message,
+        }
+        .into());
     }
     Ok(file)
 }
@@ -215,9 +246,9 @@ pub(super) fn persist(file: &TempFile, directory: &Path) -> Result<(), Error> {
 pub(super) fn remove_leftovers(directory: &Path, is_installing: bool) {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        let is_leftover = name
-            .to_str()
-            .is_some_and(|name| name.starts_with(TEMP_PREFIX) || (name == INSTALLING && !is_installing));
+        let is_leftover = name.to_str().is_some_and(|name| {
+            name.starts_with(TEMP_PREFIX) || (name == INSTALLING && !is_installing)
+        });
         if is_leftover {
             let _ = std::fs::remove_file(entry.path());
         }
@@ -280,14 +311,17 @@ impl Merge {
                 n_bytes += self.put(t, None)?;
                 continue;
             }
-            let Some((old, value)) = self.old.pop_front() else { continue };
+            let Some((old, value)) = self.old.pop_front() else {
+                continue;
+            };
             if order.is_lt() {
                 state::changed(t, &old, Some(&value), None)?;
                 t.delete(Table::Values, &old)?;
                 outbox::enqueue(t, &old)?;
                 n_bytes += old.len();
                 self.bulk.count(false);
-                self.events.extend(key::to_cid(&old).map(PinsetEvent::Unpinned));
+                self.events
+                    .extend(key::to_cid(&old).map(PinsetEvent::Unpinned));
             } else if new.is_some_and(|(_, new)| *new == value) {
                 self.new.next = None;
                 n_bytes += old.len();
@@ -300,11 +334,14 @@ impl Merge {
 
     /// Writes the next row of the snapshot file to the pinset. `before` is the stored pin that the row replaces.
     fn put(&mut self, t: &mut dyn KvWrite, before: Option<&[u8]>) -> Result<usize, store::Error> {
-        let Some((key, value)) = self.new.next.take() else { return Ok(0) };
+        let Some((key, value)) = self.new.next.take() else {
+            return Ok(0);
+        };
         state::changed(t, &key, before, Some(&value))?;
         t.put(Table::Values, &key, &value)?;
         outbox::enqueue(t, &key)?;
-        let read = |value: &[u8]| key::to_cid(&key).and_then(|cid| pin_pb::decode_as(cid, value).ok());
+        let read =
+            |value: &[u8]| key::to_cid(&key).and_then(|cid| pin_pb::decode_as(cid, value).ok());
         if self.bulk.count(before.is_none())
             && let Some(pin) = read(&value)
         {
@@ -318,10 +355,19 @@ impl Merge {
 
     fn read_old(&mut self, view: &dyn KvRead) -> Result<(), store::Error> {
         let old = &mut self.old;
-        view.scan(Table::Values, b"", self.cursor.as_deref(), &mut |key, value| {
-            old.push_back((key.to_vec(), value.to_vec()));
-            if old.len() < PAGE_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
+        view.scan(
+            Table::Values,
+            b"",
+            self.cursor.as_deref(),
+            &mut |key, value| {
+                old.push_back((key.to_vec(), value.to_vec()));
+                if old.len() < PAGE_ROWS {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            },
+        )?;
         self.is_old_exhausted = self.old.len() < PAGE_ROWS;
         self.cursor = self.old.back().map(|(key, _)| key.clone());
         Ok(())
@@ -345,9 +391,18 @@ struct RowReader {
 impl RowReader {
     fn open(path: PathBuf) -> Result<Self, Error> {
         let file = File::open(&path);
-        let file = file.map_err(|cause| Error::Message(format!("opening {}: {cause}", path.display())))?;
+        let file =
+            file.map_err(|cause| Error::Message(format!("opening {}: {cause}", path.display())))?;
         let file = BufReader::with_capacity(CHUNK_BYTES, file);
-        Ok(Self { file, path, buffer: Vec::new(), start: 0, is_at_end: false, next: None, last: Vec::new() })
+        Ok(Self {
+            file,
+            path,
+            buffer: Vec::new(),
+            start: 0,
+            is_at_end: false,
+            next: None,
+            last: Vec::new(),
+        })
     }
 
     /// Returns the next row of the snapshot file without consuming it.
@@ -364,8 +419,11 @@ impl RowReader {
         let mut scanner = Scanner::new();
         loop {
             let rest = &self.buffer[self.start..];
-            let length =
-                if rest.is_empty() { None } else { scanner.scan(rest).map_err(|e| e.to_string())? };
+            let length = if rest.is_empty() {
+                None
+            } else {
+                scanner.scan(rest).map_err(|e| e.to_string())?
+            };
             if let Some(length) = length {
                 let (key, value) = decode_row(&rest[..length]).map_err(|e| e.to_string())?;
                 self.start += length;
@@ -376,7 +434,11 @@ impl RowReader {
                 return Ok(Some((key, value)));
             }
             if self.is_at_end {
-                return if rest.is_empty() { Ok(None) } else { Err("it ends inside a row".into()) };
+                return if rest.is_empty() {
+                    Ok(None)
+                } else {
+                    Err("it ends inside a row".into())
+                };
             }
             if rest.len() > MAX_ROW_BYTES {
                 return Err(format!("it has a row of more than {MAX_ROW_BYTES} bytes"));
@@ -384,7 +446,9 @@ impl RowReader {
             self.buffer.drain(..self.start);
             self.start = 0;
             let mut chunk = self.file.by_ref().take(CHUNK_BYTES as u64);
-            let n_read = chunk.read_to_end(&mut self.buffer).map_err(|e| e.to_string())?;
+            let n_read = chunk
+                .read_to_end(&mut self.buffer)
+                .map_err(|e| e.to_string())?;
             self.is_at_end = n_read == 0;
         }
     }

@@ -26,8 +26,8 @@ use super::schema;
 use super::snapshot::{self, Merge, Metadata, SnapshotBody};
 use super::types::{Applied, Types};
 use crate::protocol::{
-    BatchId, Change, LogId, Member, Payload, SnapshotHeader, StoredMembership, Vote, decode_snapshot_header,
-    encode_snapshot_header,
+    BatchId, Change, LogId, Member, Payload, SnapshotHeader, StoredMembership, Vote,
+    decode_snapshot_header, encode_snapshot_header,
 };
 
 /// Applies committed log entries to the pinset in the database.
@@ -56,7 +56,10 @@ struct RecentBatches {
 
 impl RecentBatches {
     fn new(recent: Vec<(u64, BatchId)>) -> Self {
-        Self { ids: recent.iter().map(|(_, id)| *id).collect(), by_index: recent.into() }
+        Self {
+            ids: recent.iter().map(|(_, id)| *id).collect(),
+            by_index: recent.into(),
+        }
     }
 
     /// Decides whether to apply the batch at `index` or to skip it as a possible duplicate. Records the id of a batch
@@ -127,12 +130,16 @@ impl StateMachine {
             _panic_guard: deps.panic_guard.clone(),
         };
         if let Some(header) = header {
-            let header =
-                decode_snapshot_header(&header).map_err(|cause| Error::Message(cause.to_string()))?;
+            let header = decode_snapshot_header(&header)
+                .map_err(|cause| Error::Message(cause.to_string()))?;
             state_machine.install(&header).await?;
         }
-        let Metadata { applied, recent, first, .. } =
-            kv::read(state_machine.disk.kv(), snapshot::read_metadata)?;
+        let Metadata {
+            applied,
+            recent,
+            first,
+            ..
+        } = kv::read(state_machine.disk.kv(), snapshot::read_metadata)?;
         state_machine.gate.learn_cluster_id(first);
         state_machine.recent = RecentBatches::new(recent);
         state_machine.publish_applied(applied);
@@ -179,12 +186,20 @@ impl StateMachine {
         let last_event = merge.lock().bulk.end();
         self.send(last_event).await;
         merged?;
-        let (last, members, recent) = (header.last, header.membership.clone(), header.recent.clone());
+        let (last, members, recent) = (
+            header.last,
+            header.membership.clone(),
+            header.recent.clone(),
+        );
         let first = header.first;
         let finished = self.writes.commit(move |t| {
-            first.iter().try_for_each(|id| schema::put_cluster_id(t, id))?;
+            first
+                .iter()
+                .try_for_each(|id| schema::put_cluster_id(t, id))?;
             t.clear(Table::RaftRecent)?;
-            recent.iter().try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
+            recent
+                .iter()
+                .try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
             schema::put_members(t, &members)?;
             schema::put_applied(t, &last)?;
             schema::put_installing(t, None)
@@ -201,7 +216,9 @@ impl StateMachine {
 impl StateMachine {
     /// Returns the stored pin that `change` overwrites, or `None` if there is none or it cannot be read.
     fn stored(&self, change: &Change) -> Option<Pin> {
-        let Change::Pin(pin) = change else { return None };
+        let Change::Pin(pin) = change else {
+            return None;
+        };
         let read = kv::read(self.disk.kv(), |view| {
             let value = view.get(Table::Values, key::of_cid(&pin.cid).as_bytes())?;
             Ok::<_, store::Error>(value.and_then(|value| pin_pb::decode_as(pin.cid, value).ok()))
@@ -233,8 +250,12 @@ fn meta(metadata: &Metadata) -> SnapshotMeta<Member, openraft::EmptyNode> {
 impl RaftStateMachine<Types> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError<Member>> {
-        let state = kv::read(self.disk.kv(), |view| Ok((schema::applied(view)?, schema::members(view)?)));
+    async fn applied_state(
+        &mut self,
+    ) -> Result<(Option<LogId>, StoredMembership), StorageError<Member>> {
+        let state = kv::read(self.disk.kv(), |view| {
+            Ok((schema::applied(view)?, schema::members(view)?))
+        });
         state.map_err(|cause: store::Error| unreadable(cause))
     }
 
@@ -256,8 +277,9 @@ impl RaftStateMachine<Types> for StateMachine {
                 }
                 Payload::Batch(batch) => {
                     let read = batch.read();
-                    let (id, base, changes) =
-                        read.map_err(|cause| unreadable(format!("entry {index} of the log: {cause}")))?;
+                    let (id, base, changes) = read.map_err(|cause| {
+                        unreadable(format!("entry {index} of the log: {cause}"))
+                    })?;
                     match self.recent.classify(index, id, base) {
                         Verdict::Duplicate => {}
                         Verdict::TooOld => outcome = Applied::TooOld,
@@ -276,10 +298,17 @@ impl RaftStateMachine<Types> for StateMachine {
             }
             outcomes.push(outcome);
         }
-        let Some(last) = last else { return Ok(outcomes) };
-        update.forgotten = self.recent.forget_before(last.index.saturating_sub(schema::MAX_RECENT));
+        let Some(last) = last else {
+            return Ok(outcomes);
+        };
+        update.forgotten = self
+            .recent
+            .forget_before(last.index.saturating_sub(schema::MAX_RECENT));
         let (forgotten, first) = (update.forgotten_peers.clone(), update.first);
-        self.writes.commit(move |t| update.write(t, &last)).await.map_err(unwritable)?;
+        self.writes
+            .commit(move |t| update.write(t, &last))
+            .await
+            .map_err(unwritable)?;
         self.gate.learn_cluster_id(first);
         forgotten.iter().for_each(|peer| self.gate.forget(peer));
         self.publish_applied(Some(last));
@@ -291,7 +320,9 @@ impl RaftStateMachine<Types> for StateMachine {
         SnapshotBuilder(Arc::clone(&self.disk))
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotBody>, StorageError<Member>> {
+    async fn begin_receiving_snapshot(
+        &mut self,
+    ) -> Result<Box<SnapshotBody>, StorageError<Member>> {
         Ok(Box::new(SnapshotBody::empty()))
     }
 
@@ -300,7 +331,9 @@ impl RaftStateMachine<Types> for StateMachine {
         meta: &SnapshotMeta<Member, openraft::EmptyNode>,
         snapshot: Box<SnapshotBody>,
     ) -> Result<(), StorageError<Member>> {
-        let last = meta.last_log_id.ok_or_else(|| unwritable("a snapshot of nothing"))?;
+        let last = meta
+            .last_log_id
+            .ok_or_else(|| unwritable("a snapshot of nothing"))?;
         let header = SnapshotHeader {
             vote: Vote::default(),
             last,
@@ -311,15 +344,23 @@ impl RaftStateMachine<Types> for StateMachine {
         let file = snapshot.into_file().await.map_err(unwritable)?;
         snapshot::persist(&file, &self.disk.directory()).map_err(unwritable)?;
         let encoded = encode_snapshot_header(&header);
-        self.writes.commit(move |t| schema::put_installing(t, Some(&encoded))).await.map_err(unwritable)?;
+        self.writes
+            .commit(move |t| schema::put_installing(t, Some(&encoded)))
+            .await
+            .map_err(unwritable)?;
         raise(&self.purgeable, last.index);
         self.install(&header).await.map_err(unwritable)
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError<Member>> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<Snapshot<Types>>, StorageError<Member>> {
         let (metadata, body) = snapshot::capture(&self.disk).await.map_err(unreadable)?;
         let is_any = metadata.applied.is_some();
-        Ok(is_any.then(|| Snapshot { meta: meta(&metadata), snapshot: Box::new(body) }))
+        Ok(is_any.then(|| Snapshot {
+            meta: meta(&metadata),
+            snapshot: Box::new(body),
+        }))
     }
 }
 
@@ -328,7 +369,8 @@ impl Update {
     fn add(&mut self, change: Change, before: Option<&Pin>, events: &mut Vec<PinsetEvent>) {
         match change {
             Change::Pin(pin) => {
-                self.pins.push((key::of_cid(&pin.cid), Some(pin_pb::encode(&pin))));
+                self.pins
+                    .push((key::of_cid(&pin.cid), Some(pin_pb::encode(&pin))));
                 let reallocated = before.and_then(|before| PinsetEvent::of_peers(before, &pin));
                 events.push(PinsetEvent::Pinned(pin));
                 events.extend(reallocated);
@@ -354,14 +396,18 @@ impl Update {
         for peer in &self.forgotten_peers {
             schema::put_incarnation_of(t, &peer.to_bytes(), None)?;
         }
-        self.recent.iter().try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
+        self.recent
+            .iter()
+            .try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
         for at in self.forgotten {
             t.delete(Table::RaftRecent, &schema::key(at))?;
         }
         if let Some(members) = &self.members {
             schema::put_members(t, members)?;
         }
-        self.first.iter().try_for_each(|id| schema::put_cluster_id(t, id))?;
+        self.first
+            .iter()
+            .try_for_each(|id| schema::put_cluster_id(t, id))?;
         schema::put_applied(t, last)
     }
 }
@@ -374,9 +420,16 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError<Member>> {
         let metadata = kv::read(self.0.kv(), |view| {
             let (applied, members) = (schema::applied(view)?, schema::members(view)?);
-            Ok(Metadata { applied, members, ..Metadata::default() })
+            Ok(Metadata {
+                applied,
+                members,
+                ..Metadata::default()
+            })
         });
         let metadata = metadata.map_err(|cause: store::Error| unreadable(cause))?;
-        Ok(Snapshot { meta: meta(&metadata), snapshot: Box::new(SnapshotBody::empty()) })
+        Ok(Snapshot {
+            meta: meta(&metadata),
+            snapshot: Box::new(SnapshotBody::empty()),
+        })
     }
 }

@@ -69,13 +69,23 @@ impl SingleMember {
             tasks: tasks.clone(),
             pinset: Pinset::new(Arc::new(db.clone())),
         });
-        Ok(Self { raft: raft.await?, events, tasks, db })
+        Ok(Self {
+            raft: raft.await?,
+            events,
+            tasks,
+            db,
+        })
     }
 
     /// Stops the member and waits until the database is closed. openraft may hold the database briefly after the tasks
     /// end.
     async fn stop(self) {
-        let Self { raft, events, tasks, db } = self;
+        let Self {
+            raft,
+            events,
+            tasks,
+            db,
+        } = self;
         raft.stop().await.unwrap();
         tasks.stop();
         tasks.join(GRACE).await;
@@ -89,10 +99,21 @@ impl SingleMember {
 async fn passes_the_consensus_suite() {
     consensus_suite::run(|| {
         let directory = TempDir::new().unwrap();
-        let start = SingleMember::start(directory.path(), PeerId::random(), config::Raft::default());
-        let member = tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(start));
-        let SingleMember { raft, events, tasks, .. } = member.unwrap();
-        Subject { consensus: raft, events, guard: Box::new((directory, tasks)) }
+        let start =
+            SingleMember::start(directory.path(), PeerId::random(), config::Raft::default());
+        let member =
+            tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(start));
+        let SingleMember {
+            raft,
+            events,
+            tasks,
+            ..
+        } = member.unwrap();
+        Subject {
+            consensus: raft,
+            events,
+            guard: Box::new((directory, tasks)),
+        }
     })
     .await;
 }
@@ -100,16 +121,32 @@ async fn passes_the_consensus_suite() {
 #[tokio::test(flavor = "multi_thread")]
 async fn data_directory_reopens_only_for_its_owner() {
     let (directory, peer) = (TempDir::new().unwrap(), PeerId::random());
-    let member = SingleMember::start(directory.path(), peer, config::Raft::default()).await.unwrap();
+    let member = SingleMember::start(directory.path(), peer, config::Raft::default())
+        .await
+        .unwrap();
     for n in 0..20 {
         member.raft.log_pin(pin(n, "kept")).await.unwrap();
     }
     member.stop().await;
-    let refused =
-        SingleMember::start(directory.path(), PeerId::random(), config::Raft::default()).await.err().unwrap();
+    let refused = SingleMember::start(directory.path(), PeerId::random(), config::Raft::default())
+        .await
+        .err()
+        .unwrap();
     assert!(refused.to_string().contains(&peer.to_string()), "{refused}");
-    let member = SingleMember::start(directory.path(), peer, config::Raft::default()).await.unwrap();
-    assert_eq!(member.raft.pinset().get(&cid(7)).unwrap().unwrap().options.name, "kept");
+    let member = SingleMember::start(directory.path(), peer, config::Raft::default())
+        .await
+        .unwrap();
+    assert_eq!(
+        member
+            .raft
+            .pinset()
+            .get(&cid(7))
+            .unwrap()
+            .unwrap()
+            .options
+            .name,
+        "kept"
+    );
     member.raft.log_pin(pin(20, "new")).await.unwrap();
     member.stop().await;
 }
@@ -132,7 +169,9 @@ async fn gate(
         let leader = openraft::CommittedLeaderId::new(1, Member(members[0]));
         let members = Membership::new(vec![members.iter().copied().map(Member).collect()], ());
         let at = LogId::new(leader, at);
-        gate.update_membership(&StoredMembership::new(Some(at), members), &writes).await.unwrap();
+        gate.update_membership(&StoredMembership::new(Some(at), members), &writes)
+            .await
+            .unwrap();
     }
     (directory, gate)
 }
@@ -151,7 +190,10 @@ async fn new_incarnation_is_admitted_only_with_a_later_membership() {
     for cluster_and_index in [None, Some((1, 0)), Some((1, 4))] {
         let (_c, lost) = gate(rejoined, &tasks, cluster_and_index, &both).await;
         let refusal = admits(&lost).unwrap_err();
-        assert!(refusal.contains("its raft folder is another one"), "{refusal}");
+        assert!(
+            refusal.contains("its raft folder is another one"),
+            "{refusal}"
+        );
     }
     let (_d, new) = gate(rejoined, &tasks, Some((1, 9)), &both).await;
     admits(&new).unwrap();
@@ -168,11 +210,14 @@ async fn peer_of_another_cluster_is_refused_in_both_protocol_versions() {
     let (_b, foreign) = gate(both[1], &tasks, Some((2, 9)), &both).await;
     let (_c, same_cluster) = gate(both[1], &tasks, Some((1, 5)), &both).await;
     for is_identified in [true, false] {
-        let refusal = here.admit(&both[1], &foreign.handshake(is_identified).unwrap()).unwrap_err();
+        let refusal = here
+            .admit(&both[1], &foreign.handshake(is_identified).unwrap())
+            .unwrap_err();
         assert!(refusal.contains(&hex::encode([2; 16])), "{refusal}");
     }
     for is_identified in [true, false] {
-        here.admit(&both[1], &same_cluster.handshake(is_identified).unwrap()).unwrap();
+        here.admit(&both[1], &same_cluster.handshake(is_identified).unwrap())
+            .unwrap();
     }
     tasks.stop();
     tasks.join(GRACE).await;
@@ -181,8 +226,9 @@ async fn peer_of_another_cluster_is_refused_in_both_protocol_versions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn read_error_names_the_damaged_entry() {
     let directory = TempDir::new().unwrap();
-    let member =
-        SingleMember::start(directory.path(), PeerId::random(), config::Raft::default()).await.unwrap();
+    let member = SingleMember::start(directory.path(), PeerId::random(), config::Raft::default())
+        .await
+        .unwrap();
     for n in 0..5 {
         member.raft.log_pin(pin(n, "")).await.unwrap();
     }
@@ -211,10 +257,17 @@ async fn read_error_names_the_damaged_entry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn engine_panic_is_reported_to_the_task_group() {
     let directory = TempDir::new().unwrap();
-    let member =
-        SingleMember::start(directory.path(), PeerId::random(), config::Raft::default()).await.unwrap();
-    member.raft.local.engine().external_request(|_| panic!("a broken invariant"));
-    let name = tokio::time::timeout(GRACE, member.tasks.panicked()).await.unwrap();
+    let member = SingleMember::start(directory.path(), PeerId::random(), config::Raft::default())
+        .await
+        .unwrap();
+    member
+        .raft
+        .local
+        .engine()
+        .external_request(|_| panic!("a broken invariant"));
+    let name = tokio::time::timeout(GRACE, member.tasks.panicked())
+        .await
+        .unwrap();
     assert_eq!(name, "the Raft engine");
     member.tasks.stop();
 }
@@ -228,7 +281,9 @@ async fn log_is_compacted_as_configured() {
         trailing_logs: 10,
         ..config::Raft::default()
     };
-    let member = SingleMember::start(directory.path(), PeerId::random(), config).await.unwrap();
+    let member = SingleMember::start(directory.path(), PeerId::random(), config)
+        .await
+        .unwrap();
     for n in 0..100 {
         member.raft.log_pin(pin(n, "")).await.unwrap();
     }
@@ -238,7 +293,9 @@ async fn log_is_compacted_as_configured() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), is_short()).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(20), is_short())
+        .await
+        .unwrap();
     assert!(member.db.len(Table::RaftLog).unwrap() >= 10);
     assert_eq!(member.db.len(Table::Values).unwrap(), 100);
     member.stop().await;

@@ -73,16 +73,25 @@ impl RaftLogId<Member> for Entry {
 
 impl RaftEntry<Member, EmptyNode> for Entry {
     fn new_blank(log_id: LogId) -> Self {
-        Self { log_id, payload: Payload::Blank }
+        Self {
+            log_id,
+            payload: Payload::Blank,
+        }
     }
 
     fn new_membership(log_id: LogId, membership: Membership) -> Self {
-        Self { log_id, payload: Payload::Membership(membership) }
+        Self {
+            log_id,
+            payload: Payload::Membership(membership),
+        }
     }
 }
 
 impl FromAppData<Batch> for Entry {
     fn from_app_data(batch: Batch) -> Self {
-        Self { log_id: LogId::default(), payload: Payload::Batch(batch) }
+        Self {
+            log_id: LogId::default(),
+            payload: Payload::Batch(batch),
+        }
     }
 }

@@ -56,7 +56,11 @@ fn len(entry: &Entry) -> usize {
 impl State {
     /// Returns the lowest log index that may not be durable yet, or `u64::MAX` if no write is pending.
     fn first_unstable(&self) -> u64 {
-        self.writing.iter().map(|(first, _)| *first).min().unwrap_or(u64::MAX)
+        self.writing
+            .iter()
+            .map(|(first, _)| *first)
+            .min()
+            .unwrap_or(u64::MAX)
     }
 
     fn evict(&mut self) {
@@ -67,7 +71,9 @@ impl State {
         );
         let first_unstable = self.first_unstable();
         while (self.entries.len() > MAX_CACHED || self.n_bytes > MAX_CACHED_BYTES)
-            && let Some(entry) = self.entries.pop_front_if(|entry| entry.log_id.index < first_unstable)
+            && let Some(entry) = self
+                .entries
+                .pop_front_if(|entry| entry.log_id.index < first_unstable)
         {
             self.n_bytes -= len(&entry);
         }
@@ -76,7 +82,10 @@ impl State {
 
 impl UnstableLog {
     pub(super) fn new() -> Self {
-        Self { state: Mutex::default(), writes: watch::Sender::new(()) }
+        Self {
+            state: Mutex::default(),
+            writes: watch::Sender::new(()),
+        }
     }
 
     /// Clears all state, so that a restarted Raft engine sees only what is on disk.
@@ -87,9 +96,15 @@ impl UnstableLog {
     /// Records that a write of `entries` is pending. Each call must be matched by a call of
     /// [`UnstableLog::finish_write`], in order.
     pub(super) fn begin_write(&self, entries: &[Entry]) {
-        let Some(first) = entries.first().map(|entry| entry.log_id.index) else { return };
+        let Some(first) = entries.first().map(|entry| entry.log_id.index) else {
+            return;
+        };
         let mut state = self.state.lock();
-        if state.entries.back().is_some_and(|last| last.log_id.index + 1 != first) {
+        if state
+            .entries
+            .back()
+            .is_some_and(|last| last.log_id.index + 1 != first)
+        {
             // The new entries do not follow the cached ones, because a snapshot was installed in between. The cached
             // entries are obsolete.
             state.entries.clear();
@@ -117,7 +132,10 @@ impl UnstableLog {
     /// Drops the cached entries from index `since` onwards.
     pub(super) fn truncate(&self, since: u64) {
         let mut state = self.state.lock();
-        while let Some(entry) = state.entries.pop_back_if(|entry| entry.log_id.index >= since) {
+        while let Some(entry) = state
+            .entries
+            .pop_back_if(|entry| entry.log_id.index >= since)
+        {
             state.n_bytes -= len(&entry);
         }
     }
@@ -151,7 +169,11 @@ impl UnstableLog {
 
     /// Whether the oldest pending write has been waiting for at least `limit`.
     pub(super) fn is_stuck(&self, limit: Duration) -> bool {
-        self.state.lock().writing.front().is_some_and(|(_, since)| since.elapsed() >= limit)
+        self.state
+            .lock()
+            .writing
+            .front()
+            .is_some_and(|(_, since)| since.elapsed() >= limit)
     }
 
     /// Waits until all log entries up to `index` are durable. Returns the disk's error if their write fails.

@@ -24,15 +24,25 @@ enum Input {
 
 impl<R: Read> BackupReader<R> {
     pub(super) fn new(reader: R) -> Self {
-        Self { reader: BufReader::new(reader), input: Input::Unknown, ready: Cursor::default() }
+        Self {
+            reader: BufReader::new(reader),
+            input: Input::Unknown,
+            ready: Cursor::default(),
+        }
     }
 
     /// Reads the rest of the backup's current line into the output buffer and verifies it. The backup's header and
     /// trailer are replaced by empty lines, so that line numbers in error messages stay correct.
     fn read_line(&mut self) -> io::Result<()> {
-        let Input::Backup(verifier) = &mut self.input else { return Ok(()) };
+        let Input::Backup(verifier) = &mut self.input else {
+            return Ok(());
+        };
         let line = self.ready.get_mut();
-        let n_read = self.reader.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', line)?;
+        let n_read = self
+            .reader
+            .by_ref()
+            .take(MAX_LINE_BYTES)
+            .read_until(b'\n', line)?;
         if let Some(text) = line.strip_suffix(b"\n") {
             if !verifier.check(text).map_err(io::Error::other)? {
                 *line = b"\n".to_vec();
@@ -63,9 +73,16 @@ impl<R: Read> Read for BackupReader<R> {
             self.ready.get_mut().clear();
             match self.input {
                 Input::Unknown => {
-                    self.reader.by_ref().take(MAGIC.len() as u64).read_to_end(self.ready.get_mut())?;
+                    self.reader
+                        .by_ref()
+                        .take(MAGIC.len() as u64)
+                        .read_to_end(self.ready.get_mut())?;
                     let is_backup = self.ready.get_ref() == MAGIC;
-                    self.input = if is_backup { Input::Backup(Box::default()) } else { Input::Export };
+                    self.input = if is_backup {
+                        Input::Backup(Box::default())
+                    } else {
+                        Input::Export
+                    };
                 }
                 Input::Export => return self.reader.read(out),
                 Input::Backup(_) | Input::Ended => {}
@@ -86,14 +103,25 @@ mod tests {
     use super::super::{Error, import};
 
     fn backup(n_pins: u8) -> String {
-        let (mut encoder, header) = Encoder::begin(PeerId::random(), Time::now(), String::new()).unwrap();
+        let (mut encoder, header) =
+            Encoder::begin(PeerId::random(), Time::now(), String::new()).unwrap();
         let mut lines = vec![header];
         for n in 0..n_pins {
-            let options = PinOptions { name: format!("pin {n} <ä>\n"), ..PinOptions::default() };
-            lines.push(encoder.pin(&Pin::with_options(node_cid(&[n]), options)).unwrap());
+            let options = PinOptions {
+                name: format!("pin {n} <ä>\n"),
+                ..PinOptions::default()
+            };
+            lines.push(
+                encoder
+                    .pin(&Pin::with_options(node_cid(&[n]), options))
+                    .unwrap(),
+            );
         }
         lines.push(encoder.finish().unwrap());
-        lines.iter().map(|line| format!("{}\n", str::from_utf8(line.as_bytes()).unwrap())).collect()
+        lines
+            .iter()
+            .map(|line| format!("{}\n", str::from_utf8(line.as_bytes()).unwrap()))
+            .collect()
     }
 
     fn read(bytes: &[u8]) -> Result<Vec<String>, Error> {
@@ -119,8 +147,14 @@ mod tests {
         let lines: Vec<&str> = intact.split_inclusive('\n').collect();
         for (text, expected) in [
             (lines[..3].concat(), "incomplete: it ends after 2 pins"),
-            ([lines[0], lines[1], lines[3]].concat(), "it has 1 pins instead of 2"),
-            (intact.replace("pin 0", "pin 9"), "does not match its checksum"),
+            (
+                [lines[0], lines[1], lines[3]].concat(),
+                "it has 1 pins instead of 2",
+            ),
+            (
+                intact.replace("pin 0", "pin 9"),
+                "does not match its checksum",
+            ),
             (intact.repeat(2), "more text follows"),
             (format!("{intact}x"), "more text follows"),
             (intact.replacen(":1,", ":2,", 1), "has format 2"),

@@ -20,14 +20,19 @@ pub fn export(pinset: &Pinset, out: impl Write) -> Result<u64, Error> {
     let (pages, read) = mpsc::sync_channel(PAGES_AHEAD);
     std::thread::scope(|scope| {
         let reader = std::thread::Builder::new().name("export".to_owned());
-        let reader = reader.spawn_scoped(scope, move || read_pages(pinset, &pages)).map_err(failed)?;
+        let reader = reader
+            .spawn_scoped(scope, move || read_pages(pinset, &pages))
+            .map_err(failed)?;
         // The pins end when the reader thread does. After an error, the reader finds the channel closed and exits.
         let pins = read.into_iter().flat_map(|page: Result<Vec<Pin>, Error>| {
-            let (pins, failure) = page.map_or_else(|cause| (Vec::new(), Some(cause)), |pins| (pins, None));
+            let (pins, failure) =
+                page.map_or_else(|cause| (Vec::new(), Some(cause)), |pins| (pins, None));
             pins.into_iter().map(Ok).chain(failure.map(Err))
         });
         let n_pins = export_pins(pins, out)?;
-        reader.join().map_err(|_| Error::Aborted("reading the pins panicked".to_owned()))?;
+        reader
+            .join()
+            .map_err(|_| Error::Aborted("reading the pins panicked".to_owned()))?;
         Ok(n_pins)
     })
 }
@@ -48,7 +53,9 @@ pub fn export_pins(
             text.clear();
         }
     }
-    out.write_all(&text).and_then(|()| out.flush()).map_err(failed)?;
+    out.write_all(&text)
+        .and_then(|()| out.flush())
+        .map_err(failed)?;
     Ok(n_pins)
 }
 
@@ -81,9 +88,17 @@ mod tests {
 
     /// Returns pins recorded from the Go implementation, each as stored protobuf and as REST JSON.
     fn recorded() -> Vec<(Vec<u8>, Value)> {
-        let recorded: Value = serde_json::from_str(include_str!("../../fixtures/wire/pins.json")).unwrap();
+        let recorded: Value =
+            serde_json::from_str(include_str!("../../fixtures/wire/pins.json")).unwrap();
         let items = recorded["items"].as_array().unwrap().iter();
-        items.map(|i| (hex::decode(i["protobuf"].as_str().unwrap()).unwrap(), i["rest"].clone())).collect()
+        items
+            .map(|i| {
+                (
+                    hex::decode(i["protobuf"].as_str().unwrap()).unwrap(),
+                    i["rest"].clone(),
+                )
+            })
+            .collect()
     }
 
     fn pinset(values: &[Vec<u8>]) -> Pinset {
@@ -140,8 +155,14 @@ mod tests {
         for pin in import(&out[..]) {
             let pin = pin.unwrap();
             let stored = pinset.get(&pin.cid).unwrap().unwrap();
-            assert_eq!(hex::encode(pin_pb::encode(&pin)), hex::encode(pin_pb::encode(&stored)));
+            assert_eq!(
+                hex::encode(pin_pb::encode(&pin)),
+                hex::encode(pin_pb::encode(&stored))
+            );
         }
-        assert_eq!(import(&out[..]).count(), pinset.page(None, 1000).unwrap().0.len());
+        assert_eq!(
+            import(&out[..]).count(),
+            pinset.page(None, 1000).unwrap().0.len()
+        );
     }
 }

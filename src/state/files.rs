@@ -24,7 +24,9 @@ fn record_key(cid: &Cid) -> Vec<u8> {
 /// Returns the record of a CID, which is empty if nothing is known. A damaged record is logged and counts as empty, so
 /// that it is learned again.
 pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<FileRecord, Error> {
-    let Some(value) = view.get(Table::Meta, &record_key(cid))? else { return Ok(FileRecord::default()) };
+    let Some(value) = view.get(Table::Meta, &record_key(cid))? else {
+        return Ok(FileRecord::default());
+    };
     Ok(FileRecord::decode(value).unwrap_or_else(|cause| {
         warn!(target: "dsstate", "ignoring the damaged size and file name of {cid}: {cause}");
         FileRecord::default()
@@ -32,7 +34,11 @@ pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<FileRecord, Error> {
 }
 
 /// Changes the record of a CID, and its index rows.
-pub fn update(t: &mut dyn KvWrite, cid: &Cid, change: impl FnOnce(&mut FileRecord)) -> Result<(), Error> {
+pub fn update(
+    t: &mut dyn KvWrite,
+    cid: &Cid,
+    change: impl FnOnce(&mut FileRecord),
+) -> Result<(), Error> {
     let before = get(t.as_read(), cid)?;
     let mut now = before.clone();
     change(&mut now);
@@ -46,12 +52,15 @@ pub fn update(t: &mut dyn KvWrite, cid: &Cid, change: impl FnOnce(&mut FileRecor
         return t.delete(Table::Meta, &record_key(cid)).map(drop);
     }
     t.put(Table::Meta, &record_key(cid), &now.encode())?;
-    rows(cid, &now.into_info()).iter().try_for_each(|row| t.put(Table::Meta, row, b""))
+    rows(cid, &now.into_info())
+        .iter()
+        .try_for_each(|row| t.put(Table::Meta, row, b""))
 }
 
 /// Returns whether a CID is pinned or can be restored.
 fn is_needed(view: &dyn KvRead, key: &[u8]) -> Result<bool, Error> {
-    Ok(view.has(Table::Values, key)? || view.has(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat())?)
+    Ok(view.has(Table::Values, key)?
+        || view.has(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat())?)
 }
 
 /// Deletes the record of a CID, unless it is pinned or can be restored.
@@ -71,13 +80,24 @@ pub fn unneeded(
     named_before: i64,
 ) -> Result<(Vec<Cid>, Option<Cid>), Error> {
     let mut cids = Vec::new();
-    view.scan(Table::Meta, FILE_RECORD_PREFIX, after.as_ref().map(record_key).as_deref(), &mut |row, _| {
-        cids.extend(row.strip_prefix(FILE_RECORD_PREFIX).and_then(key::to_cid));
-        if cids.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
+    view.scan(
+        Table::Meta,
+        FILE_RECORD_PREFIX,
+        after.as_ref().map(record_key).as_deref(),
+        &mut |row, _| {
+            cids.extend(row.strip_prefix(FILE_RECORD_PREFIX).and_then(key::to_cid));
+            if cids.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        },
+    )?;
     let mut found = Vec::new();
     for cid in &cids {
-        if !is_needed(view, key::of_cid(cid).as_bytes())? && get(view, cid)?.named_at() < named_before {
+        if !is_needed(view, key::of_cid(cid).as_bytes())?
+            && get(view, cid)?.named_at() < named_before
+        {
             found.push(*cid);
         }
     }
@@ -86,9 +106,15 @@ pub fn unneeded(
 
 fn rows(cid: &Cid, file: &FileInfo) -> Vec<Vec<u8>> {
     let names = file.names().map(name_prefix);
-    let kind = file.kind.map(|kind| [FILE_KIND_PREFIX, kind.as_str().as_bytes(), &[0]].concat());
+    let kind = file
+        .kind
+        .map(|kind| [FILE_KIND_PREFIX, kind.as_str().as_bytes(), &[0]].concat());
     let cid = cid.to_bytes();
-    names.chain(file.size.map(size_prefix)).chain(kind).map(|row| [&row[..], &cid].concat()).collect()
+    names
+        .chain(file.size.map(size_prefix))
+        .chain(kind)
+        .map(|row| [&row[..], &cid].concat())
+        .collect()
 }
 
 /// Returns the key prefix of the index rows of a sort order.

@@ -68,7 +68,9 @@ impl<R: Read> Import<R> {
                 (ParseState::Item, b']') => ParseState::End,
                 // An empty array is more likely the result of a faulty filter than a request to delete all pins.
                 (ParseState::List { is_new: true }, b']') => {
-                    return Err(self.syntax_error("the list has no pins; `state cleanup` is for that"));
+                    return Err(
+                        self.syntax_error("the list has no pins; `state cleanup` is for that")
+                    );
                 }
                 (ParseState::Start | ParseState::Documents, _) => {
                     return self.document(ParseState::Documents);
@@ -112,7 +114,8 @@ impl<R: Read> Import<R> {
     fn document(&mut self, next: ParseState) -> Result<Option<Pin>, Error> {
         loop {
             let rest = &self.buffer[self.start..];
-            let mut documents = serde_json::Deserializer::from_slice(rest).into_iter::<ImportedPin>();
+            let mut documents =
+                serde_json::Deserializer::from_slice(rest).into_iter::<ImportedPin>();
             match documents.next() {
                 Some(Ok(pin)) => {
                     // Only a long JSON document can produce a pin above the size limit, so skip the size check for
@@ -143,7 +146,11 @@ impl<R: Read> Import<R> {
         self.buffer.drain(..self.start);
         self.start = 0;
         let wanted = CHUNK_BYTES.max(self.buffer.len()) as u64;
-        let n_read = self.reader.by_ref().take(wanted).read_to_end(&mut self.buffer);
+        let n_read = self
+            .reader
+            .by_ref()
+            .take(wanted)
+            .read_to_end(&mut self.buffer);
         let n_read = n_read.map_err(|e| self.failed(e.to_string()))?;
         self.is_at_end = n_read == 0;
         Ok(())
@@ -153,13 +160,22 @@ impl<R: Read> Import<R> {
     /// or type error gets the decoder's message and a line number.
     fn message(&self, cause: &serde_json::Error) -> String {
         let text = cause.to_string();
-        let reason = text.rsplit_once(" at line ").map_or(text.as_str(), |(reason, _)| reason);
+        let reason = text
+            .rsplit_once(" at line ")
+            .map_or(text.as_str(), |(reason, _)| reason);
         if reason == "invalid unicode code point" {
-            return self
-                .at_line("a text is not UTF-8; save the file as UTF-8", cause.line().saturating_sub(1));
+            return self.at_line(
+                "a text is not UTF-8; save the file as UTF-8",
+                cause.line().saturating_sub(1),
+            );
         }
-        let is_shape =
-            ["invalid type", "invalid value", "invalid length", "missing field", "duplicate field"];
+        let is_shape = [
+            "invalid type",
+            "invalid value",
+            "invalid length",
+            "missing field",
+            "duplicate field",
+        ];
         if !cause.is_data() || is_shape.iter().any(|start| reason.starts_with(start)) {
             return self.at_line(reason, cause.line().saturating_sub(1));
         }
@@ -222,8 +238,14 @@ mod tests {
         let text =
             b" {\n\"cid\": \"QmbWqxBEKC3P8tqsKc98xmWNzrzDtRLMiMPL8wBuTGsMnR\",\n \"name\":\"x\"}{\"cid\":\
                      \"bafkreigh2akiscaildcqabsyg3dfr6chu3fgpregiymsck7e7aqa4s52zy\"}\n\n ";
-        for pins in [import(&text[..]).collect::<Vec<_>>(), import(OneByteReader(text)).collect()] {
-            let names: Vec<_> = pins.into_iter().map(|pin| pin.unwrap().options.name).collect();
+        for pins in [
+            import(&text[..]).collect::<Vec<_>>(),
+            import(OneByteReader(text)).collect(),
+        ] {
+            let names: Vec<_> = pins
+                .into_iter()
+                .map(|pin| pin.unwrap().options.name)
+                .collect();
             assert_eq!(names, ["x", ""]);
         }
         assert_eq!(import(&b" \n"[..]).count(), 0);
@@ -232,31 +254,55 @@ mod tests {
     #[test]
     fn bad_input_is_an_error_that_names_the_pin_and_ends_the_import() {
         let good = "{\"cid\":\"bafkreigh2akiscaildcqabsyg3dfr6chu3fgpregiymsck7e7aqa4s52zy\"}\n";
-        for bad in ["nonsense", "null", "{}", "{\"cid\":\"x\"}", "{\"cid\":", "[1]"] {
+        for bad in [
+            "nonsense",
+            "null",
+            "{}",
+            "{\"cid\":\"x\"}",
+            "{\"cid\":",
+            "[1]",
+        ] {
             let text = format!("{good}{bad}\n{good}");
             let pins: Vec<_> = import(text.as_bytes()).collect();
             assert_eq!(pins.len(), 2, "{bad}");
             let refused = pins[1].as_ref().unwrap_err();
-            assert!(matches!(refused, Error::Import { number: 2, .. }), "{bad}: {refused}");
+            assert!(
+                matches!(refused, Error::Import { number: 2, .. }),
+                "{bad}: {refused}"
+            );
             let is_message = refused.to_string() == "invalid cid: cid too short";
-            assert!(is_message || refused.to_string().starts_with("json: pin 2: "), "{bad}: {refused}");
+            assert!(
+                is_message || refused.to_string().starts_with("json: pin 2: "),
+                "{bad}: {refused}"
+            );
         }
     }
 
     const ONE: &str =
         "{\"cid\":\"bafkreigh2akiscaildcqabsyg3dfr6chu3fgpregiymsck7e7aqa4s52zy\",\"name\":\"ä\"}";
-    const TWO: &str = "{\"Cid\":\"QmbWqxBEKC3P8tqsKc98xmWNzrzDtRLMiMPL8wBuTGsMnR\",\"type\":\"pin\"}";
+    const TWO: &str =
+        "{\"Cid\":\"QmbWqxBEKC3P8tqsKc98xmWNzrzDtRLMiMPL8wBuTGsMnR\",\"type\":\"pin\"}";
 
     #[test]
     fn json_array_is_parsed_like_json_lines() {
-        for text in
-            [format!("[{ONE},{TWO}]"), format!(" [\r\n{ONE}\r\n , {TWO}\n]\n"), format!("{ONE}\n{TWO}\n")]
-        {
-            let marked: Vec<u8> =
-                format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for text in [
+            format!("[{ONE},{TWO}]"),
+            format!(" [\r\n{ONE}\r\n , {TWO}\n]\n"),
+            format!("{ONE}\n{TWO}\n"),
+        ] {
+            let marked: Vec<u8> = format!("\u{feff}{text}")
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes)
+                .collect();
             for bytes in [text.as_bytes(), &marked] {
-                for pins in [import(bytes).collect::<Vec<_>>(), import(OneByteReader(bytes)).collect()] {
-                    let names: Vec<_> = pins.into_iter().map(|pin| pin.unwrap().options.name).collect();
+                for pins in [
+                    import(bytes).collect::<Vec<_>>(),
+                    import(OneByteReader(bytes)).collect(),
+                ] {
+                    let names: Vec<_> = pins
+                        .into_iter()
+                        .map(|pin| pin.unwrap().options.name)
+                        .collect();
                     assert_eq!(names, ["ä", ""], "{text}");
                 }
             }
@@ -270,11 +316,26 @@ mod tests {
                 format!("[{ONE},\n{TWO}\n{ONE}]"),
                 "json: pin 3: expected `,` or `]` behind a pin of the list (line 3)",
             ),
-            (" [\n ]".to_owned(), "json: pin 1: the list has no pins; `state cleanup` is for that (line 2)"),
-            (format!("[{ONE},\n]"), "json: pin 2: expected value (line 2)"),
-            (format!("[{ONE}\n"), "json: pin 2: the list of pins has no end (line 2)"),
-            (format!("[{ONE}]\n\n{ONE}"), "json: pin 2: expected nothing behind the list of pins (line 3)"),
-            (format!("{ONE}\n{ONE}\n\n{{\n\"cid\" 1}}"), "json: pin 3: expected `:` (line 5)"),
+            (
+                " [\n ]".to_owned(),
+                "json: pin 1: the list has no pins; `state cleanup` is for that (line 2)",
+            ),
+            (
+                format!("[{ONE},\n]"),
+                "json: pin 2: expected value (line 2)",
+            ),
+            (
+                format!("[{ONE}\n"),
+                "json: pin 2: the list of pins has no end (line 2)",
+            ),
+            (
+                format!("[{ONE}]\n\n{ONE}"),
+                "json: pin 2: expected nothing behind the list of pins (line 3)",
+            ),
+            (
+                format!("{ONE}\n{ONE}\n\n{{\n\"cid\" 1}}"),
+                "json: pin 3: expected `:` (line 5)",
+            ),
             (
                 format!("{ONE}\n{}", TWO.replace("\"pin\"", "\"pni\"")),
                 "pin QmbWqxBEKC3P8tqsKc98xmWNzrzDtRLMiMPL8wBuTGsMnR: type \"pni\" is not known; it can be pin, \
@@ -286,6 +347,9 @@ mod tests {
         }
         let latin = [ONE.as_bytes(), b"\n{\"name\":\"\xfc\"}"].concat();
         let fault = import(&latin[..]).last().unwrap().unwrap_err().to_string();
-        assert_eq!(fault, "json: pin 2: a text is not UTF-8; save the file as UTF-8 (line 2)");
+        assert_eq!(
+            fault,
+            "json: pin 2: a text is not UTF-8; save the file as UTF-8 (line 2)"
+        );
     }
 }

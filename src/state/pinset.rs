@@ -55,7 +55,10 @@ impl Snapshot {
     /// Returns the next pin in key order. Performs blocking I/O.
     pub fn next_pin(&mut self) -> Result<Option<Pin>, Error> {
         let changed = || Error::Aborted("the temporary copy of the pinset is damaged".to_owned());
-        self.rows.next()?.map(|(key, value)| read_pin(key, value).ok_or_else(changed)).transpose()
+        self.rows
+            .next()?
+            .map(|(key, value)| read_pin(key, value).ok_or_else(changed))
+            .transpose()
     }
 }
 
@@ -88,26 +91,39 @@ impl Pinset {
 
     /// Like [`Pinset::get`], but also returns the stored bytes that [`crate::consensus::Consensus::replace`] compares.
     pub fn stored(&self, cid: &Cid) -> Result<Option<Stored>, Error> {
-        self.read(cid, |pin, bytes| Stored { pin, bytes: bytes.to_vec() })
+        self.read(cid, |pin, bytes| Stored {
+            pin,
+            bytes: bytes.to_vec(),
+        })
     }
 
     /// Returns whether the CID is pinned, or is in the log of removed pins.
     pub fn is_known(&self, cid: &Cid) -> Result<bool, Error> {
         Ok(self.contains(cid)?
-            || read(&*self.source, |view| Ok::<_, Error>(crate::removed::get(view, cid)?.is_some()))?)
+            || read(&*self.source, |view| {
+                Ok::<_, Error>(crate::removed::get(view, cid)?.is_some())
+            })?)
     }
 
     fn read<R>(&self, cid: &Cid, make: impl FnOnce(Pin, &[u8]) -> R) -> Result<Option<R>, Error> {
         read(&*self.source, |view| {
-            let Some(value) = view.get(Table::Values, key::of_cid(cid).as_bytes())? else { return Ok(None) };
+            let Some(value) = view.get(Table::Values, key::of_cid(cid).as_bytes())? else {
+                return Ok(None);
+            };
             let pin = pin_pb::decode_as(*cid, value);
-            pin.map(|pin| Some(make(pin, value))).map_err(|cause| Error::Pin { cid: Box::new(*cid), cause })
+            pin.map(|pin| Some(make(pin, value)))
+                .map_err(|cause| Error::Pin {
+                    cid: Box::new(*cid),
+                    cause,
+                })
         })
     }
 
     /// Whether a CID is part of the pinset. Takes microseconds.
     pub fn contains(&self, cid: &Cid) -> Result<bool, Error> {
-        read(&*self.source, |view| Ok(view.has(Table::Values, key::of_cid(cid).as_bytes())?))
+        read(&*self.source, |view| {
+            Ok(view.has(Table::Values, key::of_cid(cid).as_bytes())?)
+        })
     }
 
     /// Returns the number of pins, in constant time.
@@ -122,13 +138,19 @@ impl Pinset {
 
     /// Returns up to `limit` pins after a cursor, and the next cursor, which is `None` at the end. A page of large
     /// pins is shorter. Performs blocking I/O.
-    pub fn page(&self, after: Option<Cursor>, limit: usize) -> Result<(Vec<Pin>, Option<Cursor>), Error> {
+    pub fn page(
+        &self,
+        after: Option<Cursor>,
+        limit: usize,
+    ) -> Result<(Vec<Pin>, Option<Cursor>), Error> {
         let mut pins = Vec::with_capacity(limit.min(PAGE_PINS));
         let (mut last, mut n_excess_bytes) = (None, 0);
         read(&*self.source, |view| {
             let after = after.as_ref().map(|cursor| cursor.0.as_slice());
             view.scan(Table::Values, b"", after, &mut |key, value| {
-                pins.extend(read_pin(key, value).inspect(|pin| n_excess_bytes += pin.excess_bytes()));
+                pins.extend(
+                    read_pin(key, value).inspect(|pin| n_excess_bytes += pin.excess_bytes()),
+                );
                 if pins.len() < limit && n_excess_bytes < PAGE_EXCESS_BYTES {
                     return ControlFlow::Continue(());
                 }
@@ -142,7 +164,11 @@ impl Pinset {
 
     /// Copies all pins in one read transaction, spilling to an unlinked file in the directory `scratch` if necessary.
     /// Performs blocking I/O.
-    pub fn snapshot(&self, scratch: &Path, is_cancelled: impl Fn() -> bool) -> Result<Snapshot, Error> {
+    pub fn snapshot(
+        &self,
+        scratch: &Path,
+        is_cancelled: impl Fn() -> bool,
+    ) -> Result<Snapshot, Error> {
         let (mut rows, mut n_unreadable, mut outcome) = (Sorter::new(scratch), 0, Ok(()));
         read(&*self.source, |view| {
             view.scan(Table::Values, b"", None, &mut |key, value| {
@@ -153,11 +179,18 @@ impl Pinset {
                 } else {
                     n_unreadable += 1;
                 }
-                if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                if outcome.is_ok() {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
             })
         })?;
         outcome?;
-        Ok(Snapshot { rows: rows.finish()?, n_unreadable })
+        Ok(Snapshot {
+            rows: rows.finish()?,
+            n_unreadable,
+        })
     }
 
     /// Returns one page of a query, or `None` if the query needs the index and the index is not ready. Performs
@@ -173,10 +206,21 @@ impl Pinset {
         for n_scans in 1..=MAX_SCANS {
             query.pins.limit = Some(limit - items.len());
             let found = read(&*self.source, |view| {
-                let query = index::Criteria { view, query: &query };
+                let query = index::Criteria {
+                    view,
+                    query: &query,
+                };
                 // If the first scan did not fill the page, matches are probably rare enough to sort in memory.
-                let rare = if n_scans == 2 { index::by_name_substring(view, &query)? } else { None };
-                if rare.is_some() { Ok(rare) } else { index::find(view, &query) }
+                let rare = if n_scans == 2 {
+                    index::by_name_substring(view, &query)?
+                } else {
+                    None
+                };
+                if rare.is_some() {
+                    Ok(rare)
+                } else {
+                    index::find(view, &query)
+                }
             });
             let Some(page) = found? else { return Ok(None) };
             items.extend(page.items);
@@ -212,8 +256,15 @@ impl Pinset {
 
     /// Streams the pins of the given types in key order. Uses the index if ordinary data pins are not requested.
     pub fn of_types(&self, types: PinTypes) -> BoxStream<'static, Result<Pin, Error>> {
-        let query = PinQuery { types, ..PinQuery::default() };
-        let pages = if types.matches(PinType::Data) { self.scan_for(query) } else { self.pages_of(query) };
+        let query = PinQuery {
+            types,
+            ..PinQuery::default()
+        };
+        let pages = if types.matches(PinType::Data) {
+            self.scan_for(query)
+        } else {
+            self.pages_of(query)
+        };
         let pages = pages.flat_map(|page| match page {
             Ok(pins) => stream::iter(pins).map(Ok).left_stream(),
             Err(cause) => stream::iter([Err(cause)]).right_stream(),
@@ -230,8 +281,8 @@ impl Pinset {
                 let ahead = ahead.unwrap_or_else(|| pinset.read_ahead(None));
                 match ahead.await {
                     Ok(Ok((pins, cursor))) => {
-                        let next =
-                            cursor.map(|cursor| (pinset.clone(), Some(pinset.read_ahead(Some(cursor)))));
+                        let next = cursor
+                            .map(|cursor| (pinset.clone(), Some(pinset.read_ahead(Some(cursor)))));
                         Some((Ok(pins), next))
                     }
                     Ok(Err(cause)) => Some((Err(cause), None)),
@@ -245,7 +296,13 @@ impl Pinset {
     /// Streams the pins that match a query, in pages, tolerating concurrent writes. Falls back to a full scan of the
     /// pinset if the index is not ready.
     pub fn pages_of(&self, query: PinQuery) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
-        let (pinset, first) = (self.clone(), PinQuery { limit: Some(PAGE_PINS), ..query });
+        let (pinset, first) = (
+            self.clone(),
+            PinQuery {
+                limit: Some(PAGE_PINS),
+                ..query
+            },
+        );
         let pages = stream::try_unfold(Some(first), move |query| {
             let pinset = pinset.clone();
             async move {
@@ -322,7 +379,11 @@ mod tests {
     #[tokio::test]
     async fn a_stream_lists_every_readable_pin_once_in_store_order() {
         let (_, pinset) = pinset(2000);
-        let listed: Vec<_> = pinset.stream().map(|pin| key::of_cid(&pin.unwrap().cid)).collect().await;
+        let listed: Vec<_> = pinset
+            .stream()
+            .map(|pin| key::of_cid(&pin.unwrap().cid))
+            .collect()
+            .await;
         let mut expected: Vec<_> = (0..2000).map(|n| key::of_cid(&cid(n))).collect();
         expected.sort();
         assert_eq!(listed, expected);
@@ -335,7 +396,10 @@ mod tests {
         let mut snapshot = pinset.snapshot(scratch.path(), || false).unwrap();
         kv::write(&*store, |t| t.clear(Table::Values)).unwrap();
         assert_eq!(snapshot.n_unreadable(), 2);
-        assert_eq!(std::iter::from_fn(|| snapshot.next_pin().unwrap()).count(), 10);
+        assert_eq!(
+            std::iter::from_fn(|| snapshot.next_pin().unwrap()).count(),
+            10
+        );
     }
 
     #[test]

@@ -34,7 +34,9 @@ impl Position {
     }
 
     fn key(&self) -> &[u8] {
-        self.0.get(REMOVED_TIME_PREFIX.len() + TIME_BYTES..).unwrap_or_default()
+        self.0
+            .get(REMOVED_TIME_PREFIX.len() + TIME_BYTES..)
+            .unwrap_or_default()
     }
 }
 
@@ -52,18 +54,25 @@ pub(super) fn on_change(
     if now.is_some_and(|now| !pin_pb::may_have_marks(now) && !pin_pb::may_have_marks(before)) {
         return Ok(());
     }
-    let claims =
-        |value: &[u8]| pin_pb::decode_as(Cid::default(), value).map(|pin| pin.claims()).unwrap_or_default();
+    let claims = |value: &[u8]| {
+        pin_pb::decode_as(Cid::default(), value)
+            .map(|pin| pin.claims())
+            .unwrap_or_default()
+    };
     let (had, left) = (claims(before), now.map(claims).unwrap_or_default());
     let mut lost = had.clone();
     lost.retain(|claim: &Claim| {
         !claim.party.is_internal() && left.iter().all(|other| other.party != claim.party)
     });
     // An unpin by the users ends the claims of all clients. So if one stays, the others were given up or have expired.
-    let stays =
-        |claim: &Claim| claim.party.is_client() && left.iter().any(|other| other.party == claim.party);
+    let stays = |claim: &Claim| {
+        claim.party.is_client() && left.iter().any(|other| other.party == claim.party)
+    };
     let is_given_up = |claim: &Claim| {
-        claim.party.is_restricted() && had.iter().all(|other| !other.supersedes.contains(&claim.party))
+        claim.party.is_restricted()
+            && had
+                .iter()
+                .all(|other| !other.supersedes.contains(&claim.party))
     };
     if !lost.is_empty() && had.iter().any(stays) && lost.iter().all(is_given_up) {
         return forget_claims(t, key, &lost);
@@ -71,9 +80,14 @@ pub(super) fn on_change(
     let row = [REMOVED_PIN_PREFIX, key].concat();
     // An activation or a rollback replaces the claim of a version, which loses nothing.
     let version = |claim: &Claim| VersionClaim::of(&claim.party, &key::to_cid(key)?);
-    let is_left =
-        |lost: &VersionClaim| left.iter().filter_map(version).any(|other| other.is_same_version(lost));
-    if lost.iter().any(|claim| claim.party.is_client() || version(claim).is_some_and(|lost| !is_left(&lost)))
+    let is_left = |lost: &VersionClaim| {
+        left.iter()
+            .filter_map(version)
+            .any(|other| other.is_same_version(lost))
+    };
+    if lost
+        .iter()
+        .any(|claim| claim.party.is_client() || version(claim).is_some_and(|lost| !is_left(&lost)))
         || !lost.is_empty() && now.is_none() && !t.has(Table::Meta, &row)?
     {
         let merged = match with_earlier_claims(t, key, before, &lost)? {
@@ -83,16 +97,33 @@ pub(super) fn on_change(
         };
         forget_key(t, key)?;
         let time = Time::now().unix_nanos().to_be_bytes();
-        t.put(Table::Meta, &row, &[&time, merged.as_deref().unwrap_or(before)].concat())?;
-        t.put(Table::Meta, &[REMOVED_TIME_PREFIX, &time, key].concat(), b"")?;
+        t.put(
+            Table::Meta,
+            &row,
+            &[&time, merged.as_deref().unwrap_or(before)].concat(),
+        )?;
+        t.put(
+            Table::Meta,
+            &[REMOVED_TIME_PREFIX, &time, key].concat(),
+            b"",
+        )?;
     }
     Ok(())
 }
 
 /// Removes the parties of the `ended` claims from the record of a CID that is still pinned. The record keeps its time.
 fn forget_claims(t: &mut dyn KvWrite, key: &[u8], ended: &[Claim]) -> Result<(), Error> {
-    let Some(cid) = key::to_cid(key) else { return Ok(()) };
-    let Some(RemovedPin { mut pin, removed_at, .. }) = get(t, &cid)? else { return Ok(()) };
+    let Some(cid) = key::to_cid(key) else {
+        return Ok(());
+    };
+    let Some(RemovedPin {
+        mut pin,
+        removed_at,
+        ..
+    }) = get(t, &cid)?
+    else {
+        return Ok(());
+    };
     let mut claims = pin.claims();
     claims.retain(|claim| ended.iter().all(|other| other.party != claim.party));
     if claims.is_empty() {
@@ -100,7 +131,11 @@ fn forget_claims(t: &mut dyn KvWrite, key: &[u8], ended: &[Claim]) -> Result<(),
     }
     pin.set_claims(claims);
     let (time, encoded) = (removed_at.unix_nanos().to_be_bytes(), pin_pb::encode(&pin));
-    t.put(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat(), &[&time[..], &encoded[..]].concat())?;
+    t.put(
+        Table::Meta,
+        &[REMOVED_PIN_PREFIX, key].concat(),
+        &[&time[..], &encoded[..]].concat(),
+    )?;
     Ok(())
 }
 
@@ -113,13 +148,21 @@ enum Merged {
 }
 
 /// Keeps the claims of other parties in the earlier record, if only tokens or secrets have `lost` theirs.
-fn with_earlier_claims(t: &dyn KvWrite, key: &[u8], before: &[u8], lost: &[Claim]) -> Result<Merged, Error> {
+fn with_earlier_claims(
+    t: &dyn KvWrite,
+    key: &[u8],
+    before: &[u8],
+    lost: &[Claim],
+) -> Result<Merged, Error> {
     let cid = key::to_cid(key).filter(|_| lost.iter().all(|claim| claim.party.is_restricted()));
-    let Some(RemovedPin { mut pin, .. }) = cid.map(|cid| get(t, &cid)).transpose()?.flatten() else {
+    let Some(RemovedPin { mut pin, .. }) = cid.map(|cid| get(t, &cid)).transpose()?.flatten()
+    else {
         return Ok(Merged::Replaces);
     };
     let mut claims = pin.claims();
-    claims.retain(|claim| !claim.party.is_internal() && lost.iter().all(|other| other.party != claim.party));
+    claims.retain(|claim| {
+        !claim.party.is_internal() && lost.iter().all(|other| other.party != claim.party)
+    });
     if claims.is_empty() {
         return Ok(Merged::Replaces);
     }
@@ -140,11 +183,18 @@ fn with_earlier_claims(t: &dyn KvWrite, key: &[u8], before: &[u8], lost: &[Claim
 
 /// Returns the most recent record of a CID, with its file names.
 pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<Option<RemovedPin>, Error> {
-    let row = view.get(Table::Meta, &[REMOVED_PIN_PREFIX, key::of_cid(cid).as_bytes()].concat())?;
+    let row = view.get(
+        Table::Meta,
+        &[REMOVED_PIN_PREFIX, key::of_cid(cid).as_bytes()].concat(),
+    )?;
     let Some(row) = row else { return Ok(None) };
-    let pin = pin_pb::decode_as(*cid, row.get(TIME_BYTES..).unwrap_or_default()).map_err(|cause| {
-        Error::Damaged { table: Table::Meta.name(), message: format!("the removed pin {cid}: {cause}") }
-    })?;
+    let pin =
+        pin_pb::decode_as(*cid, row.get(TIME_BYTES..).unwrap_or_default()).map_err(|cause| {
+            Error::Damaged {
+                table: Table::Meta.name(),
+                message: format!("the removed pin {cid}: {cause}"),
+            }
+        })?;
     let mut record = RemovedPin::new(pin, time_of(row));
     record.file = Some(crate::files::get(view, cid)?.into_info());
     Ok(Some(record))
@@ -157,7 +207,9 @@ pub fn scan(
     mut visit: impl FnMut(Position) -> ControlFlow<()>,
 ) -> Result<(), Error> {
     let before = before.map(|position| &position.0[..]);
-    view.scan_back(Table::Meta, REMOVED_TIME_PREFIX, before, &mut |row, _| visit(Position(row.to_vec())))
+    view.scan_back(Table::Meta, REMOVED_TIME_PREFIX, before, &mut |row, _| {
+        visit(Position(row.to_vec()))
+    })
 }
 
 /// Deletes the record of a CID, and its file names unless it is pinned.
@@ -169,7 +221,9 @@ pub fn forget(t: &mut dyn KvWrite, cid: &Cid) -> Result<(), Error> {
 /// Deletes a record, unless the pin has been removed again since.
 pub fn forget_at(t: &mut dyn KvWrite, position: &Position) -> Result<(), Error> {
     delete(t, position)?;
-    position.cid().map_or(Ok(()), |cid| crate::files::remove_unneeded(t, &cid))
+    position
+        .cid()
+        .map_or(Ok(()), |cid| crate::files::remove_unneeded(t, &cid))
 }
 
 fn delete(t: &mut dyn KvWrite, position: &Position) -> Result<(), Error> {
@@ -181,7 +235,10 @@ fn delete(t: &mut dyn KvWrite, position: &Position) -> Result<(), Error> {
 
 fn forget_key(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
     let row = t.get(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat())?;
-    let position =
-        row.and_then(|row| Some(Position([REMOVED_TIME_PREFIX, row.get(..TIME_BYTES)?, key].concat())));
+    let position = row.and_then(|row| {
+        Some(Position(
+            [REMOVED_TIME_PREFIX, row.get(..TIME_BYTES)?, key].concat(),
+        ))
+    });
     position.map_or(Ok(()), |position| delete(t, &position))
 }

@@ -55,14 +55,23 @@ impl Sorter {
 
     fn with_runs(dir: &Path, run_bytes: usize) -> Self {
         let dir = dir.to_owned();
-        Self { dir, run_bytes, run: Run::default(), spool: None, written: Vec::new() }
+        Self {
+            dir,
+            run_bytes,
+            run: Run::default(),
+            spool: None,
+            written: Vec::new(),
+        }
     }
 
     /// Adds a key and its value to the rows that will be sorted.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         let n_bytes = HEADER_BYTES + key.len() + value.len();
         if !self.run.rows.is_empty() && self.run.rows.len() + n_bytes > self.run_bytes {
-            self.flush().map_err(|cause| Error::Sort { folder: self.dir.clone(), cause })?;
+            self.flush().map_err(|cause| Error::Sort {
+                folder: self.dir.clone(),
+                cause,
+            })?;
         }
         self.run.push(key, value);
         Ok(())
@@ -71,13 +80,22 @@ impl Sorter {
     /// Ends the input and returns the rows in key order.
     pub fn finish(mut self) -> Result<Sorted, Error> {
         let dir = self.dir.clone();
-        let failed = |cause| Error::Sort { folder: dir.clone(), cause };
+        let failed = |cause| Error::Sort {
+            folder: dir.clone(),
+            cause,
+        };
         if self.spool.is_some() {
             self.flush().map_err(failed)?;
         } else {
             self.run.sort();
         }
-        let Self { dir, run, spool, written, .. } = self;
+        let Self {
+            dir,
+            run,
+            spool,
+            written,
+            ..
+        } = self;
         let source = match spool {
             None => Source::Memory { run, at: 0 },
             Some(spool) => {
@@ -94,7 +112,10 @@ impl Sorter {
         self.run.sort();
         let spool = match &mut self.spool {
             Some(spool) => spool,
-            None => self.spool.insert(BufWriter::with_capacity(1 << 20, create_unlinked_file(&self.dir)?)),
+            None => self.spool.insert(BufWriter::with_capacity(
+                1 << 20,
+                create_unlinked_file(&self.dir)?,
+            )),
         };
         let start = self.written.last().map_or(0, |run| run.end);
         let mut end = start;
@@ -115,7 +136,11 @@ impl Sorter {
 /// Creates an unlinked temporary file, which the operating system removes even if the process crashes.
 fn create_unlinked_file(dir: &Path) -> io::Result<File> {
     let path = dir.join(format!("sort-{:016x}", rand::random::<u64>()));
-    let file = File::options().read(true).write(true).create_new(true).open(&path)?;
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create_new(true)
+        .open(&path)?;
     std::fs::remove_file(&path)?;
     Ok(file)
 }
@@ -123,9 +148,12 @@ fn create_unlinked_file(dir: &Path) -> io::Result<File> {
 impl Run {
     fn push(&mut self, key: &[u8], value: &[u8]) {
         // The offset fits in a `u32`: a run exceeds its size limit only if it has a single row, which starts at 0.
-        self.starts.push(u32::try_from(self.rows.len()).unwrap_or(u32::MAX));
-        self.rows.extend_from_slice(&u32::try_from(key.len()).unwrap_or(u32::MAX).to_le_bytes());
-        self.rows.extend_from_slice(&u32::try_from(value.len()).unwrap_or(u32::MAX).to_le_bytes());
+        self.starts
+            .push(u32::try_from(self.rows.len()).unwrap_or(u32::MAX));
+        self.rows
+            .extend_from_slice(&u32::try_from(key.len()).unwrap_or(u32::MAX).to_le_bytes());
+        self.rows
+            .extend_from_slice(&u32::try_from(value.len()).unwrap_or(u32::MAX).to_le_bytes());
         self.rows.extend_from_slice(key);
         self.rows.extend_from_slice(value);
     }
@@ -150,8 +178,9 @@ impl Run {
 
 /// Returns the key length and the value length of the first row in `rows`.
 fn lengths(rows: &[u8]) -> (usize, usize) {
-    let number =
-        |at: usize| u32::from_le_bytes([rows[at], rows[at + 1], rows[at + 2], rows[at + 3]]) as usize;
+    let number = |at: usize| {
+        u32::from_le_bytes([rows[at], rows[at + 1], rows[at + 2], rows[at + 3]]) as usize
+    };
     (number(0), number(4))
 }
 
@@ -176,7 +205,10 @@ pub type Entry<'a> = (&'a [u8], &'a [u8]);
 
 impl Sorted {
     /// Returns the next row, or `None` at the end.
-    #[allow(clippy::should_implement_trait, reason = "the returned row borrows from the iterator")]
+    #[allow(
+        clippy::should_implement_trait,
+        reason = "the returned row borrows from the iterator"
+    )]
     pub fn next(&mut self) -> Result<Option<Entry<'_>>, Error> {
         let row = match &mut self.source {
             Source::Memory { run, at } => loop {
@@ -188,9 +220,10 @@ impl Sorted {
                     break Some(run.row(*at - 1));
                 }
             },
-            Source::Runs(merge) => {
-                merge.next().map_err(|cause| Error::Sort { folder: self.dir.clone(), cause })?
-            }
+            Source::Runs(merge) => merge.next().map_err(|cause| Error::Sort {
+                folder: self.dir.clone(),
+                cause,
+            })?,
         };
         Ok(row.map(|row| row[HEADER_BYTES..].split_at(lengths(row).0)))
     }
@@ -207,9 +240,19 @@ struct Merge {
 impl Merge {
     fn new(file: File, written: Vec<Range<u64>>) -> io::Result<Self> {
         let ahead = (READ_AHEAD_BYTES / written.len().max(1)).max(MIN_READ_AHEAD_BYTES);
-        let cursor = |left| RunReader { left, ahead, buffer: Vec::new(), start: 0 };
+        let cursor = |left| RunReader {
+            left,
+            ahead,
+            buffer: Vec::new(),
+            start: 0,
+        };
         let runs = written.into_iter().map(cursor).collect();
-        let mut merge = Self { file, runs, next: BinaryHeap::new(), row: Vec::new() };
+        let mut merge = Self {
+            file,
+            runs,
+            next: BinaryHeap::new(),
+            row: Vec::new(),
+        };
         for i in 0..merge.runs.len() {
             let mut key = Vec::new();
             if merge.runs[i].peek_key(&merge.file, &mut key)? {
@@ -221,7 +264,9 @@ impl Merge {
 
     fn next(&mut self) -> io::Result<Option<&[u8]>> {
         loop {
-            let Some(mut top) = self.next.peek_mut() else { return Ok(None) };
+            let Some(mut top) = self.next.peek_mut() else {
+                return Ok(None);
+            };
             let Reverse((key, i)) = &mut *top;
             let run = &mut self.runs[*i];
             run.take(&mut self.row);
@@ -231,7 +276,11 @@ impl Merge {
                 drop(top);
             }
             let key = &self.row[HEADER_BYTES..HEADER_BYTES + lengths(&self.row).0];
-            if self.next.peek().is_none_or(|Reverse((next, _))| next != key) {
+            if self
+                .next
+                .peek()
+                .is_none_or(|Reverse((next, _))| next != key)
+            {
                 return Ok(Some(&self.row));
             }
         }
@@ -254,7 +303,10 @@ impl RunReader {
         }
         let (key_bytes, value_bytes) = lengths(&self.buffer[self.start..]);
         if !self.fill(file, HEADER_BYTES + key_bytes + value_bytes)? {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a run is cut short"));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "a run is cut short",
+            ));
         }
         key.clear();
         key.extend_from_slice(&self.buffer[self.start + HEADER_BYTES..][..key_bytes]);
@@ -300,7 +352,14 @@ mod tests {
     fn output_is_sorted_and_last_duplicate_wins_for_any_run_size() {
         let dir = tempfile::tempdir().unwrap();
         let mut rng = StdRng::seed_from_u64(1);
-        for (n_rows, run_bytes) in [(0, 1), (1, 1), (1, 1000), (500, 1), (3000, 700), (3000, 1 << 20)] {
+        for (n_rows, run_bytes) in [
+            (0, 1),
+            (1, 1),
+            (1, 1000),
+            (500, 1),
+            (3000, 700),
+            (3000, 1 << 20),
+        ] {
             let mut sorter = Sorter::with_runs(dir.path(), run_bytes);
             let mut expected = BTreeMap::new();
             for n in 0..n_rows {
@@ -309,13 +368,21 @@ mod tests {
                 sorter.push(&key, &value).unwrap();
                 expected.insert(key, value);
             }
-            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "the temporary file is unlinked");
+            assert_eq!(
+                std::fs::read_dir(dir.path()).unwrap().count(),
+                0,
+                "the temporary file is unlinked"
+            );
             let mut sorted = sorter.finish().unwrap();
             let mut found = Vec::new();
             while let Some((key, value)) = sorted.next().unwrap() {
                 found.push((key.to_vec(), value.to_vec()));
             }
-            assert_eq!(found, expected.into_iter().collect::<Vec<_>>(), "{n_rows} rows, runs of {run_bytes}");
+            assert_eq!(
+                found,
+                expected.into_iter().collect::<Vec<_>>(),
+                "{n_rows} rows, runs of {run_bytes}"
+            );
         }
     }
 
@@ -324,6 +391,9 @@ mod tests {
         let mut sorter = Sorter::with_runs(Path::new("/nowhere"), 1);
         sorter.push(b"a", b"").unwrap();
         let refused = sorter.push(b"b", b"").unwrap_err().to_string();
-        assert!(refused.starts_with("sorting the pins in /nowhere: "), "{refused}");
+        assert!(
+            refused.starts_with("sorting the pins in /nowhere: "),
+            "{refused}"
+        );
     }
 }

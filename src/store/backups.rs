@@ -28,9 +28,13 @@ const RAFT_FILES: &[&str] = &[DATA_FILE, GO_RAFT_LOG, wal::FILE, "installing", "
 
 /// Whether a Raft directory holds the state of a Go peer. After Go's `state import`, that is only a snapshot.
 pub fn is_go_state(dir: &Path) -> bool {
-    let mut snapshots = fs::read_dir(dir.join("snapshots")).into_iter().flatten().flatten();
+    let mut snapshots = fs::read_dir(dir.join("snapshots"))
+        .into_iter()
+        .flatten()
+        .flatten();
     dir.join(GO_RAFT_LOG).exists()
-        || (!super::exists(dir) && snapshots.any(|snapshot| snapshot.path().join("meta.json").exists()))
+        || (!super::exists(dir)
+            && snapshots.any(|snapshot| snapshot.path().join("meta.json").exists()))
 }
 
 /// Moves the state in a Raft directory to a new backup, and keeps at most `keep` backups. Returns the backup's path, or
@@ -54,11 +58,17 @@ pub struct DataDirectory {
 
 impl DataDirectory {
     pub fn raft(path: &Path) -> io::Result<Self> {
-        Ok(Self { path: std::path::absolute(path)?.components().collect(), files: RAFT_FILES })
+        Ok(Self {
+            path: std::path::absolute(path)?.components().collect(),
+            files: RAFT_FILES,
+        })
     }
 
     pub fn crdt(path: &Path) -> io::Result<Self> {
-        Ok(Self { files: CRDT_FILES, ..Self::raft(path)? })
+        Ok(Self {
+            files: CRDT_FILES,
+            ..Self::raft(path)?
+        })
     }
 
     /// Backs up the state without changing it, and keeps at most `keep` backups. The backup is created next to the data
@@ -77,8 +87,10 @@ impl DataDirectory {
     /// Replaces the state in the data directory with a new database.
     pub fn install(&self, staged: Staged) -> Result<(), Error> {
         staged.commit()?;
-        self.remove(&self.files[1..])
-            .map_err(|cause| Error::Open { folder: self.path.clone(), message: cause.to_string() })
+        self.remove(&self.files[1..]).map_err(|cause| Error::Open {
+            folder: self.path.clone(),
+            message: cause.to_string(),
+        })
     }
 
     /// Removes the state files from the data directory, and the directory too if that is possible.
@@ -107,7 +119,10 @@ impl DataDirectory {
         let result = link_or_copy_all(&self.path, &partial, self.files).and_then(|()| {
             // If an interrupted attempt already backed up this state, replace that backup instead of rotating out an
             // older one. The write-ahead log does not identify a state, because a crash can leave it to the next one.
-            let mut identifying = self.files.iter().filter(|name| [DATA_FILE, GO_RAFT_LOG].contains(name));
+            let mut identifying = self
+                .files
+                .iter()
+                .filter(|name| [DATA_FILE, GO_RAFT_LOG].contains(name));
             if identifying.any(|name| is_same_file(&self.path.join(name), &newest.join(name))) {
                 remove_path(&newest)?;
             }
@@ -130,11 +145,15 @@ fn backup(base: &Path, suffix: impl std::fmt::Display) -> PathBuf {
 
 /// Renumbers the backups so that `.old.0` is free, deleting the oldest if there are already `keep`.
 fn rotate(base: &Path, keep: usize) -> io::Result<()> {
-    let n_backups = (0..keep).take_while(|n| backup(base, n).symlink_metadata().is_ok()).count();
+    let n_backups = (0..keep)
+        .take_while(|n| backup(base, n).symlink_metadata().is_ok())
+        .count();
     if n_backups == keep {
         remove_path(&backup(base, keep - 1))?;
     }
-    (0..n_backups.min(keep - 1)).rev().try_for_each(|n| fs::rename(backup(base, n), backup(base, n + 1)))
+    (0..n_backups.min(keep - 1))
+        .rev()
+        .try_for_each(|n| fs::rename(backup(base, n), backup(base, n + 1)))
 }
 
 fn exists(path: &Path) -> io::Result<bool> {
@@ -174,7 +193,10 @@ mod tests {
     use super::*;
 
     fn names(directory: &Path) -> Vec<std::ffi::OsString> {
-        let mut names: Vec<_> = fs::read_dir(directory).unwrap().map(|e| e.unwrap().file_name()).collect();
+        let mut names: Vec<_> = fs::read_dir(directory)
+            .unwrap()
+            .map(|e| e.unwrap().file_name())
+            .collect();
         names.sort();
         names
     }
@@ -189,12 +211,19 @@ mod tests {
             fs::write(dir.join(DATA_FILE), round.to_string()).unwrap();
             // Simulate an attempt that was interrupted after the backup and before the state was removed.
             DataDirectory::raft(&dir).unwrap().back_up(3).unwrap();
-            assert_eq!(set_aside(&dir, 3).unwrap(), Some(temp.path().join("raft.old.0")));
+            assert_eq!(
+                set_aside(&dir, 3).unwrap(),
+                Some(temp.path().join("raft.old.0"))
+            );
             assert!(!dir.exists());
         }
-        assert_eq!(names(temp.path()), ["raft.old.0", "raft.old.1", "raft.old.2"]);
-        let round =
-            |n: usize| fs::read_to_string(temp.path().join(format!("raft.old.{n}/data.mdb"))).unwrap();
+        assert_eq!(
+            names(temp.path()),
+            ["raft.old.0", "raft.old.1", "raft.old.2"]
+        );
+        let round = |n: usize| {
+            fs::read_to_string(temp.path().join(format!("raft.old.{n}/data.mdb"))).unwrap()
+        };
         assert_eq!([round(0), round(1), round(2)], ["4", "3", "2"]);
     }
 
@@ -211,7 +240,10 @@ mod tests {
         let backup = set_aside(&dir, 1).unwrap().unwrap();
         assert_eq!(names(&dir), ["lost+found"]);
         assert_eq!(names(&backup), ["raft.db", "snapshots"]);
-        assert_eq!(fs::read_to_string(backup.join("snapshots/1/state.bin")).unwrap(), "pins");
+        assert_eq!(
+            fs::read_to_string(backup.join("snapshots/1/state.bin")).unwrap(),
+            "pins"
+        );
     }
 
     #[test]
@@ -226,6 +258,9 @@ mod tests {
             fs::rename(dir.join("new"), dir.join(DATA_FILE)).unwrap();
             DataDirectory::crdt(&dir).unwrap().back_up(3).unwrap();
         }
-        assert_eq!(fs::read_to_string(temp.path().join("lmdb.old.1/data.mdb")).unwrap(), "first");
+        assert_eq!(
+            fs::read_to_string(temp.path().join("lmdb.old.1/data.mdb")).unwrap(),
+            "first"
+        );
     }
 }

@@ -34,10 +34,14 @@ pub fn row(data: &[u8], is_processed: bool) -> Vec<u8> {
 pub fn get<'v>(view: &'v dyn KvRead, key: &[u8]) -> Result<Option<Block<'v>>, Error> {
     match view.get(Table::Blocks, key)? {
         None => Ok(None),
-        Some([flags, data @ ..]) => Ok(Some(Block { is_processed: flags & PROCESSED != 0, data })),
-        Some([]) => {
-            Err(Error::Damaged { table: Table::Blocks.name(), message: "a block without its flags".into() })
-        }
+        Some([flags, data @ ..]) => Ok(Some(Block {
+            is_processed: flags & PROCESSED != 0,
+            data,
+        })),
+        Some([]) => Err(Error::Damaged {
+            table: Table::Blocks.name(),
+            message: "a block without its flags".into(),
+        }),
     }
 }
 
@@ -48,5 +52,7 @@ pub fn is_processed(row: &[u8]) -> bool {
 
 /// Reads a copy of a block's data in a new read transaction.
 pub fn load(kv: &(impl Reads + ?Sized), cid: &Cid) -> Result<Option<Vec<u8>>, Error> {
-    read(kv, |view| Ok(get(view, &key(cid))?.map(|block| block.data.to_vec())))
+    read(kv, |view| {
+        Ok(get(view, &key(cid))?.map(|block| block.data.to_vec()))
+    })
 }

@@ -82,9 +82,16 @@ struct Checkpointer {
 
 impl Checkpointer {
     fn start(inner: &Arc<Inner>) -> std::io::Result<Self> {
-        let (watched, thread) = (Arc::clone(inner), std::thread::Builder::new().name("checkpoints".into()));
-        let thread = (inner.mode == Mode::Logged).then(|| thread.spawn(move || watched.run_checkpointer()));
-        Ok(Self { inner: Arc::clone(inner), thread: thread.transpose()? })
+        let (watched, thread) = (
+            Arc::clone(inner),
+            std::thread::Builder::new().name("checkpoints".into()),
+        );
+        let thread =
+            (inner.mode == Mode::Logged).then(|| thread.spawn(move || watched.run_checkpointer()));
+        Ok(Self {
+            inner: Arc::clone(inner),
+            thread: thread.transpose()?,
+        })
     }
 }
 
@@ -129,21 +136,38 @@ impl Db {
     }
 
     fn open_for(dir: &Path, map_size_bytes: u64, mode: Mode) -> Result<Self, Error> {
-        let failed = |message: String| Error::Open { folder: dir.to_owned(), message };
+        let failed = |message: String| Error::Open {
+            folder: dir.to_owned(),
+            message,
+        };
         if mode == Mode::Filling {
             create_private_dir(dir).map_err(|e| failed(e.to_string()))?;
         } else if !super::exists(dir) {
             // Build the new database in a subdirectory and rename it into place. A crash then leaves no partial file,
             // so an empty `data.mdb` always means damage.
-            Staged::build(dir, map_size_bytes, |_, _| Ok::<_, Error>(()))?.0.commit()?;
-        } else if mode == Mode::Logged && dir.join(DATA_FILE).metadata().is_ok_and(|file| file.len() == 0) {
+            Staged::build(dir, map_size_bytes, |_, _| Ok::<_, Error>(()))?
+                .0
+                .commit()?;
+        } else if mode == Mode::Logged
+            && dir
+                .join(DATA_FILE)
+                .metadata()
+                .is_ok_and(|file| file.len() == 0)
+        {
             // LMDB would treat an empty file as a new database.
-            return Err(Error::Page { path: dir.join(DATA_FILE), table: "header".into(), page: 0 });
+            return Err(Error::Page {
+                path: dir.join(DATA_FILE),
+                table: "header".into(),
+                page: 0,
+            });
         }
         space::preallocate_lock_file(dir);
         let opened = open_env(dir, map_size_bytes, mode == Mode::Filling);
         let (env, map_size_bytes) = opened.map_err(|e| filesystem::failed(dir, &e))?;
-        let last = env.read_txn().map_err(|e| filesystem::failed(dir, &e))?.id();
+        let last = env
+            .read_txn()
+            .map_err(|e| filesystem::failed(dir, &e))?
+            .id();
         let tables = open_tables(&env).map_err(|e| filesystem::failed(dir, &e))?;
         let inner = Arc::new(Inner {
             writer: Mutex::new(Writer::new()),
@@ -157,8 +181,12 @@ impl Db {
             readers: Readers::default(),
             reserved_bytes: Mutex::new(0),
         });
-        let checkpointer = Arc::new(Checkpointer::start(&inner).map_err(|e| failed(e.to_string()))?);
-        let db = Self { inner, checkpointer };
+        let checkpointer =
+            Arc::new(Checkpointer::start(&inner).map_err(|e| failed(e.to_string()))?);
+        let db = Self {
+            inner,
+            checkpointer,
+        };
         db.check_format()?;
         db.inner.recover()?;
         db.check_index_watermark(last as u64)?;
@@ -206,7 +234,11 @@ impl Db {
     /// Returns this handle, or an error if the database has other handles.
     fn into_last(self) -> Result<Self, Error> {
         let is_last = Arc::strong_count(&self.checkpointer) == 1;
-        if is_last { Ok(self) } else { Err(Error::Database("it is still in use".into())) }
+        if is_last {
+            Ok(self)
+        } else {
+            Err(Error::Database("it is still in use".into()))
+        }
     }
 
     /// Drops this handle and blocks until the database is closed, so that its directory can be reopened or moved.
@@ -224,13 +256,20 @@ impl Db {
 
     /// Returns the size of the data file in bytes.
     pub fn size_bytes(&self) -> Result<u64, Error> {
-        self.inner.env.real_disk_size().map_err(|e| self.inner.error(e))
+        self.inner
+            .env
+            .real_disk_size()
+            .map_err(|e| self.inner.error(e))
     }
 
     /// Returns the size of a table's pages in bytes.
     pub fn bytes_of(&self, table: Table) -> Result<u64, Error> {
         let transaction = self.inner.env.read_txn().map_err(|e| self.inner.error(e))?;
-        let stat = self.inner.rows(table).stat(&transaction).map_err(|e| self.inner.error(e))?;
+        let stat = self
+            .inner
+            .rows(table)
+            .stat(&transaction)
+            .map_err(|e| self.inner.error(e))?;
         let n_pages = stat.branch_pages + stat.leaf_pages + stat.overflow_pages;
         Ok(n_pages as u64 * u64::from(stat.page_size))
     }
@@ -247,22 +286,31 @@ impl Db {
             let found = String::from_utf8_lossy(found).into_owned();
             // Every release writes a version number before any other row, so anything else is damage.
             match found.starts_with(|c| matches!(c, '1'..='9')) {
-                true => Error::Format { folder: inner.dir.clone(), found },
-                false => {
-                    Error::damaged_row(&inner.dir, Table::Meta.name(), format!("the format is {found:?}"))
-                }
+                true => Error::Format {
+                    folder: inner.dir.clone(),
+                    found,
+                },
+                false => Error::damaged_row(
+                    &inner.dir,
+                    Table::Meta.name(),
+                    format!("the format is {found:?}"),
+                ),
             }
         };
-        kv::write(self, |transaction| match transaction.get(Table::Meta, meta::FORMAT)? {
-            Some(found) if found == FORMAT.as_bytes() || found == FORMAT_LOGGING.as_bytes() => Ok(()),
-            Some(found) => Err(refused(found)),
-            None => {
-                for table in Table::ALL {
-                    if transaction.len(table)? > 0 {
-                        return Err(refused(b""));
-                    }
+        kv::write(self, |transaction| {
+            match transaction.get(Table::Meta, meta::FORMAT)? {
+                Some(found) if found == FORMAT.as_bytes() || found == FORMAT_LOGGING.as_bytes() => {
+                    Ok(())
                 }
-                transaction.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())
+                Some(found) => Err(refused(found)),
+                None => {
+                    for table in Table::ALL {
+                        if transaction.len(table)? > 0 {
+                            return Err(refused(b""));
+                        }
+                    }
+                    transaction.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())
+                }
             }
         })
     }
@@ -270,10 +318,16 @@ impl Db {
 
 fn create_private_dir(dir: &Path) -> std::io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)
 }
 
-#[allow(unsafe_code, reason = "LMDB memory-maps a file that is modified only under LMDB's locks")]
+#[allow(
+    unsafe_code,
+    reason = "LMDB memory-maps a file that is modified only under LMDB's locks"
+)]
 fn open_env(
     dir: &Path,
     requested_bytes: u64,
@@ -302,7 +356,9 @@ fn open_env(
                 }
                 return Ok((env, size));
             }
-            Err(heed::Error::Io(cause)) if is_too_large(&cause) && size / 2 >= MIN_MAP_SIZE_BYTES => {
+            Err(heed::Error::Io(cause))
+                if is_too_large(&cause) && size / 2 >= MIN_MAP_SIZE_BYTES =>
+            {
                 size = size / 2 / MAP_UNIT_BYTES * MAP_UNIT_BYTES;
             }
             Err(cause) => return Err(cause),
@@ -313,14 +369,19 @@ fn open_env(
 /// Whether an error means that the memory map exceeds the address space, a resource limit or the offset range.
 fn is_too_large(cause: &std::io::Error) -> bool {
     use rustix::io::Errno;
-    Errno::from_io_error(cause)
-        .is_some_and(|errno| matches!(errno, Errno::NOMEM | Errno::INVAL | Errno::OVERFLOW | Errno::FBIG))
+    Errno::from_io_error(cause).is_some_and(|errno| {
+        matches!(
+            errno,
+            Errno::NOMEM | Errno::INVAL | Errno::OVERFLOW | Errno::FBIG
+        )
+    })
 }
 
 fn open_tables(env: &Env<WithoutTls>) -> Result<[RawTable; Table::ALL.len()], heed::Error> {
     let transaction = env.write_txn()?;
     let opened = env.create_databases_and_commit(transaction, |opener, transaction| {
-        let mut open = |table: Table| opener.create_database::<Bytes, Bytes>(transaction, Some(table.name()));
+        let mut open =
+            |table: Table| opener.create_database::<Bytes, Bytes>(transaction, Some(table.name()));
         let tables = [
             open(Table::Meta)?,
             open(Table::Blocks)?,
@@ -346,7 +407,9 @@ fn open_tables(env: &Env<WithoutTls>) -> Result<[RawTable; Table::ALL.len()], he
     })?;
     match opened {
         CommitOrAbort::Commit(tables) => Ok(tables),
-        CommitOrAbort::Abort(()) => Err(heed::Error::Io(std::io::Error::other("tables were not made"))),
+        CommitOrAbort::Abort(()) => Err(heed::Error::Io(std::io::Error::other(
+            "tables were not made",
+        ))),
     }
 }
 
@@ -364,9 +427,13 @@ impl Inner {
                 fatal::report(&self.dir, &cause);
                 Error::Database(cause.to_string())
             }
-            heed::Error::Mdb(heed::MdbError::MapFull) => Error::Full { map_size_bytes: self.map_size_bytes },
+            heed::Error::Mdb(heed::MdbError::MapFull) => Error::Full {
+                map_size_bytes: self.map_size_bytes,
+            },
             // LMDB reports a short write as `EIO`.
-            heed::Error::Io(cause) if cause.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) => {
+            heed::Error::Io(cause)
+                if cause.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) =>
+            {
                 Error::DiskFull(format!("{cause}; the disk may be full"))
             }
             heed::Error::Io(cause) if cause.kind() == std::io::ErrorKind::StorageFull => {

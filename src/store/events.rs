@@ -44,16 +44,26 @@ pub fn extent(view: &dyn KvRead) -> Result<Extent, Error> {
 /// Returns the first chunk that has an event with an id greater than `after`.
 pub fn next(view: &dyn KvRead, after: u64) -> Result<Option<Chunk>, Error> {
     let mut found = None;
-    view.scan(Table::Events, b"", Some(&after.to_be_bytes()), &mut |key, row| {
-        found = Some(parse(key, row));
-        ControlFlow::Break(())
-    })?;
+    view.scan(
+        Table::Events,
+        b"",
+        Some(&after.to_be_bytes()),
+        &mut |key, row| {
+            found = Some(parse(key, row));
+            ControlFlow::Break(())
+        },
+    )?;
     found.transpose()
 }
 
 /// Appends a chunk of new events, then deletes the oldest chunks while the log exceeds `max_bytes`. Takes the log's
 /// size before the call as `n_bytes`, and returns its new size.
-pub fn append(t: &mut dyn KvWrite, chunk: &Chunk, n_bytes: u64, max_bytes: u64) -> Result<u64, Error> {
+pub fn append(
+    t: &mut dyn KvWrite,
+    chunk: &Chunk,
+    n_bytes: u64,
+    max_bytes: u64,
+) -> Result<u64, Error> {
     let row = [&chunk.after.to_be_bytes(), &chunk.lines[..]].concat();
     t.put(Table::Events, &chunk.last.to_be_bytes(), &row)?;
     let mut n_bytes = n_bytes + row.len() as u64;
@@ -66,7 +76,8 @@ pub fn append(t: &mut dyn KvWrite, chunk: &Chunk, n_bytes: u64, max_bytes: u64) 
         old.push(key.to_vec());
         ControlFlow::Continue(())
     })?;
-    old.iter().try_for_each(|key| t.delete(Table::Events, key).map(drop))?;
+    old.iter()
+        .try_for_each(|key| t.delete(Table::Events, key).map(drop))?;
     Ok(n_bytes)
 }
 
@@ -75,10 +86,17 @@ fn id(key: &[u8]) -> Option<u64> {
 }
 
 fn parse(key: &[u8], row: &[u8]) -> Result<Chunk, Error> {
-    let damaged = || Error::Damaged { table: Table::Events.name(), message: "it is cut short".into() };
+    let damaged = || Error::Damaged {
+        table: Table::Events.name(),
+        message: "it is cut short".into(),
+    };
     let (after, lines) = row.split_first_chunk::<ID_BYTES>().ok_or_else(damaged)?;
     let last = id(key).ok_or_else(damaged)?;
-    Ok(Chunk { after: u64::from_be_bytes(*after), last, lines: lines.to_vec() })
+    Ok(Chunk {
+        after: u64::from_be_bytes(*after),
+        last,
+        lines: lines.to_vec(),
+    })
 }
 
 #[cfg(test)]
@@ -88,7 +106,11 @@ mod tests {
     use crate::kv::{read, write};
 
     fn chunk(after: u64, last: u64) -> Chunk {
-        Chunk { after, last, lines: vec![b'x'; 92] }
+        Chunk {
+            after,
+            last,
+            lines: vec![b'x'; 92],
+        }
     }
 
     #[test]
@@ -99,12 +121,22 @@ mod tests {
             let added = chunk(n * 10, n * 10 + 10);
             n_bytes = write(&kv, |t| append(t, &added, n_bytes, 300)).unwrap();
         }
-        assert_eq!(read(&kv, extent).unwrap(), Extent { last: 50, n_bytes: 300 });
+        assert_eq!(
+            read(&kv, extent).unwrap(),
+            Extent {
+                last: 50,
+                n_bytes: 300
+            }
+        );
         assert_eq!(n_bytes, 300);
         let next = |after| read(&kv, |view| next(view, after)).unwrap();
         assert_eq!(
             (next(0), next(25), next(30)),
-            (Some(chunk(20, 30)), Some(chunk(20, 30)), Some(chunk(30, 40)))
+            (
+                Some(chunk(20, 30)),
+                Some(chunk(20, 30)),
+                Some(chunk(30, 40))
+            )
         );
         assert_eq!(next(50), None);
     }
@@ -112,7 +144,10 @@ mod tests {
     #[test]
     fn truncated_event_row_is_an_error() {
         let kv = Mem::new();
-        write(&kv, |t| t.put(Table::Events, &7_u64.to_be_bytes(), b"short")).unwrap();
+        write(&kv, |t| {
+            t.put(Table::Events, &7_u64.to_be_bytes(), b"short")
+        })
+        .unwrap();
         assert!(read(&kv, |view| next(view, 0)).is_err());
     }
 }

@@ -9,7 +9,8 @@ use std::sync::LazyLock;
 use tokio::sync::watch;
 
 /// The message of the first fatal database failure in this process.
-static FAILURE: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(|| watch::Sender::new(None));
+static FAILURE: LazyLock<watch::Sender<Option<String>>> =
+    LazyLock::new(|| watch::Sender::new(None));
 
 pub(super) fn report(dir: &Path, cause: &dyn std::fmt::Display) {
     FAILURE.send_modify(|failure| {
@@ -26,5 +27,10 @@ pub(super) fn report(dir: &Path, cause: &dyn std::fmt::Display) {
 pub async fn failure() -> String {
     let mut failure = FAILURE.subscribe();
     // Waiting cannot fail, because the sender is a static and is never dropped.
-    failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()).unwrap_or_default()
+    failure
+        .wait_for(Option::is_some)
+        .await
+        .ok()
+        .and_then(|failure| failure.clone())
+        .unwrap_or_default()
 }

@@ -168,7 +168,10 @@ pub trait Reads: Send + Sync {
 pub trait Kv: Reads {
     /// Runs `job` once in a write transaction. After [`Outcome::Commit`], the writes are durable when this returns.
     /// Prefer [`write()`], which returns the job's result.
-    fn with_transaction(&self, job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome) -> Result<(), Error>;
+    fn with_transaction(
+        &self,
+        job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome,
+    ) -> Result<(), Error>;
 }
 
 /// A key-value store with the disk that it is on.
@@ -200,7 +203,11 @@ pub fn write<R, E: From<Error>>(
     let mut result = None;
     kv.with_transaction(&mut |transaction| {
         result = job.take().map(|job| job(transaction));
-        if matches!(result, Some(Ok(_))) { Outcome::Commit } else { Outcome::Abort }
+        if matches!(result, Some(Ok(_))) {
+            Outcome::Commit
+        } else {
+            Outcome::Abort
+        }
     })?;
     result.unwrap_or_else(|| Err(not_run().into()))
 }

@@ -172,7 +172,10 @@ impl Error {
     /// Creates the error for a damaged row, including the data file's path and recovery instructions.
     pub fn damaged_row(dir: &Path, table: &'static str, cause: impl std::fmt::Display) -> Self {
         let path = dir.join(disk::DATA_FILE);
-        Self::Damaged { table, message: format!("{cause} ({}): {AFTER_DAMAGE}", path.display()) }
+        Self::Damaged {
+            table,
+            message: format!("{cause} ({}): {AFTER_DAMAGE}", path.display()),
+        }
     }
 
     /// Extends an [`Error::Unsuitable`] with the configuration key and the environment variable that set the directory.

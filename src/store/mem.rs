@@ -23,7 +23,9 @@ impl Mem {
 
 impl Clone for Mem {
     fn clone(&self) -> Self {
-        Self { tables: RwLock::new(self.tables.read().clone()) }
+        Self {
+            tables: RwLock::new(self.tables.read().clone()),
+        }
     }
 }
 
@@ -93,7 +95,10 @@ impl KvWrite for Tables {
 
     fn clear(&mut self, table: Table) -> Result<(), Error> {
         let rows = std::mem::take(&mut self.rows[table as usize]);
-        self.undo.extend(rows.into_iter().map(|(stored, row)| (table, stored, Some(row))));
+        self.undo.extend(
+            rows.into_iter()
+                .map(|(stored, row)| (table, stored, Some(row))),
+        );
         Ok(())
     }
 
@@ -114,7 +119,10 @@ impl Reads for Mem {
 }
 
 impl Kv for Mem {
-    fn with_transaction(&self, job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome) -> Result<(), Error> {
+    fn with_transaction(
+        &self,
+        job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome,
+    ) -> Result<(), Error> {
         let mut tables = self.tables.write();
         tables.n_begun += 1;
         let outcome = job(&mut *tables);

@@ -54,5 +54,9 @@ fn parse(key: &[u8], row: &[u8]) -> Option<Member> {
     let peer = PeerId::from_bytes(key.strip_prefix(meta::MEMBER_PREFIX)?).ok()?;
     let (seen_at, name) = row.split_first_chunk::<8>()?;
     let name = String::from_utf8_lossy(name).into_owned();
-    Some(Member { peer, name, seen_at: i64::from_be_bytes(*seen_at) })
+    Some(Member {
+        peer,
+        name,
+        seen_at: i64::from_be_bytes(*seen_at),
+    })
 }

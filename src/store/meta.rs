@@ -192,9 +192,13 @@ pub const NODE_IPNS_LIFETIME_PREFIX: &[u8] = b"node/lifetime/";
 mod tests {
     /// Returns the name and the bytes of each constant. They are read from the source so that none can be forgotten.
     fn declared_keys() -> Vec<(&'static str, &'static str)> {
-        let declarations = include_str!("meta.rs").lines().filter_map(|line| line.strip_prefix("pub const "));
+        let declarations = include_str!("meta.rs")
+            .lines()
+            .filter_map(|line| line.strip_prefix("pub const "));
         let parse = |line: &'static str| line.strip_suffix("\";")?.split_once(": &[u8] = b\"");
-        declarations.map(|line| parse(line).unwrap_or_else(|| panic!("cannot parse {line}"))).collect()
+        declarations
+            .map(|line| parse(line).unwrap_or_else(|| panic!("cannot parse {line}")))
+            .collect()
     }
 
     #[test]
@@ -202,11 +206,17 @@ mod tests {
         let keys = declared_keys();
         assert!(keys.contains(&("FORMAT", "format")));
         for (name, key) in &keys {
-            for (other_name, other_key) in keys.iter().filter(|(other_name, _)| other_name != name) {
-                let is_in_namespace =
-                    name.strip_suffix("NAMESPACE").is_some_and(|stem| other_name.starts_with(stem));
+            for (other_name, other_key) in keys.iter().filter(|(other_name, _)| other_name != name)
+            {
+                let is_in_namespace = name
+                    .strip_suffix("NAMESPACE")
+                    .is_some_and(|stem| other_name.starts_with(stem));
                 assert_ne!(key, other_key, "{name} and {other_name}");
-                assert_eq!(other_key.starts_with(key), is_in_namespace, "{name} and {other_name}");
+                assert_eq!(
+                    other_key.starts_with(key),
+                    is_in_namespace,
+                    "{name} and {other_name}"
+                );
             }
         }
     }

@@ -70,15 +70,27 @@ pub fn remove_drain(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), 
 /// Returns the peers whose drain was cancelled, and whose pins may therefore have more replicas than they need.
 pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     let mut peers = Vec::new();
-    view.scan(Table::Meta, meta::DRAIN_SURPLUS_PREFIX, None, &mut |key, _| {
-        peers.extend(key.strip_prefix(meta::DRAIN_SURPLUS_PREFIX).and_then(|id| PeerId::from_bytes(id).ok()));
-        ControlFlow::Continue(())
-    })?;
+    view.scan(
+        Table::Meta,
+        meta::DRAIN_SURPLUS_PREFIX,
+        None,
+        &mut |key, _| {
+            peers.extend(
+                key.strip_prefix(meta::DRAIN_SURPLUS_PREFIX)
+                    .and_then(|id| PeerId::from_bytes(id).ok()),
+            );
+            ControlFlow::Continue(())
+        },
+    )?;
     Ok(peers)
 }
 
 /// Sets or clears the flag that a peer's cancelled drain may have left surplus replicas.
-pub fn note_surplus(transaction: &mut dyn KvWrite, peer: &PeerId, has_surplus: bool) -> Result<(), Error> {
+pub fn note_surplus(
+    transaction: &mut dyn KvWrite,
+    peer: &PeerId,
+    has_surplus: bool,
+) -> Result<(), Error> {
     let key = [meta::DRAIN_SURPLUS_PREFIX, &peer.to_bytes()].concat();
     match has_surplus {
         true => transaction.put(Table::Meta, &key, b""),
@@ -89,10 +101,15 @@ pub fn note_surplus(transaction: &mut dyn KvWrite, peer: &PeerId, has_surplus: b
 /// Returns the ended drains that some members have not been told about, skipping malformed rows.
 pub fn drain_ends(view: &dyn KvRead) -> Result<Vec<DrainEnd>, Error> {
     let mut ends = Vec::new();
-    view.scan(Table::Meta, meta::DRAIN_END_PREFIX, None, &mut |key, row| {
-        ends.extend(parse_end(key, row));
-        ControlFlow::Continue(())
-    })?;
+    view.scan(
+        Table::Meta,
+        meta::DRAIN_END_PREFIX,
+        None,
+        &mut |key, row| {
+            ends.extend(parse_end(key, row));
+            ControlFlow::Continue(())
+        },
+    )?;
     Ok(ends)
 }
 
@@ -115,10 +132,19 @@ pub fn put_drain_end(transaction: &mut dyn KvWrite, end: &DrainEnd) -> Result<()
 pub fn moves(view: &dyn KvRead, after: Option<&Cid>, limit: usize) -> Result<Vec<Move>, Error> {
     let mut moves = Vec::new();
     let after = after.map(move_key);
-    view.scan(Table::Meta, meta::MOVE_PREFIX, after.as_deref(), &mut |key, row| {
-        moves.extend(parse_move(key, row));
-        if moves.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
+    view.scan(
+        Table::Meta,
+        meta::MOVE_PREFIX,
+        after.as_deref(),
+        &mut |key, row| {
+            moves.extend(parse_move(key, row));
+            if moves.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        },
+    )?;
     Ok(moves)
 }
 
@@ -135,7 +161,9 @@ pub fn n_moves(view: &dyn KvRead) -> Result<u64, Error> {
 /// Returns the pending move of a CID, if any.
 pub fn move_of(view: &dyn KvRead, cid: &Cid) -> Result<Option<Move>, Error> {
     let key = move_key(cid);
-    Ok(view.get(Table::Meta, &key)?.and_then(|row| parse_move(&key, row)))
+    Ok(view
+        .get(Table::Meta, &key)?
+        .and_then(|row| parse_move(&key, row)))
 }
 
 /// Inserts or overwrites the move of a CID. Returns true if the CID had no pending move.
@@ -172,13 +200,22 @@ pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
 
 /// Replaces all placement directives (instructions that a peer is drained or in maintenance) with the given key-value
 /// pairs, and deletes drain records of the older format.
-pub fn replace_directives(transaction: &mut dyn KvWrite, rows: &[(Vec<u8>, Vec<u8>)]) -> Result<(), Error> {
+pub fn replace_directives(
+    transaction: &mut dyn KvWrite,
+    rows: &[(Vec<u8>, Vec<u8>)],
+) -> Result<(), Error> {
     remove_prefixes(
         transaction,
-        &[meta::DIRECTIVE_PREFIX, meta::DRAIN_PREFIX, meta::DRAIN_SURPLUS_PREFIX, meta::DRAIN_END_PREFIX],
+        &[
+            meta::DIRECTIVE_PREFIX,
+            meta::DRAIN_PREFIX,
+            meta::DRAIN_SURPLUS_PREFIX,
+            meta::DRAIN_END_PREFIX,
+        ],
     )?;
-    rows.iter()
-        .try_for_each(|(key, row)| transaction.put(Table::Meta, &[meta::DIRECTIVE_PREFIX, key].concat(), row))
+    rows.iter().try_for_each(|(key, row)| {
+        transaction.put(Table::Meta, &[meta::DIRECTIVE_PREFIX, key].concat(), row)
+    })
 }
 
 /// Deletes all move, drain and maintenance requests. The peer may join another cluster next, which must not inherit
@@ -204,7 +241,8 @@ fn remove_prefixes(transaction: &mut dyn KvWrite, prefixes: &[&[u8]]) -> Result<
             ControlFlow::Continue(())
         })?;
     }
-    keys.iter().try_for_each(|key| transaction.delete(Table::Meta, key).map(drop))
+    keys.iter()
+        .try_for_each(|key| transaction.delete(Table::Meta, key).map(drop))
 }
 
 /// Returns the length of a peer id as one byte. Peer ids are about 40 bytes long.
@@ -223,8 +261,16 @@ fn move_key(cid: &Cid) -> Vec<u8> {
 fn parse_drain(key: &[u8], row: &[u8]) -> Option<Drain> {
     let peer = PeerId::from_bytes(key.strip_prefix(meta::DRAIN_PREFIX)?).ok()?;
     let (since, to) = row.split_first_chunk::<8>()?;
-    let to = if to.is_empty() { None } else { Some(PeerId::from_bytes(to).ok()?) };
-    Some(Drain { peer, to, since: i64::from_be_bytes(*since) })
+    let to = if to.is_empty() {
+        None
+    } else {
+        Some(PeerId::from_bytes(to).ok()?)
+    };
+    Some(Drain {
+        peer,
+        to,
+        since: i64::from_be_bytes(*since),
+    })
 }
 
 fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
@@ -242,7 +288,13 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
         }
     };
     let (from, n_peers) = (PeerId::from_bytes(from).ok()?, u32::from_be_bytes(*n_peers));
-    Some(Move { cid, from, to, n_peers, max })
+    Some(Move {
+        cid,
+        from,
+        to,
+        n_peers,
+        max,
+    })
 }
 
 fn parse_end(key: &[u8], row: &[u8]) -> Option<DrainEnd> {
@@ -254,7 +306,11 @@ fn parse_end(key: &[u8], row: &[u8]) -> Option<DrainEnd> {
         unaware.push(PeerId::from_bytes(id).ok()?);
         ids = rest;
     }
-    Some(DrainEnd { peer, at: i64::from_be_bytes(*at), unaware })
+    Some(DrainEnd {
+        peer,
+        at: i64::from_be_bytes(*at),
+        unaware,
+    })
 }
 
 #[cfg(test)]
@@ -270,7 +326,11 @@ mod tests {
     fn drain_ends_round_trip() {
         let store = Mem::new();
         let (one, other) = (PeerId::random(), PeerId::random());
-        let end = DrainEnd { peer: one, at: -5, unaware: vec![one, other] };
+        let end = DrainEnd {
+            peer: one,
+            at: -5,
+            unaware: vec![one, other],
+        };
         let write = |end: &DrainEnd, has_surplus| {
             kv::write(&store, |t| {
                 put_drain_end(t, end)?;
@@ -278,10 +338,21 @@ mod tests {
             })
             .unwrap();
         };
-        let read = || kv::read(&store, |view| Ok::<_, Error>((drain_ends(view)?, surplus(view)?))).unwrap();
+        let read = || {
+            kv::read(&store, |view| {
+                Ok::<_, Error>((drain_ends(view)?, surplus(view)?))
+            })
+            .unwrap()
+        };
         write(&end, true);
         assert_eq!(read(), (vec![end.clone()], vec![other]));
-        write(&DrainEnd { unaware: Vec::new(), ..end }, false);
+        write(
+            &DrainEnd {
+                unaware: Vec::new(),
+                ..end
+            },
+            false,
+        );
         assert_eq!(read(), (Vec::new(), Vec::new()));
     }
 
@@ -289,11 +360,27 @@ mod tests {
     fn drains_and_moves_round_trip() {
         let store = Mem::new();
         let (one, other) = (PeerId::random(), PeerId::random());
-        let drains_in =
-            [Drain { peer: one, to: None, since: 7 }, Drain { peer: other, to: Some(one), since: -1 }];
+        let drains_in = [
+            Drain {
+                peer: one,
+                to: None,
+                since: 7,
+            },
+            Drain {
+                peer: other,
+                to: Some(one),
+                since: -1,
+            },
+        ];
         let order = |n: u8, from, to| {
             let max = (n % 2 == 1).then(|| i64::from(n) - 2);
-            Move { cid: cid(n), from, to, n_peers: 2, max }
+            Move {
+                cid: cid(n),
+                from,
+                to,
+                n_peers: 2,
+                max,
+            }
         };
         kv::write(&store, |t| {
             drains_in.iter().try_for_each(|drain| put_drain(t, drain))?;
@@ -304,12 +391,17 @@ mod tests {
             Ok::<_, Error>(())
         })
         .unwrap();
-        let read = |after: Option<&Cid>, limit| kv::read(&store, |view| moves(view, after, limit)).unwrap();
+        let read = |after: Option<&Cid>, limit| {
+            kv::read(&store, |view| moves(view, after, limit)).unwrap()
+        };
         let mut found = kv::read(&store, drains).unwrap();
         found.sort_by_key(|drain| drain.since);
         assert_eq!(found, [drains_in[1].clone(), drains_in[0].clone()]);
         assert_eq!(read(None, 2), [order(0, one, other), order(1, one, other)]);
-        assert_eq!(read(Some(&cid(2)), 9), [order(3, other, one), order(4, one, other)]);
+        assert_eq!(
+            read(Some(&cid(2)), 9),
+            [order(3, other, one), order(4, one, other)]
+        );
         kv::write(&store, |t| {
             // Removing an outdated move must not delete the move that replaced it.
             assert!(!remove_move(t, &order(3, one, other))?);
@@ -317,7 +409,13 @@ mod tests {
             remove_drain(t, &one)
         })
         .unwrap();
-        assert_eq!((kv::read(&store, n_moves).unwrap(), kv::read(&store, drains).unwrap().len()), (4, 1));
+        assert_eq!(
+            (
+                kv::read(&store, n_moves).unwrap(),
+                kv::read(&store, drains).unwrap().len()
+            ),
+            (4, 1)
+        );
         kv::write(&store, clean).unwrap();
         assert!(read(None, 9).is_empty() && kv::read(&store, drains).unwrap().is_empty());
     }

@@ -12,7 +12,11 @@ const ROWS_PER_PAGE: usize = 8192;
 
 /// Records the pins that the IPFS daemon may still hold after the database is replaced by `next`. Copies all pins of
 /// `pinset` and all earlier records of `old`, except for pins that `next` also contains.
-pub fn carry_over(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)) -> Result<(), Error> {
+pub fn carry_over(
+    old: &dyn Reads,
+    pinset: &dyn Reads,
+    next: &(impl Kv + ?Sized),
+) -> Result<(), Error> {
     for (source, table) in [(old, Table::Former), (pinset, Table::Values)] {
         let mut after = None::<Vec<u8>>;
         loop {
@@ -42,7 +46,8 @@ pub fn carry_over(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)
             })?;
             if !rows.is_empty() {
                 kv::write(next, |t| {
-                    rows.iter().try_for_each(|(key, value)| t.put(Table::Former, key, value))
+                    rows.iter()
+                        .try_for_each(|(key, value)| t.put(Table::Former, key, value))
                 })?;
             }
         }
@@ -69,14 +74,20 @@ mod tests {
     fn dropped_pins_are_carried_across_successive_replacements() {
         let databases: Vec<Mem> = (0..3).map(|_| Mem::new()).collect();
         let put = |db: &Mem, keys: &[&[u8]]| {
-            kv::write(db, |t| keys.iter().try_for_each(|key| t.put(Table::Values, key, b"pin"))).unwrap();
+            kv::write(db, |t| {
+                keys.iter()
+                    .try_for_each(|key| t.put(Table::Values, key, b"pin"))
+            })
+            .unwrap();
         };
         put(&databases[0], &[b"/A", b"/B"]);
         put(&databases[1], &[b"/B", b"/C"]);
         carry_over(&databases[0], &databases[0], &databases[1]).unwrap();
         carry_over(&databases[1], &databases[1], &databases[2]).unwrap();
         let former = |db: &Mem| {
-            let has = |key: &[u8]| kv::read(db, |view| Ok::<_, Error>(get(view, key)?.is_some())).unwrap();
+            let has = |key: &[u8]| {
+                kv::read(db, |view| Ok::<_, Error>(get(view, key)?.is_some())).unwrap()
+            };
             [has(b"/A"), has(b"/B"), has(b"/C")]
         };
         assert_eq!(former(&databases[1]), [true, false, false]);

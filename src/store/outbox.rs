@@ -86,7 +86,11 @@ pub fn unpins(kv: &(impl Reads + ?Sized)) -> Result<Vec<Vec<u8>>, Error> {
                 Ok(false) => keys.push(key.to_vec()),
                 Err(cause) => failure = Some(cause),
             }
-            if failure.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if failure.is_some() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         })
     })?;
     failure.map_or(Ok(keys), Err)
@@ -114,16 +118,28 @@ fn encode(row: &Row) -> Vec<u8> {
 
 /// Decodes the value of an outbox row.
 pub fn decode(bytes: &[u8]) -> Result<Row, Error> {
-    let damaged = || Error::Damaged { table: Table::Pending.name(), message: "it is cut short".into() };
-    let (noted_by, rest) = bytes.split_first_chunk::<INTEGER_BYTES>().ok_or_else(damaged)?;
+    let damaged = || Error::Damaged {
+        table: Table::Pending.name(),
+        message: "it is cut short".into(),
+    };
+    let (noted_by, rest) = bytes
+        .split_first_chunk::<INTEGER_BYTES>()
+        .ok_or_else(damaged)?;
     let noted_by = u64::from_be_bytes(*noted_by);
     if rest.is_empty() {
-        return Ok(Row { noted_by, failure: None });
+        return Ok(Row {
+            noted_by,
+            failure: None,
+        });
     }
     let ([kind, cause, is_damaged], rest) = rest.split_first_chunk().ok_or_else(damaged)?;
-    let (numbers, reason) = rest.split_at_checked(5 * INTEGER_BYTES).ok_or_else(damaged)?;
+    let (numbers, reason) = rest
+        .split_at_checked(5 * INTEGER_BYTES)
+        .ok_or_else(damaged)?;
     let (numbers, _) = numbers.as_chunks::<INTEGER_BYTES>();
-    let [n_attempts, n_failures, since, failed_at, next_at] = numbers else { return Err(damaged()) };
+    let [n_attempts, n_failures, since, failed_at, next_at] = numbers else {
+        return Err(damaged());
+    };
     let failure = Failure {
         kind: *kind,
         cause: *cause,
@@ -135,7 +151,10 @@ pub fn decode(bytes: &[u8]) -> Result<Row, Error> {
         next_at: i64::from_be_bytes(*next_at),
         reason: String::from_utf8_lossy(reason).into_owned(),
     };
-    Ok(Row { noted_by, failure: Some(failure) })
+    Ok(Row {
+        noted_by,
+        failure: Some(failure),
+    })
 }
 
 #[cfg(test)]
@@ -169,7 +188,10 @@ mod tests {
         write(&kv, |t| enqueue(t, b"/K")).unwrap();
         let first = row(&kv).unwrap();
         let failure = failure("no");
-        let failed = Row { failure: Some(failure), ..first.clone() };
+        let failed = Row {
+            failure: Some(failure),
+            ..first.clone()
+        };
         write(&kv, |t| update(t, b"/K", &failed)).unwrap();
         assert_eq!(row(&kv), Some(failed.clone()));
 
@@ -188,7 +210,9 @@ mod tests {
         let kv = Mem::new();
         write(&kv, |t| {
             t.put(Table::Values, b"/PINNED", b"")?;
-            [&b"/GONE"[..], b"/PINNED", b"/TOO"].into_iter().try_for_each(|key| enqueue(t, key))
+            [&b"/GONE"[..], b"/PINNED", b"/TOO"]
+                .into_iter()
+                .try_for_each(|key| enqueue(t, key))
         })
         .unwrap();
         let left = unpins(&kv).unwrap();
@@ -200,9 +224,16 @@ mod tests {
 
     #[test]
     fn truncated_outbox_row_is_an_error() {
-        let encoded = encode(&Row { noted_by: 9, failure: Some(failure("")) });
+        let encoded = encode(&Row {
+            noted_by: 9,
+            failure: Some(failure("")),
+        });
         for length in 0..encoded.len() {
-            assert_eq!(decode(&encoded[..length]).is_ok(), length == INTEGER_BYTES, "{length}");
+            assert_eq!(
+                decode(&encoded[..length]).is_ok(),
+                length == INTEGER_BYTES,
+                "{length}"
+            );
         }
         assert!(decode(&encoded).is_ok());
     }

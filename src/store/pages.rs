@@ -66,26 +66,42 @@ pub enum Scope {
 pub fn check(dir: &Path, scope: Scope) -> Result<(), Error> {
     let path = dir.join(DATA_FILE);
     let failed = |table: &str, fault| match fault {
-        Fault::Page(page) => Error::Page { path: path.clone(), table: table.to_owned(), page },
-        Fault::Io(cause) => Error::Open { folder: dir.to_owned(), message: cause.to_string() },
+        Fault::Page(page) => Error::Page {
+            path: path.clone(),
+            table: table.to_owned(),
+            page,
+        },
+        Fault::Io(cause) => Error::Open {
+            folder: dir.to_owned(),
+            message: cause.to_string(),
+        },
     };
     let opened = Checker::open(&path, scope).map_err(|fault| failed("header", fault))?;
-    let Some((mut checker, free, main)) = opened else { return Ok(()) };
-    checker.tree(&main).map_err(|fault| failed(&main.name, fault))?;
+    let Some((mut checker, free, main)) = opened else {
+        return Ok(());
+    };
+    checker
+        .tree(&main)
+        .map_err(|fault| failed(&main.name, fault))?;
     let mut trees = std::mem::take(&mut checker.tables);
     trees.push(free);
     trees.sort_by_key(|tree| (tree.name != Table::RaftLog.name(), tree.n_pages));
     let mut n_left = START_PAGES;
     for tree in trees {
         let is_wanted = match checker.scope {
-            Scope::Start => n_left.checked_sub(tree.n_pages).inspect(|n| n_left = *n).is_some(),
-            Scope::Pins => {
-                [Table::Meta, Table::IndexState, Table::Values].map(Table::name).contains(&&*tree.name)
-            }
+            Scope::Start => n_left
+                .checked_sub(tree.n_pages)
+                .inspect(|n| n_left = *n)
+                .is_some(),
+            Scope::Pins => [Table::Meta, Table::IndexState, Table::Values]
+                .map(Table::name)
+                .contains(&&*tree.name),
             Scope::All => true,
         };
         if is_wanted {
-            checker.tree(&tree).map_err(|fault| failed(&tree.name, fault))?;
+            checker
+                .tree(&tree)
+                .map_err(|fault| failed(&tree.name, fault))?;
         }
     }
     Ok(())
@@ -129,12 +145,17 @@ impl Meta {
     fn parse(page: &[u8]) -> Option<Self> {
         let page_bytes =
             number::<4>(page, 40).filter(|n| n.is_power_of_two() && (512..=1 << 16).contains(n))?;
-        let is_meta = number::<2>(page, 10)? & META != 0 && number::<4>(page, 16)? == u64::from(MAGIC);
+        let is_meta =
+            number::<2>(page, 10)? & META != 0 && number::<4>(page, 16)? == u64::from(MAGIC);
         is_meta.then_some(Self {
-            version: number::<4>(page, 20).filter(|version| (VERSION..=MAX_VERSION).contains(version))?,
+            version: number::<4>(page, 20)
+                .filter(|version| (VERSION..=MAX_VERSION).contains(version))?,
             page_bytes,
             free: Tree::parse(b"free pages", page.get(40..)?)?,
-            main: Tree { is_main: true, ..Tree::parse(b"tables", page.get(88..)?)? },
+            main: Tree {
+                is_main: true,
+                ..Tree::parse(b"tables", page.get(88..)?)?
+            },
             last_page: number::<8>(page, 136)?,
             transaction: number::<8>(page, 144)?,
         })
@@ -145,22 +166,35 @@ impl Meta {
         let page = read_page(file, 0, 0, META_BYTES)?;
         // Recognize the layouts of 32-bit machines, LMDB 1.0 and big-endian machines, which this check skips.
         let has = |at: usize, magic: u32| number::<4>(&page, at) == Some(magic.into());
-        if has(12, MAGIC) || has(24, MAGIC) || [12, 16].iter().any(|at| has(*at, MAGIC.swap_bytes())) {
+        if has(12, MAGIC)
+            || has(24, MAGIC)
+            || [12, 16].iter().any(|at| has(*at, MAGIC.swap_bytes()))
+        {
             return Ok(None);
         }
         let first = Self::parse(&page).ok_or(Fault::Page(0))?;
-        let second = Self::parse(&read_page(file, 1, first.page_bytes, META_BYTES)?).filter(|second| {
-            (second.version, second.page_bytes) == (first.version, first.page_bytes)
-                && second.transaction.abs_diff(first.transaction) <= 1
+        let second =
+            Self::parse(&read_page(file, 1, first.page_bytes, META_BYTES)?).filter(|second| {
+                (second.version, second.page_bytes) == (first.version, first.page_bytes)
+                    && second.transaction.abs_diff(first.transaction) <= 1
+            });
+        let newer = std::cmp::max_by_key(second.ok_or(Fault::Page(1))?, first, |meta| {
+            meta.transaction
         });
-        let newer = std::cmp::max_by_key(second.ok_or(Fault::Page(1))?, first, |meta| meta.transaction);
         Ok((newer.version == VERSION).then_some(newer))
     }
 }
 
 /// Reads an `N`-byte little-endian number at an offset.
 fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<u64> {
-    Some(bytes.get(at..)?.first_chunk::<N>()?.iter().rev().fold(0, |n, byte| n << 8 | u64::from(*byte)))
+    Some(
+        bytes
+            .get(at..)?
+            .first_chunk::<N>()?
+            .iter()
+            .rev()
+            .fold(0, |n, byte| n << 8 | u64::from(*byte)),
+    )
 }
 
 struct Tree {
@@ -205,7 +239,15 @@ impl Checker {
             Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(Fault::Io)?,
         };
-        let Some(Meta { page_bytes, free, main, last_page, transaction, .. }) = Meta::read(&file)? else {
+        let Some(Meta {
+            page_bytes,
+            free,
+            main,
+            last_page,
+            transaction,
+            ..
+        }) = Meta::read(&file)?
+        else {
             return Ok(None);
         };
         let n_stored = file.metadata().map_err(Fault::Io)?.len() / page_bytes;
@@ -213,11 +255,23 @@ impl Checker {
             return Err(Fault::Page(transaction % 2));
         }
         // The file may be truncated, and reading a page beyond its end through the map would kill the process.
-        let scope = if scope == Scope::Start && n_stored <= last_page { Scope::All } else { scope };
+        let scope = if scope == Scope::Start && n_stored <= last_page {
+            Scope::All
+        } else {
+            scope
+        };
         let until = (scope == Scope::Start).then(|| Instant::now() + START_LIMIT);
         let n_pages = n_stored.min(last_page + 1);
         Ok(Some((
-            Self { file, scope, page_bytes, n_pages, n_read: 0, until, tables: Vec::new() },
+            Self {
+                file,
+                scope,
+                page_bytes,
+                n_pages,
+                n_read: 0,
+                until,
+                tables: Vec::new(),
+            },
             free,
             main,
         )))
@@ -239,11 +293,20 @@ impl Checker {
         let page = self.page(at, if depth == 1 { LEAF } else { BRANCH })?;
         let nodes = nodes(&page).ok_or(at)?;
         // LMDB ignores the first key of a branch page.
-        let keys = nodes.iter().skip(usize::from(depth > 1)).map(|node| node.key);
+        let keys = nodes
+            .iter()
+            .skip(usize::from(depth > 1))
+            .map(|node| node.key);
         if tree.is_sorted && !keys.is_sorted_by(|a, b| a < b) {
             return Err(at.into());
         }
-        for Node { size, flags, key, rest } in nodes {
+        for Node {
+            size,
+            flags,
+            key,
+            rest,
+        } in nodes
+        {
             match flags {
                 high if depth > 1 => self.subtree(tree, high << 32 | size, depth - 1)?,
                 TABLE if tree.is_main => self.tables.push(Tree::parse(key, rest).ok_or(at)?),
@@ -257,8 +320,8 @@ impl Checker {
 
     fn overflow(&mut self, at: u64, size: u64) -> Result<(), Fault> {
         let n_pages = number::<4>(&self.page(at, OVERFLOW)?, 12).ok_or(at)?;
-        let fits =
-            PAGE_HEADER_BYTES as u64 + size <= n_pages * self.page_bytes && at + n_pages <= self.n_pages;
+        let fits = PAGE_HEADER_BYTES as u64 + size <= n_pages * self.page_bytes
+            && at + n_pages <= self.n_pages;
         if fits { Ok(()) } else { Err(at.into()) }
     }
 
@@ -286,13 +349,24 @@ struct Node<'p> {
 
 /// Parses the entries of a page. Returns `None` if there are none or if one lies outside the page.
 fn nodes(page: &[u8]) -> Option<Vec<Node<'_>>> {
-    let (lower, upper) = (number::<2>(page, 12)? as usize, number::<2>(page, 14)? as usize);
-    let offsets =
-        page.get(PAGE_HEADER_BYTES..lower).filter(|offsets| !offsets.is_empty() && lower <= upper)?;
+    let (lower, upper) = (
+        number::<2>(page, 12)? as usize,
+        number::<2>(page, 14)? as usize,
+    );
+    let offsets = page
+        .get(PAGE_HEADER_BYTES..lower)
+        .filter(|offsets| !offsets.is_empty() && lower <= upper)?;
     let node = |offset: &[u8]| {
         let node = page.get(number::<2>(offset, 0).filter(|at| *at >= upper as u64)? as usize..)?;
-        let (key, rest) = node.get(NODE_HEADER_BYTES..)?.split_at_checked(number::<2>(node, 6)? as usize)?;
-        Some(Node { size: number::<4>(node, 0)?, flags: number::<2>(node, 4)?, key, rest })
+        let (key, rest) = node
+            .get(NODE_HEADER_BYTES..)?
+            .split_at_checked(number::<2>(node, 6)? as usize)?;
+        Some(Node {
+            size: number::<4>(node, 0)?,
+            flags: number::<2>(node, 4)?,
+            key,
+            rest,
+        })
     };
     offsets.chunks(2).map(node).collect()
 }
@@ -321,7 +395,18 @@ mod tests {
                     if round % 40 > 15 || chance.one_in(5) {
                         return t.delete(table, &key).map(drop);
                     }
-                    t.put(table, &key, &vec![7; if chance.one_in(40) { 9000 } else { chance.below(99) }])
+                    t.put(
+                        table,
+                        &key,
+                        &vec![
+                            7;
+                            if chance.one_in(40) {
+                                9000
+                            } else {
+                                chance.below(99)
+                            }
+                        ],
+                    )
                 })
             })
             .unwrap();
@@ -337,8 +422,12 @@ mod tests {
             keys.push(key.to_vec());
             ControlFlow::Continue(())
         };
-        kv::read(&db, |view| TABLES.iter().try_for_each(|table| view.scan(*table, b"", None, &mut visit)))
-            .unwrap();
+        kv::read(&db, |view| {
+            TABLES
+                .iter()
+                .try_for_each(|table| view.scan(*table, b"", None, &mut visit))
+        })
+        .unwrap();
         keys
     }
 
@@ -353,7 +442,11 @@ mod tests {
         let dir = filled(3, &mut chance);
         let (all, path) = (keys(dir.path()), dir.path().join(DATA_FILE));
         let (intact, mut tables) = (std::fs::read(&path).unwrap(), Vec::new());
-        let page_bytes = Checker::open(&path, Scope::All).unwrap().unwrap().0.page_bytes as usize;
+        let page_bytes = Checker::open(&path, Scope::All)
+            .unwrap()
+            .unwrap()
+            .0
+            .page_bytes as usize;
         let file = File::options().write(true).open(&path).unwrap();
         for (at, before) in (0..).zip(intact.chunks(page_bytes)).skip(2) {
             let write = |page: &[u8]| file.write_all_at(page, at * page_bytes as u64).unwrap();
@@ -386,6 +479,9 @@ mod tests {
                 .all(|name| tables.iter().any(|t| t == name))
         );
         file.set_len(intact.len() as u64 / 2).unwrap();
-        assert!(check(dir.path(), Scope::Start).is_err(), "a truncated file is damaged");
+        assert!(
+            check(dir.path(), Scope::Start).is_err(),
+            "a truncated file is damaged"
+        );
     }
 }

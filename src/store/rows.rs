@@ -27,8 +27,13 @@ pub(super) enum Order {
 pub(super) trait Rows {
     fn row(&self, table: Table, stored: &[u8]) -> Result<Option<&[u8]>, Error>;
 
-    fn visit(&self, table: Table, range: Range<'_>, order: Order, visit: &mut Visit<'_>)
-    -> Result<(), Error>;
+    fn visit(
+        &self,
+        table: Table,
+        range: Range<'_>,
+        order: Order,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error>;
 
     fn count(&self, table: Table) -> Result<u64, Error>;
 }
@@ -56,7 +61,14 @@ impl<T: Rows> KvRead for T {
             _ if first.is_empty() => Bound::Unbounded,
             _ => Bound::Included(first),
         };
-        visit_prefixed(self, table, prefix, (from, Bound::Unbounded), Order::Ascending, visit)
+        visit_prefixed(
+            self,
+            table,
+            prefix,
+            (from, Bound::Unbounded),
+            Order::Ascending,
+            visit,
+        )
     }
 
     fn scan_back(
@@ -71,7 +83,14 @@ impl<T: Rows> KvRead for T {
             Some([]) => return Ok(()),
             until => until.map_or(Bound::Unbounded, Bound::Excluded),
         };
-        visit_prefixed(self, table, prefix, (Bound::Unbounded, until), Order::Descending, visit)
+        visit_prefixed(
+            self,
+            table,
+            prefix,
+            (Bound::Unbounded, until),
+            Order::Descending,
+            visit,
+        )
     }
 
     fn len(&self, table: Table) -> Result<u64, Error> {
@@ -93,7 +112,11 @@ fn visit_prefixed(
         if !stored.starts_with(stored_prefix(prefix)) {
             return ControlFlow::Break(());
         }
-        match if is_long(stored) { split_long(table, row) } else { Ok((stored, row)) } {
+        match if is_long(stored) {
+            split_long(table, row)
+        } else {
+            Ok((stored, row))
+        } {
             Ok((key, value)) if key.starts_with(prefix) => visit(key, value),
             Ok(_) => ControlFlow::Continue(()),
             Err(cause) => {
@@ -119,7 +142,14 @@ pub(super) fn stored_row<'v>(key: &[u8], value: &'v [u8]) -> Cow<'v, [u8]> {
     if key.len() < MAX_KEY_BYTES {
         return Cow::Borrowed(value);
     }
-    Cow::Owned([&u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes(), key, value].concat())
+    Cow::Owned(
+        [
+            &u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes(),
+            key,
+            value,
+        ]
+        .concat(),
+    )
 }
 
 /// Whether a stored key is the truncated and hashed form of a long key.
@@ -134,8 +164,10 @@ fn stored_prefix(prefix: &[u8]) -> &[u8] {
 
 /// Splits the stored value of a long key into the full key and the actual value.
 fn split_long(table: Table, row: &[u8]) -> Result<(&[u8], &[u8]), Error> {
-    let damaged =
-        || Error::Damaged { table: table.name(), message: "the row of a long key is cut short".into() };
+    let damaged = || Error::Damaged {
+        table: table.name(),
+        message: "the row of a long key is cut short".into(),
+    };
     let (length, rest) = row.split_first_chunk::<4>().ok_or_else(damaged)?;
     let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| damaged())?;
     rest.split_at_checked(length).ok_or_else(damaged)

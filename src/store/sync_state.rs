@@ -10,7 +10,11 @@ pub fn init(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     let is_new = kv::read(kv, |view| {
         Ok::<_, Error>(!view.has(Table::Meta, meta::CRDT_SYNCED)? && view.len(Table::Heads)? == 0)
     })?;
-    if is_new { kv::write(kv, |t| set(t, false)) } else { Ok(()) }
+    if is_new {
+        kv::write(kv, |t| set(t, false))
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns whether the replica knows the pinset. One that an earlier release has filled has no mark, and does.
@@ -20,13 +24,19 @@ pub fn is_synced(view: &dyn KvRead) -> Result<bool, Error> {
 
 /// Returns when a replica that does not know the pinset was created, in Unix seconds.
 pub fn waiting_since(view: &dyn KvRead) -> Result<Option<i64>, Error> {
-    let since = view.get(Table::Meta, meta::CRDT_SYNCED)?.and_then(|row| row.strip_prefix(&[0]));
+    let since = view
+        .get(Table::Meta, meta::CRDT_SYNCED)?
+        .and_then(|row| row.strip_prefix(&[0]));
     Ok(since.map(|since| since.try_into().map_or(0, i64::from_be_bytes)))
 }
 
 /// Records whether the replica knows the pinset.
 pub fn set(t: &mut dyn KvWrite, is_synced: bool) -> Result<(), Error> {
-    let row = if is_synced { vec![1] } else { [&[0][..], &Time::now().unix().to_be_bytes()].concat() };
+    let row = if is_synced {
+        vec![1]
+    } else {
+        [&[0][..], &Time::now().unix().to_be_bytes()].concat()
+    };
     t.put(Table::Meta, meta::CRDT_SYNCED, &row)
 }
 

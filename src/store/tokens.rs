@@ -16,12 +16,18 @@ pub fn all(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
 
 /// Inserts or overwrites the record of an API token.
 pub fn put(transaction: &mut dyn KvWrite, id: &str, record: &[u8]) -> Result<(), Error> {
-    transaction.put(Table::Meta, &[meta::TOKEN_PREFIX, id.as_bytes()].concat(), record)
+    transaction.put(
+        Table::Meta,
+        &[meta::TOKEN_PREFIX, id.as_bytes()].concat(),
+        record,
+    )
 }
 
 /// Deletes the record of an API token.
 pub fn remove(transaction: &mut dyn KvWrite, id: &str) -> Result<(), Error> {
-    transaction.delete(Table::Meta, &[meta::TOKEN_PREFIX, id.as_bytes()].concat()).map(drop)
+    transaction
+        .delete(Table::Meta, &[meta::TOKEN_PREFIX, id.as_bytes()].concat())
+        .map(drop)
 }
 
 /// Deletes all token records. The peer may join another cluster next, which must not inherit them.
@@ -31,5 +37,6 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
         keys.push(key.to_vec());
         ControlFlow::Continue(())
     })?;
-    keys.iter().try_for_each(|key| transaction.delete(Table::Meta, key).map(drop))
+    keys.iter()
+        .try_for_each(|key| transaction.delete(Table::Meta, key).map(drop))
 }

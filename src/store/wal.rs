@@ -56,7 +56,12 @@ impl<'a> Change<'a> {
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(self.table as u8);
         out.extend_from_slice(&(self.key.len() as u16).to_be_bytes());
-        out.extend_from_slice(&self.row.map_or(REMOVED, |row| row.len() as u32).to_be_bytes());
+        out.extend_from_slice(
+            &self
+                .row
+                .map_or(REMOVED, |row| row.len() as u32)
+                .to_be_bytes(),
+        );
         out.extend_from_slice(self.key);
         out.extend_from_slice(self.row.unwrap_or_default());
     }
@@ -70,16 +75,31 @@ impl<'a> Change<'a> {
         let (key, rest) = rest.split_at_checked(u16::from_be_bytes(*key_length).into())?;
         let (row, rest) = match u32::from_be_bytes(*row_length) {
             REMOVED => (None, rest),
-            length => rest.split_at_checked(length as usize).map(|(row, rest)| (Some(row), rest))?,
+            length => rest
+                .split_at_checked(length as usize)
+                .map(|(row, rest)| (Some(row), rest))?,
         };
-        Some((Self { table: *Table::ALL.get(usize::from(*table))?, key, row }, rest))
+        Some((
+            Self {
+                table: *Table::ALL.get(usize::from(*table))?,
+                key,
+                row,
+            },
+            rest,
+        ))
     }
 }
 
 /// Builds a log record by prepending the header to encoded changes.
 pub fn encode_record(epoch: Epoch, changes: &[u8]) -> Vec<u8> {
     let length = (changes.len() as u32).to_be_bytes();
-    [&epoch[..], &checksum(epoch, length, changes), &length, changes].concat()
+    [
+        &epoch[..],
+        &checksum(epoch, length, changes),
+        &length,
+        changes,
+    ]
+    .concat()
 }
 
 /// Returns all changes of an epoch in a log file, in order. A torn last record was never acknowledged and is ignored.
@@ -97,7 +117,11 @@ pub fn decode(epoch: Epoch, file: &[u8]) -> Result<Vec<Change<'_>>, usize> {
     }
     let rest = &file[at..];
     let mut later = memchr::memmem::find_iter(rest, &epoch);
-    if later.any(|start| decode_record(epoch, &rest[start..]).is_some()) { Err(at) } else { Ok(all) }
+    if later.any(|start| decode_record(epoch, &rest[start..]).is_some()) {
+        Err(at)
+    } else {
+        Ok(all)
+    }
 }
 
 /// Returns the payload of the record at the start of `bytes`, if its epoch and checksum are valid.
@@ -110,7 +134,9 @@ fn decode_record(epoch: Epoch, bytes: &[u8]) -> Option<&[u8]> {
 
 fn checksum(epoch: Epoch, length: [u8; 4], changes: &[u8]) -> [u8; 4] {
     let mut hasher = crc32fast::Hasher::new();
-    [&epoch[..], &length, changes].into_iter().for_each(|part| hasher.update(part));
+    [&epoch[..], &length, changes]
+        .into_iter()
+        .for_each(|part| hasher.update(part));
     hasher.finalize().to_be_bytes()
 }
 
@@ -125,7 +151,10 @@ impl Wal {
     /// Opens and locks the log in a directory. Returns `None` if another process holds the lock.
     pub(super) fn lock(dir: &Path) -> io::Result<Option<Self>> {
         let mut options = File::options();
-        options.read(true).write(true).custom_flags(OFlags::DSYNC.bits().cast_signed());
+        options
+            .read(true)
+            .write(true)
+            .custom_flags(OFlags::DSYNC.bits().cast_signed());
         let file = options.open(dir.join(FILE))?;
         match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Self { file, next: None })),
@@ -142,7 +171,12 @@ impl Wal {
             std::fs::remove_file(dir.join(FILE))?;
         }
         let mut options = File::options();
-        let file = options.write(true).create(true).truncate(false).mode(0o600).open(dir.join(FILE))?;
+        let file = options
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(dir.join(FILE))?;
         if file.metadata()?.len() < FILE_BYTES as u64 {
             for at in (0..FILE_BYTES as u64).step_by(PAGE_BYTES) {
                 file.write_all_at(&[0; PAGE_BYTES], at)?;
@@ -155,12 +189,15 @@ impl Wal {
     /// Reads the whole log file, which must be newly opened. A truncated file is an error.
     pub(super) fn read(&mut self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; FILE_BYTES];
-        self.file.read_exact(&mut bytes).map_err(|cause| match cause.kind() {
-            io::ErrorKind::UnexpectedEof => {
-                io::Error::new(cause.kind(), format!("it is shorter than {FILE_BYTES} bytes"))
-            }
-            _ => cause,
-        })?;
+        self.file
+            .read_exact(&mut bytes)
+            .map_err(|cause| match cause.kind() {
+                io::ErrorKind::UnexpectedEof => io::Error::new(
+                    cause.kind(),
+                    format!("it is shorter than {FILE_BYTES} bytes"),
+                ),
+                _ => cause,
+            })?;
         Ok(bytes)
     }
 
@@ -177,13 +214,17 @@ impl Wal {
 
     /// Returns the maximum payload size of the next record, which is 0 while the log rejects appends.
     pub(super) fn capacity(&self) -> usize {
-        self.next.map_or(0, |(_, at)| FILE_BYTES.saturating_sub(at + HEADER_BYTES))
+        self.next
+            .map_or(0, |(_, at)| FILE_BYTES.saturating_sub(at + HEADER_BYTES))
     }
 
     /// Appends a record, which must fit into the file and is durable when this returns. After a failure, the log
     /// rejects appends until it is restarted.
     pub(super) fn append(&mut self, changes: &[u8]) -> io::Result<()> {
-        let (epoch, at) = self.next.take().ok_or_else(|| io::Error::other("it is sealed"))?;
+        let (epoch, at) = self
+            .next
+            .take()
+            .ok_or_else(|| io::Error::other("it is sealed"))?;
         let record = encode_record(epoch, changes);
         self.file.write_all_at(&record, at as u64)?;
         // On macOS, `O_DSYNC` leaves the record in the drive's cache. `sync_data` flushes it with `F_FULLFSYNC`.
@@ -202,9 +243,21 @@ mod tests {
     const EPOCH: Epoch = *b"an epoch";
 
     const CHANGES: [Change<'_>; 3] = [
-        Change { table: Table::Values, key: b"a", row: Some(b"one") },
-        Change { table: Table::Index, key: b"b", row: Some(b"") },
-        Change { table: Table::Merged, key: b"c", row: None },
+        Change {
+            table: Table::Values,
+            key: b"a",
+            row: Some(b"one"),
+        },
+        Change {
+            table: Table::Index,
+            key: b"b",
+            row: Some(b""),
+        },
+        Change {
+            table: Table::Merged,
+            key: b"c",
+            row: None,
+        },
     ];
 
     fn record(epoch: Epoch, change: Change<'_>) -> Vec<u8> {
@@ -229,10 +282,18 @@ mod tests {
             let mut damaged = file.clone();
             damaged[at] ^= 0x40;
             if at < last {
-                assert_eq!(decode(EPOCH, &damaged), Err(if at < second { 0 } else { second }), "byte {at}");
+                assert_eq!(
+                    decode(EPOCH, &damaged),
+                    Err(if at < second { 0 } else { second }),
+                    "byte {at}"
+                );
             } else {
                 assert_eq!(decode(EPOCH, &damaged).unwrap(), CHANGES[..2], "byte {at}");
-                assert_eq!(decode(EPOCH, &file[..at]).unwrap(), CHANGES[..2], "cut at {at}");
+                assert_eq!(
+                    decode(EPOCH, &file[..at]).unwrap(),
+                    CHANGES[..2],
+                    "cut at {at}"
+                );
             }
         }
     }

@@ -43,7 +43,9 @@ impl AbortedPins {
     /// complete despite being aborted, this schedules a second unpin.
     pub(super) fn on_replaced(&self, operation: &Operation) {
         let was_requested = operation.n_attempts > 0 || operation.n_yields > 0;
-        let age = Time::now().unix_nanos().saturating_sub(operation.changed_at.unix_nanos());
+        let age = Time::now()
+            .unix_nanos()
+            .saturating_sub(operation.changed_at.unix_nanos());
         let is_recent = u128::try_from(age).is_ok_and(|age| age < ABORT_GRACE.as_nanos());
         let mut waiting = self.waiting.lock();
         if operation.kind == Kind::Pin
@@ -51,9 +53,13 @@ impl AbortedPins {
             && waiting.cids.len() < MAX_WAITING
         {
             if !waiting.cids.insert(operation.pin.cid) {
-                waiting.by_deadline.retain(|(_, cid)| *cid != operation.pin.cid);
+                waiting
+                    .by_deadline
+                    .retain(|(_, cid)| *cid != operation.pin.cid);
             }
-            waiting.by_deadline.push_back((Instant::now() + ABORT_GRACE, operation.pin.cid));
+            waiting
+                .by_deadline
+                .push_back((Instant::now() + ABORT_GRACE, operation.pin.cid));
             self.added.notify_one();
         }
     }
@@ -73,7 +79,11 @@ impl AbortedPins {
             };
             sleep_until(deadline).await;
             let mut waiting = self.waiting.lock();
-            if waiting.by_deadline.pop_front_if(|front| *front == (deadline, cid)).is_some() {
+            if waiting
+                .by_deadline
+                .pop_front_if(|front| *front == (deadline, cid))
+                .is_some()
+            {
                 waiting.cids.remove(&cid);
                 return cid;
             }

@@ -23,10 +23,15 @@ impl Tracker {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
         let seconds = began.elapsed().as_secs_f64();
-        let before: HashMap<Cid, u64> = before.into_iter().map(|pin| (pin.cid, pin.blocks)).collect();
+        let before: HashMap<Cid, u64> = before
+            .into_iter()
+            .map(|pin| (pin.cid, pin.blocks))
+            .collect();
         let mut fetching = shared.fetching();
         for pin in &mut fetching {
-            let n_new = pin.blocks.saturating_sub(before.get(&pin.cid).copied().unwrap_or(0));
+            let n_new = pin
+                .blocks
+                .saturating_sub(before.get(&pin.cid).copied().unwrap_or(0));
             pin.blocks_per_second = n_new as f64 / seconds;
         }
         let (waiting, next_retry) = {
@@ -34,7 +39,14 @@ impl Tracker {
             (state.ops.waiting(), state.ops.next_retry())
         };
         let (peer, peername) = (shared.peer, shared.peername.clone());
-        Activity { peer, peername, error: String::new(), fetching, waiting, next_retry }
+        Activity {
+            peer,
+            peername,
+            error: String::new(),
+            fetching,
+            waiting,
+            next_retry,
+        }
     }
 }
 
@@ -45,13 +57,21 @@ impl Shared {
         let mut ids: Vec<_> = state.running.keys().copied().collect();
         ids.sort_unstable();
         let pins = ids.into_iter().filter_map(|id| {
-            let operation = state.ops.by_id(id).filter(|operation| operation.kind == Kind::Pin)?;
+            let operation = state
+                .ops
+                .by_id(id)
+                .filter(|operation| operation.kind == Kind::Pin)?;
             Some(FetchedPin {
                 cid: operation.pin.cid,
                 name: operation.pin.options.name.clone(),
                 since: operation.changed_at,
                 attempt: operation.n_attempts,
-                blocks: state.running.get(&id)?.progress.n_blocks.load(Ordering::Relaxed),
+                blocks: state
+                    .running
+                    .get(&id)?
+                    .progress
+                    .n_blocks
+                    .load(Ordering::Relaxed),
                 blocks_per_second: 0.0,
             })
         });

@@ -73,7 +73,10 @@ impl DaemonWatch {
             None
         });
         Self {
-            observed: Mutex::new(Observed { confirmed_by, ..Observed::default() }),
+            observed: Mutex::new(Observed {
+                confirmed_by,
+                ..Observed::default()
+            }),
             withdrawals: watch::Sender::default(),
             check_due: Notify::new(),
         }
@@ -84,7 +87,8 @@ impl DaemonWatch {
     }
 
     fn withdraw(&self) {
-        self.withdrawals.send_modify(|withdrawals| withdrawals.n_begun += 1);
+        self.withdrawals
+            .send_modify(|withdrawals| withdrawals.n_begun += 1);
         self.check_due.notify_one();
     }
 }
@@ -117,7 +121,11 @@ impl Tracker {
             watch.withdraw();
         }
         let mut withdrawals = watch.withdrawals.subscribe();
-        let _ = timeout(COMPARISON_WAIT, withdrawals.wait_for(|withdrawals| !withdrawals.is_active())).await;
+        let _ = timeout(
+            COMPARISON_WAIT,
+            withdrawals.wait_for(|withdrawals| !withdrawals.is_active()),
+        )
+        .await;
         Ok(())
     }
 
@@ -129,7 +137,10 @@ impl Tracker {
     /// Asks the daemon for the next few confirmed pins.
     async fn sample_has_losses(&self) -> Result<bool, Error> {
         let shared = &self.shared;
-        let (mut sample, mut after) = (Vec::new(), shared.daemon_watch.observed.lock().cursor.take());
+        let (mut sample, mut after) = (
+            Vec::new(),
+            shared.daemon_watch.observed.lock().cursor.take(),
+        );
         let mut may_wrap = after.is_some();
         for _ in 0..MAX_PAGES {
             let (page, next) = scrub::page(shared, after, PAGE_PINS).await?;
@@ -146,14 +157,21 @@ impl Tracker {
 
 /// Samples the pinset from time to time, and compares all of it with the daemon after a withdrawal. Never returns.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let (tracker, watch) = (Tracker { shared: Arc::clone(&shared) }, &shared.daemon_watch);
+    let (tracker, watch) = (
+        Tracker {
+            shared: Arc::clone(&shared),
+        },
+        &shared.daemon_watch,
+    );
     loop {
         let _ = timeout(SAMPLE_EVERY, watch.check_due.notified()).await;
         let is_up = {
             let observed = watch.observed.lock();
             observed.id.is_some() && !observed.is_down
         };
-        if is_up && !watch.withdrawals().is_active() && matches!(tracker.sample_has_losses().await, Ok(true))
+        if is_up
+            && !watch.withdrawals().is_active()
+            && matches!(tracker.sample_has_losses().await, Ok(true))
         {
             warn!(target: "pintracker", "the IPFS daemon has lost pins: checking all pins");
             watch.withdraw();
@@ -176,9 +194,13 @@ async fn compare(shared: &Arc<Shared>) -> Result<(), Error> {
     }
     if let Some(id) = id.filter(|id| watch.observed.lock().confirmed_by != Some(*id)) {
         shared.outbox.flush().await.map_err(state::Error::from)?;
-        shared.write(move |t| t.put(Table::Meta, meta::TRACKER_DAEMON, &id.to_bytes())).await?;
+        shared
+            .write(move |t| t.put(Table::Meta, meta::TRACKER_DAEMON, &id.to_bytes()))
+            .await?;
         watch.observed.lock().confirmed_by = Some(id);
     }
-    watch.withdrawals.send_modify(|withdrawals| withdrawals.n_compared = n_begun);
+    watch
+        .withdrawals
+        .send_modify(|withdrawals| withdrawals.n_compared = n_begun);
     Ok(())
 }

@@ -28,30 +28,44 @@ pub const LOST_BELOW: &str = "the lower cluster has no available replica";
 
 /// Returns the failure of a pin that is on the list.
 pub(super) fn failure(ipfs: &kubo::Client) -> Failure {
-    let text = if ipfs.is_cluster() { LOST_BELOW } else { BEING_FETCHED };
-    Failure { cause: Cause::Damaged, text: text.to_owned() }
+    let text = if ipfs.is_cluster() {
+        LOST_BELOW
+    } else {
+        BEING_FETCHED
+    };
+    Failure {
+        cause: Cause::Damaged,
+        text: text.to_owned(),
+    }
 }
 
 /// Returns whether a pin was on the list before a restart. It is retried at once, because its disk may be back.
 pub(super) fn was_listed(row: &Resumed) -> bool {
-    [BEING_FETCHED, LOST_BELOW].iter().any(|text| row.retry_state.reason.contains(text))
+    [BEING_FETCHED, LOST_BELOW]
+        .iter()
+        .any(|text| row.retry_state.reason.contains(text))
 }
 
 impl Tracker {
     /// Follows the IPFS node's list of the pins that lack blocks, starting with its current value. Call this only once.
     pub fn follow_damaged_pins(&self, mut list: watch::Receiver<Arc<[Cid]>>) {
-        self.shared.checks.hashes_reads.store(true, Ordering::Relaxed);
+        self.shared
+            .checks
+            .hashes_reads
+            .store(true, Ordering::Relaxed);
         let shared = Arc::clone(&self.shared);
-        self.shared.tasks.spawn_until_stopped("tracker damaged pins", async move {
-            loop {
-                let roots = Arc::clone(&list.borrow_and_update());
-                shared.set_damaged(roots).await;
-                tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
-                if list.changed().await.is_err() {
-                    return;
+        self.shared
+            .tasks
+            .spawn_until_stopped("tracker damaged pins", async move {
+                loop {
+                    let roots = Arc::clone(&list.borrow_and_update());
+                    shared.set_damaged(roots).await;
+                    tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
+                    if list.changed().await.is_err() {
+                        return;
+                    }
                 }
-            }
-        });
+            });
     }
 }
 
@@ -68,7 +82,10 @@ impl Shared {
     fn update_damaged(&self, roots: &[Cid], stop: &CancellationToken) {
         let listed: Arc<HashSet<Cid>> = Arc::new(roots.iter().copied().collect());
         let before = std::mem::replace(&mut self.lock().damaged, Arc::clone(&listed));
-        for cid in listed.difference(&before).take_while(|_| !stop.is_cancelled()) {
+        for cid in listed
+            .difference(&before)
+            .take_while(|_| !stop.is_cancelled())
+        {
             self.on_listed(cid);
         }
         for cid in before.difference(&listed) {

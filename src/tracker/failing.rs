@@ -75,15 +75,18 @@ impl Tracker {
     pub fn failing_after(&self, mark: FailureCursor, limit: usize) -> Vec<Failing> {
         let state = self.shared.lock();
         let found = state.ops.failing(mark.0, limit);
-        found.map(|(operation, retry_state)| Failing::new(operation, retry_state)).collect()
+        found
+            .map(|(operation, retry_state)| Failing::new(operation, retry_state))
+            .collect()
     }
 
     /// Returns an endless stream of failing operations: the current ones after the cursor `mark`, then new ones. If an
     /// operation fails again before the stream has yielded it, it is yielded only once.
     pub fn failures_after(&self, mark: FailureCursor) -> BoxStream<'static, Failing> {
         let changes = self.shared.n_failures.subscribe();
-        let pages =
-            stream::unfold((self.clone(), changes, mark), |(tracker, mut changes, mark)| async move {
+        let pages = stream::unfold(
+            (self.clone(), changes, mark),
+            |(tracker, mut changes, mark)| async move {
                 loop {
                     changes.borrow_and_update();
                     let page = tracker.failing_after(mark, N_PER_PAGE);
@@ -93,7 +96,8 @@ impl Tracker {
                     }
                     changes.changed().await.ok()?;
                 }
-            });
+            },
+        );
         pages.flatten().boxed()
     }
 

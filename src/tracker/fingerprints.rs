@@ -107,6 +107,9 @@ mod tests {
         assert_eq!(held.get(&v0), Some(TrackerStatus::PINNED));
         assert_eq!(held.get(&v1), None);
         assert_eq!(held.get(&raw), Some(TrackerStatus::UNDEFINED));
-        assert_eq!((held.take(&v0), held.take(&v0), held.len()), (Some(TrackerStatus::PINNED), None, 1));
+        assert_eq!(
+            (held.take(&v0), held.take(&v0), held.len()),
+            (Some(TrackerStatus::PINNED), None, 1)
+        );
     }
 }

@@ -58,7 +58,9 @@ impl RetainedReplicas {
         if self.by_cid.is_empty() {
             return None;
         }
-        self.by_cid.get(cid).map(|replica| Box::new(replica.retention.clone()))
+        self.by_cid
+            .get(cid)
+            .map(|replica| Box::new(replica.retention.clone()))
     }
 
     /// Records that a replica cannot be removed yet because too few other peers have it, and schedules the next check
@@ -71,7 +73,14 @@ impl RetainedReplicas {
         }
         let pause = before.map_or(INITIAL_BACKOFF, |pause| MAX_BACKOFF.min(pause + pause / 2));
         self.schedule.insert((now + pause, cid));
-        self.by_cid.insert(cid, RetainedReplica { retention, check_at: now + pause, pause });
+        self.by_cid.insert(
+            cid,
+            RetainedReplica {
+                retention,
+                check_at: now + pause,
+                pause,
+            },
+        );
         before.is_none()
     }
 
@@ -88,7 +97,11 @@ impl RetainedReplicas {
     /// Returns the replicas for which it is time to check again whether they can be removed. They stay scheduled, in
     /// case the check never completes.
     fn take_due(&mut self, now: Instant) -> Vec<Cid> {
-        let due = self.schedule.iter().take_while(|(at, _)| *at <= now).take(CHECKS_PER_ROUND);
+        let due = self
+            .schedule
+            .iter()
+            .take_while(|(at, _)| *at <= now)
+            .take(CHECKS_PER_ROUND);
         let due: Vec<Cid> = due.map(|(_, cid)| *cid).collect();
         for cid in &due {
             if let Some(replica) = self.by_cid.get_mut(cid) {
@@ -160,7 +173,11 @@ impl Shared {
         (confirmed.len() < needed).then(|| Retention {
             needed: needed as u64,
             confirmed: confirmed.len() as u64,
-            waiting_for: allocated.iter().filter(|peer| !confirmed.contains(peer)).copied().collect(),
+            waiting_for: allocated
+                .iter()
+                .filter(|peer| !confirmed.contains(peer))
+                .copied()
+                .collect(),
         })
     }
 
@@ -206,7 +223,13 @@ impl Shared {
             }
             tokio::time::sleep(INITIAL_BACKOFF).await;
             let now = Instant::now();
-            if self.lock().retained.rescan_at.take_if(|at| *at <= now).is_some() {
+            if self
+                .lock()
+                .retained
+                .rescan_at
+                .take_if(|at| *at <= now)
+                .is_some()
+            {
                 self.remotes_spilled.notify_one();
             }
             if self.lock().ops.n_remotes() > self.n_remotes_max() / 2 {

@@ -70,7 +70,9 @@ impl Index {
 
     /// Returns the failing operations whose last failure has a sequence number greater than `after`.
     pub(super) fn failing(&self, after: u64) -> impl Iterator<Item = OpId> {
-        self.failing.range((Bound::Excluded(after), Bound::Unbounded)).map(|(_, id)| *id)
+        self.failing
+            .range((Bound::Excluded(after), Bound::Unbounded))
+            .map(|(_, id)| *id)
     }
 
     /// Returns the number of failing operations.
@@ -87,7 +89,8 @@ impl Index {
         }
         self.n_remotes += usize::from(entry.kind == Kind::Remote);
         self.due.extend(entry.due_at.map(|at| (at, id)));
-        self.failing.extend(entry.failure.map(|number| (number, id)));
+        self.failing
+            .extend(entry.failure.map(|number| (number, id)));
     }
 
     pub(super) fn remove(&mut self, id: OpId, entry: Entry) {

@@ -63,7 +63,9 @@ use std::sync::{Arc, OnceLock};
 use base::task::Tasks;
 use cluster_compat::config::{Stateless, Verify};
 use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{Cid, Multiaddr, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus};
+use cluster_compat::types::{
+    Cid, Multiaddr, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus,
+};
 use parking_lot::{Mutex, MutexGuard};
 use state::Pinset;
 use store::{Kv, KvWrite};
@@ -256,7 +258,10 @@ impl Tracker {
             priority_max_age: config.priority_pin_max_age,
             n_priority_retries_max: u64::try_from(config.priority_pin_max_retries).unwrap_or(0),
             n_pin_workers,
-            retry: RetryPolicy { max_pause: args.max_retry_pause, pin_timeout: Duration(pin_timeout) },
+            retry: RetryPolicy {
+                max_pause: args.max_retry_pause,
+                pin_timeout: Duration(pin_timeout),
+            },
         };
         let shared = Arc::new(Shared {
             n_queued_max: limits.n_queued_max,
@@ -304,23 +309,50 @@ impl Tracker {
             released: Notify::new(),
             tasks: args.tasks.clone(),
         });
-        shared.ipfs.expect_go_cluster(Arc::clone(&shared.kv), args.verify.trust_go_cluster);
+        shared
+            .ipfs
+            .expect_go_cluster(Arc::clone(&shared.kv), args.verify.trust_go_cluster);
         let had_pins = shared.pinset.len().is_ok_and(|n_pins| n_pins > 0);
-        args.tasks.spawn_until_stopped("tracker lower cluster", lower::run(Arc::clone(&shared), had_pins));
+        args.tasks.spawn_until_stopped(
+            "tracker lower cluster",
+            lower::run(Arc::clone(&shared), had_pins),
+        );
         worker::start(&shared, &args.tasks, n_pin_workers);
-        args.tasks.spawn("tracker journal", Arc::clone(&shared.outbox).run(args.tasks.token()));
+        args.tasks.spawn(
+            "tracker journal",
+            Arc::clone(&shared.outbox).run(args.tasks.token()),
+        );
         args.tasks.spawn(
             "tracker verify",
-            scrub::run(Arc::clone(&shared), Pace::of(&args.verify), args.tasks.token()),
+            scrub::run(
+                Arc::clone(&shared),
+                Pace::of(&args.verify),
+                args.tasks.token(),
+            ),
         );
-        args.tasks.spawn("tracker audit", reconcile::run(Arc::clone(&shared), args.tasks.token()));
-        args.tasks.spawn("tracker remotes", remotes::run(Arc::clone(&shared), args.tasks.token()));
-        args.tasks.spawn("tracker waiting", spill::run(Arc::clone(&shared), args.tasks.token()));
-        args.tasks.spawn_until_stopped("tracker aborted pins", aborted::run(Arc::clone(&shared)));
-        args.tasks.spawn_until_stopped("tracker daemon watch", daemon_watch::run(Arc::clone(&shared)));
+        args.tasks.spawn(
+            "tracker audit",
+            reconcile::run(Arc::clone(&shared), args.tasks.token()),
+        );
+        args.tasks.spawn(
+            "tracker remotes",
+            remotes::run(Arc::clone(&shared), args.tasks.token()),
+        );
+        args.tasks.spawn(
+            "tracker waiting",
+            spill::run(Arc::clone(&shared), args.tasks.token()),
+        );
+        args.tasks
+            .spawn_until_stopped("tracker aborted pins", aborted::run(Arc::clone(&shared)));
+        args.tasks.spawn_until_stopped(
+            "tracker daemon watch",
+            daemon_watch::run(Arc::clone(&shared)),
+        );
         let rechecking = Arc::clone(&shared);
         args.tasks
-            .spawn_until_stopped("tracker handover", async move { rechecking.recheck_retained().await });
+            .spawn_until_stopped("tracker handover", async move {
+                rechecking.recheck_retained().await
+            });
         // A scan that starts late would queue new pins a second time, so it runs only if there is something to find.
         if !matches!(shared.outbox.len(), Ok(0)) {
             let (resuming, stop) = (Arc::clone(&shared), args.tasks.token());
@@ -361,7 +393,10 @@ impl Tracker {
     /// Returns how many blocks the daemon has fetched for a running pin, or `None` if the CID is not being pinned.
     pub fn n_blocks(&self, cid: &Cid) -> Option<u64> {
         let state = self.shared.lock();
-        let operation = state.ops.get(cid).filter(|operation| operation.status() == TrackerStatus::PINNING);
+        let operation = state
+            .ops
+            .get(cid)
+            .filter(|operation| operation.status() == TrackerStatus::PINNING);
         let running = operation.and_then(|_| state.running.get(&state.ops.id(cid)?))?;
         Some(running.progress.n_blocks.load(Ordering::Relaxed))
     }
@@ -374,7 +409,11 @@ impl Tracker {
         drop(state);
         // While some pins are queued only on disk, estimate their number from the size of the outbox, since most of its
         // rows are then pins.
-        if are_all { n_queued } else { n_queued.max(self.shared.outbox.len().unwrap_or(0)) }
+        if are_all {
+            n_queued
+        } else {
+            n_queued.max(self.shared.outbox.len().unwrap_or(0))
+        }
     }
 }
 
@@ -411,9 +450,12 @@ impl Shared {
         while !stop.is_cancelled() {
             let (cids, last) = match self.outbox.page(after.as_deref()) {
                 Ok(page) => page,
-                Err(cause) => return error!(target: "pintracker", "reading what was left to do: {cause}"),
+                Err(cause) => {
+                    return error!(target: "pintracker", "reading what was left to do: {cause}");
+                }
             };
-            cids.iter().for_each(|cid| self.sync_within(cid, None, self.reload_target()));
+            cids.iter()
+                .for_each(|cid| self.sync_within(cid, None, self.reload_target()));
             n_left += cids.len();
             after = last;
             if after.is_none() {
@@ -442,16 +484,21 @@ impl Shared {
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         };
         let (kind, pin) = match self.pinset.get(cid) {
-            Ok(Some(pin)) if pin.pin_type == PinType::Meta => return self.outbox.ack(cid, row.noted_by),
+            Ok(Some(pin)) if pin.pin_type == PinType::Meta => {
+                return self.outbox.ack(cid, row.noted_by);
+            }
             Ok(Some(pin)) if pin.is_remote(&self.peer) => {
                 if row.failure.is_none() && self.spill_remote_if_full(cid) {
                     return;
                 }
                 (Kind::Remote, pin)
             }
-            Ok(Some(_)) if row.failure.is_none() && self.spill_pin_if_full(cid, n_waiting_max) => return,
+            Ok(Some(_)) if row.failure.is_none() && self.spill_pin_if_full(cid, n_waiting_max) => {
+                return;
+            }
             Ok(Some(pin)) => {
-                let written = written.filter(|written| pin_pb::encode(written) == pin_pb::encode(&pin));
+                let written =
+                    written.filter(|written| pin_pb::encode(written) == pin_pb::encode(&pin));
                 (Kind::Pin, written.unwrap_or(pin))
             }
             Ok(None) => (Kind::Unpin, Pin::new(*cid)),
@@ -460,7 +507,12 @@ impl Shared {
         match row.failure {
             Some(failure) if failure.kind == kind.number() => {
                 let mut state = self.lock();
-                state.ops.resume(kind, Arc::new(pin), Resumed::new(row.noted_by, failure), Time::now());
+                state.ops.resume(
+                    kind,
+                    Arc::new(pin),
+                    Resumed::new(row.noted_by, failure),
+                    Time::now(),
+                );
                 self.on_failure(state);
             }
             // The only possible error is a full queue, which has already been logged.
@@ -477,7 +529,10 @@ impl Shared {
         noted_by: Option<u64>,
         inspect: impl FnOnce(&Operation) -> T,
     ) -> Result<Option<T>, Error> {
-        debug_assert!(self.sync_lock.is_locked(), "callers hold `sync_lock` while they read the pinset");
+        debug_assert!(
+            self.sync_lock.is_locked(),
+            "callers hold `sync_lock` while they read the pinset"
+        );
         let cid = pin.cid;
         let mut state = self.lock();
         if kind != Kind::Remote {
@@ -492,7 +547,8 @@ impl Shared {
             state.lookups.invalidate(&cid);
         }
         state.was_idle =
-            (kind == Kind::Pin && state.ops.get(&cid).is_none() && !state.spill.has_spilled).then_some(cid);
+            (kind == Kind::Pin && state.ops.get(&cid).is_none() && !state.spill.has_spilled)
+                .then_some(cid);
         let Change { aborted, outcome } = state.ops.add(kind, Arc::new(pin), noted_by, Time::now());
         if state.damaged.contains(&cid) {
             state.ops.mark_damaged(&cid);
@@ -518,7 +574,11 @@ impl Shared {
 
     /// Passes an operation's status to the status callback. Operations for other peers' pins are not reported.
     fn report(&self, operation: &Operation) {
-        if let Some(reports) = self.reports.get().filter(|_| operation.kind != Kind::Remote) {
+        if let Some(reports) = self
+            .reports
+            .get()
+            .filter(|_| operation.kind != Kind::Remote)
+        {
             reports(&operation.pin, operation.status(), operation.error());
         }
     }
@@ -533,7 +593,12 @@ impl Shared {
 
     fn me(&self) -> LocalPeer {
         let (ipfs_id, ipfs_addresses) = (self.ipfs_id)();
-        LocalPeer { peer: self.peer, peername: self.peername.clone(), ipfs_id, ipfs_addresses }
+        LocalPeer {
+            peer: self.peer,
+            peername: self.peername.clone(),
+            ipfs_id,
+            ipfs_addresses,
+        }
     }
 }
 

@@ -49,10 +49,16 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
                     let verified = shared.ipfs.verify(pin).await;
                     debug!(target: "pintracker", cid = %pin.cid, ?verified, "read through the lower cluster");
                 }
-                pause = if pins.is_empty() { CHECK_EVERY } else { CHECK_EVERY.min(pause * 2) };
+                pause = if pins.is_empty() {
+                    CHECK_EVERY
+                } else {
+                    CHECK_EVERY.min(pause * 2)
+                };
             }
             Ok(pins) => {
-                shared.set_damaged(pins.iter().map(|pin| pin.cid).collect()).await;
+                shared
+                    .set_damaged(pins.iter().map(|pin| pin.cid).collect())
+                    .await;
                 pause = CHECK_EVERY;
             }
             Err(cause) => {
@@ -61,7 +67,13 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
             }
         }
         sleep(idle_for).await;
-        if timeout(pause.saturating_sub(idle_for), shared.pinned_in_go_cluster.notified()).await.is_ok() {
+        if timeout(
+            pause.saturating_sub(idle_for),
+            shared.pinned_in_go_cluster.notified(),
+        )
+        .await
+        .is_ok()
+        {
             pause = MIN_PAUSE;
         }
     }
@@ -70,15 +82,25 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
 /// Returns the allocated pins that a Rust cluster has lost, or that have not been read through a Go cluster.
 async fn list_unconfirmed(shared: &Shared, checks_roots: bool) -> Result<Vec<Pin>, Error> {
     let (mut listed, mut pins) = (shared.ipfs.pin_ls(&["recursive"]), Vec::new());
-    while let Some((cid, status)) = listed.try_next().await?.filter(|_| pins.len() < MAX_PER_CHECK) {
+    while let Some((cid, status)) = listed
+        .try_next()
+        .await?
+        .filter(|_| pins.len() < MAX_PER_CHECK)
+    {
         let (status, is_go) = (status.to_tracker_status(), shared.ipfs.is_go_cluster());
         if !is_go && status != TrackerStatus::UNEXPECTEDLY_UNPINNED {
             continue;
         }
-        let Some(pin) = shared.pinset.get(&cid)?.filter(|pin| shared.status_by_pin(pin).is_none()) else {
+        let Some(pin) = shared
+            .pinset
+            .get(&cid)?
+            .filter(|pin| shared.status_by_pin(pin).is_none())
+        else {
             continue;
         };
-        if status != TrackerStatus::PINNED || checks_roots && !shared.ipfs.recheck_root(&cid).await? {
+        if status != TrackerStatus::PINNED
+            || checks_roots && !shared.ipfs.recheck_root(&cid).await?
+        {
             pins.push(pin);
         }
     }
@@ -97,10 +119,16 @@ async fn adopt_earlier_pins(shared: &Arc<Shared>, started_at: Option<Time>) -> R
     if let Some(started_at) = started_at.filter(|_| shared.ipfs.is_go_cluster()) {
         let mut pages = shared.pinset.pages();
         while let Some(page) = pages.try_next().await? {
-            let own =
-                page.iter().filter(|pin| pin.timestamp < started_at && shared.status_by_pin(pin).is_none());
-            shared.ipfs.adopt_pins(own.map(|pin| pin.cid).collect::<Vec<Cid>>()).await?;
+            let own = page
+                .iter()
+                .filter(|pin| pin.timestamp < started_at && shared.status_by_pin(pin).is_none());
+            shared
+                .ipfs
+                .adopt_pins(own.map(|pin| pin.cid).collect::<Vec<Cid>>())
+                .await?;
         }
     }
-    Ok(shared.write(|t| t.put(Table::Meta, meta::LOWER_PINS_ADOPTED, b"")).await?)
+    Ok(shared
+        .write(|t| t.put(Table::Meta, meta::LOWER_PINS_ADOPTED, b""))
+        .await?)
 }

@@ -89,7 +89,13 @@ impl MergeJoin {
     /// Starts a join. `n_held` is the initial buffer capacity, taken from the peak of the previous join.
     pub(super) fn new(shared: &Shared, n_held: usize) -> Self {
         Self {
-            listed: Some(shared.ipfs.pin_ls(LISTED_TYPES).ready_chunks(N_PER_PAGE).boxed()),
+            listed: Some(
+                shared
+                    .ipfs
+                    .pin_ls(LISTED_TYPES)
+                    .ready_chunks(N_PER_PAGE)
+                    .boxed(),
+            ),
             pages: Some(shared.pinset.pages()),
             held: Fingerprints::with_capacity(n_held),
             n_held_max: 0,
@@ -131,13 +137,16 @@ impl MergeJoin {
         if !self.found.is_empty() {
             return read(shared, &mut self.found);
         }
-        let Some(listed) = &mut self.listed else { return self.next_after_listing(shared).await };
+        let Some(listed) = &mut self.listed else {
+            return self.next_after_listing(shared).await;
+        };
         let may_begin = !self.is_joining && !self.first.is_empty();
         // The clock is checked directly, because the timer below may not fire while the daemon sends without a pause.
         if may_begin && Instant::now() >= self.join_at {
             return self.begin_join(shared);
         }
-        let reads_pinset = self.is_joining && self.pages.is_some() && self.waiting.len() < MAX_WAITING;
+        let reads_pinset =
+            self.is_joining && self.pages.is_some() && self.waiting.len() < MAX_WAITING;
         let is_ahead = self.held.len() >= READ_AHEAD_PINS;
         let pages = &mut self.pages;
         let page = async {
@@ -168,8 +177,10 @@ impl MergeJoin {
     /// Starts reading the pinset concurrently with the listing, and emits the daemon's first pins.
     fn begin_join(&mut self, shared: &Shared) -> Next {
         self.is_joining = true;
-        self.listed =
-            self.listed.take().map(|listed| shared.tasks.read_ahead("tracker list", listed, PAGES_AHEAD));
+        self.listed = self
+            .listed
+            .take()
+            .map(|listed| shared.tasks.read_ahead("tracker list", listed, PAGES_AHEAD));
         // Those that do not fit into this step are emitted when the pinset scan reaches them.
         let next = read(shared, &mut std::mem::take(&mut self.first));
         if let Next::Pins(pins) = &next {
@@ -216,10 +227,13 @@ impl MergeJoin {
     /// pinset.
     async fn next_after_listing(&mut self, shared: &Shared) -> Next {
         if !self.waiting.is_empty() {
-            self.found.extend(std::iter::from_fn(|| self.waiting.pop_first()).take(N_PER_PAGE));
+            self.found
+                .extend(std::iter::from_fn(|| self.waiting.pop_first()).take(N_PER_PAGE));
             return read(shared, &mut self.found);
         }
-        let Some(pages) = &mut self.pages else { return Next::End };
+        let Some(pages) = &mut self.pages else {
+            return Next::End;
+        };
         match pages.next().await {
             Some(page) => self.on_page(page),
             None => Next::End,

@@ -130,18 +130,24 @@ impl Operation {
 
     /// Converts the operation to its outbox row.
     pub(super) fn to_row(&self) -> outbox::Row {
-        let failure = self.retry_state.as_ref().map(|retry_state| outbox::Failure {
-            kind: self.kind.number(),
-            cause: retry_state.cause.number(),
-            is_damaged: self.is_damaged,
-            n_attempts: self.n_attempts,
-            n_failures: retry_state.n_failures,
-            since: retry_state.since.unix_nanos(),
-            failed_at: retry_state.failed_at.unix_nanos(),
-            next_at: retry_state.next_at.map_or(0, Time::unix_nanos),
-            reason: retry_state.reason.clone(),
-        });
-        outbox::Row { noted_by: self.noted_by.unwrap_or(0), failure }
+        let failure = self
+            .retry_state
+            .as_ref()
+            .map(|retry_state| outbox::Failure {
+                kind: self.kind.number(),
+                cause: retry_state.cause.number(),
+                is_damaged: self.is_damaged,
+                n_attempts: self.n_attempts,
+                n_failures: retry_state.n_failures,
+                since: retry_state.since.unix_nanos(),
+                failed_at: retry_state.failed_at.unix_nanos(),
+                next_at: retry_state.next_at.map_or(0, Time::unix_nanos),
+                reason: retry_state.reason.clone(),
+            });
+        outbox::Row {
+            noted_by: self.noted_by.unwrap_or(0),
+            failure,
+        }
     }
 }
 
@@ -158,6 +164,11 @@ impl Resumed {
             next_at: (failure.next_at != 0).then(|| time(failure.next_at)),
             reason: failure.reason,
         };
-        Self { noted_by, n_attempts: failure.n_attempts, is_damaged: failure.is_damaged, retry_state }
+        Self {
+            noted_by,
+            n_attempts: failure.n_attempts,
+            is_damaged: failure.is_damaged,
+            retry_state,
+        }
     }
 }

@@ -161,7 +161,13 @@ impl Ops {
 
     /// Adds an operation, which replaces an existing one for the CID or is merged into it. `noted_by` is the version of
     /// its outbox row, if it has one.
-    pub(super) fn add(&mut self, kind: Kind, pin: Arc<Pin>, noted_by: Option<u64>, now: Time) -> Change {
+    pub(super) fn add(
+        &mut self,
+        kind: Kind,
+        pin: Arc<Pin>,
+        noted_by: Option<u64>,
+        now: Time,
+    ) -> Change {
         let cid = pin.cid;
         let mut aborted = None;
         let mut before = None;
@@ -171,7 +177,10 @@ impl Ops {
             if operation.kind == kind && operation.covers(noted_by, &pin) {
                 operation.pin = pin;
                 operation.noted_by = noted_by.or(operation.noted_by);
-                return Change { aborted: None, outcome: Outcome::Absorbed };
+                return Change {
+                    aborted: None,
+                    outcome: Outcome::Absorbed,
+                };
             }
             aborted = (operation.phase == Phase::InProgress).then_some(id);
             before = self.remove(id);
@@ -182,7 +191,9 @@ impl Ops {
         let is_damaged = before.as_ref().is_some_and(|before| before.is_damaged);
         let confirmed_in = before.as_ref().and_then(|before| before.confirmed_in);
         // A new change to the pinset resets the retry backoff, but a manual retry (`noted_by` is `None`) does not.
-        let retry_state = before.and_then(|before| before.retry_state).filter(|_| noted_by.is_none());
+        let retry_state = before
+            .and_then(|before| before.retry_state)
+            .filter(|_| noted_by.is_none());
 
         let mut operation = self.operation(kind, pin, n_attempts, retry_state, now);
         operation.noted_by = noted_by.or(row_before);
@@ -191,9 +202,14 @@ impl Ops {
         let outcome = match self.queue.push(operation.slot, id) {
             Ok(()) => Outcome::Queued(Lane::of(kind)),
             Err(_) => {
-                let failure = Failure { cause: Cause::NotTried, text: QUEUE_FULL.to_owned() };
+                let failure = Failure {
+                    cause: Cause::NotTried,
+                    text: QUEUE_FULL.to_owned(),
+                };
                 self.n_failures += 1;
-                self.limits.retry.fail(&mut operation, failure, self.n_failures, now, 1.0);
+                self.limits
+                    .retry
+                    .fail(&mut operation, failure, self.n_failures, now, 1.0);
                 Outcome::Refused
             }
         };
@@ -207,12 +223,24 @@ impl Ops {
             return;
         }
         // The stored retry time is capped, in case the clock was wrong when it was written.
-        let latest = if super::damage::was_listed(&row) { now } else { now.add(self.limits.retry.max_pause) };
-        let next_at = row.retry_state.next_at.map(|at| if at < latest { at } else { latest });
+        let latest = if super::damage::was_listed(&row) {
+            now
+        } else {
+            now.add(self.limits.retry.max_pause)
+        };
+        let next_at = row
+            .retry_state
+            .next_at
+            .map(|at| if at < latest { at } else { latest });
         self.n_failures += 1;
-        let retry_state = RetryState { next_at, number: self.n_failures, ..row.retry_state };
+        let retry_state = RetryState {
+            next_at,
+            number: self.n_failures,
+            ..row.retry_state
+        };
         let changed_at = retry_state.failed_at;
-        let mut operation = self.operation(kind, pin, row.n_attempts, Some(Box::new(retry_state)), now);
+        let mut operation =
+            self.operation(kind, pin, row.n_attempts, Some(Box::new(retry_state)), now);
         operation.phase = Phase::Failed;
         operation.changed_at = changed_at;
         operation.noted_by = Some(row.noted_by);
@@ -223,16 +251,27 @@ impl Ops {
 
     /// Records a pin with missing blocks as failed, which schedules its repair. Returns false if the CID already has an
     /// operation.
-    pub(super) fn damaged(&mut self, pin: Arc<Pin>, message: String, now: Time, jitter: f64) -> bool {
+    pub(super) fn damaged(
+        &mut self,
+        pin: Arc<Pin>,
+        message: String,
+        now: Time,
+        jitter: f64,
+    ) -> bool {
         if self.by_cid.contains_key(&pin.cid) {
             return false;
         }
         let mut operation = self.operation(Kind::Pin, pin, 0, None, now);
         operation.noted_by = Some(0);
         operation.is_damaged = true;
-        let failure = Failure { cause: Cause::Damaged, text: message };
+        let failure = Failure {
+            cause: Cause::Damaged,
+            text: message,
+        };
         self.n_failures += 1;
-        self.limits.retry.fail(&mut operation, failure, self.n_failures, now, jitter);
+        self.limits
+            .retry
+            .fail(&mut operation, failure, self.n_failures, now, jitter);
         let id = self.next_id();
         self.insert(id, operation);
         true
@@ -251,7 +290,9 @@ impl Ops {
             kind,
             phase: Phase::Queued,
             is_priority: self.is_priority(kind, &pin, n_attempts, now),
-            slot: self.queue.slot(self.priority(kind, &pin, retry_state.as_deref(), now)),
+            slot: self
+                .queue
+                .slot(self.priority(kind, &pin, retry_state.as_deref(), now)),
             pin,
             n_attempts,
             changed_at: now,
@@ -268,14 +309,24 @@ impl Ops {
     pub(super) fn retry_due(&mut self, limit: usize, now: Time) -> (Vec<Lane>, Option<Time>) {
         let mut lanes = Vec::new();
         for _ in 0..limit {
-            let Some((_, id)) = self.index.next_due().filter(|(at, _)| *at <= now.unix_nanos()) else {
+            let Some((_, id)) = self
+                .index
+                .next_due()
+                .filter(|(at, _)| *at <= now.unix_nanos())
+            else {
                 break;
             };
-            let Some(operation) = self.by_id.get(&id) else { break };
+            let Some(operation) = self.by_id.get(&id) else {
+                break;
+            };
             let (kind, is_priority) = (operation.kind, operation.is_priority);
             let is_young = self.is_priority(kind, &operation.pin, operation.n_attempts, now);
-            let slot =
-                self.queue.slot(self.priority(kind, &operation.pin, operation.retry_state.as_deref(), now));
+            let slot = self.queue.slot(self.priority(
+                kind,
+                &operation.pin,
+                operation.retry_state.as_deref(),
+                now,
+            ));
             let is_queued = self.queue.push(slot, id).is_ok();
             let retry = self.limits.retry;
             self.change(id, |operation| {
@@ -292,12 +343,19 @@ impl Ops {
                 lanes.push(Lane::of(kind));
             }
         }
-        (lanes, self.index.next_due().map(|(at, _)| Time::from_unix_nanos(at)))
+        (
+            lanes,
+            self.index
+                .next_due()
+                .map(|(at, _)| Time::from_unix_nanos(at)),
+        )
     }
 
     /// Returns whether a pin is recent and has had few attempts.
     fn is_priority(&self, kind: Kind, pin: &Pin, n_attempts: u64, now: Time) -> bool {
-        kind == Kind::Pin && self.is_young(pin, now) && n_attempts <= self.limits.n_priority_retries_max
+        kind == Kind::Pin
+            && self.is_young(pin, now)
+            && n_attempts <= self.limits.n_priority_retries_max
     }
 
     fn is_young(&self, pin: &Pin, now: Time) -> bool {
@@ -305,12 +363,20 @@ impl Ops {
     }
 
     /// Returns the priority class of an operation.
-    fn priority(&self, kind: Kind, pin: &Pin, retry_state: Option<&RetryState>, now: Time) -> Priority {
+    fn priority(
+        &self,
+        kind: Kind,
+        pin: &Pin,
+        retry_state: Option<&RetryState>,
+        now: Time,
+    ) -> Priority {
         let n_failures = retry_state.map_or(0, |retry_state| retry_state.n_failures);
         match kind {
             Kind::Unpin => Priority::Unpins,
             Kind::Remote => Priority::Remotes,
-            Kind::Pin if n_failures > self.limits.n_priority_retries_max => Priority::RetriesExceeded,
+            Kind::Pin if n_failures > self.limits.n_priority_retries_max => {
+                Priority::RetriesExceeded
+            }
             Kind::Pin if n_failures > 0 => Priority::Retries,
             Kind::Pin if self.is_young(pin, now) => Priority::New,
             Kind::Pin => Priority::Old,
@@ -330,7 +396,11 @@ impl Ops {
             Lane::Remotes => self.queue.pop(Priority::Remotes),
         }?;
         self.change(id, |operation| {
-            debug_assert_eq!(operation.phase, Phase::Queued, "only queued operations are in a queue");
+            debug_assert_eq!(
+                operation.phase,
+                Phase::Queued,
+                "only queued operations are in a queue"
+            );
             operation.phase = Phase::InProgress;
             operation.slot = slot;
             if operation.kind != Kind::Remote {
@@ -338,7 +408,12 @@ impl Ops {
                 operation.changed_at = now;
             }
             let (kind, is_damaged) = (operation.kind, operation.is_damaged);
-            Job { id, kind, pin: Arc::clone(&operation.pin), is_damaged }
+            Job {
+                id,
+                kind,
+                pin: Arc::clone(&operation.pin),
+                is_damaged,
+            }
         })
     }
 
@@ -355,14 +430,20 @@ impl Ops {
     /// Returns the base time slice: how long a pin may wait for its first block while other pins are queued.
     pub(super) fn time_slice(&self) -> Duration {
         let [shortest, longest] = TIME_SLICE_BOUNDS;
-        Duration(self.mean_first_block_time.0.saturating_mul(TIME_SLICE_FACTOR).clamp(shortest.0, longest.0))
+        Duration(
+            self.mean_first_block_time
+                .0
+                .saturating_mul(TIME_SLICE_FACTOR)
+                .clamp(shortest.0, longest.0),
+        )
     }
 
     /// Adds a sample to the moving average of the time until a pin receives its first block or finishes.
     pub(super) fn record_first_block_time(&mut self, span: Duration) {
         let span = span.0.min(TIME_SLICE_BOUNDS[1].0);
         self.mean_first_block_time = Duration(
-            self.mean_first_block_time.0 + (span - self.mean_first_block_time.0) / SMOOTHING_DIVISOR,
+            self.mean_first_block_time.0
+                + (span - self.mean_first_block_time.0) / SMOOTHING_DIVISOR,
         );
     }
 
@@ -373,17 +454,26 @@ impl Ops {
     /// - The pin's own time slice, which grows with each preemption, has passed, and other pins are queued. A queued
     ///   pin that has exceeded its retry limit can only preempt another such pin.
     pub(super) fn has_to_yield(&self, id: OpId, ran_for: Duration) -> bool {
-        let Some(operation) = self.by_id.get(&id) else { return false };
+        let Some(operation) = self.by_id.get(&id) else {
+            return false;
+        };
         let priority = operation.slot.priority;
         let waits_up_to = |last: Priority| {
-            PIN_PRIORITIES.into_iter().any(|priority| priority <= last && self.queue.len(priority) > 0)
+            PIN_PRIORITIES
+                .into_iter()
+                .any(|priority| priority <= last && self.queue.len(priority) > 0)
         };
-        let own_slice = Duration(self.time_slice().0.saturating_mul(1 << (2 * operation.n_yields.min(8))));
+        let own_slice = Duration(
+            self.time_slice()
+                .0
+                .saturating_mul(1 << (2 * operation.n_yields.min(8))),
+        );
         if ran_for >= own_slice && waits_up_to(priority.max(Priority::Retries)) {
             return true;
         }
-        let has_better =
-            PIN_PRIORITIES.into_iter().any(|other| other < priority && self.queue.len(other) > 0);
+        let has_better = PIN_PRIORITIES
+            .into_iter()
+            .any(|other| other < priority && self.queue.len(other) > 0);
         ran_for >= self.time_slice()
             && has_better
             && self.index.n_running(priority) > priority.share(self.limits.n_pin_workers)
@@ -391,7 +481,9 @@ impl Ops {
 
     /// Requeues a preempted pin among the retries, without counting an attempt or a failure.
     pub(super) fn yielded(&mut self, id: OpId, now: Time) {
-        let Some(operation) = self.by_id.get(&id) else { return };
+        let Some(operation) = self.by_id.get(&id) else {
+            return;
+        };
         debug_assert_eq!(
             (operation.kind, operation.phase),
             (Kind::Pin, Phase::InProgress),
@@ -411,9 +503,21 @@ impl Ops {
     }
 
     /// Records the result of a job. The result is ignored if the operation has been replaced.
-    pub(super) fn finish(&mut self, id: OpId, failure: Option<Failure>, now: Time, jitter: f64) -> Finished {
-        let Some(operation) = self.by_id.get(&id) else { return Finished::Replaced };
-        debug_assert_eq!(operation.phase, Phase::InProgress, "only running operations finish");
+    pub(super) fn finish(
+        &mut self,
+        id: OpId,
+        failure: Option<Failure>,
+        now: Time,
+        jitter: f64,
+    ) -> Finished {
+        let Some(operation) = self.by_id.get(&id) else {
+            return Finished::Replaced;
+        };
+        debug_assert_eq!(
+            operation.phase,
+            Phase::InProgress,
+            "only running operations finish"
+        );
         if let Some(failure) = failure {
             let retry = self.limits.retry;
             self.n_failures += 1;
@@ -433,7 +537,9 @@ impl Ops {
         {
             self.finished.insert(pin.pin.cid);
         }
-        Finished::Done { noted_by: done.and_then(|done| done.noted_by) }
+        Finished::Done {
+            noted_by: done.and_then(|done| done.noted_by),
+        }
     }
 
     /// Records that the replica of a CID was confirmed before its current pin operation began.
@@ -491,7 +597,11 @@ impl Ops {
         after: u64,
         limit: usize,
     ) -> impl Iterator<Item = (&Operation, &RetryState)> {
-        let found = self.index.failing(after).take(limit).filter_map(|id| self.by_id.get(&id));
+        let found = self
+            .index
+            .failing(after)
+            .take(limit)
+            .filter_map(|id| self.by_id.get(&id));
         found.filter_map(|operation| Some((operation, operation.retry_state.as_deref()?)))
     }
 
@@ -525,7 +635,10 @@ impl Ops {
     }
 
     fn insert(&mut self, id: OpId, operation: Operation) {
-        debug_assert!(!self.by_cid.contains_key(&operation.pin.cid), "a CID has at most one operation");
+        debug_assert!(
+            !self.by_cid.contains_key(&operation.pin.cid),
+            "a CID has at most one operation"
+        );
         self.index.add(id, Entry::of(&operation));
         self.by_cid.insert(operation.pin.cid, id);
         self.by_id.insert(id, operation);
@@ -561,8 +674,10 @@ impl Operation {
     /// change or will complete soon. A running direct pin never makes a recursive pin redundant.
     fn covers(&self, noted_by: Option<u64>, pin: &Pin) -> bool {
         let is_known = noted_by.is_some() && self.noted_by == noted_by;
-        let is_demoted =
-            matches!(self.slot.priority, Priority::Retries | Priority::RetriesExceeded) && noted_by.is_some();
+        let is_demoted = matches!(
+            self.slot.priority,
+            Priority::Retries | Priority::RetriesExceeded
+        ) && noted_by.is_some();
         match self.phase {
             // A running replica removal does not cover later pinset changes, because the IPFS daemon may have pinned
             // the CID after the removal looked it up.
@@ -576,10 +691,18 @@ impl Operation {
 
 impl RetryPolicy {
     /// Marks an operation as failed and schedules its retry.
-    fn fail(&self, operation: &mut Operation, failure: Failure, number: u64, now: Time, jitter: f64) {
+    fn fail(
+        &self,
+        operation: &mut Operation,
+        failure: Failure,
+        number: u64,
+        now: Time,
+        jitter: f64,
+    ) {
         let before = operation.retry_state.take();
         let is_counted = failure.cause != Cause::NotTried;
-        let n_failures = before.as_ref().map_or(0, |before| before.n_failures) + u64::from(is_counted);
+        let n_failures =
+            before.as_ref().map_or(0, |before| before.n_failures) + u64::from(is_counted);
         let next_at = self.next_at(failure.cause, n_failures, now, jitter);
         operation.retry_state = Some(Box::new(RetryState {
             number,

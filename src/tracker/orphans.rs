@@ -28,14 +28,22 @@ impl Tracker {
     pub fn orphans(&self, wanted: Wanted) -> BoxStream<'static, Result<Orphan, Error>> {
         let shared = Arc::clone(&self.shared);
         let listed = match wanted.cid {
-            None => shared.ipfs.pin_ls(LISTED_TYPES).map_ok(|(cid, _)| cid).left_stream(),
+            None => shared
+                .ipfs
+                .pin_ls(LISTED_TYPES)
+                .map_ok(|(cid, _)| cid)
+                .left_stream(),
             Some(cid) => {
                 let shared = Arc::clone(&shared);
                 let held = async move {
                     let status = shared.ipfs.pin_ls_cid(&cid, -1).await;
-                    status.map(|status| status.is_pinned(-1).then_some(cid)).transpose()
+                    status
+                        .map(|status| status.is_pinned(-1).then_some(cid))
+                        .transpose()
                 };
-                stream::once(held).filter_map(std::future::ready).right_stream()
+                stream::once(held)
+                    .filter_map(std::future::ready)
+                    .right_stream()
             }
         };
         let orphans = listed.map_err(Error::Listing).try_filter_map(move |cid| {
@@ -46,13 +54,16 @@ impl Tracker {
                 if wanted.cid.is_none() && shared.lock().retained.get(&cid).is_some() {
                     return Ok(None);
                 }
-                let Some(orphan) = shared.orphan(&cid)? else { return Ok(None) };
+                let Some(orphan) = shared.orphan(&cid)? else {
+                    return Ok(None);
+                };
                 match (wanted.removes, orphan.from_cluster) {
                     (false, _) => Ok(Some(orphan)),
                     (true, true) => shared.remove_orphan(orphan).await.map(Some),
-                    (true, false) if wanted.cid.is_some() => {
-                        Ok(Some(Orphan { error: NOT_FROM_CLUSTER.into(), ..orphan }))
-                    }
+                    (true, false) if wanted.cid.is_some() => Ok(Some(Orphan {
+                        error: NOT_FROM_CLUSTER.into(),
+                        ..orphan
+                    })),
                     (true, false) => Ok(None),
                 }
             }
@@ -75,7 +86,9 @@ impl Shared {
             // A record that cannot be decoded is no evidence that the cluster created the pin.
             Ok::<_, store::Error>(value.and_then(|value| pin_pb::decode_as(*cid, value).ok()))
         });
-        let candidate = candidate.map_err(state::Error::from)?.filter(|pin| !pin.is_remote(&self.peer));
+        let candidate = candidate
+            .map_err(state::Error::from)?
+            .filter(|pin| !pin.is_remote(&self.peer));
         let is_pending = self.outbox.get(cid).map_err(state::Error::from)?.is_some();
         Ok(Some(Orphan {
             cid: Some(*cid),
@@ -88,32 +101,56 @@ impl Shared {
     }
 
     async fn remove_orphan(&self, orphan: Orphan) -> Result<Orphan, Error> {
-        let Some(cid) = orphan.cid else { return Ok(orphan) };
+        let Some(cid) = orphan.cid else {
+            return Ok(orphan);
+        };
         let read = self.pinset.get(&cid)?;
         if let Some(pin) = &read
             && let Some(retention) = self.retention_of(pin).await
         {
-            let error = format!("the replica is retained: {}", retention.describe(ToString::to_string));
+            let error = format!(
+                "the replica is retained: {}",
+                retention.describe(ToString::to_string)
+            );
             return Ok(Orphan { error, ..orphan });
         }
         if let Some(pin) = &read {
             match self.ipfs.is_shared_pin(pin).await {
                 Ok(false) => {}
-                Ok(true) => return Ok(Orphan { error: SHARED.into(), ..orphan }),
-                Err(cause) => return Ok(Orphan { error: cause.to_string(), ..orphan }),
+                Ok(true) => {
+                    return Ok(Orphan {
+                        error: SHARED.into(),
+                        ..orphan
+                    });
+                }
+                Err(cause) => {
+                    return Ok(Orphan {
+                        error: cause.to_string(),
+                        ..orphan
+                    });
+                }
             }
         }
         let is_unwanted = |_: &_| {
-            self.pinset.get(&cid).is_ok_and(|now| now.is_none() || read.is_some() && self.is_remote_pin(&cid))
+            self.pinset
+                .get(&cid)
+                .is_ok_and(|now| now.is_none() || read.is_some() && self.is_remote_pin(&cid))
         };
         if let Err(cause) = self.release(&cid, is_unwanted).await {
             warn!(target: "pintracker", %cid, "removing a pin that the pinset does not have: {cause}");
-            return Ok(Orphan { error: cause.to_string(), ..orphan });
+            return Ok(Orphan {
+                error: cause.to_string(),
+                ..orphan
+            });
         }
         info!(target: "pintracker", "removed the pin of {cid}, which the pinset does not have");
         self.outbox.on_orphan_removed(&cid);
         // The CID may have been added to the pinset during the unpin.
-        if let Some(pin) = self.pinset.get(&cid)?.filter(|pin| !pin.is_remote(&self.peer)) {
+        if let Some(pin) = self
+            .pinset
+            .get(&cid)?
+            .filter(|pin| !pin.is_remote(&self.peer))
+        {
             let _guard = self.sync_lock();
             self.submit(Kind::Pin, pin, None, |_| ())?;
         }

@@ -78,7 +78,14 @@ impl Unwritten {
                 t.put(Table::Meta, &lost_key(key), b"")?;
             }
             if !t.has(Table::Pending, key)? {
-                outbox::update(t, key, &Row { noted_by: 0, failure: None })?;
+                outbox::update(
+                    t,
+                    key,
+                    &Row {
+                        noted_by: 0,
+                        failure: None,
+                    },
+                )?;
             }
         }
         Ok(())
@@ -111,7 +118,12 @@ pub(super) struct Outbox {
 
 impl Outbox {
     pub(super) fn new(kv: Arc<dyn Kv>) -> Self {
-        Self { kv, unwritten: Mutex::default(), writing: Semaphore::new(1), added: Notify::new() }
+        Self {
+            kv,
+            unwritten: Mutex::default(),
+            writing: Semaphore::new(1),
+            added: Notify::new(),
+        }
     }
 
     /// Returns the outbox row of a CID, unless the daemon has applied its change.
@@ -152,17 +164,23 @@ impl Outbox {
         let key = key::of_cid(cid);
         let is_scheduled = self.lock().first_downloads.contains(&key);
         Ok(is_scheduled
-            || kv::read(&*self.kv, |view| view.has(Table::Meta, &first_download_key(key.as_bytes())))?)
+            || kv::read(&*self.kv, |view| {
+                view.has(Table::Meta, &first_download_key(key.as_bytes()))
+            })?)
     }
 
     /// Reads the outbox row of a CID. This is a point lookup that takes microseconds.
     pub(super) fn get(&self, cid: &Cid) -> Result<Option<Row>, Error> {
-        kv::read(&*self.kv, |view| outbox::get(view, key::of_cid(cid).as_bytes()))
+        kv::read(&*self.kv, |view| {
+            outbox::get(view, key::of_cid(cid).as_bytes())
+        })
     }
 
     /// Adds an outbox row for a CID, as a write to the pinset does. Performs blocking I/O.
     pub(super) fn enqueue(&self, cid: &Cid) -> Result<(), Error> {
-        kv::write(&*self.kv, |transaction| outbox::enqueue(transaction, key::of_cid(cid).as_bytes()))
+        kv::write(&*self.kv, |transaction| {
+            outbox::enqueue(transaction, key::of_cid(cid).as_bytes())
+        })
     }
 
     /// Returns a page of CIDs from the outbox, and the key to continue after (`None` at the end). Performs blocking
@@ -175,12 +193,15 @@ impl Outbox {
     /// Returns whether an update or deletion of a CID's outbox row, at version `noted_by`, is waiting to be written to
     /// disk.
     pub(super) fn has_pending_outcome(&self, cid: &Cid, noted_by: u64) -> bool {
-        self.lock().outcomes.get(&key::of_cid(cid)).is_some_and(|outcome| match outcome {
-            Outcome::Ack(by) | Outcome::Unpinned(Some(by)) | Outcome::Update(Row { noted_by: by, .. }) => {
-                *by == noted_by
-            }
-            Outcome::Unpinned(None) => false,
-        })
+        self.lock()
+            .outcomes
+            .get(&key::of_cid(cid))
+            .is_some_and(|outcome| match outcome {
+                Outcome::Ack(by)
+                | Outcome::Unpinned(Some(by))
+                | Outcome::Update(Row { noted_by: by, .. }) => *by == noted_by,
+                Outcome::Unpinned(None) => false,
+            })
     }
 
     /// Returns the number of rows in the outbox.
@@ -252,7 +273,9 @@ impl Outbox {
             unwritten.first_downloads.remove(&key);
         }
         // A lost pin that was restored at once must not displace the acknowledgement of its first download.
-        if outcome != Outcome::Ack(0) || !matches!(unwritten.outcomes.get(&key), Some(Outcome::Ack(_))) {
+        if outcome != Outcome::Ack(0)
+            || !matches!(unwritten.outcomes.get(&key), Some(Outcome::Ack(_)))
+        {
             unwritten.outcomes.insert(key, outcome);
         }
         self.added.notify_one();
@@ -264,11 +287,17 @@ impl Outbox {
 
     /// Writes operation results to the outbox in batches until `stop` is cancelled, and then flushes the remainder.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        while stop.run_until_cancelled(self.added.notified()).await.is_some() {
-            stop.run_until_cancelled(tokio::time::sleep(BATCH_WINDOW)).await;
+        while stop
+            .run_until_cancelled(self.added.notified())
+            .await
+            .is_some()
+        {
+            stop.run_until_cancelled(tokio::time::sleep(BATCH_WINDOW))
+                .await;
             if self.flush().await.is_err() {
                 self.added.notify_one();
-                stop.run_until_cancelled(tokio::time::sleep(STORE_PAUSE)).await;
+                stop.run_until_cancelled(tokio::time::sleep(STORE_PAUSE))
+                    .await;
             }
         }
         // A failure has been logged, and the operations are repeated after the restart.
@@ -283,16 +312,21 @@ impl Outbox {
         if n_changes == 0 {
             return Ok(());
         }
-        let written = base::task::spawn_blocking(move || kv::write(&*kv, |t| batch.apply(t)).map(|()| batch));
+        let written =
+            base::task::spawn_blocking(move || kv::write(&*kv, |t| batch.apply(t)).map(|()| batch));
         // The blocking task is cancelled if the runtime is shutting down.
         let batch =
             written.await.map_err(|cause| Error::Database(cause.to_string()))?.inspect_err(|cause| {
                 error!(target: "pintracker", "writing down the state of {n_changes} operations: {cause}");
             })?;
         let mut unwritten = self.lock();
-        unwritten.outcomes.retain(|key, outcome| batch.outcomes.get(key) != Some(outcome));
+        unwritten
+            .outcomes
+            .retain(|key, outcome| batch.outcomes.get(key) != Some(outcome));
         unwritten.lost.retain(|key| !batch.lost.contains(key));
-        unwritten.first_downloads.retain(|key| !batch.first_downloads.contains(key));
+        unwritten
+            .first_downloads
+            .retain(|key| !batch.first_downloads.contains(key));
         unwritten.first_downloads.shrink_to_fit();
         unwritten.outcomes.shrink_to_fit();
         unwritten.lost.shrink_to_fit();

@@ -50,17 +50,29 @@ impl Lookups {
                 self.0.clear();
             }
         }
-        self.0.insert(cid, Lookup { content: None, is_direct, is_stale: false, at: Instant::now() });
+        self.0.insert(
+            cid,
+            Lookup {
+                content: None,
+                is_direct,
+                is_stale: false,
+                at: Instant::now(),
+            },
+        );
     }
 
     /// Caches how much of a CID's content the daemon has, unless the CID was unpinned during the query.
     fn finish(&mut self, cid: &Cid, content: LocalContent) {
-        self.0.entry(*cid).and_modify(|lookup| lookup.content = (!lookup.is_stale).then_some(content));
+        self.0
+            .entry(*cid)
+            .and_modify(|lookup| lookup.content = (!lookup.is_stale).then_some(content));
     }
 
     /// Invalidates the cached result for a CID that is about to be unpinned.
     pub(super) fn invalidate(&mut self, cid: &Cid) {
-        self.0.entry(*cid).and_modify(|lookup| (lookup.content, lookup.is_stale) = (None, true));
+        self.0
+            .entry(*cid)
+            .and_modify(|lookup| (lookup.content, lookup.is_stale) = (None, true));
     }
 
     pub(super) fn remove(&mut self, cid: &Cid) {
@@ -73,7 +85,8 @@ impl Lookups {
             return None;
         }
         let lookup = self.0.remove(&pin.cid)?;
-        let is_valid = lookup.at.elapsed() < LOOKUP_LIFETIME && lookup.is_direct == (pin.max_depth == 0);
+        let is_valid =
+            lookup.at.elapsed() < LOOKUP_LIFETIME && lookup.is_direct == (pin.max_depth == 0);
         lookup.content.filter(|_| is_valid)
     }
 }
@@ -86,15 +99,18 @@ impl Tracker {
         let _ = tokio::time::timeout(UNPIN_TIMEOUT, shared.wait_for_unpin(cid)).await;
         shared.lock().lookups.begin(*cid, pin.max_depth == 0);
         let content = shared.ipfs.pin_local(pin).await;
-        let content =
-            content.inspect_err(|cause| debug!(target: "pintracker", %cid, "not protected yet: {cause}"));
+        let content = content
+            .inspect_err(|cause| debug!(target: "pintracker", %cid, "not protected yet: {cause}"));
         shared.lock().lookups.finish(cid, *content.as_ref().ok()?);
         content.ok()
     }
 
     /// Like [`Tracker::protect`], but the content is pinned only when the tracker processes the pin.
     pub fn protect_later(&self, pin: &Pin) {
-        self.shared.lock().lookups.begin(pin.cid, pin.max_depth == 0);
+        self.shared
+            .lock()
+            .lookups
+            .begin(pin.cid, pin.max_depth == 0);
     }
 
     /// Returns whether the daemon has confirmed the latest change of a pin by pinning it.
@@ -137,7 +153,11 @@ impl Tracker {
     pub async fn resync(&self, cid: Cid) {
         let tracker = self.clone();
         let enqueued = base::task::spawn_blocking(move || {
-            tracker.shared.outbox.enqueue(&cid).map(|()| tracker.sync(&cid))
+            tracker
+                .shared
+                .outbox
+                .enqueue(&cid)
+                .map(|()| tracker.sync(&cid))
         });
         if let Ok(Err(cause)) = enqueued.await {
             warn!(target: "pintracker", %cid, "the IPFS daemon may keep a surplus replica: {cause}");
@@ -150,7 +170,9 @@ impl Tracker {
         let shared = &self.shared;
         let is_unneeded = || {
             shared.pinset.get(cid).is_ok_and(|pin| {
-                pin.is_none_or(|pin| pin.pin_type == PinType::Meta || was_direct && pin.max_depth == 0)
+                pin.is_none_or(|pin| {
+                    pin.pin_type == PinType::Meta || was_direct && pin.max_depth == 0
+                })
             })
         };
         if !is_unneeded() {
@@ -169,11 +191,17 @@ impl Tracker {
 impl Shared {
     /// Waits until an earlier unpin cannot remove the pin that is about to be made.
     async fn wait_for_unpin(&self, cid: &Cid) {
-        if matches!(self.outbox.get(cid), Ok(Some(_))) && matches!(self.pinset.contains(cid), Ok(false)) {
+        if matches!(self.outbox.get(cid), Ok(Some(_)))
+            && matches!(self.pinset.contains(cid), Ok(false))
+        {
             self.sync(cid, None);
         }
-        let is_unpinning =
-            || self.lock().ops.get(cid).is_some_and(|op| op.kind == Kind::Unpin && op.phase != Phase::Failed);
+        let is_unpinning = || {
+            self.lock()
+                .ops
+                .get(cid)
+                .is_some_and(|op| op.kind == Kind::Unpin && op.phase != Phase::Failed)
+        };
         while is_unpinning() {
             tokio::time::sleep(UNPIN_POLL_EVERY).await;
         }
@@ -183,7 +211,13 @@ impl Shared {
     /// Tries again to pin content that the daemon already has, if an earlier [`Tracker::protect`] for this CID did not
     /// succeed.
     pub(super) async fn protect_late(&self, pin: &Pin) -> Result<(), kubo::Error> {
-        if self.lock().lookups.0.get(&pin.cid).is_some_and(|lookup| lookup.content.is_none()) {
+        if self
+            .lock()
+            .lookups
+            .0
+            .get(&pin.cid)
+            .is_some_and(|lookup| lookup.content.is_none())
+        {
             self.ipfs.pin_local(pin).await?;
         }
         self.lock().lookups.remove(&pin.cid);

@@ -32,8 +32,12 @@ pub(super) enum Priority {
 }
 
 /// The priority classes of pins, highest first.
-pub(super) const PIN_PRIORITIES: [Priority; 4] =
-    [Priority::New, Priority::Old, Priority::Retries, Priority::RetriesExceeded];
+pub(super) const PIN_PRIORITIES: [Priority; 4] = [
+    Priority::New,
+    Priority::Old,
+    Priority::Retries,
+    Priority::RetriesExceeded,
+];
 
 /// The weighted round-robin schedule of the pin classes, with weights 9, 2, 4 and 1.
 const SCHEDULE: [Priority; 16] = {
@@ -47,7 +51,10 @@ const SCHEDULE: [Priority; 16] = {
 impl Priority {
     /// Returns how many of `n_workers` the pins of this priority may occupy while pins of higher priority are waiting.
     pub(super) fn share(self, n_workers: usize) -> usize {
-        let n_turns = SCHEDULE.iter().filter(|priority| **priority == self).count();
+        let n_turns = SCHEDULE
+            .iter()
+            .filter(|priority| **priority == self)
+            .count();
         (n_workers * n_turns + SCHEDULE.len() / 2) / SCHEDULE.len()
     }
 }
@@ -81,7 +88,12 @@ pub(super) struct Queue {
 impl Queue {
     /// Creates empty queues with a capacity of `limit` each.
     pub(super) fn new(limit: usize) -> Self {
-        Self { classes: Default::default(), limit, n_slots: 0, n_turns: 0 }
+        Self {
+            classes: Default::default(),
+            limit,
+            n_slots: 0,
+            n_turns: 0,
+        }
     }
 
     fn at(&mut self, priority: Priority) -> &mut Waiting {
@@ -91,7 +103,11 @@ impl Queue {
     /// Returns a new position at the newest end of a queue.
     pub(super) fn slot(&mut self, priority: Priority) -> Slot {
         self.n_slots += 1;
-        Slot { priority, number: self.n_slots, is_from_new_end: false }
+        Slot {
+            priority,
+            number: self.n_slots,
+            is_from_new_end: false,
+        }
     }
 
     /// Enqueues an operation at its assigned position, unless the queue is full.
@@ -120,14 +136,24 @@ impl Queue {
         if waiting.by_number.is_empty() {
             waiting.serves_new_end = false;
         }
-        Some((id, Slot { priority, number, is_from_new_end }))
+        Some((
+            id,
+            Slot {
+                priority,
+                number,
+                is_from_new_end,
+            },
+        ))
     }
 
     /// Dequeues the next pin according to the round-robin schedule.
     pub(super) fn pop_pin(&mut self) -> Option<(OpId, Slot)> {
         let first = SCHEDULE[self.n_turns % SCHEDULE.len()];
-        let popped =
-            self.pop(first).or_else(|| PIN_PRIORITIES.into_iter().find_map(|priority| self.pop(priority)))?;
+        let popped = self.pop(first).or_else(|| {
+            PIN_PRIORITIES
+                .into_iter()
+                .find_map(|priority| self.pop(priority))
+        })?;
         self.n_turns += 1;
         Some(popped)
     }
@@ -172,8 +198,15 @@ mod tests {
             let slot = queue.slot(priority);
             queue.push(slot, OpId(id)).unwrap();
         }
-        let dequeued: Vec<Priority> = (0..160).map(|_| queue.pop_pin().unwrap().1.priority).collect();
-        let n = |priority| dequeued.iter().filter(|dequeued| **dequeued == priority).count();
+        let dequeued: Vec<Priority> = (0..160)
+            .map(|_| queue.pop_pin().unwrap().1.priority)
+            .collect();
+        let n = |priority| {
+            dequeued
+                .iter()
+                .filter(|dequeued| **dequeued == priority)
+                .count()
+        };
         assert_eq!(PIN_PRIORITIES.map(n), [90, 20, 40, 10]);
         let mut lowest = self::queue(Priority::RetriesExceeded, 0..5);
         assert_eq!(

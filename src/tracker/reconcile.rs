@@ -22,7 +22,11 @@ use super::{Error, Shared, Tracker, scrub};
 pub(super) const MAX_FULL_LISTING_PINS: u64 = 20_000;
 
 /// Largest pinset that is compared with one full listing in the background, instead of many small queries.
-const MAX_BACKGROUND_LISTING_PINS: u64 = if cfg!(test) { MAX_FULL_LISTING_PINS } else { 250_000 };
+const MAX_BACKGROUND_LISTING_PINS: u64 = if cfg!(test) {
+    MAX_FULL_LISTING_PINS
+} else {
+    250_000
+};
 
 /// Delay before a background listing, which keeps it out of the way of a peer that is starting.
 const LISTING_DELAY: Duration = Duration::from_secs(1);
@@ -70,7 +74,9 @@ pub(super) async fn compare_with_listing(shared: &Arc<Shared>) -> Result<(), Err
 /// Queues the pins that a listing of the daemon lacks, and returns their number. Those that do not fit into the queues
 /// wait in the outbox.
 pub(super) async fn requeue_all_lost(shared: &Arc<Shared>) -> Result<u64, Error> {
-    let tracker = Tracker { shared: Arc::clone(shared) };
+    let tracker = Tracker {
+        shared: Arc::clone(shared),
+    };
     let (mut n_lost, mut has_spilled) = (0, false);
     let requeued = async {
         let mut lost = tracker.status_all(TrackerStatus::UNEXPECTEDLY_UNPINNED);
@@ -98,9 +104,15 @@ pub(super) async fn requeue_all_lost(shared: &Arc<Shared>) -> Result<u64, Error>
 
 /// Reconciles the pinset from the saved cursor to its end.
 pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
-    let tracker = Tracker { shared: Arc::clone(shared) };
-    let cursor = kv::read(&*shared.kv, |view| Ok(view.get(Table::Meta, CURSOR_KEY)?.map(<[u8]>::to_vec)));
-    let mut after = cursor.map_err(|cause: store::Error| Error::State(cause.into()))?.map(Cursor::from_bytes);
+    let tracker = Tracker {
+        shared: Arc::clone(shared),
+    };
+    let cursor = kv::read(&*shared.kv, |view| {
+        Ok(view.get(Table::Meta, CURSOR_KEY)?.map(<[u8]>::to_vec))
+    });
+    let mut after = cursor
+        .map_err(|cause: store::Error| Error::State(cause.into()))?
+        .map(Cursor::from_bytes);
     let (mut saved_at, mut n_lost) = (Instant::now(), 0);
     loop {
         let (pins, next) = scrub::page(shared, after.clone(), N_PER_PAGE).await?;
@@ -141,14 +153,19 @@ impl Tracker {
     /// another cluster, a full listing is always used, because it includes a status for each pin.
     pub(super) fn reconciles_incrementally(&self) -> bool {
         !self.shared.ipfs.is_cluster()
-            && self.shared.pinset.len().is_ok_and(|n_pins| n_pins > MAX_FULL_LISTING_PINS)
+            && self
+                .shared
+                .pinset
+                .len()
+                .is_ok_and(|n_pins| n_pins > MAX_FULL_LISTING_PINS)
     }
 
     /// Requeues the pins among `pins` that the daemon has lost, and returns their number.
     pub(super) async fn requeue_lost(&self, pins: &[Pin]) -> Result<usize, Error> {
         let lost = self.lost_among(pins).await?;
         for cid in &lost {
-            self.retry(cid, TrackerStatus::UNEXPECTEDLY_UNPINNED).await?;
+            self.retry(cid, TrackerStatus::UNEXPECTEDLY_UNPINNED)
+                .await?;
         }
         Ok(lost.len())
     }
@@ -157,15 +174,26 @@ impl Tracker {
     pub(super) async fn lost_among(&self, pins: &[Pin]) -> Result<Vec<Cid>, Error> {
         let shared = &self.shared;
         let mut lost = Vec::new();
-        let (direct, recursive): (Vec<&Pin>, Vec<&Pin>) =
-            pins.iter().filter(|pin| shared.is_confirmed(pin)).partition(|pin| pin.max_depth == 0);
+        let (direct, recursive): (Vec<&Pin>, Vec<&Pin>) = pins
+            .iter()
+            .filter(|pin| shared.is_confirmed(pin))
+            .partition(|pin| pin.max_depth == 0);
         for (pins, depth) in [(direct, 0), (recursive, -1)] {
             let cids: Vec<Cid> = pins.iter().map(|pin| pin.cid).collect();
-            if shared.ipfs.holds_all(&cids, depth).await.map_err(Error::Listing)? {
+            if shared
+                .ipfs
+                .holds_all(&cids, depth)
+                .await
+                .map_err(Error::Listing)?
+            {
                 continue;
             }
             for cid in cids {
-                let (held, _) = shared.ipfs.pin_state(&cid, depth).await.map_err(Error::Listing)?;
+                let (held, _) = shared
+                    .ipfs
+                    .pin_state(&cid, depth)
+                    .await
+                    .map_err(Error::Listing)?;
                 if held.to_tracker_status() == TrackerStatus::UNPINNED {
                     shared.has_seen_loss.store(true, Ordering::Relaxed);
                     lost.push(cid);

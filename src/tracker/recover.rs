@@ -31,7 +31,10 @@ impl Tracker {
     /// Retries a CID if its operation has failed or the daemon has lost it. Returns the resulting status.
     pub async fn recover(&self, cid: &Cid) -> Result<PinInfo, Error> {
         let before = self.status(cid).await;
-        Ok(self.retry(&before.cid, before.short.status).await?.unwrap_or(before))
+        Ok(self
+            .retry(&before.cid, before.short.status)
+            .await?
+            .unwrap_or(before))
     }
 
     /// Retries all failed operations and lost pins, and yields their new statuses. The stream ends after the first
@@ -55,9 +58,15 @@ impl Tracker {
                 return stream::empty().boxed();
             }
             tracker.shared.has_seen_loss.store(false, Ordering::Relaxed);
-            tracker.retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED).boxed()
+            tracker
+                .retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED)
+                .boxed()
         });
-        Self::until_error(unpins.chain(self.retry_failed(TrackerStatus::PIN_ERROR)).chain(lost.flatten()))
+        Self::until_error(
+            unpins
+                .chain(self.retry_failed(TrackerStatus::PIN_ERROR))
+                .chain(lost.flatten()),
+        )
     }
 
     /// Requeues the pins that the daemon has lost, and leaves failed operations to their backoff. For a large pinset,
@@ -76,10 +85,13 @@ impl Tracker {
         status: TrackerStatus,
     ) -> impl Stream<Item = Option<Result<PinInfo, Error>>> + use<> {
         let (tracker, until) = (self.clone(), self.shared.lock().ops.newest());
-        let pages = stream::unfold((self.clone(), Some(None)), move |(tracker, after)| async move {
-            let (cids, next) = tracker.failed(status, after?, until);
-            Some((stream::iter(cids), (tracker, next.map(Some))))
-        });
+        let pages = stream::unfold(
+            (self.clone(), Some(None)),
+            move |(tracker, after)| async move {
+                let (cids, next) = tracker.failed(status, after?, until);
+                Some((stream::iter(cids), (tracker, next.map(Some))))
+            },
+        );
         pages.flatten().then(move |cid| {
             let tracker = tracker.clone();
             async move { tracker.retry(&cid, status).await.transpose() }
@@ -96,7 +108,10 @@ impl Tracker {
             let tracker = tracker.clone();
             async move {
                 match listed {
-                    Ok(info) => tracker.retry(&info.cid, info.short.status).await.transpose(),
+                    Ok(info) => tracker
+                        .retry(&info.cid, info.short.status)
+                        .await
+                        .transpose(),
                     Err(e) => {
                         error!(target: "pintracker", "{e}");
                         None
@@ -116,11 +131,17 @@ impl Tracker {
             *has_failed = matches!(item, Some(Err(_)));
             futures::future::ready(item)
         });
-        until_error.map(|item| item.map_err(|e| Error::RecoverAll(Box::new(e)))).boxed()
+        until_error
+            .map(|item| item.map_err(|e| Error::RecoverAll(Box::new(e))))
+            .boxed()
     }
 
     /// Requeues a CID if `status` calls for recovery, and then returns its new status.
-    pub(super) async fn retry(&self, cid: &Cid, status: TrackerStatus) -> Result<Option<PinInfo>, Error> {
+    pub(super) async fn retry(
+        &self,
+        cid: &Cid,
+        status: TrackerStatus,
+    ) -> Result<Option<PinInfo>, Error> {
         match self.requeue(cid, status)? {
             Retried::Queued(info) => Ok(Some(*info)),
             Retried::Outdated => Ok(Some(self.status(cid).await)),
@@ -144,7 +165,9 @@ impl Tracker {
                 }
             }
             // The CID is back in the pinset, so the failed unpin is obsolete. That change creates its own operation.
-            TrackerStatus::UNPIN_ERROR if self.shared.pinset.contains(cid)? => return Ok(Retried::Outdated),
+            TrackerStatus::UNPIN_ERROR if self.shared.pinset.contains(cid)? => {
+                return Ok(Retried::Outdated);
+            }
             TrackerStatus::UNPIN_ERROR => (Kind::Unpin, Pin::new(*cid)),
             _ => return Ok(Retried::Healthy),
         };
@@ -153,14 +176,23 @@ impl Tracker {
         }
         let word = if kind == Kind::Pin { "pin" } else { "unpin" };
         info!(target: "pintracker", "Restarting {word} operation for {cid}");
-        let queued = self.shared.submit(kind, pin, None, |operation| me.operation_info(operation))?;
+        let queued = self
+            .shared
+            .submit(kind, pin, None, |operation| me.operation_info(operation))?;
         Ok(queued.map_or(Retried::Outdated, |info| Retried::Queued(Box::new(info))))
     }
 
     /// Returns a page of CIDs whose operations have `status` and an id up to `until`, and the id to continue after.
-    fn failed(&self, status: TrackerStatus, after: Option<OpId>, until: OpId) -> (Vec<Cid>, Option<OpId>) {
+    fn failed(
+        &self,
+        status: TrackerStatus,
+        after: Option<OpId>,
+        until: OpId,
+    ) -> (Vec<Cid>, Option<OpId>) {
         let ops = &self.shared.lock().ops;
-        let (mut cids, next) = ops.page(after, N_FAILED_PER_PAGE, status, |operation| operation.pin.cid);
+        let (mut cids, next) = ops.page(after, N_FAILED_PER_PAGE, status, |operation| {
+            operation.pin.cid
+        });
         cids.retain(|cid| ops.id(cid) <= Some(until));
         (cids, next.filter(|next| *next < until))
     }

@@ -30,8 +30,16 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// Processes pins that are allocated to other peers and were left on disk because the operation table was full. Runs
 /// until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
-    while stop.run_until_cancelled(shared.remotes_spilled.notified()).await.is_some() {
-        if stop.run_until_cancelled(shared.drain_remotes()).await.is_none() {
+    while stop
+        .run_until_cancelled(shared.remotes_spilled.notified())
+        .await
+        .is_some()
+    {
+        if stop
+            .run_until_cancelled(shared.drain_remotes())
+            .await
+            .is_none()
+        {
             return;
         }
     }
@@ -47,7 +55,8 @@ impl Shared {
     /// later. Returns true if the operation table is full and has no operation for the CID yet.
     pub(super) fn spill_remote_if_full(&self, cid: &Cid) -> bool {
         let state = self.lock();
-        let is_spilled = state.ops.n_remotes() >= self.n_remotes_max() && state.ops.get(cid).is_none();
+        let is_spilled =
+            state.ops.n_remotes() >= self.n_remotes_max() && state.ops.get(cid).is_none();
         drop(state);
         if is_spilled {
             self.remotes_spilled.notify_one();
@@ -75,7 +84,8 @@ impl Shared {
         loop {
             self.wait_for_remotes().await;
             let (shared, held) = (Arc::clone(self), Arc::clone(&held));
-            let page = base::task::spawn_blocking(move || shared.drain_page(after.as_deref(), &held));
+            let page =
+                base::task::spawn_blocking(move || shared.drain_page(after.as_deref(), &held));
             match page.await {
                 Ok(Ok(Some(last))) => after = Some(last),
                 Ok(Ok(None)) => break,
@@ -99,7 +109,10 @@ impl Shared {
                 self.remote_finished.notified().await;
             }
         };
-        if tokio::time::timeout(DRAIN_TIMEOUT, fewer_than(self.n_remotes_max().div_ceil(2))).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, fewer_than(self.n_remotes_max().div_ceil(2)))
+            .await
+            .is_err()
+        {
             fewer_than(self.n_remotes_max()).await;
         }
     }
@@ -117,7 +130,11 @@ impl Shared {
     /// Processes the pins in one page of the outbox that are allocated to other peers. Deletes the rows of those that
     /// the daemon does not hold, and queues the others while there is capacity. Returns the key to continue after, or
     /// `None` at the end.
-    fn drain_page(&self, after: Option<&[u8]>, held: &Fingerprints) -> Result<Option<Vec<u8>>, store::Error> {
+    fn drain_page(
+        &self,
+        after: Option<&[u8]>,
+        held: &Fingerprints,
+    ) -> Result<Option<Vec<u8>>, store::Error> {
         let (rows, last) = self.outbox.rows(after, ROWS_PER_PAGE)?;
         let (mut acked, mut stopped_at, mut before) = (Vec::new(), None, after.map(<[u8]>::to_vec));
         for (key, cid, row) in rows {

@@ -25,8 +25,9 @@ const MAX_SCANNED_ROWS: usize = 200_000;
 /// Maximum number of concurrent requests to the daemon for one question.
 const MAX_CONCURRENT_QUERIES: usize = 8;
 /// The statuses in which a nested cluster has accepted a pin but lacks its content.
-const UNFINISHED: TrackerStatus =
-    TrackerStatus::PIN_QUEUED.union(TrackerStatus::PINNING).union(TrackerStatus::PIN_ERROR);
+const UNFINISHED: TrackerStatus = TrackerStatus::PIN_QUEUED
+    .union(TrackerStatus::PINNING)
+    .union(TrackerStatus::PIN_ERROR);
 
 /// Where the history of this database begins. The peer cannot tell who had the pins that it inherited from before then.
 #[derive(Debug, Clone, Copy)]
@@ -40,12 +41,23 @@ pub(super) struct HistoryStart {
 impl HistoryStart {
     /// Performs blocking I/O.
     pub(super) fn load(db: &dyn Kv) -> Self {
-        let parse = |row: &[u8]| Some(Self { at: i64::from_be_bytes(*row.first_chunk()?), is_synced: true });
+        let parse = |row: &[u8]| {
+            Some(Self {
+                at: i64::from_be_bytes(*row.first_chunk()?),
+                is_synced: true,
+            })
+        };
         let stored = kv::read(db, |view| {
-            Ok::<_, store::Error>(view.get(Table::Meta, meta::TRACKER_HISTORY_START)?.and_then(parse))
+            Ok::<_, store::Error>(
+                view.get(Table::Meta, meta::TRACKER_HISTORY_START)?
+                    .and_then(parse),
+            )
         });
         // Without the row, every pin that exists now counts as inherited, which claims the least.
-        stored.ok().flatten().unwrap_or(Self { at: Time::now().unix(), is_synced: false })
+        stored.ok().flatten().unwrap_or(Self {
+            at: Time::now().unix(),
+            is_synced: false,
+        })
     }
 
     fn is_after(self, pin: &Pin) -> bool {
@@ -83,12 +95,21 @@ enum Question {
 impl Tracker {
     /// Records that this peer has received the pinset. Pins that are allocated to it from now on are first downloads.
     pub async fn on_initial_sync(&self) {
-        let HistoryStart { at, is_synced: false } = *self.shared.history_start.lock() else { return };
-        let written =
-            self.shared.write(move |t| t.put(Table::Meta, meta::TRACKER_HISTORY_START, &at.to_be_bytes()));
+        let HistoryStart {
+            at,
+            is_synced: false,
+        } = *self.shared.history_start.lock()
+        else {
+            return;
+        };
+        let written = self
+            .shared
+            .write(move |t| t.put(Table::Meta, meta::TRACKER_HISTORY_START, &at.to_be_bytes()));
         match written.await {
             Ok(()) => self.shared.history_start.lock().is_synced = true,
-            Err(cause) => warn!(target: "pintracker", "recording the first synchronisation: {cause}"),
+            Err(cause) => {
+                warn!(target: "pintracker", "recording the first synchronisation: {cause}")
+            }
         }
     }
 
@@ -115,21 +136,34 @@ impl Tracker {
     /// Returns the state of this peer's replicas of up to a few dozen CIDs, in order.
     pub async fn replicas(&self, cids: &[Cid]) -> Vec<Evidence> {
         let shared = &self.shared;
-        let failed =
-            |cid, cause| Lookup { cid, question: Question::None, otherwise: Evidence::unknown(cause) };
+        let failed = |cid, cause| Lookup {
+            cid,
+            question: Question::None,
+            otherwise: Evidence::unknown(cause),
+        };
         let lookups: Vec<Lookup> = cids
             .iter()
-            .map(|cid| shared.look_up_replica(*cid).unwrap_or_else(|cause| failed(*cid, cause)))
+            .map(|cid| {
+                shared
+                    .look_up_replica(*cid)
+                    .unwrap_or_else(|cause| failed(*cid, cause))
+            })
             .collect();
         let is_batched =
             |lookup: &Lookup| matches!(lookup.question, Question::Confirmed(depth) if depth != 0);
-        let batch: Vec<Cid> =
-            lookups.iter().filter(|lookup| is_batched(lookup)).map(|lookup| lookup.cid).collect();
+        let batch: Vec<Cid> = lookups
+            .iter()
+            .filter(|lookup| is_batched(lookup))
+            .map(|lookup| lookup.cid)
+            .collect();
         let holds_batch = batch.len() > 1 && shared.holds_all(&batch).await;
         let replicas = stream::iter(lookups).map(|lookup| async move {
             match holds_batch && is_batched(&lookup) {
                 true => Evidence::new(Replica::Confirmed, TrackerStatus::PINNED),
-                false => shared.ask_daemon(lookup).await.unwrap_or_else(Evidence::unknown),
+                false => shared
+                    .ask_daemon(lookup)
+                    .await
+                    .unwrap_or_else(Evidence::unknown),
             }
         });
         replicas.buffered(MAX_CONCURRENT_QUERIES).collect().await
@@ -141,7 +175,8 @@ impl Tracker {
         self.check_daemon().await?;
         let (shared, before) = (self.shared.clone(), self.shared.daemon_watch.withdrawals());
         let listed = base::task::spawn_blocking(move || shared.list_unconfirmed()).await;
-        let (mut pins, is_complete) = listed.map_err(|cause| state::Error::Aborted(cause.to_string()))??;
+        let (mut pins, is_complete) =
+            listed.map_err(|cause| state::Error::Aborted(cause.to_string()))??;
         let mut n_unobserved = 0;
         if self.shared.ipfs.is_cluster() {
             let listed: HashSet<Cid> = pins.iter().map(|pin| pin.cid).collect();
@@ -158,10 +193,16 @@ impl Tracker {
                     }
                     _ => (Replica::Pending, false),
                 };
-                pins.push(Unconfirmed { cid: info.cid, replica, has_failed });
+                pins.push(Unconfirmed {
+                    cid: info.cid,
+                    replica,
+                    has_failed,
+                });
             }
         }
-        let gap = if before.is_active() || self.shared.daemon_watch.withdrawals().n_begun != before.n_begun {
+        let gap = if before.is_active()
+            || self.shared.daemon_watch.withdrawals().n_begun != before.n_begun
+        {
             "its IPFS daemon is being checked for lost pins".to_owned()
         } else if !is_complete || pins.len() > MAX_UNCONFIRMED {
             format!("it has more than {MAX_UNCONFIRMED} unfinished pins")
@@ -200,7 +241,10 @@ impl Shared {
     fn withdraw_confirmation(&self, cid: &Cid) -> bool {
         // The lock keeps the operation from finishing before the mark is set, which would leave the mark behind.
         let state = self.lock();
-        let was_confirmed = state.ops.get(cid).is_some_and(|operation| operation.confirmed_in.is_some());
+        let was_confirmed = state
+            .ops
+            .get(cid)
+            .is_some_and(|operation| operation.confirmed_in.is_some());
         if was_confirmed {
             self.outbox.mark_lost(cid);
         }
@@ -224,16 +268,20 @@ impl Shared {
         progress: Option<&Progress>,
     ) -> Result<Replica, state::Error> {
         let is_older = self.history_start.lock().is_after(pin);
-        Ok(if progress.is_some_and(|progress| progress.is_damaged) || self.outbox.is_lost(&pin.cid)? {
-            Replica::Lost
-        } else if progress.is_some_and(|progress| progress.confirmed_in.is_some())
-            || noted_by == 0
-            || is_older && !self.outbox.is_first_download(&pin.cid)?
-        {
-            Replica::Missing
-        } else {
-            Replica::Pending
-        })
+        Ok(
+            if progress.is_some_and(|progress| progress.is_damaged)
+                || self.outbox.is_lost(&pin.cid)?
+            {
+                Replica::Lost
+            } else if progress.is_some_and(|progress| progress.confirmed_in.is_some())
+                || noted_by == 0
+                || is_older && !self.outbox.is_first_download(&pin.cid)?
+            {
+                Replica::Missing
+            } else {
+                Replica::Pending
+            },
+        )
     }
 
     fn look_up_replica(&self, cid: Cid) -> Result<Lookup, state::Error> {
@@ -241,48 +289,109 @@ impl Shared {
         let (progress, is_unusable, has_operation) = {
             let state = self.lock();
             let is_unusable = state.releasing.contains(&cid) || state.damaged.contains(&cid);
-            (Progress::of(&state, &cid), is_unusable, state.ops.get(&cid).is_some())
+            (
+                Progress::of(&state, &cid),
+                is_unusable,
+                state.ops.get(&cid).is_some(),
+            )
         };
         let row = self.outbox.open_row(&cid)?;
         let is_idle = !has_operation && row.is_none();
         let (question, otherwise) = match pin {
             Some(pin) if self.status_by_pin(&pin).is_none() && is_idle => {
                 let lost = Evidence::new(Replica::Lost, TrackerStatus::UNEXPECTEDLY_UNPINNED);
-                (Question::Confirmed(pin.max_depth), Evidence { error: UNEXPECTEDLY_UNPINNED.into(), ..lost })
+                (
+                    Question::Confirmed(pin.max_depth),
+                    Evidence {
+                        error: UNEXPECTEDLY_UNPINNED.into(),
+                        ..lost
+                    },
+                )
             }
             Some(pin) if self.status_by_pin(&pin).is_none() => {
-                let replica = self.lacking(&pin, row.map_or(0, |row| row.noted_by), progress.as_ref())?;
-                let is_damaged = progress.as_ref().is_some_and(|progress| progress.is_damaged);
+                let replica =
+                    self.lacking(&pin, row.map_or(0, |row| row.noted_by), progress.as_ref())?;
+                let is_damaged = progress
+                    .as_ref()
+                    .is_some_and(|progress| progress.is_damaged);
                 let evidence = match progress {
-                    Some(Progress { status, n_attempts, is_stalled, error, .. }) => {
-                        Evidence { replica, status, n_attempts, is_stalled, error }
-                    }
+                    Some(Progress {
+                        status,
+                        n_attempts,
+                        is_stalled,
+                        error,
+                        ..
+                    }) => Evidence {
+                        replica,
+                        status,
+                        n_attempts,
+                        is_stalled,
+                        error,
+                    },
                     None => Evidence::new(replica, TrackerStatus::PIN_QUEUED),
                 };
-                (if is_damaged { Question::None } else { Question::Unconfirmed(pin.max_depth) }, evidence)
+                (
+                    if is_damaged {
+                        Question::None
+                    } else {
+                        Question::Unconfirmed(pin.max_depth)
+                    },
+                    evidence,
+                )
             }
             pin => {
-                let status = pin.and_then(|pin| self.status_by_pin(&pin)).unwrap_or(TrackerStatus::UNPINNED);
+                let status = pin
+                    .and_then(|pin| self.status_by_pin(&pin))
+                    .unwrap_or(TrackerStatus::UNPINNED);
                 // The daemon does not list uploaded content that only a temporary pin holds, such as a shard.
                 let is_uploaded = status == TrackerStatus::REMOTE && self.ipfs.is_awaited(&cid);
-                let replica = if is_uploaded { Replica::Retained } else { Replica::Unallocated };
-                let question = if is_idle || is_uploaded { Question::None } else { Question::Retained };
+                let replica = if is_uploaded {
+                    Replica::Retained
+                } else {
+                    Replica::Unallocated
+                };
+                let question = if is_idle || is_uploaded {
+                    Question::None
+                } else {
+                    Question::Retained
+                };
                 (question, Evidence::new(replica, status))
             }
         };
         // A pin that the daemon is dropping or that is damaged must not be confirmed, although the daemon may list it.
-        Ok(Lookup { cid, question: if is_unusable { Question::None } else { question }, otherwise })
+        Ok(Lookup {
+            cid,
+            question: if is_unusable {
+                Question::None
+            } else {
+                question
+            },
+            otherwise,
+        })
     }
 
-    async fn ask_daemon(&self, Lookup { cid, question, otherwise }: Lookup) -> Result<Evidence, kubo::Error> {
+    async fn ask_daemon(
+        &self,
+        Lookup {
+            cid,
+            question,
+            otherwise,
+        }: Lookup,
+    ) -> Result<Evidence, kubo::Error> {
         let depth = match question {
             Question::Retained if self.ipfs.has_pin(&cid).await? => {
-                return Ok(Evidence { replica: Replica::Retained, ..otherwise });
+                return Ok(Evidence {
+                    replica: Replica::Retained,
+                    ..otherwise
+                });
             }
             Question::None | Question::Retained => return Ok(otherwise),
             Question::Confirmed(depth) | Question::Unconfirmed(depth) => depth,
         };
-        let (held, error) = self.ipfs.pin_state(&cid, if depth == 0 { 0 } else { -1 }).await?;
+        let (held, error) = self
+            .ipfs
+            .pin_state(&cid, if depth == 0 { 0 } else { -1 })
+            .await?;
         let is_unobserved = error == kubo::UNOBSERVED
             || self.ipfs.is_go_cluster()
                 && held.to_tracker_status() == TrackerStatus::PINNED
@@ -292,22 +401,30 @@ impl Shared {
                 error: kubo::UNOBSERVED.into(),
                 ..Evidence::new(Replica::Unknown, TrackerStatus::PINNING)
             },
-            TrackerStatus::UNEXPECTEDLY_UNPINNED => {
-                Evidence { error, ..Evidence::new(Replica::Lost, TrackerStatus::UNEXPECTEDLY_UNPINNED) }
-            }
+            TrackerStatus::UNEXPECTEDLY_UNPINNED => Evidence {
+                error,
+                ..Evidence::new(Replica::Lost, TrackerStatus::UNEXPECTEDLY_UNPINNED)
+            },
             TrackerStatus::PINNED => Evidence::new(Replica::Confirmed, TrackerStatus::PINNED),
-            TrackerStatus::UNPINNED if self.withdraw_confirmation(&cid) => {
-                Evidence { replica: Replica::Lost, ..otherwise }
-            }
+            TrackerStatus::UNPINNED if self.withdraw_confirmation(&cid) => Evidence {
+                replica: Replica::Lost,
+                ..otherwise
+            },
             _ if question == Question::Unconfirmed(depth) => otherwise,
             TrackerStatus::UNPINNED => {
                 self.has_seen_loss.store(true, Ordering::Relaxed);
                 otherwise
             }
             status if status.0 & UNFINISHED.0 != 0 => {
-                let replica =
-                    if status == TrackerStatus::PIN_ERROR { Replica::Missing } else { Replica::Pending };
-                Evidence { error, ..Evidence::new(replica, status) }
+                let replica = if status == TrackerStatus::PIN_ERROR {
+                    Replica::Missing
+                } else {
+                    Replica::Pending
+                };
+                Evidence {
+                    error,
+                    ..Evidence::new(replica, status)
+                }
             }
             _ => Evidence::unknown(error),
         })
@@ -334,7 +451,11 @@ impl Shared {
     }
 
     fn describe_unconfirmed(&self, cid: Cid) -> Result<Option<Unconfirmed>, state::Error> {
-        let Some(pin) = self.pinset.get(&cid)?.filter(|pin| self.status_by_pin(pin).is_none()) else {
+        let Some(pin) = self
+            .pinset
+            .get(&cid)?
+            .filter(|pin| self.status_by_pin(pin).is_none())
+        else {
             return Ok(None);
         };
         let progress = Progress::of(&self.lock(), &cid);
@@ -345,18 +466,26 @@ impl Shared {
             Some(progress) => progress.has_failed,
         };
         let replica = self.lacking(&pin, row.map_or(0, |row| row.noted_by), progress.as_ref())?;
-        let is_stalled = progress.as_ref().is_some_and(|progress| progress.is_stalled);
+        let is_stalled = progress
+            .as_ref()
+            .is_some_and(|progress| progress.is_stalled);
         let n_withdrawals = self.daemon_watch.withdrawals().n_begun;
-        let stands =
-            |progress: Progress| progress.confirmed_in == Some(n_withdrawals) && !progress.has_fetched;
+        let stands = |progress: Progress| {
+            progress.confirmed_in == Some(n_withdrawals) && !progress.has_fetched
+        };
         if replica != Replica::Lost && !has_failed && !is_stalled && progress.is_some_and(stands) {
             return Ok(None);
         }
         // Preempted pins can go without a failure for hours, which must not hide that their content has no source.
-        let timeout = Duration(i64::try_from(self.ipfs.pin_timeout().as_nanos()).unwrap_or(i64::MAX));
-        let is_overdue =
-            replica != Replica::Pending || timeout.0 > 0 && pin.timestamp.add(timeout) < Time::now();
-        Ok(Some(Unconfirmed { cid, replica, has_failed: has_failed || is_stalled && is_overdue }))
+        let timeout =
+            Duration(i64::try_from(self.ipfs.pin_timeout().as_nanos()).unwrap_or(i64::MAX));
+        let is_overdue = replica != Replica::Pending
+            || timeout.0 > 0 && pin.timestamp.add(timeout) < Time::now();
+        Ok(Some(Unconfirmed {
+            cid,
+            replica,
+            has_failed: has_failed || is_stalled && is_overdue,
+        }))
     }
 }
 
@@ -376,12 +505,19 @@ struct Progress {
 
 impl Progress {
     fn of(state: &State, cid: &Cid) -> Option<Self> {
-        let operation: &Operation = state.ops.get(cid).filter(|operation| operation.kind == Kind::Pin)?;
+        let operation: &Operation = state
+            .ops
+            .get(cid)
+            .filter(|operation| operation.kind == Kind::Pin)?;
         let running = state.ops.id(cid).and_then(|id| state.running.get(&id));
-        let has_fetched = running.is_some_and(|running| running.progress.has_begun.load(Ordering::Relaxed));
+        let has_fetched =
+            running.is_some_and(|running| running.progress.has_begun.load(Ordering::Relaxed));
         let is_late = operation.phase == Phase::InProgress
             && operation.changed_at.add(FIRST_BLOCK_TIMEOUT) < Time::now();
-        let has_tried = operation.retry_state.as_ref().is_some_and(|retry| retry.cause != Cause::NotTried);
+        let has_tried = operation
+            .retry_state
+            .as_ref()
+            .is_some_and(|retry| retry.cause != Cause::NotTried);
         Some(Self {
             status: operation.status(),
             n_attempts: operation.n_attempts,

@@ -26,8 +26,14 @@ pub enum Cause {
 }
 
 impl Cause {
-    const ALL: [Self; 6] =
-        [Self::Stalled, Self::Unanswered, Self::NotTried, Self::Forbidden, Self::Refused, Self::Damaged];
+    const ALL: [Self; 6] = [
+        Self::Stalled,
+        Self::Unanswered,
+        Self::NotTried,
+        Self::Forbidden,
+        Self::Refused,
+        Self::Damaged,
+    ];
 
     /// Returns the number that represents this cause in an outbox row.
     pub(super) const fn number(self) -> u8 {
@@ -36,7 +42,10 @@ impl Cause {
 
     /// Decodes a stored cause. An unknown number from a newer version maps to the most general cause, `Refused`.
     pub(super) fn from_number(number: u8) -> Self {
-        Self::ALL.get(usize::from(number)).copied().unwrap_or(Self::Refused)
+        Self::ALL
+            .get(usize::from(number))
+            .copied()
+            .unwrap_or(Self::Refused)
     }
 }
 
@@ -57,7 +66,10 @@ impl From<kubo::Error> for Failure {
             kubo::Error::UnpinDisabled => Cause::Forbidden,
             _ => Cause::Refused,
         };
-        Self { cause, text: error.to_string() }
+        Self {
+            cause,
+            text: error.to_string(),
+        }
     }
 }
 
@@ -73,12 +85,20 @@ pub(super) struct RetryPolicy {
 impl RetryPolicy {
     /// Returns the time of the retry after `n_failures` consecutive failures, or `None` for no retry. `jitter`, from 0
     /// to 1, selects a point in the second half of the backoff, which spreads out operations that failed together.
-    pub(super) fn next_at(&self, cause: Cause, n_failures: u64, now: Time, jitter: f64) -> Option<Time> {
+    pub(super) fn next_at(
+        &self,
+        cause: Cause,
+        n_failures: u64,
+        now: Time,
+        jitter: f64,
+    ) -> Option<Time> {
         let pause = match cause {
             Cause::Forbidden => return None,
             Cause::NotTried => NOT_TRIED_BACKOFF.0,
             Cause::Stalled | Cause::Unanswered | Cause::Refused | Cause::Damaged => {
-                let n_doublings = u32::try_from(n_failures.saturating_sub(1)).unwrap_or(u32::MAX).min(30);
+                let n_doublings = u32::try_from(n_failures.saturating_sub(1))
+                    .unwrap_or(u32::MAX)
+                    .min(30);
                 INITIAL_BACKOFF.0.saturating_mul(1 << n_doublings)
             }
         };
@@ -87,15 +107,32 @@ impl RetryPolicy {
     }
 
     /// Builds the error message of a failed attempt. An error that the daemon returned is passed on unchanged.
-    pub(super) fn reason(&self, failure: Failure, n_attempts: u64, next_at: Option<Time>) -> String {
+    pub(super) fn reason(
+        &self,
+        failure: Failure,
+        n_attempts: u64,
+        next_at: Option<Time>,
+    ) -> String {
         let what = match failure.cause {
-            Cause::Stalled => format!("no peer has served a block for {}", format_duration(self.pin_timeout)),
+            Cause::Stalled => format!(
+                "no peer has served a block for {}",
+                format_duration(self.pin_timeout)
+            ),
             Cause::Unanswered => "the IPFS daemon has not answered in time".to_owned(),
-            Cause::Damaged => format!("blocks are missing or damaged in the IPFS daemon: {}", failure.text),
+            Cause::Damaged => format!(
+                "blocks are missing or damaged in the IPFS daemon: {}",
+                failure.text
+            ),
             Cause::NotTried | Cause::Forbidden | Cause::Refused => return failure.text,
         };
-        let attempt = if n_attempts > 0 { format!(", attempt {n_attempts}") } else { String::new() };
-        let next = next_at.map(|at| format!(", next at {}", format_clock(at))).unwrap_or_default();
+        let attempt = if n_attempts > 0 {
+            format!(", attempt {n_attempts}")
+        } else {
+            String::new()
+        };
+        let next = next_at
+            .map(|at| format!(", next at {}", format_clock(at)))
+            .unwrap_or_default();
         format!("{what}{attempt}{next}")
     }
 }
@@ -114,7 +151,11 @@ fn format_duration(duration: Duration) -> String {
 /// Formats a time as `HH:MM` in its own time zone.
 fn format_clock(at: Time) -> String {
     let minutes = (at.unix() + i64::from(at.offset_secs())).div_euclid(60);
-    format!("{:02}:{:02}", minutes.div_euclid(60).rem_euclid(24), minutes.rem_euclid(60))
+    format!(
+        "{:02}:{:02}",
+        minutes.div_euclid(60).rem_euclid(24),
+        minutes.rem_euclid(60)
+    )
 }
 
 #[cfg(test)]
@@ -125,7 +166,10 @@ mod tests {
     const NOW: Time = Time::from_unix(1_767_359_045, 0);
 
     fn retry() -> RetryPolicy {
-        RetryPolicy { max_pause: Duration::from_mins(12), pin_timeout: Duration::from_mins(2) }
+        RetryPolicy {
+            max_pause: Duration::from_mins(12),
+            pin_timeout: Duration::from_mins(2),
+        }
     }
 
     #[test]
@@ -158,10 +202,19 @@ mod tests {
             cause: cause.into(),
         };
         for (canceled, late) in [
-            (kubo::Error::Limit(kubo::Cause::Canceled), kubo::Error::Limit(kubo::Cause::DeadlineExceeded)),
-            (unreachable("context canceled"), unreachable("context deadline exceeded")),
+            (
+                kubo::Error::Limit(kubo::Cause::Canceled),
+                kubo::Error::Limit(kubo::Cause::DeadlineExceeded),
+            ),
+            (
+                unreachable("context canceled"),
+                unreachable("context deadline exceeded"),
+            ),
         ] {
-            assert_eq!((cause(canceled), cause(late)), (Cause::Stalled, Cause::Unanswered));
+            assert_eq!(
+                (cause(canceled), cause(late)),
+                (Cause::Stalled, Cause::Unanswered)
+            );
         }
         assert_eq!(cause(unreachable("connection refused")), Cause::NotTried);
         assert_eq!(cause(kubo::Error::UnpinDisabled), Cause::Forbidden);
@@ -169,7 +222,10 @@ mod tests {
 
     #[test]
     fn timeouts_are_explained_and_daemon_errors_are_unchanged() {
-        let failure = |cause| Failure { cause, text: "context canceled".into() };
+        let failure = |cause| Failure {
+            cause,
+            text: "context canceled".into(),
+        };
         let next_at = Some(NOW.add(Duration::from_mins(1)));
         assert_eq!(
             retry().reason(failure(Cause::Stalled), 3, next_at),
@@ -179,9 +235,12 @@ mod tests {
             retry().reason(failure(Cause::Unanswered), 1, next_at),
             "the IPFS daemon has not answered in time, attempt 1, next at 13:05"
         );
-        assert_eq!(retry().reason(failure(Cause::Refused), 3, next_at), "context canceled");
-        let spans =
-            [500, 1500, 2000, 90_000, 120_000, 7_200_000].map(|ms| format_duration(Duration(ms * 1_000_000)));
+        assert_eq!(
+            retry().reason(failure(Cause::Refused), 3, next_at),
+            "context canceled"
+        );
+        let spans = [500, 1500, 2000, 90_000, 120_000, 7_200_000]
+            .map(|ms| format_duration(Duration(ms * 1_000_000)));
         assert_eq!(spans, ["500 ms", "1500 ms", "2 s", "90 s", "2 min", "2 h"]);
     }
 }

@@ -44,7 +44,10 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn of(config: &config::Verify) -> Self {
-        Self { interval: config.interval.to_std(), budget: config.daily_budget.to_std() }
+        Self {
+            interval: config.interval.to_std(),
+            budget: config.daily_budget.to_std(),
+        }
     }
 
     /// Returns the delay after a check that lasted `took`, which keeps scrubbing within its daily budget.
@@ -83,7 +86,10 @@ impl Round {
     fn decode(row: &[u8]) -> Option<Self> {
         let (began_at, after) = row.split_first_chunk()?;
         let after = (!after.is_empty()).then(|| Cursor::from_bytes(after.to_vec()));
-        Some(Self { began_at: Time::from_unix_nanos(i64::from_be_bytes(*began_at)), after })
+        Some(Self {
+            began_at: Time::from_unix_nanos(i64::from_be_bytes(*began_at)),
+            after,
+        })
     }
 }
 
@@ -106,11 +112,22 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
     let mut round = match saved {
         Some(round) => round,
         // A new peer has only just fetched its pins, so its first scrub starts after a full interval.
-        None => save(shared, Round { began_at: Time::now(), after: None }).await,
+        None => {
+            save(
+                shared,
+                Round {
+                    began_at: Time::now(),
+                    after: None,
+                },
+            )
+            .await
+        }
     };
     loop {
         if round.after.is_none() {
-            let since = Time::now().unix_nanos().saturating_sub(round.began_at.unix_nanos());
+            let since = Time::now()
+                .unix_nanos()
+                .saturating_sub(round.began_at.unix_nanos());
             let since = Duration::from_nanos(u64::try_from(since).unwrap_or(0));
             tokio::time::sleep(pace.interval.saturating_sub(since)).await;
             round.began_at = Time::now();
@@ -169,8 +186,10 @@ pub(super) async fn page(
 /// Persists the start time and cursor of the current scrub.
 async fn save(shared: &Arc<Shared>, round: Round) -> Round {
     let (kv, row) = (Arc::clone(&shared.kv), round.encode());
-    let saved =
-        base::task::spawn_blocking(move || kv::write(&*kv, |t| t.put(Table::Meta, ROUND_KEY, &row))).await;
+    let saved = base::task::spawn_blocking(move || {
+        kv::write(&*kv, |t| t.put(Table::Meta, ROUND_KEY, &row))
+    })
+    .await;
     if let Ok(Err(cause)) = saved {
         warn!(target: "pintracker", "noting how far the check of pins is: {cause}");
     }
@@ -189,7 +208,9 @@ impl Shared {
         match self.verify(pin).await {
             // A pin that the daemon has lost entirely is not handled here; background reconciliation pins it again.
             Ok(is_whole) => debug!(target: "pintracker", %cid, is_whole, "checked"),
-            Err(cause @ kubo::Error::Unreachable { .. }) if !cause.is_late() => return Check::Failed,
+            Err(cause @ kubo::Error::Unreachable { .. }) if !cause.is_late() => {
+                return Check::Failed;
+            }
             Err(cause) => debug!(target: "pintracker", %cid, "could not be checked: {cause}"),
         }
         Check::Ran
@@ -216,7 +237,9 @@ impl Shared {
                 error!(target: "pintracker", %cid, "blocks of a pin are missing or damaged: {message}");
                 let jitter = base::task::jitter();
                 let mut state = self.lock();
-                if state.ops.damaged(Arc::new(pin), message, Time::now(), jitter)
+                if state
+                    .ops
+                    .damaged(Arc::new(pin), message, Time::now(), jitter)
                     && let Some(operation) = state.ops.get(&cid)
                 {
                     self.report(operation);
@@ -237,11 +260,19 @@ mod tests {
     #[test]
     fn scrub_delays_respect_daily_budget() {
         let pause = |budget, took| {
-            let pace = Pace { interval: DAY, budget: Duration::from_secs(budget) };
+            let pace = Pace {
+                interval: DAY,
+                budget: Duration::from_secs(budget),
+            };
             pace.pause(Duration::from_millis(took)).as_millis()
         };
         assert_eq!(
-            (pause(8640, 10), pause(43_200, 10), pause(86_400, 10), pause(900_000, 10)),
+            (
+                pause(8640, 10),
+                pause(43_200, 10),
+                pause(86_400, 10),
+                pause(900_000, 10)
+            ),
             (90, 10, 0, 0)
         );
     }
@@ -249,7 +280,10 @@ mod tests {
     #[test]
     fn scrub_round_encoding_round_trips() {
         for after in [None, Some(Cursor::from_bytes(b"/KEY".to_vec()))] {
-            let round = Round { began_at: Time::from_unix(1_700_000_000, 5), after };
+            let round = Round {
+                began_at: Time::from_unix(1_700_000_000, 5),
+                after,
+            };
             assert_eq!(Round::decode(&round.encode()), Some(round));
         }
         assert_eq!(Round::decode(b"short"), None);

@@ -44,14 +44,24 @@ pub(super) struct SpillState {
 pub(super) fn n_pins_in(memory_bytes: u64) -> usize {
     match memory_bytes {
         0 => usize::MAX,
-        bytes => usize::try_from(bytes / PIN_BYTES).unwrap_or(usize::MAX).max(MIN_QUEUED_PINS),
+        bytes => usize::try_from(bytes / PIN_BYTES)
+            .unwrap_or(usize::MAX)
+            .max(MIN_QUEUED_PINS),
     }
 }
 
 /// Loads waiting pins from the on-disk outbox into the queues as capacity becomes available, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
-    while stop.run_until_cancelled(shared.pins_spilled.notified()).await.is_some() {
-        if stop.run_until_cancelled(shared.reload_pins()).await.is_none() {
+    while stop
+        .run_until_cancelled(shared.pins_spilled.notified())
+        .await
+        .is_some()
+    {
+        if stop
+            .run_until_cancelled(shared.reload_pins())
+            .await
+            .is_none()
+        {
             return;
         }
     }
@@ -61,7 +71,10 @@ impl Tracker {
     /// Tells the tracker that many pins are being written without calls to [`Tracker::sync`], so that it reports them
     /// as `pin_queued` until it loads them.
     pub fn expect_pending(&self) {
-        self.shared.lock().spill = SpillState { has_spilled: true, needs_rescan: true };
+        self.shared.lock().spill = SpillState {
+            has_spilled: true,
+            needs_rescan: true,
+        };
     }
 
     /// Starts loading the pins of a bulk write from the outbox.
@@ -89,7 +102,10 @@ impl Shared {
         let mut state = self.lock();
         let is_spilled = state.ops.n_queued_pins() >= n_waiting_max && state.ops.get(cid).is_none();
         if is_spilled {
-            state.spill = SpillState { has_spilled: true, needs_rescan: true };
+            state.spill = SpillState {
+                has_spilled: true,
+                needs_rescan: true,
+            };
             drop(state);
             self.pins_spilled.notify_one();
         }
@@ -105,7 +121,10 @@ impl Shared {
     async fn wait_for_capacity(&self) {
         let mut n_max = self.reload_target();
         while self.lock().ops.n_queued_pins() > n_max / 2 {
-            if tokio::time::timeout(DRAIN_TIMEOUT, self.pins_drained.notified()).await.is_err() {
+            if tokio::time::timeout(DRAIN_TIMEOUT, self.pins_drained.notified())
+                .await
+                .is_err()
+            {
                 n_max = self.capacity();
             }
         }
@@ -114,14 +133,22 @@ impl Shared {
     /// Loads one page of outbox rows that are not in the table yet, and returns the key to continue after. Performs
     /// blocking I/O.
     fn reload_page(&self, after: Option<&[u8]>) -> Result<Option<Vec<u8>>, store::Error> {
-        let (rows, last) = self.outbox.rows(after, ROWS_PER_PAGE.min(self.capacity().div_ceil(2)))?;
+        let (rows, last) = self
+            .outbox
+            .rows(after, ROWS_PER_PAGE.min(self.capacity().div_ceil(2)))?;
         for (_, cid, row) in rows {
-            let in_table = self.lock().ops.get(&cid).and_then(|operation| operation.noted_by);
+            let in_table = self
+                .lock()
+                .ops
+                .get(&cid)
+                .and_then(|operation| operation.noted_by);
             if in_table.is_none() && self.is_remote_pin(&cid) {
                 // The `remotes` module handles other peers' pins in bulk, with one listing of the daemon.
                 continue;
             }
-            if in_table != Some(row.noted_by) && !self.outbox.has_pending_outcome(&cid, row.noted_by) {
+            if in_table != Some(row.noted_by)
+                && !self.outbox.has_pending_outcome(&cid, row.noted_by)
+            {
                 self.sync_within(&cid, None, self.capacity());
             }
         }
@@ -138,7 +165,9 @@ impl Shared {
             match page.await {
                 Ok(Ok(Some(last))) => after = Some(last),
                 Ok(Ok(None)) => break,
-                Ok(Err(cause)) => return error!(target: "pintracker", "reading what waits: {cause}"),
+                Ok(Err(cause)) => {
+                    return error!(target: "pintracker", "reading what waits: {cause}");
+                }
                 // A join error means that the runtime is shutting down.
                 Err(_) => return,
             }

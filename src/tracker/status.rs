@@ -6,7 +6,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use cluster_compat::types::{Cid, Pin, PinInfo, PinQuery, PinType, PinTypes, Retention, TrackerStatus};
+use cluster_compat::types::{
+    Cid, Pin, PinInfo, PinQuery, PinType, PinTypes, Retention, TrackerStatus,
+};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt, future};
 use tracing::error;
@@ -28,8 +30,9 @@ const NEEDS_DAEMON: TrackerStatus =
     TrackerStatus(TrackerStatus::PINNED.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
 /// Additional statuses that require listing the daemon's pins if the daemon is the IPFS proxy of another cluster.
-const NEEDS_NESTED_CLUSTER: TrackerStatus =
-    TrackerStatus(TrackerStatus::PIN_ERROR.0 | TrackerStatus::PIN_QUEUED.0 | TrackerStatus::PINNING.0);
+const NEEDS_NESTED_CLUSTER: TrackerStatus = TrackerStatus(
+    TrackerStatus::PIN_ERROR.0 | TrackerStatus::PIN_QUEUED.0 | TrackerStatus::PINNING.0,
+);
 
 /// The generic error for a pin that failed in the cluster whose IPFS proxy serves as this peer's daemon. A status
 /// listing does not keep the individual messages.
@@ -115,7 +118,10 @@ impl Shared {
             Ok(None) => me.cid_info(*cid, TrackerStatus::UNPINNED),
             Err(e) => {
                 error!(target: "pintracker", %cid, "{e}");
-                with_error(me.cid_info(*cid, TrackerStatus::CLUSTER_ERROR), e.to_string())
+                with_error(
+                    me.cid_info(*cid, TrackerStatus::CLUSTER_ERROR),
+                    e.to_string(),
+                )
             }
         })
     }
@@ -129,7 +135,10 @@ impl Shared {
             },
             Err(e) => {
                 error!(target: "pintracker", %cid, "{e}");
-                with_error(me.pin_info(pin, TrackerStatus::CLUSTER_ERROR), e.to_string())
+                with_error(
+                    me.pin_info(pin, TrackerStatus::CLUSTER_ERROR),
+                    e.to_string(),
+                )
             }
         }
     }
@@ -149,7 +158,10 @@ impl Shared {
     /// Builds the status of a pin that the daemon has lost, and records that a loss was seen.
     fn lost_pin_info(&self, me: &LocalPeer, pin: Pin) -> PinInfo {
         self.has_seen_loss.store(true, Ordering::Relaxed);
-        with_error(me.pin_info(pin, TrackerStatus::UNEXPECTEDLY_UNPINNED), UNEXPECTEDLY_UNPINNED.to_owned())
+        with_error(
+            me.pin_info(pin, TrackerStatus::UNEXPECTEDLY_UNPINNED),
+            UNEXPECTEDLY_UNPINNED.to_owned(),
+        )
     }
 }
 
@@ -225,7 +237,10 @@ impl List {
             Stage::merge_join(&shared)
         } else if filter == TrackerStatus::SHARDED {
             let types = PinTypes(PinType::Meta.bit());
-            Stage::Pinset(shared.pinset.pages_of(PinQuery { types, ..PinQuery::default() }))
+            Stage::Pinset(shared.pinset.pages_of(PinQuery {
+                types,
+                ..PinQuery::default()
+            }))
         } else {
             Stage::Pinset(shared.pinset.pages())
         };
@@ -258,13 +273,17 @@ impl List {
                 let state = self.shared.lock();
                 let (page, next) = state
                     .ops
-                    .page(*after, N_PER_PAGE, self.filter, |operation| Ok(self.me.operation_info(operation)));
+                    .page(*after, N_PER_PAGE, self.filter, |operation| {
+                        Ok(self.me.operation_info(operation))
+                    });
                 self.listed_until = Some(state.ops.newest());
                 let waits_on_disk = state.spill.has_spilled;
                 drop(state);
                 self.stage = match next {
                     Some(id) => Stage::Operations(Some(id)),
-                    None if self.shared.ipfs.is_cluster() && self.filter.matches(NEEDS_NESTED_CLUSTER) => {
+                    None if self.shared.ipfs.is_cluster()
+                        && self.filter.matches(NEEDS_NESTED_CLUSTER) =>
+                    {
                         Stage::merge_join(&self.shared)
                     }
                     None if waits_on_disk && self.filter.matches(TrackerStatus::PIN_QUEUED) => {
@@ -278,10 +297,17 @@ impl List {
                 Next::Progress => Some(Vec::new()),
                 Next::Pins(pins) => {
                     let (me, filter) = (&self.me, self.filter);
-                    let mut page =
-                        self.shared.statuses_of_page(me, filter, Some(&mut **join), pins, self.listed_until);
+                    let mut page = self.shared.statuses_of_page(
+                        me,
+                        filter,
+                        Some(&mut **join),
+                        pins,
+                        self.listed_until,
+                    );
                     if let Some(cause) = &self.daemon_failure {
-                        page.iter_mut().flatten().for_each(|info| without_daemon(info, cause));
+                        page.iter_mut()
+                            .flatten()
+                            .for_each(|info| without_daemon(info, cause));
                     }
                     Some(page)
                 }
@@ -297,14 +323,20 @@ impl List {
                 }
                 Next::PinsetFailed(e) => Some(self.fail(e)),
                 Next::End => {
-                    self.shared.n_held.store(join.n_held_max(), Ordering::Relaxed);
+                    self.shared
+                        .n_held
+                        .store(join.n_held_max(), Ordering::Relaxed);
                     None
                 }
             },
             Stage::Pinset(pages) => match pages.next().await? {
-                Ok(pins) => {
-                    Some(self.shared.statuses_of_page(&self.me, self.filter, None, pins, self.listed_until))
-                }
+                Ok(pins) => Some(self.shared.statuses_of_page(
+                    &self.me,
+                    self.filter,
+                    None,
+                    pins,
+                    self.listed_until,
+                )),
                 Err(e) => Some(self.fail(e)),
             },
             Stage::Done => None,
@@ -321,7 +353,10 @@ impl List {
 
 impl Stage {
     fn merge_join(shared: &Shared) -> Self {
-        Self::MergeJoin(Box::new(MergeJoin::new(shared, shared.n_held.load(Ordering::Relaxed))))
+        Self::MergeJoin(Box::new(MergeJoin::new(
+            shared,
+            shared.n_held.load(Ordering::Relaxed),
+        )))
     }
 }
 
@@ -344,8 +379,10 @@ impl Shared {
                 // If a pin has an operation, the operation alone determines its status.
                 let is_listed = state.ops.id(&pin.cid) <= listed_until;
                 if !is_listed && operation.status().matches(filter) {
-                    items
-                        .push(Ok(with_retention(me.operation_info(operation), state.retained.get(&pin.cid))));
+                    items.push(Ok(with_retention(
+                        me.operation_info(operation),
+                        state.retained.get(&pin.cid),
+                    )));
                 }
                 continue;
             }
@@ -354,7 +391,9 @@ impl Shared {
                 Some(status) => status,
                 None if state.ops.has_finished(&pin.cid) => TrackerStatus::PINNED,
                 None if join.as_mut().is_some_and(|join| join.defer(&pin.cid)) => continue,
-                None if state.spill.has_spilled && self.waits_on_disk(&pin.cid) => TrackerStatus::PIN_QUEUED,
+                None if state.spill.has_spilled && self.waits_on_disk(&pin.cid) => {
+                    TrackerStatus::PIN_QUEUED
+                }
                 None => TrackerStatus::UNEXPECTEDLY_UNPINNED,
             };
             if !status.matches(filter) {

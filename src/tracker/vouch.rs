@@ -67,7 +67,13 @@ impl Checks {
         if by_cid.len() >= MAX_KEPT {
             by_cid.retain(|_, check| check.is_whole.borrow().is_none());
         }
-        by_cid.insert(cid, Check { is_whole, asked_at: Instant::now() });
+        by_cid.insert(
+            cid,
+            Check {
+                is_whole,
+                asked_at: Instant::now(),
+            },
+        );
     }
 }
 
@@ -100,14 +106,17 @@ impl Tracker {
                     let slot = Arc::clone(&checks.slots).acquire_owned().await.ok()?;
                     let (shared, (done, result)) = (Arc::clone(&self.shared), watch::channel(None));
                     checks.insert(*cid, result.clone());
-                    self.shared.tasks.spawn_until_stopped("tracker replica check", async move {
-                        let is_whole = shared.verify(&pin).await;
-                        // The list of a Go cluster is no evidence, even if its proxy refuses to read the DAG.
-                        let is_excused =
-                            |cause: kubo::Error| cause.is_unverifiable() && !shared.ipfs.is_cluster();
-                        done.send_replace(Some(is_whole.unwrap_or_else(is_excused)));
-                        drop(slot);
-                    });
+                    self.shared
+                        .tasks
+                        .spawn_until_stopped("tracker replica check", async move {
+                            let is_whole = shared.verify(&pin).await;
+                            // The list of a Go cluster is no evidence, even if its proxy refuses to read the DAG.
+                            let is_excused = |cause: kubo::Error| {
+                                cause.is_unverifiable() && !shared.ipfs.is_cluster()
+                            };
+                            done.send_replace(Some(is_whole.unwrap_or_else(is_excused)));
+                            drop(slot);
+                        });
                     result
                 }
             };

@@ -35,11 +35,17 @@ const STALLED_AFTER: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Starts all workers; they run until `tasks` stops.
 pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
-    let lanes =
-        [(Lane::Pins, n_pin_workers), (Lane::Unpins, N_UNPIN_WORKERS), (Lane::Remotes, N_REMOTE_WORKERS)];
+    let lanes = [
+        (Lane::Pins, n_pin_workers),
+        (Lane::Unpins, N_UNPIN_WORKERS),
+        (Lane::Remotes, N_REMOTE_WORKERS),
+    ];
     for (lane, n_workers) in lanes {
         for i in 0..n_workers {
-            let worker = Worker { shared: Arc::clone(shared), lane };
+            let worker = Worker {
+                shared: Arc::clone(shared),
+                lane,
+            };
             tasks.spawn_until_stopped(format!("tracker {lane:?} {i}"), worker.run());
         }
     }
@@ -64,7 +70,9 @@ impl Shared {
             self.is_daemon_unreachable.store(false, Ordering::Relaxed);
             let now = Time::now();
             let (lanes, next_at) = self.lock().ops.retry_due(N_RETRIES_PER_PAGE, now);
-            lanes.into_iter().for_each(|lane| self.waiters(lane).notify_one());
+            lanes
+                .into_iter()
+                .for_each(|lane| self.waiters(lane).notify_one());
             let pause = next_at.map_or(MAX_SLEEP.0, |at| at.unix_nanos() - now.unix_nanos());
             let pause = Duration(pause.clamp(0, MAX_SLEEP.0)).to_std();
             tokio::select! {
@@ -89,7 +97,11 @@ impl Run {
     fn of(lane: Lane, progress: Arc<kubo::Progress>) -> Self {
         let is_seen = lane != Lane::Pins;
         progress.has_begun.store(is_seen, Ordering::Relaxed);
-        Self { start: Instant::now(), progress, is_counted: is_seen.into() }
+        Self {
+            start: Instant::now(),
+            progress,
+            is_counted: is_seen.into(),
+        }
     }
 
     fn lasted(&self) -> Duration {
@@ -133,13 +145,18 @@ impl Worker {
             () = self.blocks_others(run), if job.kind == Kind::Pin => return self.on_yield(job),
         };
         if matches!(result, Ok(WorkResult::HandedOver)) {
-            let released =
-                Box::pin(self.shared.release(cid, |state| state.ops.id(cid) == Some(job.id))).await;
+            let released = Box::pin(
+                self.shared
+                    .release(cid, |state| state.ops.id(cid) == Some(job.id)),
+            )
+            .await;
             result = released.map(|()| WorkResult::Done);
         }
         match result {
             Ok(WorkResult::Retained(retention)) => self.on_retained(job, retention),
-            Ok(WorkResult::Damaged) => self.on_done(job, Some(damage::failure(&self.shared.ipfs)), run),
+            Ok(WorkResult::Damaged) => {
+                self.on_done(job, Some(damage::failure(&self.shared.ipfs)), run)
+            }
             result => self.on_done(job, result.err().map(Failure::from), run),
         }
     }
@@ -153,7 +170,8 @@ impl Worker {
                     if state.ops.has_jobs(self.lane) {
                         waiters.notify_one();
                     }
-                    if state.spill.has_spilled && state.ops.n_queued_pins() == self.shared.reload_target() / 2
+                    if state.spill.has_spilled
+                        && state.ops.n_queued_pins() == self.shared.reload_target() / 2
                     {
                         self.shared.pins_drained.notify_one();
                     }
@@ -180,7 +198,12 @@ impl Worker {
             Kind::Pin if is_listed => return Ok(WorkResult::Damaged),
             Kind::Pin if job.is_damaged => Box::pin(ipfs.repair(&job.pin, progress)).await?,
             Kind::Pin => {
-                let looked_up = self.shared.lock().lookups.take(&job.pin).filter(|_| !ipfs.is_cluster());
+                let looked_up = self
+                    .shared
+                    .lock()
+                    .lookups
+                    .take(&job.pin)
+                    .filter(|_| !ipfs.is_cluster());
                 ipfs.pin_after_lookup(&job.pin, looked_up, progress).await?;
                 if ipfs.is_go_cluster() {
                     self.shared.pinned_in_go_cluster.notify_one();
@@ -232,10 +255,21 @@ impl Worker {
         let mut state = shared.lock();
         state.running.remove(&job.id);
         shared.remote_finished.notify_one();
-        let had_failed = state.ops.by_id(job.id).is_some_and(|operation| operation.retry_state.is_some());
-        let Finished::Done { noted_by } = state.ops.finish(job.id, None, Time::now(), 0.0) else { return };
+        let had_failed = state
+            .ops
+            .by_id(job.id)
+            .is_some_and(|operation| operation.retry_state.is_some());
+        let Finished::Done { noted_by } = state.ops.finish(job.id, None, Time::now(), 0.0) else {
+            return;
+        };
         if let Some(noted_by) = noted_by.filter(|_| had_failed) {
-            shared.outbox.update(&cid, Row { noted_by, failure: None });
+            shared.outbox.update(
+                &cid,
+                Row {
+                    noted_by,
+                    failure: None,
+                },
+            );
         }
         let waits_for = retention.describe(ToString::to_string);
         if state.retained.insert(cid, retention, Instant::now()) {
@@ -275,17 +309,28 @@ impl Worker {
     }
 
     fn on_done(&self, job: &Job, failure: Option<Failure>, run: &Run) {
-        let is_unreachable = failure.as_ref().is_some_and(|failure| failure.cause == Cause::NotTried);
-        let has_tried =
-            failure.as_ref().is_some_and(|failure| matches!(failure.cause, Cause::Stalled | Cause::Refused));
-        self.shared.is_daemon_unreachable.store(is_unreachable, Ordering::Relaxed);
+        let is_unreachable = failure
+            .as_ref()
+            .is_some_and(|failure| failure.cause == Cause::NotTried);
+        let has_tried = failure
+            .as_ref()
+            .is_some_and(|failure| matches!(failure.cause, Cause::Stalled | Cause::Refused));
+        self.shared
+            .is_daemon_unreachable
+            .store(is_unreachable, Ordering::Relaxed);
         let jitter = base::task::jitter();
         let mut state = self.shared.lock();
         state.running.remove(&job.id);
         // A running pin absorbs changes to its options, but a lower cluster learns a new name only from a new request.
-        let is_renamed =
-            state.ops.by_id(job.id).is_some_and(|now| now.pin.options.name != job.pin.options.name);
-        if is_renamed && job.kind == Kind::Pin && failure.is_none() && self.shared.ipfs.merges_pins() {
+        let is_renamed = state
+            .ops
+            .by_id(job.id)
+            .is_some_and(|now| now.pin.options.name != job.pin.options.name);
+        if is_renamed
+            && job.kind == Kind::Pin
+            && failure.is_none()
+            && self.shared.ipfs.merges_pins()
+        {
             return state.ops.yielded(job.id, Time::now());
         }
         if job.kind == Kind::Remote {
@@ -297,14 +342,18 @@ impl Worker {
         let cid = &job.pin.cid;
         // The node's list of damaged pins may have changed while the job ran.
         let is_listed = job.kind == Kind::Pin && state.damaged.contains(cid);
-        let is_repaired =
-            !is_listed && failure.as_ref().is_some_and(|failure| failure.cause == Cause::Damaged);
+        let is_repaired = !is_listed
+            && failure
+                .as_ref()
+                .is_some_and(|failure| failure.cause == Cause::Damaged);
         let failure = failure.or_else(|| is_listed.then(|| damage::failure(&self.shared.ipfs)));
         match state.ops.finish(job.id, failure, Time::now(), jitter) {
             Finished::Done { noted_by } => {
                 match noted_by {
                     // A lost pin is queued before it has its row, which has version 0.
-                    _ if job.kind == Kind::Pin => self.shared.outbox.ack(cid, noted_by.unwrap_or(0)),
+                    _ if job.kind == Kind::Pin => {
+                        self.shared.outbox.ack(cid, noted_by.unwrap_or(0))
+                    }
                     Some(_) if self.shared.aborted_pins.contains(cid) => {}
                     Some(noted_by) => self.shared.outbox.ack_unpin(cid, noted_by),
                     None => {}

@@ -29,7 +29,12 @@ pub fn encode(activity: &Activity) -> Vec<u8> {
             one.field("v").float(pin.blocks_per_second);
             one.end();
         }
-        let Waiting { new, retries, unpins, failed } = activity.waiting;
+        let Waiting {
+            new,
+            retries,
+            unpins,
+            failed,
+        } = activity.waiting;
         record.uint("w", new);
         record.uint("r", retries);
         record.uint("u", unpins);
@@ -59,7 +64,8 @@ pub fn decode(data: &[u8], from: PeerId, peername: String) -> Result<Activity, E
 
 fn read_pin(reader: &mut Reader<'_>) -> Result<FetchedPin, Error> {
     let mut cid = None;
-    let (mut name, mut since, mut attempt, mut blocks, mut rate) = (String::new(), Time::ZERO, 0, 0, 0.0);
+    let (mut name, mut since, mut attempt, mut blocks, mut rate) =
+        (String::new(), Time::ZERO, 0, 0, 0.0);
     reader.record(&PIN_KEYS, |r, index| {
         match PIN_KEYS[index] {
             "c" => cid = r.cid()?,
@@ -72,7 +78,14 @@ fn read_pin(reader: &mut Reader<'_>) -> Result<FetchedPin, Error> {
         Ok(())
     })?;
     let cid = cid.ok_or(Error::RowWithoutCid)?;
-    Ok(FetchedPin { cid, name, since, attempt, blocks, blocks_per_second: rate })
+    Ok(FetchedPin {
+        cid,
+        name,
+        since,
+        attempt,
+        blocks,
+        blocks_per_second: rate,
+    })
 }
 
 #[cfg(test)]
@@ -96,12 +109,20 @@ mod tests {
         let idle = Activity::silent(peer, "a".into(), String::new());
         let busy = Activity {
             fetching: vec![pin; 3],
-            waiting: Waiting { new: 1, retries: 2, unpins: 3, failed: 4 },
+            waiting: Waiting {
+                new: 1,
+                retries: 2,
+                unpins: 3,
+                failed: 4,
+            },
             next_retry: Some(Time::from_unix(9, 0)),
             ..idle.clone()
         };
         for activity in [idle, busy] {
-            assert_eq!(decode(&encode(&activity), peer, "a".into()).unwrap(), activity);
+            assert_eq!(
+                decode(&encode(&activity), peer, "a".into()).unwrap(),
+                activity
+            );
         }
     }
 }

@@ -36,5 +36,9 @@ pub fn decode(message: &Bytes) -> Result<Block, Error> {
         }
         Ok(())
     })?;
-    Ok(Block { cid: cid.ok_or(Error::BlockWithoutCid)?, data, is_spare: false })
+    Ok(Block {
+        cid: cid.ok_or(Error::BlockWithoutCid)?,
+        data,
+        is_spare: false,
+    })
 }

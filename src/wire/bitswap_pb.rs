@@ -5,8 +5,8 @@
 
 use super::Error;
 use super::pb::{
-    Fields, Value, bytes_field_len, malformed, put_bytes, put_bytes_head, put_number_if_any, put_varint,
-    varint_len,
+    Fields, Value, bytes_field_len, malformed, put_bytes, put_bytes_head, put_number_if_any,
+    put_varint, varint_len,
 };
 
 /// Maximum size of a bitswap message that Go peers accept.
@@ -84,7 +84,11 @@ pub enum Part<'a> {
 impl<'a> Message<'a> {
     /// Validates a message. `bytes` must not include the length prefix.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Error> {
-        let mut message = Self { bytes, is_full: false, pending_bytes: 0 };
+        let mut message = Self {
+            bytes,
+            is_full: false,
+            pending_bytes: 0,
+        };
         let mut fields = Fields::new(bytes);
         while let Some(field) = fields.next()? {
             match field {
@@ -132,15 +136,22 @@ impl<'a> Message<'a> {
 }
 
 fn decode_entry(message: &[u8]) -> Result<Part<'_>, Error> {
-    let mut entry =
-        Entry { cid: &[], priority: 0, is_cancelled: false, want: Want::Block, wants_dont_have: false };
+    let mut entry = Entry {
+        cid: &[],
+        priority: 0,
+        is_cancelled: false,
+        want: Want::Block,
+        wants_dont_have: false,
+    };
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
             (1, Value::Bytes(cid)) => entry.cid = cid,
             (2, Value::Varint(priority)) => entry.priority = priority as i32,
             (3, Value::Varint(cancelled)) => entry.is_cancelled = cancelled != 0,
-            (4, Value::Varint(want)) => entry.want = if want == 0 { Want::Block } else { Want::Have },
+            (4, Value::Varint(want)) => {
+                entry.want = if want == 0 { Want::Block } else { Want::Have }
+            }
             (5, Value::Varint(wants)) => entry.wants_dont_have = wants != 0,
             _ => {}
         }
@@ -160,7 +171,9 @@ fn decode_block(message: &[u8]) -> Result<Part<'_>, Error> {
         }
     }
     if prefix.is_empty() {
-        return Err(malformed("bitswap: a block without the prefix of its CID".into()));
+        return Err(malformed(
+            "bitswap: a block without the prefix of its CID".into(),
+        ));
     }
     Ok(Part::Block { prefix, data })
 }
@@ -181,7 +194,10 @@ fn decode_presence(message: &[u8]) -> Result<Part<'_>, Error> {
 
 fn check_cid(cid: &[u8]) -> Result<(), Error> {
     if cid.len() < MIN_CID_BYTES {
-        return Err(malformed(format!("bitswap: {} bytes are no CID", cid.len())));
+        return Err(malformed(format!(
+            "bitswap: {} bytes are no CID",
+            cid.len()
+        )));
     }
     Ok(())
 }
@@ -202,7 +218,11 @@ impl Builder {
     pub fn entry(&mut self, entry: &Entry<'_>) {
         let priority = i64::from(entry.priority) as u64;
         let mut length = bytes_field_len(entry.cid.len());
-        length += if priority == 0 { 0 } else { 1 + varint_len(priority) };
+        length += if priority == 0 {
+            0
+        } else {
+            1 + varint_len(priority)
+        };
         length += 2 * usize::from(entry.is_cancelled);
         length += 2 * usize::from(entry.want == Want::Have);
         length += 2 * usize::from(entry.wants_dont_have);
@@ -222,7 +242,11 @@ impl Builder {
 
     /// Adds a block and its CID prefix to the message.
     pub fn block(&mut self, prefix: &[u8], data: &[u8]) {
-        put_bytes_head(&mut self.blocks, 3, bytes_field_len(prefix.len()) + bytes_field_len(data.len()));
+        put_bytes_head(
+            &mut self.blocks,
+            3,
+            bytes_field_len(prefix.len()) + bytes_field_len(data.len()),
+        );
         put_bytes(&mut self.blocks, 1, prefix);
         put_bytes(&mut self.blocks, 2, data);
     }
@@ -262,7 +286,11 @@ impl Builder {
             + self.old_blocks.len()
             + self.blocks.len()
             + self.presences.len()
-            + if pending == 0 { 0 } else { 1 + varint_len(pending) };
+            + if pending == 0 {
+                0
+            } else {
+                1 + varint_len(pending)
+            };
         let mut out = Vec::with_capacity(varint_len(length as u64) + length);
         put_varint(&mut out, length as u64);
         // The Go implementation writes the wantlist field even if it is empty.
@@ -312,7 +340,10 @@ mod tests {
         messages
             .iter_mut()
             .map(|message| {
-                (hex::decode(message["frame"].as_str().unwrap()).unwrap(), message["decoded"].take())
+                (
+                    hex::decode(message["frame"].as_str().unwrap()).unwrap(),
+                    message["decoded"].take(),
+                )
             })
             .collect()
     }
@@ -330,7 +361,11 @@ mod tests {
 
     #[test]
     fn recorded_messages_are_read_and_written_byte_for_byte() {
-        let cid = |bytes: &[u8]| cluster_compat::types::Cid::try_from(bytes).unwrap().to_string();
+        let cid = |bytes: &[u8]| {
+            cluster_compat::types::Cid::try_from(bytes)
+                .unwrap()
+                .to_string()
+        };
         let recorded = recorded();
         assert_eq!(recorded.len(), 24);
         for (frame, decoded) in recorded {
@@ -352,7 +387,8 @@ mod tests {
                     other => panic!("not recorded: {other:?}"),
                 }
             }
-            let mut read = serde_json::json!({ "wantlist": { "entries": entries, "full": message.is_full } });
+            let mut read =
+                serde_json::json!({ "wantlist": { "entries": entries, "full": message.is_full } });
             if !blocks.is_empty() {
                 read["payload"] = blocks.into();
             }
@@ -362,11 +398,20 @@ mod tests {
 
     #[test]
     fn every_field_survives_a_round_trip() {
-        let cid = hex::decode("01701220").unwrap().into_iter().chain([7; 32]).collect::<Vec<_>>();
+        let cid = hex::decode("01701220")
+            .unwrap()
+            .into_iter()
+            .chain([7; 32])
+            .collect::<Vec<_>>();
         let mut builder = Builder::default();
         assert!(builder.is_empty());
-        let entry =
-            Entry { cid: &cid, priority: -1, is_cancelled: true, want: Want::Have, wants_dont_have: true };
+        let entry = Entry {
+            cid: &cid,
+            priority: -1,
+            is_cancelled: true,
+            want: Want::Have,
+            wants_dont_have: true,
+        };
         builder.entry(&entry);
         builder.full();
         builder.old_block(b"old");
@@ -384,10 +429,22 @@ mod tests {
             [
                 Part::Entry(entry),
                 Part::OldBlock(b"old"),
-                Part::Block { prefix: &cid[..4], data: b"new" },
-                Part::Block { prefix: &cid[..4], data: b"" },
-                Part::Presence { cid: &cid, has: true },
-                Part::Presence { cid: &cid, has: false },
+                Part::Block {
+                    prefix: &cid[..4],
+                    data: b"new"
+                },
+                Part::Block {
+                    prefix: &cid[..4],
+                    data: b""
+                },
+                Part::Presence {
+                    cid: &cid,
+                    has: true
+                },
+                Part::Presence {
+                    cid: &cid,
+                    has: false
+                },
             ]
         );
         assert_eq!(rebuilt(&message), frame);
@@ -406,7 +463,9 @@ mod tests {
             ("0a05", "unexpected EOF"),
             ("0a030a0a01", "unexpected EOF"),
         ] {
-            let error = Message::decode(&hex::decode(message).unwrap()).unwrap_err().to_string();
+            let error = Message::decode(&hex::decode(message).unwrap())
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(word), "{message}: {error}");
         }
     }
@@ -455,6 +514,9 @@ mod tests {
                 }
             }
         }
-        assert!(n_read > 5_000 && n_refused > 5_000, "{n_read} read, {n_refused} refused");
+        assert!(
+            n_read > 5_000 && n_refused > 5_000,
+            "{n_read} read, {n_refused} refused"
+        );
     }
 }

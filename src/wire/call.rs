@@ -95,18 +95,28 @@ mod tests {
 
     #[test]
     fn service_ids_decode_in_every_form_go_accepts() {
-        let version = ServiceId { service: "Cluster".into(), method: "Version".into() };
+        let version = ServiceId {
+            service: "Cluster".into(),
+            method: "Version".into(),
+        };
         for form in [
             "82a44e616d65a7436c7573746572a64d6574686f64a756657273696f6e",
             "92a7436c7573746572a756657273696f6e",
             "82d9044e616d65d907436c7573746572d9064d6574686f64d90756657273696f6e",
             "83a44e616d65a7436c7573746572a64d6574686f64a756657273696f6ea15801",
         ] {
-            assert_eq!(ServiceId::decode(&hex::decode(form).unwrap()).unwrap(), version, "{form}");
+            assert_eq!(
+                ServiceId::decode(&hex::decode(form).unwrap()).unwrap(),
+                version,
+                "{form}"
+            );
         }
         // Keys are case-sensitive.
         let other_case = "82a46e616d65a7436c7573746572a66d6574686f64a756657273696f6e";
-        assert_eq!(ServiceId::decode(&hex::decode(other_case).unwrap()), Ok(ServiceId::default()));
+        assert_eq!(
+            ServiceId::decode(&hex::decode(other_case).unwrap()),
+            Ok(ServiceId::default())
+        );
         assert_eq!(ServiceId::decode(&[0xc0]), Ok(ServiceId::default()));
         for form in [&[1][..], &[0xff; 4], &[0xc1], b""] {
             assert!(ServiceId::decode(form).is_err(), "{form:?}");
@@ -120,7 +130,10 @@ mod tests {
             "73206e6f742068617665207065726d697373696f6e7320746f2063616c6c20436c75737465722e5065657273a74572725479706503"
         );
         let response = Response {
-            service: ServiceId { service: "Cluster".into(), method: "Peers".into() },
+            service: ServiceId {
+                service: "Cluster".into(),
+                method: "Peers".into(),
+            },
             error: "client does not have permissions to call Cluster.Peers".into(),
             error_type: 3,
         };

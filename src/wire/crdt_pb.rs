@@ -93,7 +93,11 @@ impl<'a> Delta<'a> {
     /// Returns the encoded size of the delta.
     pub fn encoded_len(&self) -> usize {
         let parts = self.elements.iter().chain(&self.tombstones);
-        let priority = if self.priority == 0 { 0 } else { 1 + varint_len(self.priority) };
+        let priority = if self.priority == 0 {
+            0
+        } else {
+            1 + varint_len(self.priority)
+        };
         parts.map(Element::encoded_len).sum::<usize>() + priority
     }
 
@@ -166,7 +170,9 @@ pub fn node_cid(block: &[u8]) -> Cid {
 
 /// Returns the CID of the DAG node with the given multihash, or `None` if the multihash is invalid.
 pub fn cid_of_multihash(multihash: &[u8]) -> Option<Cid> {
-    cid::multihash::Multihash::from_bytes(multihash).ok().map(|multihash| Cid::new_v1(DAG_PB, multihash))
+    cid::multihash::Multihash::from_bytes(multihash)
+        .ok()
+        .map(|multihash| Cid::new_v1(DAG_PB, multihash))
 }
 
 /// Decodes a DAG node. Like Go's dag-pb decoder, it rejects duplicate, unknown and misordered dag-pb fields.
@@ -177,7 +183,9 @@ pub fn decode_node(block: &[u8]) -> Result<Node<'_>, Error> {
     let mut fields = Fields::new(block);
     while let Some(field) = fields.next()? {
         match field {
-            (1, Value::Bytes(_)) if data.is_some() => return Err(malformed("dag-pb: duplicate Data".into())),
+            (1, Value::Bytes(_)) if data.is_some() => {
+                return Err(malformed("dag-pb: duplicate Data".into()));
+            }
             (1, Value::Bytes(bytes)) => {
                 data = Some(bytes);
                 links_are_closed = !links.is_empty();
@@ -186,10 +194,17 @@ pub fn decode_node(block: &[u8]) -> Result<Node<'_>, Error> {
                 return Err(malformed("dag-pb: duplicate Links".into()));
             }
             (2, Value::Bytes(bytes)) => links.push(decode_link(bytes)?),
-            (number, _) => return Err(malformed(format!("dag-pb: invalid field {number} of a node"))),
+            (number, _) => {
+                return Err(malformed(format!(
+                    "dag-pb: invalid field {number} of a node"
+                )));
+            }
         }
     }
-    Ok(Node { links, delta: Delta::decode(data.unwrap_or_default())? })
+    Ok(Node {
+        links,
+        delta: Delta::decode(data.unwrap_or_default())?,
+    })
 }
 
 fn decode_link(message: &[u8]) -> Result<Cid, Error> {
@@ -204,11 +219,18 @@ fn decode_link(message: &[u8]) -> Result<Cid, Error> {
             (1, Value::Bytes(bytes)) => {
                 cid = parse_cid(bytes);
                 if cid.is_none() {
-                    return Err(malformed(format!("dag-pb: invalid CID {} in a link", hex::encode(bytes))));
+                    return Err(malformed(format!(
+                        "dag-pb: invalid CID {} in a link",
+                        hex::encode(bytes)
+                    )));
                 }
             }
             (2, Value::Bytes(_)) | (3, Value::Varint(_)) => {}
-            (number, _) => return Err(malformed(format!("dag-pb: invalid field {number} of a link"))),
+            (number, _) => {
+                return Err(malformed(format!(
+                    "dag-pb: invalid field {number} of a link"
+                )));
+            }
         }
         last = field.0;
     }
@@ -238,7 +260,9 @@ fn decode_heads_message(message: &[u8]) -> Result<Vec<Cid>, Error> {
     let mut heads = Vec::new();
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
-        let (1, Value::Bytes(head)) = field else { continue };
+        let (1, Value::Bytes(head)) = field else {
+            continue;
+        };
         let mut head_fields = Fields::new(head);
         let mut cid: &[u8] = &[];
         while let Some(field) = head_fields.next()? {
@@ -247,7 +271,10 @@ fn decode_heads_message(message: &[u8]) -> Result<Vec<Cid>, Error> {
             }
         }
         let parsed = parse_cid(cid);
-        heads.push(parsed.ok_or_else(|| malformed(format!("invalid CID {} of a head", hex::encode(cid))))?);
+        heads.push(
+            parsed
+                .ok_or_else(|| malformed(format!("invalid CID {} of a head", hex::encode(cid))))?,
+        );
     }
     Ok(heads)
 }
@@ -266,13 +293,38 @@ mod tests {
         )
         .unwrap();
         let key = "/CIQMHRDTH3EK77IGZ6PJ75IP7RV42LWILJQXAACLW4EWNHBR32KDSGQ";
-        let elements = vec![Element { key, id: "", value: &value }];
-        let block = encode_node(&[], &Delta { elements, tombstones: vec![], priority: 1 });
+        let elements = vec![Element {
+            key,
+            id: "",
+            value: &value,
+        }];
+        let block = encode_node(
+            &[],
+            &Delta {
+                elements,
+                tombstones: vec![],
+                priority: 1,
+            },
+        );
         let first = node_cid(&block);
-        assert_eq!(first.to_string(), "bafybeichkobqq3enzvdvmf33zehps5gxgvij3nwzhhmpsgsiq7qfdf7uxi");
+        assert_eq!(
+            first.to_string(),
+            "bafybeichkobqq3enzvdvmf33zehps5gxgvij3nwzhhmpsgsiq7qfdf7uxi"
+        );
         let id = crate::key::encode_key(&first.hash().to_bytes());
-        let tombstones = vec![Element { key, id: &id, value: b"" }];
-        let block = encode_node(&[first], &Delta { elements: vec![], tombstones, priority: 2 });
+        let tombstones = vec![Element {
+            key,
+            id: &id,
+            value: b"",
+        }];
+        let block = encode_node(
+            &[first],
+            &Delta {
+                elements: vec![],
+                tombstones,
+                priority: 2,
+            },
+        );
         assert_eq!(
             node_cid(&block).to_string(),
             "bafybeibowikfg7bwxngavgjzy22hfjtb3tl6eq7g3z6abqqvijrkikp2ky"
@@ -281,7 +333,8 @@ mod tests {
 
     #[test]
     fn recorded_broadcasts_survive_a_round_trip() {
-        let recorded: Value = serde_json::from_str(include_str!("../../fixtures/crdt/heads.json")).unwrap();
+        let recorded: Value =
+            serde_json::from_str(include_str!("../../fixtures/crdt/heads.json")).unwrap();
         for message in recorded.as_array().unwrap() {
             let data = hex::decode(message["data"].as_str().unwrap()).unwrap();
             let heads = decode_heads(&data).unwrap();

@@ -34,7 +34,9 @@ pub fn size_query(cid: &Cid) -> String {
 
 /// Returns the CID in a command that [`size_query`] has made, and `None` for any other command.
 pub fn parse_size_query(command: &str) -> Option<Cid> {
-    let cid = command.strip_prefix("files/stat?arg=/ipfs/")?.strip_suffix("&offline=true")?;
+    let cid = command
+        .strip_prefix("files/stat?arg=/ipfs/")?
+        .strip_suffix("&offline=true")?;
     cluster_compat::types::parse_cid(cid).ok()
 }
 
@@ -83,7 +85,9 @@ pub fn encode_fetch(request: &FetchRequest) -> Vec<u8> {
         record.text("c", &request.party.to_string());
         record.bool("o", request.limits.is_offline);
         if let Some(timeout) = request.limits.timeout {
-            record.field("t").uint(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
+            record
+                .field("t")
+                .uint(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
         }
         record.end();
     })
@@ -96,7 +100,10 @@ pub fn decode_fetch(data: &[u8]) -> Result<FetchRequest, Error> {
     reader.record(&FETCH_KEYS, |r, index| {
         match FETCH_KEYS[index] {
             "p" => wanted = Some(pin::decode(&r.bytes()?)?),
-            "u" => r.peer()?.into_iter().for_each(|peer| party = Party::upper_cluster(peer)),
+            "u" => r
+                .peer()?
+                .into_iter()
+                .for_each(|peer| party = Party::upper_cluster(peer)),
             "c" => party = Party::from(r.text()?),
             "o" => limits.is_offline = r.bool()?,
             _ => limits.timeout = Some(Duration::from_millis(r.uint()?)),
@@ -139,15 +146,30 @@ mod tests {
     #[test]
     fn messages_survive_a_round_trip() {
         let headers = BTreeMap::from([("content-type".to_owned(), "text/plain".to_owned())]);
-        for head in [Ok(headers), Ok(BTreeMap::new()), Err("no link".to_owned()), Err(String::new())] {
+        for head in [
+            Ok(headers),
+            Ok(BTreeMap::new()),
+            Err("no link".to_owned()),
+            Err(String::new()),
+        ] {
             assert_eq!(decode_head(&encode_head(&head)).unwrap(), head);
         }
         let cid = parse_cid("QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP").unwrap();
         for timeout in [None, Some(Duration::ZERO), Some(Duration::from_secs(3))] {
-            let limits = FetchLimits { is_offline: true, timeout };
-            let sent = FetchRequest { pin: Pin::new(cid), party: Party::secret("ci"), limits };
+            let limits = FetchLimits {
+                is_offline: true,
+                timeout,
+            };
+            let sent = FetchRequest {
+                pin: Pin::new(cid),
+                party: Party::secret("ci"),
+                limits,
+            };
             let read = decode_fetch(&encode_fetch(&sent)).unwrap();
-            assert_eq!((read.pin.cid, read.party, read.limits), (cid, sent.party, limits));
+            assert_eq!(
+                (read.pin.cid, read.party, read.limits),
+                (cid, sent.party, limits)
+            );
         }
     }
 
@@ -160,7 +182,11 @@ mod tests {
             format!("/ipfs/{cid}"),
             format!("/ipfs/{cid}&with-local=true&offline=true"),
         ] {
-            assert_eq!(parse_size_query(&format!("files/stat?arg={rest}")), None, "{rest}");
+            assert_eq!(
+                parse_size_query(&format!("files/stat?arg={rest}")),
+                None,
+                "{rest}"
+            );
         }
     }
 }

@@ -64,7 +64,10 @@ pub fn encode_exchange(exchange: &Exchange) -> Vec<u8> {
         let mut record = out.record();
         let list = record.field("d");
         list.list(exchange.directives.len());
-        exchange.directives.iter().for_each(|directive| write(list, directive));
+        exchange
+            .directives
+            .iter()
+            .for_each(|directive| write(list, directive));
         record.bool("w", exchange.can_write);
         record.end();
     })
@@ -120,7 +123,16 @@ fn read(reader: &mut Reader<'_>) -> Result<Directive, Error> {
     let (Some(peer), Some(author), Some(mover)) = (peer, author, mover) else {
         return Err(reader.invalid("a directive lacks a peer".into()));
     };
-    Ok(Directive { peer, kind, version, is_active, successor, author, mover, since })
+    Ok(Directive {
+        peer,
+        kind,
+        version,
+        is_active,
+        successor,
+        author,
+        mover,
+        since,
+    })
 }
 
 #[cfg(test)]
@@ -143,7 +155,10 @@ mod tests {
             directive(DirectiveKind::Drain, Some(PeerId::random())),
             directive(DirectiveKind::Maintenance, None),
         ];
-        let exchange = Exchange { directives, can_write: true };
+        let exchange = Exchange {
+            directives,
+            can_write: true,
+        };
         let bytes = encode_exchange(&exchange);
         assert_eq!(decode_exchange(&bytes).unwrap(), exchange);
         assert!((0..bytes.len()).all(|n| decode_exchange(&bytes[..n]).is_err()));

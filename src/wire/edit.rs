@@ -110,7 +110,8 @@ pub fn encode_upper(request: &UpperRequest) -> Vec<u8> {
 
 /// Decodes the argument of `Cluster.PinForUpper`.
 pub fn decode_upper(data: &[u8]) -> Result<UpperRequest, Error> {
-    let (mut wanted, mut through, mut is_release, mut version) = (None, None, false, PinVersion::default());
+    let (mut wanted, mut through, mut is_release, mut version) =
+        (None, None, false, PinVersion::default());
     let mut reader = Reader::new(data);
     reader.record(&UPPER_KEYS, |r, index| {
         match UPPER_KEYS[index] {
@@ -124,7 +125,12 @@ pub fn decode_upper(data: &[u8]) -> Result<UpperRequest, Error> {
     let (pin, through) = wanted
         .zip(through)
         .ok_or_else(|| reader.invalid("an upper cluster's request lacks its pin or peer".into()))?;
-    Ok(UpperRequest { pin, through, is_release, version })
+    Ok(UpperRequest {
+        pin,
+        through,
+        is_release,
+        version,
+    })
 }
 
 /// Encodes the reply of `Cluster.Edit`. `None` means that this peer declines to apply the forwarded edit.
@@ -162,10 +168,22 @@ mod tests {
         let (cid, through) = (node_cid(b"pin"), cluster_compat::testing::samples::peer(1));
         for nodes in [Vec::new(), vec![node_cid(b"a"), node_cid(b"b")]] {
             let version = PinVersion { height: 7, nodes };
-            let edit = EditRequest { cid, edit: PinEdit::default(), version: version.clone() };
+            let edit = EditRequest {
+                cid,
+                edit: PinEdit::default(),
+                version: version.clone(),
+            };
             assert_eq!(decode_request(&encode_request(&edit)).unwrap(), edit);
-            let upper = UpperRequest { pin: Pin::new(cid), through, is_release: true, version: edit.version };
-            assert_eq!(decode_upper(&encode_upper(&upper)).unwrap().version, version);
+            let upper = UpperRequest {
+                pin: Pin::new(cid),
+                through,
+                is_release: true,
+                version: edit.version,
+            };
+            assert_eq!(
+                decode_upper(&encode_upper(&upper)).unwrap().version,
+                version
+            );
             let reply = encode_response(Some(&(upper.pin, upper.version)));
             assert_eq!(decode_response(&reply).unwrap().unwrap().1, version);
         }

@@ -26,7 +26,13 @@ pub struct FileRecord {
 impl FileRecord {
     /// Creates a record without names.
     pub const fn new(kind: Option<FileKind>, size: Option<u64>, dag_size: Option<u64>) -> Self {
-        Self { kind, size, dag_size, names_since: 0, names: Vec::new() }
+        Self {
+            kind,
+            size,
+            dag_size,
+            names_since: 0,
+            names: Vec::new(),
+        }
     }
 
     /// Adds what another record knows.
@@ -41,7 +47,8 @@ impl FileRecord {
 
     /// Adds a name after the known ones, even if the clocks of other peers are ahead of `now`.
     pub fn add_name(&mut self, name: &str, now: i64) {
-        self.names.push((now.max(self.named_at().saturating_add(1)), name.to_owned()));
+        self.names
+            .push((now.max(self.named_at().saturating_add(1)), name.to_owned()));
         self.normalize();
     }
 
@@ -152,7 +159,9 @@ fn read_name(reader: &mut Reader<'_>) -> Result<(i64, String), Error> {
 pub fn encode(records: &[(Cid, FileRecord)]) -> Vec<u8> {
     Writer::one(|out| {
         out.list(records.len());
-        records.iter().for_each(|(cid, record)| record.write(out, Some(cid)));
+        records
+            .iter()
+            .for_each(|(cid, record)| record.write(out, Some(cid)));
     })
 }
 
@@ -162,7 +171,9 @@ pub fn decode(data: &[u8]) -> Result<Vec<(Cid, FileRecord)>, Error> {
     let records = Reader::new(data).list(|r| {
         n_records += 1;
         match read(r)? {
-            _ if n_records > MAX_RECORDS => Err(r.invalid(format!("more than {MAX_RECORDS} records"))),
+            _ if n_records > MAX_RECORDS => {
+                Err(r.invalid(format!("more than {MAX_RECORDS} records")))
+            }
             (Some(cid), record) => Ok((cid, record)),
             (None, _) => Err(r.invalid("a record has no CID".into())),
         }
@@ -178,13 +189,20 @@ mod tests {
     /// Returns a seeded generator of numbers below its argument.
     fn generator(mut state: u64) -> impl FnMut(usize) -> usize {
         move |limit| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) as usize % limit
         }
     }
 
     fn names(record: &FileRecord) -> Vec<String> {
-        record.clone().into_info().names().map(str::to_owned).collect()
+        record
+            .clone()
+            .into_info()
+            .names()
+            .map(str::to_owned)
+            .collect()
     }
 
     #[test]
@@ -192,7 +210,10 @@ mod tests {
         let mut record = FileRecord::default();
         record.add_name("first", 100);
         (0..20).for_each(|n| record.add_name(&format!("later {n}"), 5));
-        assert_eq!((names(&record)[0].as_str(), names(&record).len()), ("first", MAX_FILE_NAMES));
+        assert_eq!(
+            (names(&record)[0].as_str(), names(&record).len()),
+            ("first", MAX_FILE_NAMES)
+        );
         let mut renamed = record.clone();
         renamed.clear_names(7);
         renamed.add_name(&"é".repeat(200), 7);
@@ -214,21 +235,46 @@ mod tests {
                     _ => record.add_name(&format!("name {}", below(12)), now),
                 }
             }
-            let message: Vec<_> = records.iter().map(|record| (node_cid(b"a"), record.clone())).collect();
+            let message: Vec<_> = records
+                .iter()
+                .map(|record| (node_cid(b"a"), record.clone()))
+                .collect();
             let mut bytes = encode(&message);
             assert_eq!(decode(&bytes).unwrap(), message, "seed {seed}");
             assert!(decode(&bytes[..below(bytes.len())]).is_err(), "seed {seed}");
             let at = below(bytes.len());
             bytes[at] = below(256) as u8;
             for (_, record) in decode(&bytes).unwrap_or_default() {
-                assert_eq!(FileRecord::decode(&record.encode()).unwrap(), record, "seed {seed}");
+                assert_eq!(
+                    FileRecord::decode(&record.encode()).unwrap(),
+                    record,
+                    "seed {seed}"
+                );
             }
-            for (to, from) in [(0, 1), (0, 2), (1, 0), (2, 0), (0, 1), (0, 2), (1, 0), (2, 0)] {
+            for (to, from) in [
+                (0, 1),
+                (0, 2),
+                (1, 0),
+                (2, 0),
+                (0, 1),
+                (0, 2),
+                (1, 0),
+                (2, 0),
+            ] {
                 let other = records[from].clone();
                 records[to].merge(&other);
             }
-            assert!(records.iter().all(|record| *record == records[0]), "seed {seed}");
+            assert!(
+                records.iter().all(|record| *record == records[0]),
+                "seed {seed}"
+            );
         }
-        assert!(decode(&encode(&vec![(node_cid(b"a"), FileRecord::default()); MAX_RECORDS + 1])).is_err());
+        assert!(
+            decode(&encode(&vec![
+                (node_cid(b"a"), FileRecord::default());
+                MAX_RECORDS + 1
+            ]))
+            .is_err()
+        );
     }
 }

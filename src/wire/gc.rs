@@ -38,7 +38,12 @@ pub fn encode(gc: &RepoGc) -> Vec<u8> {
 /// Decodes a garbage collection report. Its peer id is set to the sender `from`, so that no peer can report for
 /// another.
 pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
-    let mut gc = RepoGc { peer: from, peername: String::new(), keys: None, error: String::new() };
+    let mut gc = RepoGc {
+        peer: from,
+        peername: String::new(),
+        keys: None,
+        error: String::new(),
+    };
     Reader::new(data).record(&KEYS, |r, index| {
         match index {
             0 => drop(r.peer()?),
@@ -48,7 +53,9 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
                 gc.keys = r.list(|r| {
                     n += 1;
                     if n > MAX_KEYS {
-                        return Err(r.invalid(format!("more than {MAX_KEYS} steps of a garbage collection")));
+                        return Err(r.invalid(format!(
+                            "more than {MAX_KEYS} steps of a garbage collection"
+                        )));
                     }
                     read_key(r)
                 })?;
@@ -61,7 +68,10 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
 }
 
 fn read_key(reader: &mut Reader<'_>) -> Result<RepoGcKey, Error> {
-    let mut item = RepoGcKey { key: None, error: String::new() };
+    let mut item = RepoGcKey {
+        key: None,
+        error: String::new(),
+    };
     reader.record(&["k", "e"], |r, index| {
         match index {
             0 => item.key = r.cid()?,

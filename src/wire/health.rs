@@ -6,8 +6,9 @@ use super::Error;
 use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 
-const KEYS: [&str; 17] =
-    ["i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l"];
+const KEYS: [&str; 17] = [
+    "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l",
+];
 
 /// Maximum number of failing operations in a report.
 pub const MAX_LISTED: usize = 1000;
@@ -105,8 +106,14 @@ pub fn encode(report: &Report) -> Vec<u8> {
         write_cids(record.field("f"), &report.failing);
         if let Some(unconfirmed) = &report.unconfirmed {
             // Older peers read this list of queued and running pins.
-            let pending = unconfirmed.iter().filter(|pin| !pin.has_failed).map(|pin| pin.cid);
-            write_cids(record.field("p"), &pending.take(MAX_LISTED).collect::<Vec<_>>());
+            let pending = unconfirmed
+                .iter()
+                .filter(|pin| !pin.has_failed)
+                .map(|pin| pin.cid);
+            write_cids(
+                record.field("p"),
+                &pending.take(MAX_LISTED).collect::<Vec<_>>(),
+            );
             let list = record.field("c");
             list.list(unconfirmed.len());
             for pin in unconfirmed {
@@ -162,7 +169,10 @@ fn write_store(out: &mut Writer, store: &StoreReport) {
     record.uint("r", store.n_repaired_pins);
     let list = record.field("f");
     list.list(store.faults.len());
-    store.faults.iter().for_each(|fault| list.raw(fault.as_bytes()));
+    store
+        .faults
+        .iter()
+        .for_each(|fault| list.raw(fault.as_bytes()));
     record.end();
 }
 
@@ -177,7 +187,9 @@ fn read_store(reader: &mut Reader<'_>) -> Result<StoreReport, Error> {
                 r.list(|r| {
                     let fault = r.text()?;
                     if store.faults.len() < MAX_FAULTS {
-                        store.faults.push(fault.chars().take(MAX_FAULT_CHARS).collect());
+                        store
+                            .faults
+                            .push(fault.chars().take(MAX_FAULT_CHARS).collect());
                     }
                     Ok(())
                 })?;
@@ -207,7 +219,11 @@ fn read_unconfirmed(reader: &mut Reader<'_>) -> Result<Vec<Unconfirmed>, Error> 
         })?;
         let cid = cid.ok_or(Error::RowWithoutCid)?;
         if pins.len() <= MAX_UNCONFIRMED {
-            pins.push(Unconfirmed { cid, replica, has_failed });
+            pins.push(Unconfirmed {
+                cid,
+                replica,
+                has_failed,
+            });
         }
         Ok(())
     })?;
@@ -223,12 +239,19 @@ mod tests {
     #[test]
     fn reports_survive_a_round_trip_and_long_lists_are_truncated() {
         let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
-        let lost = Unconfirmed { cid, replica: Replica::Lost, has_failed: true };
+        let lost = Unconfirmed {
+            cid,
+            replica: Replica::Lost,
+            has_failed: true,
+        };
         let report = Report {
             name: "a".into(),
             build: "b".into(),
             daemon_error: "refused".into(),
-            repo: IpfsRepoStat { repo_size: 1, storage_max: u64::MAX },
+            repo: IpfsRepoStat {
+                repo_size: 1,
+                storage_max: u64::MAX,
+            },
             n_failing: 7,
             failing: vec![cid],
             last_error: "no space".into(),
@@ -246,9 +269,15 @@ mod tests {
                 faults: vec!["A disk is offline.".into(); MAX_FAULTS],
             },
         };
-        assert_eq!(decode(&encode(&Report::default())).unwrap(), Report::default());
+        assert_eq!(
+            decode(&encode(&Report::default())).unwrap(),
+            Report::default()
+        );
         assert_eq!(decode(&encode(&report)).unwrap(), report);
-        let mut long = Report { unconfirmed: Some(vec![lost; MAX_UNCONFIRMED + 5]), ..report.clone() };
+        let mut long = Report {
+            unconfirmed: Some(vec![lost; MAX_UNCONFIRMED + 5]),
+            ..report.clone()
+        };
         long.store.faults.push("One too many.".into());
         let cut = decode(&encode(&long)).unwrap();
         assert_eq!(cut.store, report.store);

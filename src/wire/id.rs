@@ -78,7 +78,9 @@ pub fn encode_version(version: &Version) -> Vec<u8> {
 
 /// Decodes a peer's version and ignores trailing bytes.
 pub fn decode_version(data: &[u8]) -> Result<Version, Error> {
-    let mut version = Version { version: String::new() };
+    let mut version = Version {
+        version: String::new(),
+    };
     Reader::new(data).record(&["v"], |r, _| {
         version.version = r.text()?;
         Ok(())

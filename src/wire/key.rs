@@ -35,11 +35,22 @@ mod tests {
 
     #[test]
     fn a_key_is_the_base32_of_the_cid() {
-        let cid: Cid = "QmbWqxBEKC3P8tqsKc98xmWNzrzDtRLMiMPL8wBuTGsMnR".parse().unwrap();
+        let cid: Cid = "QmbWqxBEKC3P8tqsKc98xmWNzrzDtRLMiMPL8wBuTGsMnR"
+            .parse()
+            .unwrap();
         let key = of_cid(&cid);
-        assert_eq!(key, "/CIQMHRDTH3EK77IGZ6PJ75IP7RV42LWILJQXAACLW4EWNHBR32KDSGQ");
+        assert_eq!(
+            key,
+            "/CIQMHRDTH3EK77IGZ6PJ75IP7RV42LWILJQXAACLW4EWNHBR32KDSGQ"
+        );
         assert_eq!(to_cid(key.as_bytes()), Some(cid));
-        for odd in ["", "/", "/no", "/CIQ1", "CIQMHRDTH3EK77IGZ6PJ75IP7RV42LWILJQXAACLW4EWNHBR32KDSGQ"] {
+        for odd in [
+            "",
+            "/",
+            "/no",
+            "/CIQ1",
+            "CIQMHRDTH3EK77IGZ6PJ75IP7RV42LWILJQXAACLW4EWNHBR32KDSGQ",
+        ] {
             assert_eq!(to_cid(odd.as_bytes()), None, "{odd}");
         }
     }

@@ -33,7 +33,9 @@ pub fn write(out: &mut Writer, metric: &Metric) {
 
 /// Decodes a metric. Ignores trailing bytes and the prefix that old peers send.
 pub fn decode(data: &[u8]) -> Result<Metric, Error> {
-    read(&mut Reader::new(data.strip_prefix(OLD_PREFIX).unwrap_or(data)))
+    read(&mut Reader::new(
+        data.strip_prefix(OLD_PREFIX).unwrap_or(data),
+    ))
 }
 
 /// Reads the next msgpack value as a metric.
@@ -96,15 +98,23 @@ mod tests {
         ))
         .unwrap();
         let metric = decode(&data).unwrap();
-        assert_eq!(metric.peer.unwrap().to_string(), "12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi");
+        assert_eq!(
+            metric.peer.unwrap().to_string(),
+            "12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi"
+        );
         assert_eq!(decode(&[OLD_PREFIX, &data, b"more"].concat()), Ok(metric));
     }
 
     #[test]
     fn garbage_is_an_error() {
-        for data in
-            [&b""[..], b"hello", b"\x81\xa1n\x05", b"\x81\xa1p\xa0", b"\x81\xa1p\xa3abc", b"\x84\xa1n"]
-        {
+        for data in [
+            &b""[..],
+            b"hello",
+            b"\x81\xa1n\x05",
+            b"\x81\xa1p\xa0",
+            b"\x81\xa1p\xa3abc",
+            b"\x84\xa1n",
+        ] {
             assert!(decode(data).is_err(), "{data:?}");
         }
     }

@@ -46,7 +46,12 @@ pub fn decode_order(data: &[u8]) -> Result<DrainOrder, Error> {
         Ok(())
     })?;
     let peer = peer.ok_or_else(|| reader.invalid("an order to drain without a peer".into()))?;
-    Ok(DrainOrder { peer, to, is_end, since })
+    Ok(DrainOrder {
+        peer,
+        to,
+        is_end,
+        since,
+    })
 }
 
 #[cfg(test)]
@@ -56,8 +61,16 @@ mod tests {
     #[test]
     fn orders_survive_a_round_trip() {
         let (peer, to) = (PeerId::random(), PeerId::random());
-        for (to, is_end, since) in [(Some(to), false, 0), (None, true, 1_700_000_000_000_000_000)] {
-            let order = DrainOrder { peer, to, is_end, since };
+        for (to, is_end, since) in [
+            (Some(to), false, 0),
+            (None, true, 1_700_000_000_000_000_000),
+        ] {
+            let order = DrainOrder {
+                peer,
+                to,
+                is_end,
+                since,
+            };
             assert_eq!(decode_order(&encode_order(&order)).unwrap(), order);
         }
         assert!(decode_order(b"\x80").is_err());
@@ -105,7 +118,10 @@ pub fn encode_progress(progress: &MoveProgress) -> Vec<u8> {
 /// another.
 pub fn decode_progress(data: &[u8], from: PeerId) -> Result<MoveProgress, Error> {
     let mut reader = Reader::new(data);
-    let progress =
-        serde_json::from_slice(&reader.bytes()?).map_err(|cause| reader.invalid(cause.to_string()))?;
-    Ok(MoveProgress { peer: from, ..progress })
+    let progress = serde_json::from_slice(&reader.bytes()?)
+        .map_err(|cause| reader.invalid(cause.to_string()))?;
+    Ok(MoveProgress {
+        peer: from,
+        ..progress
+    })
 }

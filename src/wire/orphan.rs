@@ -87,13 +87,26 @@ mod tests {
     #[test]
     fn requests_and_replies_survive_a_round_trip() {
         let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
-        for wanted in [Wanted::default(), Wanted { removes: true, cid: Some(cid) }] {
+        for wanted in [
+            Wanted::default(),
+            Wanted {
+                removes: true,
+                cid: Some(cid),
+            },
+        ] {
             assert_eq!(decode_wanted(&encode_wanted(&wanted)).unwrap(), wanted);
         }
         let peer = PeerId::random();
         for (name, from_cluster, error) in [("", false, ""), ("docs", true, "no")] {
             let (name, error) = (name.to_owned(), error.to_owned());
-            let orphan = Orphan { cid: Some(cid), name, peer, peername: "a".into(), from_cluster, error };
+            let orphan = Orphan {
+                cid: Some(cid),
+                name,
+                peer,
+                peername: "a".into(),
+                from_cluster,
+                error,
+            };
             assert_eq!(decode(&encode(&orphan), peer, "a").unwrap(), orphan);
         }
         assert!(decode(b"\x80", peer, "a").is_err());

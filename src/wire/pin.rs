@@ -5,7 +5,9 @@ use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, PinType};
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-const KEYS: [&str; 16] = ["rn", "rx", "n", "o", "s", "ua", "e", "m", "pu", "g", "c", "t", "a", "d", "r", "i"];
+const KEYS: [&str; 16] = [
+    "rn", "rx", "n", "o", "s", "ua", "e", "m", "pu", "g", "c", "t", "a", "d", "r", "i",
+];
 
 /// Encodes a pin as a msgpack message.
 pub fn encode(pin: &Pin) -> Vec<u8> {
@@ -63,7 +65,13 @@ pub fn read(reader: &mut Reader<'_>) -> Result<Pin, Error> {
             "rx" => options.replication_factor_max = r.int()?,
             "n" => options.name = r.text()?,
             // An unknown mode means recursive. Go: `api/types.go`, `ToPinDepth`.
-            "o" => options.mode = if r.int()? == 1 { PinMode::Direct } else { PinMode::Recursive },
+            "o" => {
+                options.mode = if r.int()? == 1 {
+                    PinMode::Direct
+                } else {
+                    PinMode::Recursive
+                }
+            }
             "s" => options.shard_size = r.uint()?,
             "ua" => options.user_allocations = r.peers()?,
             "e" => options.expire_at = r.time()?,
@@ -80,7 +88,15 @@ pub fn read(reader: &mut Reader<'_>) -> Result<Pin, Error> {
         Ok(())
     })?;
     let cid = cid.ok_or(Error::PinWithoutCid)?;
-    Ok(Pin { options, cid, pin_type, allocations, max_depth, reference, timestamp })
+    Ok(Pin {
+        options,
+        cid,
+        pin_type,
+        allocations,
+        max_depth,
+        reference,
+        timestamp,
+    })
 }
 
 const fn type_bit(pin_type: PinType) -> u64 {
@@ -109,7 +125,8 @@ mod tests {
     use super::*;
 
     fn texts<T: ToString>(list: Option<&Vec<T>>) -> serde_json::Value {
-        list.map(|list| list.iter().map(ToString::to_string).collect::<Vec<_>>()).into()
+        list.map(|list| list.iter().map(ToString::to_string).collect::<Vec<_>>())
+            .into()
     }
 
     #[test]
@@ -124,18 +141,46 @@ mod tests {
             let or = |key: &str, zero: serde_json::Value| sent.get(key).cloned().unwrap_or(zero);
             assert_eq!(pin.cid.to_string(), sent["cid"], "{title}");
             assert_eq!(pin.options.name, or("name", "".into()), "{title}");
-            assert_eq!(pin.options.replication_factor_min, or("replication_factor_min", 0.into()), "{title}");
-            assert_eq!(pin.options.replication_factor_max, or("replication_factor_max", 0.into()), "{title}");
+            assert_eq!(
+                pin.options.replication_factor_min,
+                or("replication_factor_min", 0.into()),
+                "{title}"
+            );
+            assert_eq!(
+                pin.options.replication_factor_max,
+                or("replication_factor_max", 0.into()),
+                "{title}"
+            );
             assert_eq!(
                 pin.options.mode == PinMode::Direct,
                 sent.get("mode").is_some_and(|mode| mode == 1),
                 "{title}"
             );
-            assert_eq!(pin.options.shard_size, or("shard_size", 0.into()), "{title}");
-            assert_eq!(texts(pin.options.user_allocations.as_ref()), sent["user_allocations"], "{title}");
-            assert_eq!(texts(pin.options.origins.as_ref()), sent["origins"], "{title}");
-            assert_eq!(serde_json::to_value(&pin.options.metadata).unwrap(), sent["metadata"], "{title}");
-            assert_eq!(texts(pin.allocations.as_ref()), sent["allocations"], "{title}");
+            assert_eq!(
+                pin.options.shard_size,
+                or("shard_size", 0.into()),
+                "{title}"
+            );
+            assert_eq!(
+                texts(pin.options.user_allocations.as_ref()),
+                sent["user_allocations"],
+                "{title}"
+            );
+            assert_eq!(
+                texts(pin.options.origins.as_ref()),
+                sent["origins"],
+                "{title}"
+            );
+            assert_eq!(
+                serde_json::to_value(&pin.options.metadata).unwrap(),
+                sent["metadata"],
+                "{title}"
+            );
+            assert_eq!(
+                texts(pin.allocations.as_ref()),
+                sent["allocations"],
+                "{title}"
+            );
             assert_eq!(pin.max_depth, or("max_depth", 0.into()), "{title}");
             assert_eq!(
                 pin.reference.map(|cid| cid.to_string()),
@@ -147,7 +192,9 @@ mod tests {
             let written = encode(&pin);
             match title {
                 // Go writes map entries in random order, so only the lengths can be compared.
-                "metadata" | "everything at once" => assert_eq!(written.len(), data.len(), "{title}"),
+                "metadata" | "everything at once" => {
+                    assert_eq!(written.len(), data.len(), "{title}")
+                }
                 // `PinType` cannot represent a bitmask with several types.
                 "all types at once" => assert_eq!(pin.pin_type, PinType::Shard),
                 _ => assert_eq!(hex::encode(written), item["msgpack"], "{title}"),
@@ -158,7 +205,13 @@ mod tests {
     #[test]
     fn a_pin_without_a_cid_is_refused() {
         for form in ["80", "c0", "81a163c0"] {
-            assert!(matches!(decode(&hex::decode(form).unwrap()), Err(Error::PinWithoutCid)), "{form}");
+            assert!(
+                matches!(
+                    decode(&hex::decode(form).unwrap()),
+                    Err(Error::PinWithoutCid)
+                ),
+                "{form}"
+            );
         }
     }
 

@@ -6,11 +6,14 @@
 use std::collections::BTreeMap;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{CLAIM_PREFIX, Cid, Multiaddr, PeerId, Pin, PinMode, PinOptions, PinType};
+use cluster_compat::types::{
+    CLAIM_PREFIX, Cid, Multiaddr, PeerId, Pin, PinMode, PinOptions, PinType,
+};
 
 use super::Error;
 use super::pb::{
-    Fields, Value, malformed, put_bytes, put_bytes_if_any, put_number_if_any, put_sint32_if_any, sint32, text,
+    Fields, Value, malformed, put_bytes, put_bytes_if_any, put_number_if_any, put_sint32_if_any,
+    sint32, text,
 };
 
 /// Maximum encoded size of a new pin. The CRDT sends each pin in one block, so the limit stays well below the 2 MiB
@@ -30,7 +33,9 @@ pub fn check_size(pin: &Pin) -> Result<(), String> {
 
 /// Returns false if an encoded pin has only the users' claim. This is faster than decoding it.
 pub fn may_have_marks(value: &[u8]) -> bool {
-    value.windows(CLAIM_PREFIX.len()).any(|window| window == CLAIM_PREFIX.as_bytes())
+    value
+        .windows(CLAIM_PREFIX.len())
+        .any(|window| window == CLAIM_PREFIX.as_bytes())
 }
 
 /// The version of one party's claim, by which the CRDT merges concurrent writes. See `docs/design/writes.md`.
@@ -56,8 +61,16 @@ pub fn put_claim_versions(value: &mut Vec<u8>, versions: &[ClaimVersion]) {
 pub fn claim_versions(value: &[u8]) -> Result<Vec<ClaimVersion>, Error> {
     let (mut fields, mut versions) = (Fields::new(value), Vec::new());
     while let Some(field) = fields.next()? {
-        let (15, Value::Bytes(entry)) = field else { continue };
-        let (mut entry, mut found) = (Fields::new(entry), ClaimVersion { key: String::new(), version: 0 });
+        let (15, Value::Bytes(entry)) = field else {
+            continue;
+        };
+        let (mut entry, mut found) = (
+            Fields::new(entry),
+            ClaimVersion {
+                key: String::new(),
+                version: 0,
+            },
+        );
         while let Some(field) = entry.next()? {
             match field {
                 (1, Value::Bytes(bytes)) => found.key = text(bytes, "claim")?.to_owned(),
@@ -121,7 +134,11 @@ fn type_number(pin_type: PinType) -> u64 {
 
 /// Returns Unix seconds, with 0 for an unset time. Times before 1970 wrap around, as in the Go implementation.
 fn seconds(time: Time) -> u64 {
-    if time.is_zero() { 0 } else { time.unix() as u64 }
+    if time.is_zero() {
+        0
+    } else {
+        time.unix() as u64
+    }
 }
 
 /// Decodes a stored pin, taking the CID from the encoded value.
@@ -140,7 +157,10 @@ pub fn decode(value: &[u8]) -> Result<Pin, Error> {
 /// Decodes a stored pin with the given CID, ignoring the CID in the encoded value.
 pub fn decode_as(cid: Cid, value: &[u8]) -> Result<Pin, Error> {
     let mut pin = Pin {
-        options: PinOptions { origins: Some(Vec::new()), ..PinOptions::default() },
+        options: PinOptions {
+            origins: Some(Vec::new()),
+            ..PinOptions::default()
+        },
         cid,
         pin_type: PinType::Bad,
         allocations: None,
@@ -156,20 +176,30 @@ pub fn decode_as(cid: Cid, value: &[u8]) -> Result<Pin, Error> {
             (2, Value::Varint(number)) => pin.pin_type = parse_type(number),
             (3, Value::Bytes(bytes)) => {
                 let peer = PeerId::from_bytes(bytes);
-                allocations
-                    .push(peer.map_err(|e| malformed(format!("allocation {}: {e}", hex::encode(bytes))))?);
+                allocations.push(
+                    peer.map_err(|e| malformed(format!("allocation {}: {e}", hex::encode(bytes))))?,
+                );
             }
             (4, Value::Varint(number)) => pin.max_depth = sint32(number),
             (5, Value::Bytes(bytes)) => pin.reference = parse_cid(bytes),
-            (6, Value::Bytes(bytes)) => decode_options(&mut pin.options, &mut sorted_metadata, bytes)?,
+            (6, Value::Bytes(bytes)) => {
+                decode_options(&mut pin.options, &mut sorted_metadata, bytes)?
+            }
             (7, Value::Varint(number)) => pin.timestamp = parse_time(number),
             _ => {}
         }
     }
     if !sorted_metadata.is_empty() {
-        pin.options.metadata.get_or_insert_default().append(&mut sorted_metadata);
+        pin.options
+            .metadata
+            .get_or_insert_default()
+            .append(&mut sorted_metadata);
     }
-    pin.options.mode = if pin.max_depth == 0 { PinMode::Direct } else { PinMode::Recursive };
+    pin.options.mode = if pin.max_depth == 0 {
+        PinMode::Direct
+    } else {
+        PinMode::Recursive
+    };
     pin.allocations = Some(allocations);
     Ok(pin)
 }
@@ -194,7 +224,8 @@ fn decode_options(
             (8, Value::Varint(number)) => options.expire_at = parse_time(number),
             (9, Value::Bytes(bytes)) => {
                 let origin = Multiaddr::try_from(bytes.to_vec());
-                let origin = origin.map_err(|e| malformed(format!("origin {}: {e}", hex::encode(bytes))))?;
+                let origin =
+                    origin.map_err(|e| malformed(format!("origin {}: {e}", hex::encode(bytes))))?;
                 options.origins.get_or_insert_default().push(origin);
             }
             (10, Value::Bytes(bytes)) => {
@@ -232,7 +263,11 @@ fn parse_type(number: u64) -> PinType {
 }
 
 fn parse_time(seconds: u64) -> Time {
-    if seconds == 0 { Time::ZERO } else { Time::from_unix(seconds as i64, 0).local() }
+    if seconds == 0 {
+        Time::ZERO
+    } else {
+        Time::from_unix(seconds as i64, 0).local()
+    }
 }
 
 /// Parses a binary CID. Returns `None` if the bytes are invalid or continue after the CID.
@@ -249,7 +284,8 @@ mod tests {
     use crate::{key, pin};
 
     fn recorded() -> Vec<Value> {
-        let recorded: Value = serde_json::from_str(include_str!("../../fixtures/wire/pins.json")).unwrap();
+        let recorded: Value =
+            serde_json::from_str(include_str!("../../fixtures/wire/pins.json")).unwrap();
         recorded["items"].as_array().unwrap().clone()
     }
 
@@ -259,7 +295,12 @@ mod tests {
         for item in recorded() {
             let text = |name: &str| item[name].as_str().unwrap().to_owned();
             let pin = pin::decode(&hex::decode(text("msgpack")).unwrap()).unwrap();
-            assert_eq!(hex::encode(encode(&pin)), text("protobuf"), "{}", item["title"]);
+            assert_eq!(
+                hex::encode(encode(&pin)),
+                text("protobuf"),
+                "{}",
+                item["title"]
+            );
             assert_eq!(key::of_cid(&pin.cid), text("key"), "{}", item["title"]);
             n_pins += 1;
         }
@@ -282,27 +323,41 @@ mod tests {
     #[test]
     fn sorted_metadata_overrides_legacy_metadata() {
         // The options have the legacy metadata {a: 1, b: 1} in field 6 and the sorted metadata {b: 2} in field 10.
-        let value = hex::decode("321a3206 0a0161120131 3206 0a0162120131 5206 0a0162120132".replace(' ', ""))
-            .unwrap();
+        let value = hex::decode(
+            "321a3206 0a0161120131 3206 0a0162120131 5206 0a0162120132".replace(' ', ""),
+        )
+        .unwrap();
         let value = [&[0x32, 24][..], &value[2..]].concat();
         let pin = decode_as(crate::crdt_pb::node_cid(b""), &value).unwrap();
         let metadata: Vec<_> = pin.options.metadata.unwrap().into_iter().collect();
-        assert_eq!(metadata, [("a".to_owned(), "1".to_owned()), ("b".to_owned(), "2".to_owned())]);
+        assert_eq!(
+            metadata,
+            [
+                ("a".to_owned(), "1".to_owned()),
+                ("b".to_owned(), "2".to_owned())
+            ]
+        );
     }
 
     #[test]
     fn an_empty_value_is_a_pin_of_bad_type() {
         let pin = decode_as(crate::crdt_pb::node_cid(b""), b"").unwrap();
-        assert_eq!((pin.pin_type, pin.max_depth, pin.options.mode), (PinType::Bad, 0, PinMode::Direct));
+        assert_eq!(
+            (pin.pin_type, pin.max_depth, pin.options.mode),
+            (PinType::Bad, 0, PinMode::Direct)
+        );
         assert!(decode(b"").is_err());
     }
 
     #[test]
     fn bad_values_are_errors_that_name_the_value() {
-        for (value, part) in
-            [("1a0101", "allocation 01"), ("32041a02fffe", "name is not UTF-8"), ("4a", "protobuf")]
-        {
-            let refused = decode_as(crate::crdt_pb::node_cid(b""), &hex::decode(value).unwrap()).unwrap_err();
+        for (value, part) in [
+            ("1a0101", "allocation 01"),
+            ("32041a02fffe", "name is not UTF-8"),
+            ("4a", "protobuf"),
+        ] {
+            let refused =
+                decode_as(crate::crdt_pb::node_cid(b""), &hex::decode(value).unwrap()).unwrap_err();
             assert!(refused.to_string().contains(part), "{refused}");
         }
     }

@@ -38,12 +38,21 @@ pub struct Evidence {
 
 impl Evidence {
     pub const fn new(replica: Replica, status: TrackerStatus) -> Self {
-        Self { replica, status, n_attempts: 0, is_stalled: false, error: String::new() }
+        Self {
+            replica,
+            status,
+            n_attempts: 0,
+            is_stalled: false,
+            error: String::new(),
+        }
     }
 
     /// Stands in for the response of a peer that gave none.
     pub fn unknown(cause: impl ToString) -> Self {
-        Self { error: cause.to_string(), ..Self::new(Replica::Unknown, TrackerStatus::CLUSTER_ERROR) }
+        Self {
+            error: cause.to_string(),
+            ..Self::new(Replica::Unknown, TrackerStatus::CLUSTER_ERROR)
+        }
     }
 }
 
@@ -51,7 +60,11 @@ impl Evidence {
 impl From<PinInfoShort> for Evidence {
     fn from(short: PinInfoShort) -> Self {
         let evidence = Self::new(Replica::of(&short), short.status);
-        Self { n_attempts: short.attempt_count, error: short.error, ..evidence }
+        Self {
+            n_attempts: short.attempt_count,
+            error: short.error,
+            ..evidence
+        }
     }
 }
 
@@ -67,12 +80,17 @@ pub struct Position {
 }
 
 pub(crate) fn number_of(replica: Replica) -> u64 {
-    REPLICAS.iter().position(|known| *known == replica).unwrap_or(0) as u64
+    REPLICAS
+        .iter()
+        .position(|known| *known == replica)
+        .unwrap_or(0) as u64
 }
 
 /// Reads the state of a replica. A state that only a newer peer knows is unknown.
 pub(crate) fn read_replica(reader: &mut Reader<'_>) -> Result<Replica, Error> {
-    let known = usize::try_from(reader.uint()?).ok().and_then(|number| REPLICAS.get(number));
+    let known = usize::try_from(reader.uint()?)
+        .ok()
+        .and_then(|number| REPLICAS.get(number));
     Ok(known.copied().unwrap_or(Replica::Unknown))
 }
 
@@ -119,7 +137,14 @@ pub fn encode(replicas: &[Evidence]) -> Vec<u8> {
             record.uint("s", evidence.status.0);
             record.uint("a", evidence.n_attempts);
             record.bool("x", evidence.is_stalled);
-            record.text("e", &evidence.error.chars().take(MAX_ERROR_CHARS).collect::<String>());
+            record.text(
+                "e",
+                &evidence
+                    .error
+                    .chars()
+                    .take(MAX_ERROR_CHARS)
+                    .collect::<String>(),
+            );
             record.end();
         }
     })
@@ -192,10 +217,19 @@ mod tests {
             ..Evidence::new(replica, TrackerStatus::PIN_ERROR)
         };
         let replicas = REPLICAS.map(evidence);
-        assert_eq!(decode(&encode(&replicas), replicas.len()).unwrap(), replicas);
-        let position =
-            Position { is_synced: true, heads: vec![node_cid(b"a")], awaited: vec![PeerId::random()] };
-        assert_eq!(decode_position(&encode_position(&position)).unwrap(), position);
+        assert_eq!(
+            decode(&encode(&replicas), replicas.len()).unwrap(),
+            replicas
+        );
+        let position = Position {
+            is_synced: true,
+            heads: vec![node_cid(b"a")],
+            awaited: vec![PeerId::random()],
+        };
+        assert_eq!(
+            decode_position(&encode_position(&position)).unwrap(),
+            position
+        );
     }
 
     #[test]

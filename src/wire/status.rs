@@ -8,8 +8,10 @@ use super::msgpack::{Reader, Writer};
 
 /// The field keys of a pin status. The last three describe a replica that a peer keeps until the pin's new peers have
 /// pinned it; Go peers ignore them.
-const KEYS: [&str; 18] =
-    ["c", "m", "p", "o", "g", "t", "md", "pn", "i", "ia", "st", "ts", "e", "a", "y", "rn", "rc", "rw"];
+const KEYS: [&str; 18] = [
+    "c", "m", "p", "o", "g", "t", "md", "pn", "i", "ia", "st", "ts", "e", "a", "y", "rn", "rc",
+    "rw",
+];
 
 /// Appends a pin status to a msgpack writer.
 pub fn write(out: &mut Writer, info: &PinInfo) {
@@ -24,7 +26,10 @@ pub fn write(out: &mut Writer, info: &PinInfo) {
     record.texts("md", info.metadata.as_ref());
     record.text("pn", &short.peername);
     record.peer("i", short.ipfs_peer_id.as_ref());
-    record.addrs("ia", Some(&*short.ipfs_peer_addresses).filter(|addrs| !addrs.is_empty()));
+    record.addrs(
+        "ia",
+        Some(&*short.ipfs_peer_addresses).filter(|addrs| !addrs.is_empty()),
+    );
     record.int("st", i64::try_from(short.status.0).unwrap_or(i64::MAX));
     record.time("ts", short.timestamp);
     record.text("e", &short.error);
@@ -83,9 +88,24 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
         Ok(())
     })?;
     short.retained = (retained.needed > 0).then(|| Box::new(retained));
-    let Row { name, allocations, origins, created, metadata } = info;
+    let Row {
+        name,
+        allocations,
+        origins,
+        created,
+        metadata,
+    } = info;
     let cid = cid.ok_or(Error::RowWithoutCid)?;
-    Ok(PinInfo { cid, name, peer: from, allocations, origins, created, metadata, short })
+    Ok(PinInfo {
+        cid,
+        name,
+        peer: from,
+        allocations,
+        origins,
+        created,
+        metadata,
+        short,
+    })
 }
 
 /// The fields of a pin status that are copied from the pin.

@@ -29,7 +29,12 @@ fn both() -> [Recording; 2] {
 }
 
 fn values(item: &Value, side: &str) -> Vec<Vec<u8>> {
-    item[side].as_array().unwrap().iter().map(|value| hex::decode(value.as_str().unwrap()).unwrap()).collect()
+    item[side]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|value| hex::decode(value.as_str().unwrap()).unwrap())
+        .collect()
 }
 
 /// Decodes the argument or reply of a method and encodes it again.
@@ -52,13 +57,22 @@ fn reencode(method: &str, is_reply: bool, data: &[u8], callee: PeerId) -> Vec<u8
         ) => status::encode(&status::decode(data, callee).unwrap()),
         ("Cluster.RepoGCLocal", true) => gc::encode(&gc::decode(data, callee).unwrap()),
         ("IPFSConnector.RepoStat", true) => gc::encode_stat(&gc::decode_stat(data).unwrap()),
-        ("IPFSConnector.SwarmPeers", true) => Writer::one(|out| out.peers(&reader.peers().unwrap().unwrap())),
-        ("Cluster.RecoverLocal" | "PinTracker.Status" | "PinTracker.Recover", false) => cid(&mut reader),
-        ("PinTracker.StatusAll", false) => status::encode_filter(status::decode_filter(data).unwrap()),
-        ("Cluster.PeerAdd" | "Cluster.PeerRemove" | "Consensus.AddPeer" | "Consensus.RmPeer", false) => {
-            peer(&mut reader)
+        ("IPFSConnector.SwarmPeers", true) => {
+            Writer::one(|out| out.peers(&reader.peers().unwrap().unwrap()))
         }
-        ("Consensus.LogPin" | "Consensus.LogUnpin", false) => pin::encode(&pin::decode(data).unwrap()),
+        ("Cluster.RecoverLocal" | "PinTracker.Status" | "PinTracker.Recover", false) => {
+            cid(&mut reader)
+        }
+        ("PinTracker.StatusAll", false) => {
+            status::encode_filter(status::decode_filter(data).unwrap())
+        }
+        (
+            "Cluster.PeerAdd" | "Cluster.PeerRemove" | "Consensus.AddPeer" | "Consensus.RmPeer",
+            false,
+        ) => peer(&mut reader),
+        ("Consensus.LogPin" | "Consensus.LogUnpin", false) => {
+            pin::encode(&pin::decode(data).unwrap())
+        }
         ("IPFSConnector.BlockStream", false) => {
             let message = Bytes::copy_from_slice(data);
             let block = add::decode(&message).unwrap();
@@ -93,12 +107,21 @@ fn without_empty_error(method: &str, data: &[u8]) -> Vec<u8> {
 fn recorded_arguments_and_replies_are_read_and_written_back() {
     for Recording { callee, items } in both() {
         for item in items {
-            let (title, method) = (item["title"].as_str().unwrap(), item["method"].as_str().unwrap());
-            let is_refused = item["error"].as_str().is_some_and(|error| error.starts_with("client does not"));
+            let (title, method) = (
+                item["title"].as_str().unwrap(),
+                item["method"].as_str().unwrap(),
+            );
+            let is_refused = item["error"]
+                .as_str()
+                .is_some_and(|error| error.starts_with("client does not"));
             let request = values(&item, "request");
             let service = ServiceId::decode(&request[0]).unwrap();
             assert_eq!(format!("{}.{}", service.service, service.method), method);
-            assert_eq!(hex::encode(service.encode()), hex::encode(&request[0]), "{title}");
+            assert_eq!(
+                hex::encode(service.encode()),
+                hex::encode(&request[0]),
+                "{title}"
+            );
             if is_refused {
                 continue;
             }
@@ -109,7 +132,11 @@ fn recorded_arguments_and_replies_are_read_and_written_back() {
             for pair in values(&item, "response").chunks(2) {
                 let head = Response::decode(&pair[0]).unwrap();
                 assert_eq!(head.service, service, "{title}");
-                assert_eq!(head.error, item["error"].as_str().unwrap_or_default(), "{title}");
+                assert_eq!(
+                    head.error,
+                    item["error"].as_str().unwrap_or_default(),
+                    "{title}"
+                );
                 assert_eq!(hex::encode(head.encode()), hex::encode(&pair[0]), "{title}");
                 if head.error.is_empty() {
                     let written = reencode(method, true, &pair[1], callee);
@@ -128,7 +155,10 @@ fn recorded_arguments_and_replies_are_read_and_written_back() {
 fn recorded_replies_decode_as_in_go() {
     let Recording { callee, items } = recording(include_str!("../../fixtures/wire/rpc-calls.json"));
     for item in items {
-        let (title, method) = (item["title"].as_str().unwrap(), item["method"].as_str().unwrap());
+        let (title, method) = (
+            item["title"].as_str().unwrap(),
+            item["method"].as_str().unwrap(),
+        );
         let replies = item["replies"].as_array().cloned().unwrap_or_default();
         for (pair, expected) in values(&item, "response").chunks(2).zip(replies) {
             if item.get("error").is_some() {
@@ -152,7 +182,10 @@ fn recorded_replies_decode_as_in_go() {
                     assert_eq!(row.peer.to_string(), expected["peer"], "{title}");
                     assert_eq!(row.short.status.0, expected["status"], "{title}");
                     assert_eq!(row.short.error, expected["error"], "{title}");
-                    assert_eq!(row.short.attempt_count, expected["attempt_count"], "{title}");
+                    assert_eq!(
+                        row.short.attempt_count, expected["attempt_count"],
+                        "{title}"
+                    );
                     assert_eq!(row.short.peername, expected["peername"], "{title}");
                     let times = serde_json::json!([row.created, row.short.timestamp]);
                     assert_eq!(

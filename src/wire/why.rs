@@ -40,8 +40,19 @@ pub fn encode_with_bytes(known: &Known, n_bytes: Option<u64>) -> Vec<u8> {
         record.time("n", known.next_try.unwrap_or(Time::ZERO));
         record.int("h", known.held.map_or(0, |held| if held { 1 } else { -1 }));
         // Send the block count plus one, because a field with the value 0 is omitted and then means "unknown".
-        record.int("b", known.blocks.map_or(0, |n| i64::try_from(n).unwrap_or(i64::MAX).saturating_add(1)));
-        if let Some(Choice { at, preferred, metrics, .. }) = &known.choice {
+        record.int(
+            "b",
+            known.blocks.map_or(0, |n| {
+                i64::try_from(n).unwrap_or(i64::MAX).saturating_add(1)
+            }),
+        );
+        if let Some(Choice {
+            at,
+            preferred,
+            metrics,
+            ..
+        }) = &known.choice
+        {
             record.time("t", *at);
             record.peers("r", Some(&**preferred).filter(|peers| !peers.is_empty()));
             let shown = &metrics[..metrics.len().min(MAX_METRICS)];
@@ -75,7 +86,12 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<Known, Error> {
         next_try: Some(next_try).filter(|time| !time.is_zero()),
         held: (held != 0).then_some(held > 0),
         blocks: u64::try_from(blocks).ok().and_then(|n| n.checked_sub(1)),
-        choice: (!at.is_zero()).then_some(Choice { at, by: from, preferred, metrics }),
+        choice: (!at.is_zero()).then_some(Choice {
+            at,
+            by: from,
+            preferred,
+            metrics,
+        }),
     })
 }
 
@@ -115,7 +131,11 @@ mod tests {
                 retained: None,
             },
         };
-        let metric = Metric { name: "freespace".into(), weight: 7, ..Metric::default() };
+        let metric = Metric {
+            name: "freespace".into(),
+            weight: 7,
+            ..Metric::default()
+        };
         let known = Known {
             row,
             next_try: Some(Time::from_unix(9, 0)),
@@ -130,18 +150,39 @@ mod tests {
         };
         let with_bytes = encode_with_bytes(&known, Some(7));
         assert_eq!(
-            (decode_bytes(&with_bytes).unwrap(), decode_bytes(&encode(&known)).unwrap()),
+            (
+                decode_bytes(&with_bytes).unwrap(),
+                decode_bytes(&encode(&known)).unwrap()
+            ),
             (Some(7), None)
         );
         let read = decode(&with_bytes, peer).unwrap();
-        assert_eq!((read.next_try, read.held, read.blocks), (known.next_try, Some(false), Some(0)));
+        assert_eq!(
+            (read.next_try, read.held, read.blocks),
+            (known.next_try, Some(false), Some(0))
+        );
         let choice = read.choice.unwrap();
-        assert_eq!((choice.at.unix(), choice.preferred, choice.metrics.len()), (1, vec![peer], 3));
-        assert_eq!((read.row.short.error.as_str(), read.row.short.attempt_count), ("e", 2));
-        let bare = Known { next_try: None, held: None, blocks: None, choice: None, ..known };
+        assert_eq!(
+            (choice.at.unix(), choice.preferred, choice.metrics.len()),
+            (1, vec![peer], 3)
+        );
+        assert_eq!(
+            (read.row.short.error.as_str(), read.row.short.attempt_count),
+            ("e", 2)
+        );
+        let bare = Known {
+            next_try: None,
+            held: None,
+            blocks: None,
+            choice: None,
+            ..known
+        };
         let read = decode(&encode(&bare), peer).unwrap();
         assert!(
-            read.next_try.is_none() && read.held.is_none() && read.blocks.is_none() && read.choice.is_none()
+            read.next_try.is_none()
+                && read.held.is_none()
+                && read.blocks.is_none()
+                && read.choice.is_none()
         );
         assert!(decode(b"\x80", peer).is_err());
     }

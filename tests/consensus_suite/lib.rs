@@ -1,5 +1,9 @@
 //! Conformance tests that every [`Consensus`] implementation must pass on a single peer.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "only tests use this crate")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "only tests use this crate"
+)]
 
 use std::future::Future;
 use std::pin::Pin as Pinned;
@@ -72,7 +76,17 @@ async fn acknowledged_pin_is_listed(subject: Subject) {
 async fn later_pin_replaces_earlier_pin(subject: Subject) {
     for name in ["z", "a", "m"] {
         subject.consensus.log_pin(pin(1, name)).await.unwrap();
-        assert_eq!(subject.consensus.pinset().get(&cid(1)).unwrap().unwrap().options.name, name);
+        assert_eq!(
+            subject
+                .consensus
+                .pinset()
+                .get(&cid(1))
+                .unwrap()
+                .unwrap()
+                .options
+                .name,
+            name
+        );
     }
 }
 
@@ -93,15 +107,27 @@ async fn replace_changes_only_unmodified_pins(subject: Subject) {
     let pinset = consensus.pinset();
     let replacements = (1..=3).map(|n| {
         let read = pinset.stored(&cid(n)).unwrap().unwrap();
-        Replacement { read, pin: pin(n, "replaced") }
+        Replacement {
+            read,
+            pin: pin(n, "replaced"),
+        }
     });
     let replacements: Vec<_> = replacements.collect();
     consensus.log_pin(pin(1, "later")).await.unwrap();
     consensus.log_unpin(pin(2, "")).await.unwrap();
-    assert_eq!(consensus.replace(replacements.clone()).await.unwrap(), [false, false, true]);
+    assert_eq!(
+        consensus.replace(replacements.clone()).await.unwrap(),
+        [false, false, true]
+    );
     let name = |n| pinset.get(&cid(n)).unwrap().map(|pin| pin.options.name);
-    assert_eq!([name(1), name(2), name(3)], [Some("later".into()), None, Some("replaced".into())]);
-    assert_eq!(consensus.replace(replacements).await.unwrap(), [false, false, false]);
+    assert_eq!(
+        [name(1), name(2), name(3)],
+        [Some("later".into()), None, Some("replaced".into())]
+    );
+    assert_eq!(
+        consensus.replace(replacements).await.unwrap(),
+        [false, false, false]
+    );
     consensus.log_unpin(pin(3, "")).await.unwrap();
     assert_eq!(name(3), None);
 }
@@ -128,16 +154,33 @@ async fn events_follow_the_order_of_writes(mut subject: Subject) {
 
 async fn reallocation_event_lists_old_and_new_peers(mut subject: Subject) {
     let peers = [PeerId::random(), PeerId::random()];
-    let to = |peer: PeerId, name| Pin { allocations: Some(vec![peer]), ..pin(1, name) };
-    for pin in [to(peers[0], "one"), to(peers[0], "renamed"), to(peers[1], "moved")] {
+    let to = |peer: PeerId, name| Pin {
+        allocations: Some(vec![peer]),
+        ..pin(1, name)
+    };
+    for pin in [
+        to(peers[0], "one"),
+        to(peers[0], "renamed"),
+        to(peers[1], "moved"),
+    ] {
         subject.consensus.log_pin(pin).await.unwrap();
     }
     for _ in 0..3 {
-        assert!(matches!(next_event(&mut subject.events, "a pin").await, PinsetEvent::Pinned(_)));
+        assert!(matches!(
+            next_event(&mut subject.events, "a pin").await,
+            PinsetEvent::Pinned(_)
+        ));
     }
     match next_event(&mut subject.events, "the reallocation").await {
-        PinsetEvent::Reallocated { cid: moved, before, now } => {
-            assert_eq!((moved, &before[..], &now[..]), (cid(1), &peers[..1], &peers[1..]));
+        PinsetEvent::Reallocated {
+            cid: moved,
+            before,
+            now,
+        } => {
+            assert_eq!(
+                (moved, &before[..], &now[..]),
+                (cid(1), &peers[..1], &peers[1..])
+            );
         }
         other => panic!("expected a reallocation, got {other:?}"),
     }

@@ -49,39 +49,70 @@ async fn start(peer: &mut Peer) {
     peer.start().await;
     for name in ["freespace", "tag:group"] {
         let request = format!("GET /monitor/metrics/{name}");
-        let has_metric = async || call(peer, "rest", &request, ADMIN).await.text().contains(&peer.id());
-        eventually("the peer has its own metrics", has_metric).await.unwrap();
+        let has_metric = async || {
+            call(peer, "rest", &request, ADMIN)
+                .await
+                .text()
+                .contains(&peer.id())
+        };
+        eventually("the peer has its own metrics", has_metric)
+            .await
+            .unwrap();
     }
 }
 
 /// Builds a request from a line such as `GET /id` for one of the peer's sockets. An empty `authorization` is omitted.
 fn request(peer: &Peer, socket: &str, line: &str, authorization: &str) -> reqwest::RequestBuilder {
     let (method, target) = line.split_once(' ').unwrap();
-    let request = peer.client(socket).request(method.parse().unwrap(), format!("http://peer{target}"));
-    if authorization.is_empty() { request } else { request.header("Authorization", authorization) }
+    let request = peer
+        .client(socket)
+        .request(method.parse().unwrap(), format!("http://peer{target}"));
+    if authorization.is_empty() {
+        request
+    } else {
+        request.header("Authorization", authorization)
+    }
 }
 
 async fn reply(request: reqwest::RequestBuilder) -> Reply {
     let response = request.send().await.unwrap();
-    Reply { status: response.status().as_u16(), body: response.bytes().await.unwrap() }
+    Reply {
+        status: response.status().as_u16(),
+        body: response.bytes().await.unwrap(),
+    }
 }
 
 async fn call(peer: &Peer, socket: &str, line: &str, authorization: &str) -> Reply {
     reply(request(peer, socket, line, authorization)).await
 }
 
-async fn upload(peer: &Peer, socket: &str, target: &str, authorization: &str, content: &[u8]) -> Reply {
-    reply(with_file(request(peer, socket, &format!("POST {target}"), authorization), content)).await
+async fn upload(
+    peer: &Peer,
+    socket: &str,
+    target: &str,
+    authorization: &str,
+    content: &[u8],
+) -> Reply {
+    reply(with_file(
+        request(peer, socket, &format!("POST {target}"), authorization),
+        content,
+    ))
+    .await
 }
 
 /// Creates a token, and returns its `Authorization` header.
 async fn bearer(peer: &Peer, query: &str) -> String {
     let created = call(peer, "rest", &format!("POST /tokens?{query}"), ADMIN).await;
     assert_eq!(created.status, 200, "{}", created.text());
-    format!("Bearer {}", created.documents()[0]["token"].as_str().unwrap())
+    format!(
+        "Bearer {}",
+        created.documents()[0]["token"].as_str().unwrap()
+    )
 }
 
 /// Returns the peer's pinset.
 async fn pins(peer: &Peer) -> Vec<Value> {
-    call(peer, "rest", "GET /allocations", ADMIN).await.documents()
+    call(peer, "rest", "GET /allocations", ADMIN)
+        .await
+        .documents()
 }

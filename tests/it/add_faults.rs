@@ -30,15 +30,30 @@ const ENDPOINTS: [(&str, &str); 4] = [
 /// Returns a field of the peer's `/proc/<pid>/status`, in KiB.
 fn memory(peer: &Peer, line: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap();
-    let value = status.lines().find_map(|text| text.strip_prefix(line)).unwrap();
-    value.trim_start_matches(':').split_whitespace().next().unwrap().parse().unwrap()
+    let value = status
+        .lines()
+        .find_map(|text| text.strip_prefix(line))
+        .unwrap();
+    value
+        .trim_start_matches(':')
+        .split_whitespace()
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap()
 }
 
 /// Returns the CPU time that the peer has used. Unlike elapsed time, it does not grow with the load of the machine.
 fn cpu_time(peer: &Peer) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
     // The user and system times are the 12th and 13th fields after the program's name, in hundredths of a second.
-    let times = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(2);
+    let times = stat
+        .rsplit_once(')')
+        .unwrap()
+        .1
+        .split_whitespace()
+        .skip(11)
+        .take(2);
     Duration::from_millis(times.map(|ticks| ticks.parse::<u64>().unwrap() * 10).sum())
 }
 
@@ -50,7 +65,9 @@ pub(crate) async fn wait_until_unpinned(daemon: &FakeKubo) -> Result<(), String>
 }
 
 fn open_files(peer: &Peer) -> usize {
-    std::fs::read_dir(format!("/proc/{}/fd", peer.pid())).unwrap().count()
+    std::fs::read_dir(format!("/proc/{}/fd", peer.pid()))
+        .unwrap()
+        .count()
 }
 
 async fn started(daemon: &FakeKubo, change: impl FnOnce(&mut serde_json::Value)) -> Peer {
@@ -74,7 +91,11 @@ fn check_response(expect: Expect, response: &RawResponse) -> Result<(), String> 
             if response.status != 200 || response.failure().is_some() || !response.is_complete {
                 return wrong("refused");
             }
-            if response.body.contains(text) { Ok(()) } else { wrong(&format!("accepted without {text:?}")) }
+            if response.body.contains(text) {
+                Ok(())
+            } else {
+                wrong(&format!("accepted without {text:?}"))
+            }
         }
     }
 }
@@ -86,17 +107,26 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
     let mut growth = Vec::new();
     for attack in attacks {
         let peak = memory(peer, "VmHWM");
-        if wanted.as_ref().is_some_and(|wanted| !attack.name.contains(wanted.as_str())) {
+        if wanted
+            .as_ref()
+            .is_some_and(|wanted| !attack.name.contains(wanted.as_str()))
+        {
             continue;
         }
         for (api, path) in ENDPOINTS {
             // Valid uploads are sent with `no-pin`, so that any pin indicates a bug.
-            let pin = if matches!(attack.expect, Expect::Accepted(_)) { "&no-pin=true" } else { "" };
+            let pin = if matches!(attack.expect, Expect::Accepted(_)) {
+                "&no-pin=true"
+            } else {
+                ""
+            };
             let target = format!("{path}{}{pin}", attack.options);
             let used_before = cpu_time(peer);
-            let response = exchange(&peer.path(api), &target, &attack.content_type, &attack.body).await;
+            let response =
+                exchange(&peer.path(api), &target, &attack.content_type, &attack.body).await;
             let took = cpu_time(peer) - used_before;
-            let mut fails = |why: String| failures.push(format!("{}, {api} {target}: {why}", attack.name));
+            let mut fails =
+                |why: String| failures.push(format!("{}, {api} {target}: {why}", attack.name));
             if let Err(why) = check_response(attack.expect, &response) {
                 fails(why);
             }
@@ -122,20 +152,42 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
     growth.truncate(5);
     let peak = memory(peer, "VmHWM");
     let n_failures = failures.len();
-    assert!(failures.is_empty(), "{n_failures} failures\n{}", failures.join("\n"));
-    assert!(peak < before + MAX_GROWTH_KIB, "from {before} to {peak} KiB, most by {growth:?}");
+    assert!(
+        failures.is_empty(),
+        "{n_failures} failures\n{}",
+        failures.join("\n")
+    );
+    assert!(
+        peak < before + MAX_GROWTH_KIB,
+        "from {before} to {peak} KiB, most by {growth:?}"
+    );
     assert_eq!(peer.logged("panicked"), Vec::<String>::new());
-    eprintln!("{} attacks in {} ways; from {before} to {peak} KiB", attacks.len(), ENDPOINTS.len());
+    eprintln!(
+        "{} attacks in {} ways; from {before} to {peak} KiB",
+        attacks.len(),
+        ENDPOINTS.len()
+    );
 }
 
 /// Asserts that a valid upload still succeeds on every endpoint.
 async fn assert_uploads_work(peer: &Peer, daemon: &FakeKubo) {
     for (api, path) in ENDPOINTS {
         let body = Body::Fixed(form(&[part(&named("fine"), api)]));
-        let response = exchange(&peer.path(api), path, "multipart/form-data; boundary=b", &body).await;
-        assert!(response.status == 200 && response.failure().is_none(), "{response:?}");
+        let response = exchange(
+            &peer.path(api),
+            path,
+            "multipart/form-data; boundary=b",
+            &body,
+        )
+        .await;
+        assert!(
+            response.status == 200 && response.failure().is_none(),
+            "{response:?}"
+        );
     }
-    eventually("the daemon pins", async || daemon.pins().len() == 2).await.unwrap();
+    eventually("the daemon pins", async || daemon.pins().len() == 2)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,8 +210,11 @@ async fn malicious_cars_are_rejected_with_a_message() {
 
 #[test]
 fn attack_corpus_is_large_and_has_unique_names() {
-    let mut names: Vec<_> =
-        multipart_attacks::all().into_iter().chain(car_attacks::all()).map(|attack| attack.name).collect();
+    let mut names: Vec<_> = multipart_attacks::all()
+        .into_iter()
+        .chain(car_attacks::all())
+        .map(|attack| attack.name)
+        .collect();
     let n = names.len();
     names.sort();
     names.dedup();
@@ -172,12 +227,19 @@ fn long_form() -> Vec<u8> {
     let mut state = 1u64;
     let mut noise = |n: usize| -> Vec<u8> {
         let word = std::iter::repeat_with(|| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
             (state >> 32) as u32
         });
         word.take(n / 4).flat_map(u32::to_le_bytes).collect()
     };
-    let files = [("a", 10_000), ("d%2Fb", 700_000), ("d%2Fc", 100), ("e", 1_500_000)];
+    let files = [
+        ("a", 10_000),
+        ("d%2Fb", 700_000),
+        ("d%2Fc", 100),
+        ("e", 1_500_000),
+    ];
     form(&files.map(|(name, n)| part(&named(name), noise(n))))
 }
 
@@ -199,7 +261,9 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
         stream.write_all(&form[..at]).await.unwrap();
         if at > 0 && at.is_multiple_of(2) && path.ends_with("true") {
             // Wait for the first bytes of the response, so that the client disconnects in the middle of it.
-            let _ = tokio::time::timeout(raw_http::TIMEOUT, stream.read(&mut [0; 64])).await.unwrap();
+            let _ = tokio::time::timeout(raw_http::TIMEOUT, stream.read(&mut [0; 64]))
+                .await
+                .unwrap();
         }
     };
     // Connections to the daemon are pooled, so run the uploads once before measuring the baseline number of open files.
@@ -219,7 +283,9 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
         n_open = open_files(&peer);
         n_open <= base
     });
-    closed.await.unwrap_or_else(|missing| panic!("{missing}: {n_open} of {base}"));
+    closed
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}: {n_open} of {base}"));
     let pins = peer.rest("GET", "/allocations").await;
     assert!(pins.body.is_empty(), "{}", pins.text());
     wait_until_unpinned(&daemon).await.unwrap();
@@ -264,7 +330,10 @@ async fn stalled_upload_times_out_but_slow_upload_succeeds() {
     };
     for (api, path) in ENDPOINTS {
         let response = send(&peer, api, path, None).await;
-        assert!(response.failure().is_some() || !response.is_complete, "{api} {path}: {response:?}");
+        assert!(
+            response.failure().is_some() || !response.is_complete,
+            "{api} {path}: {response:?}"
+        );
     }
     let pins = peer.rest("GET", "/allocations").await;
     assert!(pins.body.is_empty(), "{}", pins.text());
@@ -278,7 +347,10 @@ async fn stalled_upload_times_out_but_slow_upload_succeeds() {
     // This pause is longer than `ipfs_request_timeout` but shorter than `read_timeout`.
     for (api, path) in ENDPOINTS {
         let response = send(&peer, api, path, Some(Duration::from_millis(2800))).await;
-        assert!(response.status == 200 && response.failure().is_none(), "{api} {path}: {response:?}");
+        assert!(
+            response.status == 200 && response.failure().is_none(),
+            "{api} {path}: {response:?}"
+        );
     }
     assert!(peer.stop().await.success());
 }

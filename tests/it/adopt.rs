@@ -26,16 +26,32 @@ impl Lab {
     /// Makes a repository with every kind of pin, an MFS, a filestore, and keys with published names.
     fn new(algorithm: &str) -> Option<Self> {
         let (home, peer) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let mut lab = Self { program: kubo::program()?, home, peer, files: BTreeMap::new() };
+        let mut lab = Self {
+            program: kubo::program()?,
+            home,
+            peer,
+            files: BTreeMap::new(),
+        };
         lab.ipfs(&["init", "--algorithm", algorithm]);
         let mut config: Value =
             serde_json::from_slice(&fs::read(lab.repo().join("config")).unwrap()).unwrap();
         kubo::isolate(&mut config, "127.0.0.1");
         config["Experimental"]["FilestoreEnabled"] = true.into();
         fs::write(lab.repo().join("config"), config.to_string()).unwrap();
-        let named = lab.add("named", 3_000_000, &["--pin-name", "my site", "--chunker", "size-1024"]);
+        let named = lab.add(
+            "named",
+            3_000_000,
+            &["--pin-name", "my site", "--chunker", "size-1024"],
+        );
         let direct = lab.add("direct", 100, &["--pin=false"]);
-        lab.ipfs(&["pin", "add", "--recursive=false", "--name", "one block", &direct]);
+        lab.ipfs(&[
+            "pin",
+            "add",
+            "--recursive=false",
+            "--name",
+            "one block",
+            &direct,
+        ]);
         lab.add("photo", 300_000, &["--pin=false", "--to-files", "/photo"]);
         lab.add("outside", 600_000, &["--nocopy"]);
         lab.ipfs(&["key", "gen", "--type", "rsa", "rsa"]);
@@ -54,8 +70,17 @@ impl Lab {
 
     fn ipfs(&self, args: &[&str]) -> String {
         let mut command = Command::new(&self.program);
-        let done = command.args(args).env("IPFS_PATH", self.repo()).current_dir(&self.home).output().unwrap();
-        assert!(done.status.success(), "{args:?}: {}", String::from_utf8_lossy(&done.stderr));
+        let done = command
+            .args(args)
+            .env("IPFS_PATH", self.repo())
+            .current_dir(&self.home)
+            .output()
+            .unwrap();
+        assert!(
+            done.status.success(),
+            "{args:?}: {}",
+            String::from_utf8_lossy(&done.stderr)
+        );
         String::from_utf8_lossy(&done.stdout).trim().to_owned()
     }
 
@@ -70,45 +95,90 @@ impl Lab {
 
     fn command(&self, flags: &[&str]) -> Command {
         let mut command = service(self.peer.path(), &[&["adopt"], flags].concat());
-        command.arg(self.repo()).env("XDG_CONFIG_HOME", self.home.path());
+        command
+            .arg(self.repo())
+            .env("XDG_CONFIG_HOME", self.home.path());
         command
     }
 
     fn adopt(&self, flags: &[&str]) -> (Option<i32>, String) {
         let done = self.command(flags).output().unwrap();
-        (done.status.code(), String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned())
+        (
+            done.status.code(),
+            String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned(),
+        )
     }
 
     /// Checks that the adopted node has everything, and that another Kubo gets it from the old peer ID.
     async fn check(self, id: &str) {
-        let exported = service(self.peer.path(), &["state", "export"]).output().unwrap().stdout;
+        let exported = service(self.peer.path(), &["state", "export"])
+            .output()
+            .unwrap()
+            .stdout;
         assert!(String::from_utf8_lossy(&exported).contains("\"my site\""));
         let node = LocalNode::start_in(self.peer).await.unwrap();
         assert_eq!(node.node.peer().to_string(), id);
         node.rpc.call_raw("repo/gc", &[]).await.unwrap();
         let pins = node.rpc.call("pin/ls", &[("names", "true")]).await;
         let has_pin = |kind: &str, name: &str| {
-            pins["Keys"].as_object().unwrap().values().any(|pin| pin["Type"] == kind && pin["Name"] == name)
+            pins["Keys"]
+                .as_object()
+                .unwrap()
+                .values()
+                .any(|pin| pin["Type"] == kind && pin["Name"] == name)
         };
         assert!(has_pin("recursive", "my site") && has_pin("direct", "one block"));
-        assert_eq!(node.rpc.call_raw("files/read", &[("arg", "/photo")]).await.unwrap().len(), 300_000);
+        assert_eq!(
+            node.rpc
+                .call_raw("files/read", &[("arg", "/photo")])
+                .await
+                .unwrap()
+                .len(),
+            300_000
+        );
 
         let other = Kubo::start(&self.program, "127.0.0.1", |_| ()).await;
-        other.rpc.call("swarm/connect", &[("arg", &node.addr())]).await;
+        other
+            .rpc
+            .call("swarm/connect", &[("arg", &node.addr())])
+            .await;
         for (cid, content) in &self.files {
-            assert!(other.rpc.call_raw("cat", &[("arg", cid)]).await.unwrap() == *content, "{cid}");
+            assert!(
+                other.rpc.call_raw("cat", &[("arg", cid)]).await.unwrap() == *content,
+                "{cid}"
+            );
         }
         for key in ["self", "rsa", "ed"] {
-            let args = [("arg", "/ipfs/bafkqaaa"), ("key", key), ("allow-offline", "true")];
-            let name = node.rpc.call("name/publish", &args).await["Name"].as_str().unwrap().to_owned();
+            let args = [
+                ("arg", "/ipfs/bafkqaaa"),
+                ("key", key),
+                ("allow-offline", "true"),
+            ];
+            let name = node.rpc.call("name/publish", &args).await["Name"]
+                .as_str()
+                .unwrap()
+                .to_owned();
             let gateway = node.node.gateways()[0].to_string();
             let port = gateway.rsplit('/').next().unwrap();
             let url = format!("http://127.0.0.1:{port}/ipns/{name}?format=ipns-record");
             let client = reqwest::Client::builder().no_proxy().build().unwrap();
-            let record = client.get(url).send().await.unwrap().bytes().await.unwrap().to_vec();
-            let seen = other.rpc.send("name/inspect", &[("verify", &name)], vec![record]).await.remove(0);
+            let record = client
+                .get(url)
+                .send()
+                .await
+                .unwrap()
+                .bytes()
+                .await
+                .unwrap()
+                .to_vec();
+            let seen = other
+                .rpc
+                .send("name/inspect", &[("verify", &name)], vec![record])
+                .await
+                .remove(0);
             assert!(
-                seen["Validation"]["Valid"] == true && seen["Entry"]["Sequence"].as_u64() >= Some(2),
+                seen["Validation"]["Valid"] == true
+                    && seen["Entry"]["Sequence"].as_u64() >= Some(2),
                 "{seen}"
             );
         }
@@ -121,18 +191,26 @@ fn files_below(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         true => files_below(&path),
         false => [(path.clone(), fs::read(path).unwrap())].into(),
     };
-    fs::read_dir(dir).unwrap().flat_map(|file| read(file.unwrap().path())).collect()
+    fs::read_dir(dir)
+        .unwrap()
+        .flat_map(|file| read(file.unwrap().path()))
+        .collect()
 }
 
 fn block_files(lab: &Lab) -> Vec<PathBuf> {
     let paths = files_below(&lab.repo().join("blocks")).into_keys();
-    paths.filter(|path| path.extension().is_some_and(|end| end == "data")).collect()
+    paths
+        .filter(|path| path.extension().is_some_and(|end| end == "data"))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repository_is_adopted_and_stays_unchanged() {
     let Some(lab) = Lab::new("rsa") else { return };
-    let (id, before) = (lab.ipfs(&["config", "Identity.PeerID"]), files_below(&lab.repo()));
+    let (id, before) = (
+        lab.ipfs(&["config", "Identity.PeerID"]),
+        files_below(&lab.repo()),
+    );
     for _ in 0..2 {
         let (code, printed) = lab.adopt(&[]);
         assert_eq!(code, Some(0), "{printed}");
@@ -143,13 +221,22 @@ async fn repository_is_adopted_and_stays_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_lose_nothing_while_blocks_are_deleted() {
-    let Some(lab) = Lab::new("ed25519") else { return };
+    let Some(lab) = Lab::new("ed25519") else {
+        return;
+    };
     let (id, mut chance) = (lab.ipfs(&["config", "Identity.PeerID"]), Chance::new(1));
     for round in 0..20 {
         let mut command = lab.command(&["--delete-blocks"]);
-        let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let mut child = command
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
         // The pause chooses the moment of the kill, and any moment must do.
-        tokio::time::sleep(Duration::from_millis((20 * round + chance.below(40)) as u64)).await;
+        tokio::time::sleep(Duration::from_millis(
+            (20 * round + chance.below(40)) as u64,
+        ))
+        .await;
         child.kill().unwrap();
         child.wait().unwrap();
     }
@@ -161,12 +248,24 @@ async fn kills_lose_nothing_while_blocks_are_deleted() {
 
 #[test]
 fn existing_peer_is_switched_and_damage_is_reported_and_kept() {
-    let Some(lab) = Lab::new("ed25519") else { return };
-    assert!(service(lab.peer.path(), &["init"]).output().unwrap().status.success());
+    let Some(lab) = Lab::new("ed25519") else {
+        return;
+    };
+    assert!(
+        service(lab.peer.path(), &["init"])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
     let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "ab".repeat(32));
     fs::write(lab.repo().join("swarm.key"), &key).unwrap();
     fs::create_dir_all(lab.repo().join("denylists/court")).unwrap();
-    fs::write(lab.repo().join("denylists/court/bad.deny"), "/ipns/example.com\n").unwrap();
+    fs::write(
+        lab.repo().join("denylists/court/bad.deny"),
+        "/ipns/example.com\n",
+    )
+    .unwrap();
     lab.ipfs(&["config", "Provide.Strategy", "roots"]);
     fs::write(lab.repo().join("denylists/bad.deny"), "/ipns/example.org\n").unwrap();
     let corrupt = block_files(&lab).remove(0);
@@ -175,15 +274,29 @@ fn existing_peer_is_switched_and_damage_is_reported_and_kept() {
 
     let (code, printed) = lab.adopt(&["--delete-blocks"]);
     assert_eq!(code, Some(4), "{printed}");
-    for part in ["does not match its hash", "/outside: ", "lacks at least the block", "kubo-pins.json"] {
+    for part in [
+        "does not match its hash",
+        "/outside: ",
+        "lacks at least the block",
+        "kubo-pins.json",
+    ] {
         assert!(printed.contains(part), "{part}: {printed}");
     }
     assert!(printed.contains("Provide.Strategy"), "{printed}");
     assert_eq!(block_files(&lab), [corrupt]);
     let read = |name: &str| fs::read_to_string(lab.peer.path().join(name)).unwrap();
     let config: Value = serde_json::from_str(&read("service.json")).unwrap();
-    assert_eq!(config["ipfs_connector"]["embedded"]["bootstrap"], serde_json::json!([]));
-    assert_eq!(config["ipfs_connector"]["network"]["denylists"][0], "kubo-denylists");
-    assert_eq!(read("kubo-denylists/2-repository-court%2Fbad.deny"), "/ipns/example.com\n");
+    assert_eq!(
+        config["ipfs_connector"]["embedded"]["bootstrap"],
+        serde_json::json!([])
+    );
+    assert_eq!(
+        config["ipfs_connector"]["network"]["denylists"][0],
+        "kubo-denylists"
+    );
+    assert_eq!(
+        read("kubo-denylists/2-repository-court%2Fbad.deny"),
+        "/ipns/example.com\n"
+    );
     assert!(read("swarm.key") == key && !read("service.json.kubo").contains("embedded"));
 }

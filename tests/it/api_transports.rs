@@ -23,11 +23,18 @@ fn ctl(args: &[&str]) -> Output {
 }
 
 fn fixture(name: &str) -> String {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls").join(name).display().to_string()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("fixtures/tls")
+        .join(name)
+        .display()
+        .to_string()
 }
 
 fn text(output: &Output) -> (Option<i32>, String) {
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+    (
+        output.status.code(),
+        String::from_utf8_lossy(&output.stdout).into_owned(),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,7 +47,9 @@ async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
         let rest = &mut config["api"]["restapi"];
         rest["libp2p_listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{port}").into();
         rest["id"] = id.clone().into();
-        rest["private_key"] = BASE64_STANDARD.encode(key.to_protobuf_encoding().unwrap()).into();
+        rest["private_key"] = BASE64_STANDARD
+            .encode(key.to_protobuf_encoding().unwrap())
+            .into();
         rest["http_log_file"] = "access.log".into();
     });
     peer.start().await;
@@ -53,7 +62,13 @@ async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
     std::fs::write(&file, vec![7; 3 << 20]).unwrap();
     let (code, added) = run(&["add", &file.display().to_string()]);
     assert!(code == Some(0) && added.starts_with("added Qm"), "{added}");
-    let wrong = endpoint.replace(&id, &Keypair::generate_ed25519().public().to_peer_id().to_base58());
+    let wrong = endpoint.replace(
+        &id,
+        &Keypair::generate_ed25519()
+            .public()
+            .to_peer_id()
+            .to_base58(),
+    );
     let (code, refusal) = text(&ctl(&["-l", &wrong, "version"]));
     assert!(
         code == Some(1) && refusal.contains("/version\": failed to dial: failed to dial 12D3"),
@@ -61,8 +76,8 @@ async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
     );
     let log = std::fs::read_to_string(peer.path("access.log")).unwrap();
     assert!(
-        log.lines()
-            .any(|line| line.starts_with("12D3KooW") && line.contains("\"GET /version HTTP/1.1\" 200 20"))
+        log.lines().any(|line| line.starts_with("12D3KooW")
+            && line.contains("\"GET /version HTTP/1.1\" 200 20"))
     );
     assert!(peer.stop().await.success());
 }
@@ -77,12 +92,22 @@ async fn api_over_libp2p_on_the_swarm_port_is_served_by_the_cluster_host() {
         let rest = &mut config["api"]["restapi"];
         rest["libp2p_listen_multiaddress"] = listen.clone().into();
         rest["id"] = key.public().to_peer_id().to_base58().into();
-        rest["private_key"] = BASE64_STANDARD.encode(key.to_protobuf_encoding().unwrap()).into();
+        rest["private_key"] = BASE64_STANDARD
+            .encode(key.to_protobuf_encoding().unwrap())
+            .into();
     });
     peer.start().await;
     let version = ctl(&["-l", &peer.addr(), "--secret", SECRET, "version"]);
-    assert_eq!(text(&version), (Some(0), "1.1.6\n".into()), "{}", peer.log());
-    assert!(!ctl(&["-l", &peer.addr(), "version"]).status.success(), "the API needs the cluster secret");
+    assert_eq!(
+        text(&version),
+        (Some(0), "1.1.6\n".into()),
+        "{}",
+        peer.log()
+    );
+    assert!(
+        !ctl(&["-l", &peer.addr(), "version"]).status.success(),
+        "the API needs the cluster secret"
+    );
     assert!(peer.stop().await.success());
 }
 
@@ -103,18 +128,29 @@ async fn tls_and_credentials_apply_to_every_listener() {
         api.insert("pinsvcapi".into(), section);
     });
     peer.start().await;
-    let checked =
-        tls_client(reqwest::Certificate::from_pem(&std::fs::read(fixture("rsa.crt")).unwrap()).unwrap());
+    let checked = tls_client(
+        reqwest::Certificate::from_pem(&std::fs::read(fixture("rsa.crt")).unwrap()).unwrap(),
+    );
     for port in ports {
         let url = |target: &str| format!("https://localhost:{port}{target}");
         let refused = checked.get(url("/pins")).send().await.unwrap();
         assert_eq!(refused.status().as_u16(), 401);
-        assert_eq!(refused.headers().get_all("www-authenticate").iter().count(), 2);
-        let request = checked.post(url("/token")).header("Authorization", "Basic dXNlcjpzZWNyZXQ=");
+        assert_eq!(
+            refused.headers().get_all("www-authenticate").iter().count(),
+            2
+        );
+        let request = checked
+            .post(url("/token"))
+            .header("Authorization", "Basic dXNlcjpzZWNyZXQ=");
         let token: serde_json::Value =
             serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
         let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
-        let listed = checked.get(url("/pins")).header("Authorization", bearer).send().await.unwrap();
+        let listed = checked
+            .get(url("/pins"))
+            .header("Authorization", bearer)
+            .send()
+            .await
+            .unwrap();
         assert_eq!(
             (listed.status().as_u16(), listed.text().await.unwrap()),
             (200, "{\"count\":0,\"results\":[]}\n".into())
@@ -124,7 +160,11 @@ async fn tls_and_credentials_apply_to_every_listener() {
     let endpoint = format!("/dns4/localhost/tcp/{}", ports[0]);
     let run = |args: &[&str]| text(&ctl(&[&["-l", &endpoint], args].concat()));
     let (code, refusal) = run(&["--basic-auth", "user:wrong", "id"]);
-    assert_eq!((code, refusal.contains("Code: 401")), (Some(2), true), "{refusal}");
+    assert_eq!(
+        (code, refusal.contains("Code: 401")),
+        (Some(2), true),
+        "{refusal}"
+    );
     let (code, refusal) = run(&["--basic-auth", "user:secret", "-f", "id"]);
     assert!(
         code == Some(2) && refusal.contains("Client sent an HTTP request to an HTTPS server."),
@@ -134,10 +174,14 @@ async fn tls_and_credentials_apply_to_every_listener() {
     let large = peer.path("large");
     std::fs::write(&large, vec![7; 8 << 20]).unwrap();
     let (code, refusal) = run(&["add", large.to_str().unwrap()]);
-    let expected =
-        "An error occurred:\n  Code: 400\n  Message: Client sent an HTTP request to an HTTPS server.\n\n";
+    let expected = "An error occurred:\n  Code: 400\n  Message: Client sent an HTTP request to an HTTPS server.\n\n";
     assert_eq!((code, refusal.as_str()), (Some(2), expected));
-    let (code, refusal) = text(&ctl(&["-l", &format!("/ip4/127.0.0.2/tcp/{}", ports[0]), "--https", "id"]));
+    let (code, refusal) = text(&ctl(&[
+        "-l",
+        &format!("/ip4/127.0.0.2/tcp/{}", ports[0]),
+        "--https",
+        "id",
+    ]));
     assert_eq!(code, Some(1), "{refusal}");
     assert!(peer.stop().await.success());
 }
@@ -150,16 +194,37 @@ async fn log_shows_the_build_and_omits_successful_polls() {
     let client = peer.client("rest");
     let url = |path: &str| format!("http://peer{path}");
     let pin = format!("/pins/{}", test_support::cid(1));
-    for request in [client.get(url("/version")), client.get(url("/nothing")), client.post(url(&pin))] {
-        request.header("X-Cluster-Console", "1").send().await.unwrap().bytes().await.unwrap();
+    for request in [
+        client.get(url("/version")),
+        client.get(url("/nothing")),
+        client.post(url(&pin)),
+    ] {
+        request
+            .header("X-Cluster-Console", "1")
+            .send()
+            .await
+            .unwrap()
+            .bytes()
+            .await
+            .unwrap();
     }
     client.get(url("/health")).send().await.unwrap();
-    let about = client.get(url("/about")).send().await.unwrap().bytes().await.unwrap();
+    let about = client
+        .get(url("/about"))
+        .send()
+        .await
+        .unwrap()
+        .bytes()
+        .await
+        .unwrap();
     let about: serde_json::Value = serde_json::from_slice(&about).unwrap();
     assert!(peer.stop().await.success());
 
     let build = about["build"].as_str().unwrap();
-    assert!(build.starts_with("ipfs-cluster-rs/") && peer.log().contains(build), "{build}");
+    assert!(
+        build.starts_with("ipfs-cluster-rs/") && peer.log().contains(build),
+        "{build}"
+    );
     for (request, is_logged) in [
         ("GET /version", false),
         ("GET /health", false),
@@ -167,7 +232,12 @@ async fn log_shows_the_build_and_omits_successful_polls() {
         ("POST /pins/", true),
         ("GET /about", true),
     ] {
-        assert_eq!(peer.log().contains(request), is_logged, "{request}: {}", peer.log());
+        assert_eq!(
+            peer.log().contains(request),
+            is_logged,
+            "{request}: {}",
+            peer.log()
+        );
     }
 }
 
@@ -184,7 +254,11 @@ async fn tls_client_fails_fast_on_a_plain_http_port() {
             "An error occurred:\n  Code: 0\n  Message: Get \"https://127.0.0.1:{port}/id\": \
              http: server gave HTTP response to HTTPS client\n"
         );
-        for flags in [&["--https"][..], &["--basic-auth", "user:secret"], &["--token", "a.b.c"]] {
+        for flags in [
+            &["--https"][..],
+            &["--basic-auth", "user:secret"],
+            &["--token", "a.b.c"],
+        ] {
             let endpoint = ["-l", &format!("/ip4/127.0.0.1/tcp/{port}")];
             let output = ctl(&[&endpoint, flags, &["id"]].concat());
             assert_eq!(text(&output), (Some(1), expected.clone()));
@@ -195,5 +269,8 @@ async fn tls_client_fails_fast_on_a_plain_http_port() {
 }
 
 fn tls_client(root: reqwest::Certificate) -> reqwest::Client {
-    reqwest::Client::builder().tls_certs_only([root]).build().unwrap()
+    reqwest::Client::builder()
+        .tls_certs_only([root])
+        .build()
+        .unwrap()
 }

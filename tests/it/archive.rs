@@ -8,7 +8,9 @@ use std::process::{Child, Command, Output, Stdio};
 use cluster_compat::go::time::Time;
 use cluster_compat::testing::program_of;
 use serde_json::{Value, json};
-use test_support::{Members, Peer, eventually, eventually_within, free_port, send, spawn_quiet, with_file};
+use test_support::{
+    Members, Peer, eventually, eventually_within, free_port, send, spawn_quiet, with_file,
+};
 
 use crate::backup::succeeded;
 use crate::node_cluster::{add, call_node, content, start_with, statuses};
@@ -42,7 +44,12 @@ impl Target {
     pub(crate) fn directory() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let location = dir.path().join("archive").display().to_string();
-        Self { dir, location, variables: Vec::new(), server: None }
+        Self {
+            dir,
+            location,
+            variables: Vec::new(),
+            server: None,
+        }
     }
 
     /// Starts SeaweedFS on the loopback interface.
@@ -50,9 +57,14 @@ impl Target {
         let (mut weed, mut this) = (Command::new(program_of("WEED_BIN")?), Self::directory());
         let credentials = json!([{ "accessKey": "key-id-of-the-test", "secretKey": SECRET_KEY }]);
         let identity = json!({ "name": "test", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List"] });
-        fs::write(this.dir.path().join("s3.json"), json!({ "identities": [identity] }).to_string()).unwrap();
+        fs::write(
+            this.dir.path().join("s3.json"),
+            json!({ "identities": [identity] }).to_string(),
+        )
+        .unwrap();
         let (s3, filer) = (free_port(), free_port());
-        weed.current_dir(this.dir.path()).env("HOME", this.dir.path());
+        weed.current_dir(this.dir.path())
+            .env("HOME", this.dir.path());
         weed.args(
             "server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -s3 -s3.config=s3.json -s3.port.iceberg=0"
                 .split(' '),
@@ -63,21 +75,37 @@ impl Target {
             "-volume.max=50",
             "-volume.minFreeSpace=0",
         ]);
-        for (part, port) in [("master", free_port()), ("volume", free_port()), ("filer", filer), ("s3", s3)] {
-            weed.args([format!("-{part}.port={port}"), format!("-{part}.port.grpc={}", free_port())]);
+        for (part, port) in [
+            ("master", free_port()),
+            ("volume", free_port()),
+            ("filer", filer),
+            ("s3", s3),
+        ] {
+            weed.args([
+                format!("-{part}.port={port}"),
+                format!("-{part}.port.grpc={}", free_port()),
+            ]);
         }
         let bucket = format!("http://127.0.0.1:{filer}/buckets/cold");
         this.server = Some((spawn_quiet(&mut weed), format!("{bucket}/pins/cars/")));
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         let endpoint = format!("http://127.0.0.1:{s3}");
         let is_up = async || {
-            let written = client.put(format!("{bucket}/probe")).body(vec![0; 4096]).send().await;
+            let written = client
+                .put(format!("{bucket}/probe"))
+                .body(vec![0; 4096])
+                .send()
+                .await;
             written.is_ok_and(|reply| reply.status().is_success())
                 && client.get(&endpoint).send().await.is_ok()
         };
-        eventually_within(std::time::Duration::from_secs(120), "SeaweedFS stores files", is_up)
-            .await
-            .unwrap();
+        eventually_within(
+            std::time::Duration::from_secs(120),
+            "SeaweedFS stores files",
+            is_up,
+        )
+        .await
+        .unwrap();
         this.location = "s3://cold/pins".into();
         this.variables = vec![
             ("AWS_ACCESS_KEY_ID", "key-id-of-the-test".into()),
@@ -91,7 +119,9 @@ impl Target {
     pub(crate) fn command(&self, socket: &Path, words: &str) -> Command {
         let (name, args) = words.split_once(' ').unwrap_or((words, ""));
         let mut ctl = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
-        ctl.env_clear().envs(self.variables.clone()).stdin(Stdio::null());
+        ctl.env_clear()
+            .envs(self.variables.clone())
+            .stdin(Stdio::null());
         ctl.args([
             "--enc=json",
             "--host",
@@ -115,7 +145,9 @@ impl Target {
     }
 
     fn cars(&self) -> Vec<PathBuf> {
-        let files = fs::read_dir(Path::new(&self.location).join("cars")).into_iter().flatten();
+        let files = fs::read_dir(Path::new(&self.location).join("cars"))
+            .into_iter()
+            .flatten();
         files
             .map(|file| file.unwrap().path())
             .filter(|file| file.extension().is_some_and(|end| end == "car"))
@@ -123,8 +155,14 @@ impl Target {
     }
 
     async fn has_a_car(&self) -> bool {
-        let Some((_, url)) = &self.server else { return !self.cars().is_empty() };
-        let request = reqwest::Client::builder().no_proxy().build().unwrap().get(url);
+        let Some((_, url)) = &self.server else {
+            return !self.cars().is_empty();
+        };
+        let request = reqwest::Client::builder()
+            .no_proxy()
+            .build()
+            .unwrap()
+            .get(url);
         request
             .header("Accept", "application/json")
             .send()
@@ -140,12 +178,16 @@ impl Target {
     async fn kill_a_run(&self, peer: &Peer) {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         let socket = self.dir.path().join("relay");
-        let (listener, budget) =
-            (tokio::net::UnixListener::bind(&socket).unwrap(), tokio::sync::Semaphore::new(20 << 20));
+        let (listener, budget) = (
+            tokio::net::UnixListener::bind(&socket).unwrap(),
+            tokio::sync::Semaphore::new(20 << 20),
+        );
         let relay = async |client: tokio::net::UnixStream| {
             let (mut requests, mut to_client) = client.into_split();
-            let (mut responses, mut to_peer) =
-                tokio::net::UnixStream::connect(peer.path("rest")).await.unwrap().into_split();
+            let (mut responses, mut to_peer) = tokio::net::UnixStream::connect(peer.path("rest"))
+                .await
+                .unwrap()
+                .into_split();
             let back = async {
                 let mut buffer = vec![0; 1 << 16];
                 while let Ok(n @ 1..) = responses.read(&mut buffer).await {
@@ -155,8 +197,11 @@ impl Target {
             };
             tokio::select! { _ = tokio::io::copy(&mut requests, &mut to_peer) => {}, () = back => {} }
         };
-        let clients =
-            futures::stream::poll_fn(|cx| listener.poll_accept(cx).map(|client| Some(client.unwrap().0)));
+        let clients = futures::stream::poll_fn(|cx| {
+            listener
+                .poll_accept(cx)
+                .map(|client| Some(client.unwrap().0))
+        });
         let mut run = spawn_quiet(&mut self.command(&socket, "create"));
         let written = tokio::select! {
             () = futures::StreamExt::for_each_concurrent(clients, None, &relay) => unreachable!(),
@@ -190,19 +235,34 @@ async fn pinset(peer: &Peer) -> BTreeMap<String, Value> {
         pin["file"] = json!([pin["file"]["name"], pin["file"]["other_names"]]);
         (pin["cid"].as_str().unwrap().to_owned(), pin)
     };
-    peer.rest("GET", "/files?filter=all").await.documents().into_iter().map(describe).collect()
+    peer.rest("GET", "/files?filter=all")
+        .await
+        .documents()
+        .into_iter()
+        .map(describe)
+        .collect()
 }
 
 pub(crate) async fn wait_until_pinned(members: &Members) {
     let is_done = async || {
-        members.peers[0].rest("GET", "/pins?filter=queued,pinning,error").await.documents().is_empty()
+        members.peers[0]
+            .rest("GET", "/pins?filter=queued,pinning,error")
+            .await
+            .documents()
+            .is_empty()
     };
-    eventually("all pins are pinned", is_done).await.unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
+    eventually("all pins are pinned", is_done)
+        .await
+        .unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
 }
 
 async fn read(peer: &Peer, cid: &str, format: &str) -> Vec<u8> {
-    let reply =
-        peer.client("rest").get(format!("http://peer/content/{cid}?format={format}")).send().await.unwrap();
+    let reply = peer
+        .client("rest")
+        .get(format!("http://peer/content/{cid}?format={format}"))
+        .send()
+        .await
+        .unwrap();
     assert_eq!(reply.status(), 200, "{cid}");
     reply.bytes().await.unwrap().to_vec()
 }
@@ -211,35 +271,75 @@ async fn read(peer: &Peer, cid: &str, format: &str) -> Vec<u8> {
 async fn fill(members: &Members) -> String {
     let (peer, bytes) = (&members.peers[0], content(26 << 20));
     let two = "replication-min=2&replication-max=2";
-    add(peer, &format!("name=large&meta-owner=ann&expire-in=1000h&{two}"), &bytes[..24 << 20]).await;
-    let sharded =
-        add(peer, &format!("name=sharded&shard=true&shard-size=600000&{two}"), &bytes[24 << 20..]).await;
+    add(
+        peer,
+        &format!("name=large&meta-owner=ann&expire-in=1000h&{two}"),
+        &bytes[..24 << 20],
+    )
+    .await;
+    let sharded = add(
+        peer,
+        &format!("name=sharded&shard=true&shard-size=600000&{two}"),
+        &bytes[24 << 20..],
+    )
+    .await;
     let tiny = add(peer, "name=inlined&inline=true&cid-version=1", b"tiny").await;
-    let named = peer.rest("PUT", &format!("/files/{tiny}?name=first&name=second")).await;
-    assert_eq!(named.documents()[0]["file"]["other_names"], json!(["second"]));
+    let named = peer
+        .rest("PUT", &format!("/files/{tiny}?name=first&name=second"))
+        .await;
+    assert_eq!(
+        named.documents()[0]["file"]["other_names"],
+        json!(["second"])
+    );
     let direct = add(peer, "no-pin=true", &bytes[7..600_000]).await;
-    assert_eq!(peer.rest("POST", &format!("/pins/{direct}?mode=direct&name=direct")).await.status, 200);
-    let token = peer.rest("POST", "/tokens?name=ci&scope=add").await.documents().remove(0);
+    assert_eq!(
+        peer.rest("POST", &format!("/pins/{direct}?mode=direct&name=direct"))
+            .await
+            .status,
+        200
+    );
+    let token = peer
+        .rest("POST", "/tokens?name=ci&scope=add")
+        .await
+        .documents()
+        .remove(0);
     for query in ["name=shared", "name=of-ci&expire-in=500h"] {
         let mut request = peer.client("rest").post(format!("http://peer/add?{query}"));
         if query != "name=shared" {
             request = request.bearer_auth(token["token"].as_str().unwrap());
         }
         assert!(
-            with_file(request, b"two claims").send().await.unwrap().text().await.unwrap().contains("cid")
+            with_file(request, b"two claims")
+                .send()
+                .await
+                .unwrap()
+                .text()
+                .await
+                .unwrap()
+                .contains("cid")
         );
     }
     for (version, text) in [(1, b"one"), (2, b"two")] {
         let publish = with_file(peer.client("rest").post("http://peer/names/site"), text);
         assert_eq!(publish.send().await.unwrap().status(), 200);
-        let is_current =
-            async || peer.rest("GET", "/names/site").await.documents()[0]["current"]["version"] == version;
-        eventually("the version is current", is_current).await.unwrap();
+        let is_current = async || {
+            peer.rest("GET", "/names/site").await.documents()[0]["current"]["version"] == version
+        };
+        eventually("the version is current", is_current)
+            .await
+            .unwrap();
     }
-    let write = peer.client("proxy").post("http://peer/api/v0/files/write?arg=/note&create=true");
-    assert_eq!(with_file(write, b"in MFS").send().await.unwrap().status(), 200);
+    let write = peer
+        .client("proxy")
+        .post("http://peer/api/v0/files/write?arg=/note&create=true");
+    assert_eq!(
+        with_file(write, b"in MFS").send().await.unwrap().status(),
+        200
+    );
     let has_root = async || peer.pins().await.values().any(|name| name == "mfs/peer0");
-    eventually("the MFS root is pinned", has_root).await.unwrap();
+    eventually("the MFS root is pinned", has_root)
+        .await
+        .unwrap();
     wait_until_pinned(members).await;
     sharded
 }
@@ -251,14 +351,24 @@ async fn cluster_survives_the_loss_of_every_peer(target: Target) {
     for cid in pins.keys() {
         cars.insert(cid, read(peer, cid, "car").await);
     }
-    assert!(pins.values().any(|pin| pin["metadata"]["pinned-for:token/ci"].is_string()), "{pins:#?}");
+    assert!(
+        pins.values()
+            .any(|pin| pin["metadata"]["pinned-for:token/ci"].is_string()),
+        "{pins:#?}"
+    );
 
     target.kill_a_run(peer).await;
     assert_eq!(target.run(peer, "ls").status.code(), Some(10));
     let run = target.summary(peer, "create");
-    assert!(run["pins"] == pins.len() && run["added_bytes"].as_u64().unwrap() < 11 << 20, "{run}");
+    assert!(
+        run["pins"] == pins.len() && run["added_bytes"].as_u64().unwrap() < 11 << 20,
+        "{run}"
+    );
     assert_eq!(target.summary(peer, "create")["added_bytes"], 0);
-    assert_eq!(target.summary(peer, "prune --keep-last 1")["removed_runs"], json!([run["id"]]));
+    assert_eq!(
+        target.summary(peer, "prune --keep-last 1")["removed_runs"],
+        json!([run["id"]])
+    );
     assert_eq!(target.summary(peer, "verify")["runs"], 1);
     drop(old);
 
@@ -266,22 +376,42 @@ async fn cluster_survives_the_loss_of_every_peer(target: Target) {
     let peer = &new.peers[0];
     target.summary(peer, "restore sharded");
     let is_sharded = |pin: &&Value| pin["name"].as_str().unwrap().starts_with("sharded");
-    assert_eq!(peer.pins().await.len(), pins.values().filter(is_sharded).count());
+    assert_eq!(
+        peer.pins().await.len(),
+        pins.values().filter(is_sharded).count()
+    );
     assert!(peer.pins().await.contains_key(&sharded));
     target.summary(peer, "restore");
     assert_eq!(peer.rest("POST", "/ipfs/gc").await.status, 200);
     wait_until_pinned(&new).await;
-    if eventually("the pinset is as before", async || pinset(peer).await == pins).await.is_err() {
+    if eventually("the pinset is as before", async || {
+        pinset(peer).await == pins
+    })
+    .await
+    .is_err()
+    {
         let restored = pinset(peer).await;
-        pins.iter().for_each(|(cid, pin)| assert_eq!(restored.get(cid), Some(pin)));
+        pins.iter()
+            .for_each(|(cid, pin)| assert_eq!(restored.get(cid), Some(pin)));
         assert_eq!(restored.len(), pins.len());
     }
     for (cid, car) in cars {
         assert!(read(peer, cid, "car").await == car, "{}", pins[cid]);
     }
-    assert_eq!(peer.rest("GET", "/names/site").await.documents()[0]["current"]["version"], 2);
-    assert_eq!(peer.rest("POST", "/ipfs/mfs/restore?peer=peer0").await.status, 200);
-    assert_eq!(call_node(&new, 0, "files/read?arg=/note").await, (200, b"in MFS".to_vec()));
+    assert_eq!(
+        peer.rest("GET", "/names/site").await.documents()[0]["current"]["version"],
+        2
+    );
+    assert_eq!(
+        peer.rest("POST", "/ipfs/mfs/restore?peer=peer0")
+            .await
+            .status,
+        200
+    );
+    assert_eq!(
+        call_node(&new, 0, "files/read?arg=/note").await,
+        (200, b"in MFS".to_vec())
+    );
 
     if target.server.is_some() {
         let mut command = target.command(&peer.path("rest"), "verify");
@@ -291,7 +421,10 @@ async fn cluster_survives_the_loss_of_every_peer(target: Target) {
             .output()
             .unwrap();
         let text = format!("{refused:?}");
-        assert!(text.contains("403") && !text.contains("wrong-secret") && !text.contains("key-id"), "{text}");
+        assert!(
+            text.contains("403") && !text.contains("wrong-secret") && !text.contains("key-id"),
+            "{text}"
+        );
     }
 }
 
@@ -302,7 +435,9 @@ async fn cluster_is_restored_from_a_directory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_is_restored_from_s3() {
-    let Some(target) = Target::bucket().await else { return };
+    let Some(target) = Target::bucket().await else {
+        return;
+    };
     cluster_survives_the_loss_of_every_peer(target).await;
 }
 
@@ -313,12 +448,22 @@ async fn restore_recovers_what_damage_does_not_touch_and_shortens_no_pin() {
     // Each run writes one CAR file with two pins.
     for n in 0..8 {
         cids.push(
-            add(peer, &format!("name=pin{n}&expire-in=100h"), format!("content {n}").repeat(50).as_bytes())
-                .await,
+            add(
+                peer,
+                &format!("name=pin{n}&expire-in=100h"),
+                format!("content {n}").repeat(50).as_bytes(),
+            )
+            .await,
         );
         if n % 2 == 1 {
             target.summary(peer, "create --parallel 1");
-            cars.push(target.cars().into_iter().find(|car| !cars.contains(car)).unwrap());
+            cars.push(
+                target
+                    .cars()
+                    .into_iter()
+                    .find(|car| !cars.contains(car))
+                    .unwrap(),
+            );
         }
     }
     let mut bytes = fs::read(&cars[0]).unwrap();
@@ -328,33 +473,65 @@ async fn restore_recovers_what_damage_does_not_touch_and_shortens_no_pin() {
     fs::write(&cars[1], &bytes[..bytes.len() - 1]).unwrap();
     fs::remove_file(&cars[2]).unwrap();
 
-    assert_eq!(peer.rest("POST", &format!("/pins/{}?name=renamed", cids[7])).await.status, 200);
+    assert_eq!(
+        peer.rest("POST", &format!("/pins/{}?name=renamed", cids[7]))
+            .await
+            .status,
+        200
+    );
     for cid in &cids[..7] {
-        assert_eq!(peer.rest("DELETE", &format!("/pins/{cid}")).await.status, 200);
+        assert_eq!(
+            peer.rest("DELETE", &format!("/pins/{cid}")).await.status,
+            200
+        );
     }
     for at in 0..3 {
         for cid in &cids[..7] {
             let is_collected = async || {
                 call_node(&members, at, "repo/gc").await;
-                call_node(&members, at, &format!("block/stat?arg={cid}&offline=true")).await.0 == 500
+                call_node(&members, at, &format!("block/stat?arg={cid}&offline=true"))
+                    .await
+                    .0
+                    == 500
             };
-            eventually("the content is gone", is_collected).await.unwrap();
+            eventually("the content is gone", is_collected)
+                .await
+                .unwrap();
         }
     }
     let restored = target.run(peer, "restore");
     let text = String::from_utf8_lossy(&restored.stdout);
     let failed: Vec<bool> = cids.iter().map(|cid| text.contains(cid)).collect();
-    let n_failed: Vec<usize> = failed.chunks(2).map(|pair| pair.iter().filter(|is| **is).count()).collect();
-    assert_eq!((restored.status.code(), n_failed), (Some(3), vec![1, 1, 2, 0]), "{restored:?}");
-    for (cid, _) in cids.iter().zip(failed).filter(|(_, has_failed)| !has_failed) {
-        eventually("it is pinned", async || statuses(&members, cid).await == ["pinned"; 3]).await.unwrap();
+    let n_failed: Vec<usize> = failed
+        .chunks(2)
+        .map(|pair| pair.iter().filter(|is| **is).count())
+        .collect();
+    assert_eq!(
+        (restored.status.code(), n_failed),
+        (Some(3), vec![1, 1, 2, 0]),
+        "{restored:?}"
+    );
+    for (cid, _) in cids
+        .iter()
+        .zip(failed)
+        .filter(|(_, has_failed)| !has_failed)
+    {
+        eventually("it is pinned", async || {
+            statuses(&members, cid).await == ["pinned"; 3]
+        })
+        .await
+        .unwrap();
     }
     let kept = &pinset(peer).await[&cids[7]];
-    assert!(kept["name"] == "renamed" && kept["expire_at"] == "0001-01-01T00:00:00Z", "{kept}");
+    assert!(
+        kept["name"] == "renamed" && kept["expire_at"] == "0001-01-01T00:00:00Z",
+        "{kept}"
+    );
 
     let verified = target.run(peer, "verify");
     let names = cars.iter().map(|car| {
-        String::from_utf8_lossy(&verified.stdout).contains(car.file_name().unwrap().to_str().unwrap())
+        String::from_utf8_lossy(&verified.stdout)
+            .contains(car.file_name().unwrap().to_str().unwrap())
     });
     assert_eq!(
         (verified.status.code(), names.collect()),
@@ -362,37 +539,74 @@ async fn restore_recovers_what_damage_does_not_touch_and_shortens_no_pin() {
         "{verified:?}"
     );
 
-    assert_eq!(peer.rest("POST", &format!("/pins/{}?expire-in=1h", cids[7])).await.status, 200);
+    assert_eq!(
+        peer.rest("POST", &format!("/pins/{}?expire-in=1h", cids[7]))
+            .await
+            .status,
+        200
+    );
     let expires = async || pinset(peer).await[&cids[7]]["expire_at"] != "0001-01-01T00:00:00Z";
-    eventually("the pin has an expiry time", expires).await.unwrap();
+    eventually("the pin has an expiry time", expires)
+        .await
+        .unwrap();
     let warned = target.run(peer, "restore pin7");
-    assert!(String::from_utf8_lossy(&warned.stderr).contains("earlier than in the archive"), "{warned:?}");
+    assert!(
+        String::from_utf8_lossy(&warned.stderr).contains("earlier than in the archive"),
+        "{warned:?}"
+    );
 
     let unknown = target.run(peer, "restore pin9");
     assert_eq!(unknown.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&unknown.stderr).contains("error using the archive: "), "{unknown:?}");
-    assert_eq!(send(&peer.client("rest"), "POST", "/restore").await.unwrap().status, 400);
+    assert!(
+        String::from_utf8_lossy(&unknown.stderr).contains("error using the archive: "),
+        "{unknown:?}"
+    );
+    assert_eq!(
+        send(&peer.client("rest"), "POST", "/restore")
+            .await
+            .unwrap()
+            .status,
+        400
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_version_that_its_name_no_longer_keeps_stays_pinned() {
     let (members, target) = (start_cluster().await, Target::directory());
     let peer = &members.peers[0];
-    let current = async || peer.rest("GET", "/names/site").await.documents().remove(0)["current"].take();
+    let current =
+        async || peer.rest("GET", "/names/site").await.documents().remove(0)["current"].take();
     let publish = async |version: u64, text: &[u8; 3]| {
-        let request = with_file(peer.client("rest").post("http://peer/names/site?keep=1"), text);
+        let request = with_file(
+            peer.client("rest").post("http://peer/names/site?keep=1"),
+            text,
+        );
         assert_eq!(request.send().await.unwrap().status(), 200);
-        eventually("the version is current", async || current().await["version"] == version).await.unwrap();
+        eventually("the version is current", async || {
+            current().await["version"] == version
+        })
+        .await
+        .unwrap();
     };
     publish(1, b"one").await;
     let first = current().await["cid"].as_str().unwrap().to_owned();
     target.summary(peer, "create");
     publish(2, b"two").await;
     let is_released = async || !pinset(peer).await.contains_key(&first);
-    eventually_within(std::time::Duration::from_secs(60), "it is released", is_released).await.unwrap();
+    eventually_within(
+        std::time::Duration::from_secs(60),
+        "it is released",
+        is_released,
+    )
+    .await
+    .unwrap();
 
     target.summary(peer, "restore");
-    eventually("it is restored", async || pinset(peer).await.contains_key(&first)).await.unwrap();
+    eventually("it is restored", async || {
+        pinset(peer).await.contains_key(&first)
+    })
+    .await
+    .unwrap();
     let restored = pinset(peer).await[&first].to_string();
     assert!(!restored.contains("pinned-for:name/"), "{restored}");
     assert_eq!(current().await["version"], 2);
@@ -406,20 +620,47 @@ async fn named_pin_that_has_expired_but_is_not_removed_yet_is_kept() {
     wait_until_pinned(&members).await;
     // The next run then needs no content, and is quick.
     target.summary(peer, "create");
-    let expiry =
-        async || pinset(peer).await.get(&cid).map(|pin| pin["expire_at"].as_str().unwrap().to_owned());
+    let expiry = async || {
+        pinset(peer)
+            .await
+            .get(&cid)
+            .map(|pin| pin["expire_at"].as_str().unwrap().to_owned())
+    };
     let first = expiry().await;
-    assert_eq!(peer.rest("POST", &format!("/pins/{cid}?name=brief&expire-in=15s")).await.status, 200);
+    assert_eq!(
+        peer.rest("POST", &format!("/pins/{cid}?name=brief&expire-in=15s"))
+            .await
+            .status,
+        200
+    );
     let is_brief = async || expiry().await != first;
-    eventually("the expiry time is shortened", is_brief).await.unwrap();
+    eventually("the expiry time is shortened", is_brief)
+        .await
+        .unwrap();
     target.summary(peer, "create");
-    let has_expired =
-        async || expiry().await.is_none_or(|at| Time::parse_rfc3339(&at).unwrap() < Time::now());
-    eventually_within(std::time::Duration::from_secs(60), "it expires", has_expired).await.unwrap();
+    let has_expired = async || {
+        expiry()
+            .await
+            .is_none_or(|at| Time::parse_rfc3339(&at).unwrap() < Time::now())
+    };
+    eventually_within(
+        std::time::Duration::from_secs(60),
+        "it expires",
+        has_expired,
+    )
+    .await
+    .unwrap();
 
     let restored = target.run(peer, "restore brief");
-    assert!(String::from_utf8_lossy(&restored.stderr).contains("now has no expiry time"), "{restored:?}");
-    let is_kept = async || expiry().await.is_some_and(|at| at == "0001-01-01T00:00:00Z");
+    assert!(
+        String::from_utf8_lossy(&restored.stderr).contains("now has no expiry time"),
+        "{restored:?}"
+    );
+    let is_kept = async || {
+        expiry()
+            .await
+            .is_some_and(|at| at == "0001-01-01T00:00:00Z")
+    };
     eventually("it is kept", is_kept).await.unwrap();
 }
 
@@ -434,18 +675,42 @@ async fn import_from_a_pinning_service_includes_sharded_pins() {
     })
     .await;
     let peer = &members.peers[0];
-    add(peer, "name=film&shard=true&shard-size=600000", &content(1 << 20)).await;
+    add(
+        peer,
+        "name=film&shard=true&shard-size=600000",
+        &content(1 << 20),
+    )
+    .await;
     wait_until_pinned(&members).await;
-    let root = peer.rest("GET", "/allocations?filter=meta-pin").await.documents().remove(0);
+    let root = peer
+        .rest("GET", "/allocations?filter=meta-pin")
+        .await
+        .documents()
+        .remove(0);
     let sharded = root["cid"].as_str().unwrap();
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    let plain = client.get(format!("http://{address}/pins")).send().await.unwrap().text().await.unwrap();
+    let plain = client
+        .get(format!("http://{address}/pins"))
+        .send()
+        .await
+        .unwrap()
+        .text()
+        .await
+        .unwrap();
     let plain: Value = serde_json::from_str(&plain).unwrap();
-    assert_eq!((&plain["count"], &plain["results"][0]["pin"]["cid"]), (&json!(1), &root["cid"]));
+    assert_eq!(
+        (&plain["count"], &plain["results"][0]["pin"]["cid"]),
+        (&json!(1), &root["cid"])
+    );
 
     let mut import = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
-    import.env_clear().args(["--host", &format!("/unix{}", peer.path("rest").display())]);
-    let listed = import.args(["pin", "import", "--dry-run", &format!("http://{address}")]).output().unwrap();
+    import
+        .env_clear()
+        .args(["--host", &format!("/unix{}", peer.path("rest").display())]);
+    let listed = import
+        .args(["pin", "import", "--dry-run", &format!("http://{address}")])
+        .output()
+        .unwrap();
     assert_eq!(
         String::from_utf8_lossy(&listed.stdout),
         format!("{sharded} | film | recursive\n"),

@@ -28,19 +28,39 @@ async fn members_share_the_line_and_the_age_and_a_minority_is_unconfirmed() {
     let removed = add(&members.peers[0], "name=removed", b"removed").await;
     add(&members.peers[0], "name=kept", b"kept").await;
     wait_until_pinned(&members).await;
-    let summary = async |peer: &Peer| peer.rest("GET", "/health/summary").await.documents().remove(0);
+    let summary = async |peer: &Peer| {
+        peer.rest("GET", "/health/summary")
+            .await
+            .documents()
+            .remove(0)
+    };
     assert_eq!(summary(&members.peers[1]).await.get("archived_at"), None);
     let first = target.summary(&members.peers[0], "create");
     assert!(summary(&members.peers[1]).await["archived_at"].is_string());
 
-    assert_eq!(members.peers[1].rest("DELETE", &format!("/pins/{removed}")).await.status, 200);
+    assert_eq!(
+        members.peers[1]
+            .rest("DELETE", &format!("/pins/{removed}"))
+            .await
+            .status,
+        200
+    );
     members.peers[0].kill();
-    assert_eq!(target.summary(&members.peers[1], "create")["line"], first["line"]);
+    assert_eq!(
+        target.summary(&members.peers[1], "create")["line"],
+        first["line"]
+    );
 
     members.peers[2].kill();
     let created = target.run(&members.peers[1], "create");
-    assert!(created.status.code() == Some(3) && stderr(&created).contains("1 of 3 members"), "{created:?}");
-    assert_eq!(serde_json::from_slice::<Value>(&created.stdout).unwrap()["unconfirmed"], true);
+    assert!(
+        created.status.code() == Some(3) && stderr(&created).contains("1 of 3 members"),
+        "{created:?}"
+    );
+    assert_eq!(
+        serde_json::from_slice::<Value>(&created.stdout).unwrap()["unconfirmed"],
+        true
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,12 +69,21 @@ async fn pins_that_never_arrived_are_counted_without_a_search() {
     peer.start().await;
     add(&peer, "name=stored", b"stored").await;
     for n in 0..3 {
-        assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
+        assert_eq!(
+            peer.rest("POST", &format!("/pins/{}", cid(n))).await.status,
+            200
+        );
     }
     let are_tracked = async || {
-        peer.rest("GET", "/archive").await.documents()[0]["never_stored"].as_array().unwrap().len() == 3
+        peer.rest("GET", "/archive").await.documents()[0]["never_stored"]
+            .as_array()
+            .unwrap()
+            .len()
+            == 3
     };
-    eventually("the peer tries to fetch them", are_tracked).await.unwrap();
+    eventually("the peer tries to fetch them", are_tracked)
+        .await
+        .unwrap();
     let run = target.summary(&peer, "create");
     assert_eq!(
         (&run["pins"], &run["never_stored_pins"], &run["failed_pins"]),
@@ -70,12 +99,20 @@ async fn rolled_back_site_keeps_its_version_on_fewer_peers() {
     };
     let peer = &members.peers[0];
     for (version, text) in [(1, b"one"), (2, b"two")] {
-        let publish = peer.client("rest").post("http://peer/names/site?replication-min=2&replication-max=2");
+        let publish = peer
+            .client("rest")
+            .post("http://peer/names/site?replication-min=2&replication-max=2");
         assert_eq!(with_file(publish, text).send().await.unwrap().status(), 200);
-        eventually("the version is current", async || current(peer).await == version).await.unwrap();
+        eventually("the version is current", async || {
+            current(peer).await == version
+        })
+        .await
+        .unwrap();
     }
     assert_eq!(peer.rest("POST", "/names/site/rollback").await.status, 200);
-    eventually("it is rolled back", async || current(peer).await == 1).await.unwrap();
+    eventually("it is rolled back", async || current(peer).await == 1)
+        .await
+        .unwrap();
     target.summary(peer, "create");
     drop(members);
 
@@ -93,20 +130,33 @@ async fn restore_guards_private_content_and_lists_what_is_lacking() {
     })
     .await;
     old.reconfigure(|config| config["api"]["ipfsproxy"]["require_token"] = true.into());
-    fs::write(old.path("swarm.key"), format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "5a".repeat(32)))
-        .unwrap();
+    fs::write(
+        old.path("swarm.key"),
+        format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "5a".repeat(32)),
+    )
+    .unwrap();
     old.start().await;
     add(&old, "name=tax", b"my tax return").await;
-    assert_eq!(old.rest("POST", "/tokens?name=ci&scope=add").await.status, 200);
-    let generated =
-        old.client("node-socket").post("http://node/api/v0/key/gen?arg=site").send().await.unwrap();
+    assert_eq!(
+        old.rest("POST", "/tokens?name=ci&scope=add").await.status,
+        200
+    );
+    let generated = old
+        .client("node-socket")
+        .post("http://node/api/v0/key/gen?arg=site")
+        .send()
+        .await
+        .unwrap();
     let key: Value = serde_json::from_slice(&generated.bytes().await.unwrap()).unwrap();
     target.summary(&old, "create");
 
     let mut new = alone(|_| ()).await;
     new.start().await;
     let refused = target.run(&new, "restore");
-    assert!(refused.status.code() == Some(1) && stderr(&refused).contains("is public"), "{refused:?}");
+    assert!(
+        refused.status.code() == Some(1) && stderr(&refused).contains("is public"),
+        "{refused:?}"
+    );
     assert!(new.pins().await.is_empty());
     let expected = json!({
         "IPNS keys": [format!("site ({})", key["Id"].as_str().unwrap())],
@@ -114,7 +164,10 @@ async fn restore_guards_private_content_and_lists_what_is_lacking() {
         "host names": ["docs.example.org"],
         "tokens": ["ci"],
     });
-    assert_eq!(target.summary(&new, "restore --allow-public")["lacking"], expected);
+    assert_eq!(
+        target.summary(&new, "restore --allow-public")["lacking"],
+        expected
+    );
 }
 
 /// Changes the first byte of `block` in every file below a directory, and returns in how many.
@@ -125,25 +178,55 @@ fn corrupt(dir: &Path, block: &[u8]) -> usize {
         bytes[at] ^= 1;
         fs::write(path, bytes).ok()
     };
-    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    paths.map(|path| if path.is_dir() { corrupt(&path, block) } else { change(&path).iter().len() }).sum()
+    let paths = fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    paths
+        .map(|path| {
+            if path.is_dir() {
+                corrupt(&path, block)
+            } else {
+                change(&path).iter().len()
+            }
+        })
+        .sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_replaces_a_corrupt_block_of_a_pinned_shard() {
     let (mut peer, target, bytes) = (alone(|_| ()).await, Target::directory(), content(1 << 20));
     peer.start().await;
-    add(&peer, "shard=true&shard-size=600000&replication-min=1&replication-max=1", &bytes).await;
-    let meta = peer.rest("GET", "/allocations?filter=meta-pin").await.documents().remove(0);
+    add(
+        &peer,
+        "shard=true&shard-size=600000&replication-min=1&replication-max=1",
+        &bytes,
+    )
+    .await;
+    let meta = peer
+        .rest("GET", "/allocations?filter=meta-pin")
+        .await
+        .documents()
+        .remove(0);
     let root = meta["cid"].as_str().unwrap();
-    let is_pinned =
-        async || peer.rest("GET", "/pins?filter=queued,pinning,error").await.documents().is_empty();
-    eventually("the shards are pinned", is_pinned).await.unwrap();
+    let is_pinned = async || {
+        peer.rest("GET", "/pins?filter=queued,pinning,error")
+            .await
+            .documents()
+            .is_empty()
+    };
+    eventually("the shards are pinned", is_pinned)
+        .await
+        .unwrap();
     target.summary(&peer, "create");
     assert!(peer.stop().await.success());
     assert_eq!(corrupt(&peer.path("ipfs"), &bytes[1000..1100]), 1);
     peer.start().await;
     assert_eq!(target.summary(&peer, "restore")["failed_pins"], 0);
-    let read = peer.client("rest").get(format!("http://peer/content/{root}")).send().await.unwrap();
+    let read = peer
+        .client("rest")
+        .get(format!("http://peer/content/{root}"))
+        .send()
+        .await
+        .unwrap();
     assert!(read.bytes().await.unwrap() == bytes);
 }

@@ -15,13 +15,18 @@ use crate::raft::start_three;
 pub(crate) const MODES: [&str; 2] = ["lmdb", "raft"];
 
 pub(crate) fn peer_of(mode: &str, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Peer {
-    if mode == "raft" { Peer::init_raft(daemon, SECRET, change) } else { Peer::init(daemon, change) }
+    if mode == "raft" {
+        Peer::init_raft(daemon, SECRET, change)
+    } else {
+        Peer::init(daemon, change)
+    }
 }
 
 /// Initialises a CRDT peer that keeps its address across restarts.
 pub(crate) fn crdt_member(daemon: &FakeKubo) -> Peer {
     Peer::init_member(daemon, SECRET, |config| {
-        config["cluster"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
+        config["cluster"]["listen_multiaddress"] =
+            format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
         config["consensus"]["crdt"]["rebroadcast_interval"] = "1s".into();
     })
 }
@@ -38,7 +43,13 @@ pub(crate) fn run(peer: &Peer, args: &[&str]) -> String {
 
 /// Returns the sorted names of the pins in an export or a backup.
 pub(crate) fn names(lines: &str) -> Vec<String> {
-    let name = |line| Some(serde_json::from_str::<Value>(line).unwrap()["name"].as_str()?.to_owned());
+    let name = |line| {
+        Some(
+            serde_json::from_str::<Value>(line).unwrap()["name"]
+                .as_str()?
+                .to_owned(),
+        )
+    };
     let mut names: Vec<String> = lines.lines().filter_map(name).collect();
     names.sort();
     names
@@ -59,7 +70,13 @@ pub(crate) fn pins_file(peer: &Peer, name: &str, n_pins: usize) -> String {
         })
     };
     let path = peer.path(&format!("{name}.json"));
-    fs::write(&path, (0..n_pins).map(|n| format!("{}\n", pin(n))).collect::<String>()).unwrap();
+    fs::write(
+        &path,
+        (0..n_pins)
+            .map(|n| format!("{}\n", pin(n)))
+            .collect::<String>(),
+    )
+    .unwrap();
     path.display().to_string()
 }
 
@@ -72,7 +89,10 @@ pub(crate) fn import(peer: &Peer, name: &str, n_pins: usize) -> Vec<String> {
 
 async fn ctl_backup(host: &str, file: &str) -> Output {
     let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
-    ctl.args(["--host", host, "backup", file]).output().await.unwrap()
+    ctl.args(["--host", host, "backup", file])
+        .output()
+        .await
+        .unwrap()
 }
 
 /// Takes a backup with ctl. Returns the file's path, its content and ctl's warnings.
@@ -80,14 +100,23 @@ async fn backup(peer: &Peer) -> (String, String, String) {
     let file = peer.path("pins.backup").display().to_string();
     let output = ctl_backup(&format!("/unix{}", peer.path("rest").display()), &file).await;
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    let warnings = stderr.split_once("Note: a backup saves no content").unwrap().0.to_owned();
+    let warnings = stderr
+        .split_once("Note: a backup saves no content")
+        .unwrap()
+        .0
+        .to_owned();
     assert!(succeeded(output).starts_with("Saved "));
     let text = fs::read_to_string(&file).unwrap();
     (file, text, warnings)
 }
 
 async fn pin(peer: &Peer, n: usize, name: &str) {
-    assert_eq!(peer.rest("POST", &format!("/pins/{}?name={name}", cid(n))).await.status, 200);
+    assert_eq!(
+        peer.rest("POST", &format!("/pins/{}?name={name}", cid(n)))
+            .await
+            .status,
+        200
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,44 +129,72 @@ async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
         peer.start().await;
         // The test keeps adding new pins and removing the oldest, so the pinset is a sliding window of numbered pins.
         // Their CIDs are scattered across the store's key space.
-        let (n_slid, is_over, client) = (AtomicUsize::new(0), AtomicBool::new(false), peer.client("rest"));
+        let (n_slid, is_over, client) = (
+            AtomicUsize::new(0),
+            AtomicBool::new(false),
+            peer.client("rest"),
+        );
         let slide = async {
             while !is_over.load(Ordering::SeqCst) {
-                let (first, next) = (n_slid.load(Ordering::SeqCst), n_slid.load(Ordering::SeqCst) + N_PINS);
+                let (first, next) = (
+                    n_slid.load(Ordering::SeqCst),
+                    n_slid.load(Ordering::SeqCst) + N_PINS,
+                );
                 let target = format!("/pins/{}?name=pin+{next}", cid(next));
                 assert_eq!(send(&client, "POST", &target).await.unwrap().status, 200);
                 assert_eq!(
-                    send(&client, "DELETE", &format!("/pins/{}", cid(first))).await.unwrap().status,
+                    send(&client, "DELETE", &format!("/pins/{}", cid(first)))
+                        .await
+                        .unwrap()
+                        .status,
                     200
                 );
                 n_slid.fetch_add(1, Ordering::SeqCst);
             }
         };
         let save = async {
-            eventually("writes have begun", async || n_slid.load(Ordering::SeqCst) > 3).await.unwrap();
+            eventually("writes have begun", async || {
+                n_slid.load(Ordering::SeqCst) > 3
+            })
+            .await
+            .unwrap();
             let (n_acknowledged, saved) = (n_slid.load(Ordering::SeqCst), backup(&peer).await);
             is_over.store(true, Ordering::SeqCst);
             (n_acknowledged, saved)
         };
         let ((), (n_acknowledged, (file, text, warnings))) = tokio::join!(slide, save);
         assert_eq!(warnings, "");
-        let mut numbers: Vec<usize> = names(&text).iter().map(|name| name[4..].parse().unwrap()).collect();
+        let mut numbers: Vec<usize> = names(&text)
+            .iter()
+            .map(|name| name[4..].parse().unwrap())
+            .collect();
         numbers.sort_unstable();
         assert!(numbers[0] >= n_acknowledged && (N_PINS..=N_PINS + 1).contains(&numbers.len()));
-        assert!(numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]), "{mode}: the window has a gap");
+        assert!(
+            numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]),
+            "{mode}: the window has a gap"
+        );
 
         assert!(peer.stop().await.success());
         let old = import(&peer, "old", 1);
         let (before_trailer, _) = text.trim_end().rsplit_once('\n').unwrap();
         fs::write(&file, format!("{before_trailer}\n")).unwrap();
         let refused = peer.service(&["state", "import", "-f", &file]);
-        assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("incomplete"));
+        assert!(
+            !refused.status.success()
+                && String::from_utf8_lossy(&refused.stderr).contains("incomplete")
+        );
         assert_eq!(exported(&peer), old);
 
         fs::write(&file, &text).unwrap();
         run(&peer, &["state", "import", "-f", &file]);
         // A backup file without its first and last lines has the format of `state export`.
-        let plain = succeeded(std::process::Command::new("sed").args(["1d;$d", &file]).output().unwrap());
+        let plain = succeeded(
+            std::process::Command::new("sed")
+                .args(["1d;$d", &file])
+                .output()
+                .unwrap(),
+        );
         assert!(run(&peer, &["state", "export"]) == plain, "{mode}");
         peer.start().await;
         assert_eq!(peer.pins().await.len(), numbers.len());
@@ -148,7 +205,8 @@ async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
 async fn backup_includes_writes_in_an_uncommitted_batch() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
-        config["consensus"]["crdt"]["batching"] = json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
+        config["consensus"]["crdt"]["batching"] =
+            json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
     });
     peer.start().await;
     assert!(names(&backup(&peer).await.1).is_empty());
@@ -174,11 +232,15 @@ async fn raft_backup_warns_if_no_quorum_confirms_it() {
     let peer = &mut three.peers[follower];
     let (file, text, warnings) = backup(peer).await;
     assert_eq!(names(&text), ["acknowledged"]);
-    assert!(warnings.starts_with("Warning: the peer could not confirm"), "{warnings}");
+    assert!(
+        warnings.starts_with("Warning: the peer could not confirm"),
+        "{warnings}"
+    );
     peer.kill();
     let imported = peer.service(&["state", "import", "-f", &file]);
     assert!(
-        imported.status.success() && String::from_utf8_lossy(&imported.stderr).contains("could not confirm")
+        imported.status.success()
+            && String::from_utf8_lossy(&imported.stderr).contains("could not confirm")
     );
 }
 
@@ -188,22 +250,43 @@ async fn failed_backup_keeps_the_previous_file() {
     let file = directory.path().join("pins.backup");
     fs::write(&file, "earlier").unwrap();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let host = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
+    let host = format!(
+        "/ip4/127.0.0.1/tcp/{}",
+        listener.local_addr().unwrap().port()
+    );
     for (status, body, expected) in [
-        ("404 Not Found", "{\"code\":404,\"message\":\"not found\"}\n", "does not offer backups"),
+        (
+            "404 Not Found",
+            "{\"code\":404,\"message\":\"not found\"}\n",
+            "does not offer backups",
+        ),
         ("200 OK", "{\"ipfs_cluster_backup\":1}\n{}\n", "incomplete"),
         ("200 OK", "{}\n", "first line"),
-        ("500 Internal Server Error", "{\"code\":500,\"message\":\"not now\"}\n", "not now"),
+        (
+            "500 Internal Server Error",
+            "{\"code\":500,\"message\":\"not now\"}\n",
+            "not now",
+        ),
     ] {
         let serve = async {
-            let (mut stream, mut head) = (BufReader::new(listener.accept().await.unwrap().0), String::new());
+            let (mut stream, mut head) = (
+                BufReader::new(listener.accept().await.unwrap().0),
+                String::new(),
+            );
             while stream.read_line(&mut head).await.unwrap() > 2 {}
-            let response = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            let response = format!(
+                "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            );
             stream.write_all(response.as_bytes()).await.unwrap();
         };
         let ((), output) = tokio::join!(serve, ctl_backup(&host, file.to_str().unwrap()));
         // ctl prints the peer's own errors on standard output.
-        let message = if status.starts_with("500") { &output.stdout } else { &output.stderr };
+        let message = if status.starts_with("500") {
+            &output.stdout
+        } else {
+            &output.stderr
+        };
         assert!(
             !output.status.success() && String::from_utf8_lossy(message).contains(expected),
             "{output:?}"
@@ -217,12 +300,17 @@ async fn failed_backup_keeps_the_previous_file() {
 async fn empty_pinset_replaces_a_file_only_on_request() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = peer_of("lmdb", &daemon, |_| {});
-    let (host, file) = (format!("/unix{}", peer.path("rest").display()), pins_file(&peer, "earlier", 1));
+    let (host, file) = (
+        format!("/unix{}", peer.path("rest").display()),
+        pins_file(&peer, "earlier", 1),
+    );
     let check = |command: &dyn Fn(&[&str]) -> Output| {
         let refused = command(&[]);
         let message = String::from_utf8_lossy(&refused.stderr);
         assert!(
-            !refused.status.success() && message.contains(&file) && message.contains("--allow-empty"),
+            !refused.status.success()
+                && message.contains(&file)
+                && message.contains("--allow-empty"),
             "{message}"
         );
         assert_eq!(names(&fs::read_to_string(&file).unwrap()), ["earlier 0"]);
@@ -236,7 +324,11 @@ async fn empty_pinset_replaces_a_file_only_on_request() {
     peer.start().await;
     check(&|flags| {
         let mut ctl = std::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
-        ctl.args(["--host", &host, "backup"]).args(flags).arg(&file).output().unwrap()
+        ctl.args(["--host", &host, "backup"])
+            .args(flags)
+            .arg(&file)
+            .output()
+            .unwrap()
     });
 }
 
@@ -252,7 +344,12 @@ async fn stopped_peer_is_restored_from_an_export_or_a_directory_copy() {
         let file = peer.path("pins.json").display().to_string();
         run(&peer, &["state", "export", "-f", &file]);
         let mut cp = std::process::Command::new("cp");
-        succeeded(cp.arg("-a").args([peer.path(mode), peer.path("copy")]).output().unwrap());
+        succeeded(
+            cp.arg("-a")
+                .args([peer.path(mode), peer.path("copy")])
+                .output()
+                .unwrap(),
+        );
         for is_copy in [false, true] {
             fs::remove_dir_all(peer.path(mode)).unwrap();
             match is_copy {
@@ -271,9 +368,16 @@ async fn crdt_cluster_is_restored_through_one_peer() {
     let mut members = Members::init(2, |_, daemon| crdt_member(daemon)).await;
     members.join(&[0, 1]).await;
     pin(&members.peers[0], 1, "saved").await;
-    let ((file, ..), saved) = (backup(&members.peers[0]).await, members.peers[0].pins().await);
+    let ((file, ..), saved) = (
+        backup(&members.peers[0]).await,
+        members.peers[0].pins().await,
+    );
     pin(&members.peers[0], 2, "later").await;
-    eventually("both have both pins", async || members.peers[1].pins().await.len() == 2).await.unwrap();
+    eventually("both have both pins", async || {
+        members.peers[1].pins().await.len() == 2
+    })
+    .await
+    .unwrap();
     for peer in &mut members.peers {
         assert!(peer.stop().await.success());
     }
@@ -281,6 +385,10 @@ async fn crdt_cluster_is_restored_through_one_peer() {
     run(&members.peers[1], &["state", "cleanup", "-f"]);
     members.join(&[0, 1]).await;
     for peer in &members.peers {
-        eventually("the peer has the saved pinset", async || peer.pins().await == saved).await.unwrap();
+        eventually("the peer has the saved pinset", async || {
+            peer.pins().await == saved
+        })
+        .await
+        .unwrap();
     }
 }

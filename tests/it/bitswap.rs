@@ -62,7 +62,13 @@ struct Probe {
 impl Probe {
     fn start(binary: &OsStr) -> Self {
         let mut child = Command::new(binary)
-            .args(["peer", "--secret", &hex::encode(SECRET), "--listen", "/ip4/127.0.0.1/tcp/0"])
+            .args([
+                "peer",
+                "--secret",
+                &hex::encode(SECRET),
+                "--listen",
+                "/ip4/127.0.0.1/tcp/0",
+            ])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -71,13 +77,22 @@ impl Probe {
             .unwrap();
         let stdin = child.stdin.take().unwrap();
         let events = BufReader::new(child.stdout.take().unwrap()).lines();
-        Self { _child: child, stdin, events }
+        Self {
+            _child: child,
+            stdin,
+            events,
+        }
     }
 
     async fn event(&mut self, name: &str) -> Value {
         let found = async {
             loop {
-                let line = self.events.next_line().await.unwrap().expect("the probe runs");
+                let line = self
+                    .events
+                    .next_line()
+                    .await
+                    .unwrap()
+                    .expect("the probe runs");
                 let event: Value = serde_json::from_str(&line).unwrap();
                 assert!(event["event"] != "done" || event["error"] == "", "{event}");
                 if event["event"] == name {
@@ -85,11 +100,16 @@ impl Probe {
                 }
             }
         };
-        tokio::time::timeout(TIMEOUT, found).await.unwrap_or_else(|_| panic!("no {name}"))
+        tokio::time::timeout(TIMEOUT, found)
+            .await
+            .unwrap_or_else(|_| panic!("no {name}"))
     }
 
     async fn send_line(&mut self, line: &str) {
-        self.stdin.write_all(format!("{line}\n").as_bytes()).await.unwrap();
+        self.stdin
+            .write_all(format!("{line}\n").as_bytes())
+            .await
+            .unwrap();
         self.stdin.flush().await.unwrap();
     }
 
@@ -103,8 +123,13 @@ impl Probe {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocks_are_exchanged_with_go_bitswap_in_both_directions() {
-    let Some(binary) = program_of("GOPROBE") else { return };
-    let n_blocks: u32 = std::env::var("BITSWAP_CHAIN").ok().and_then(|n| n.parse().ok()).unwrap_or(300);
+    let Some(binary) = program_of("GOPROBE") else {
+        return;
+    };
+    let n_blocks: u32 = std::env::var("BITSWAP_CHAIN")
+        .ok()
+        .and_then(|n| n.parse().ok())
+        .unwrap_or(300);
     let mut probe = Probe::start(&binary);
     let started = probe.event("started").await;
     let addr: Multiaddr = started["addresses"][0].as_str().unwrap().parse().unwrap();
@@ -129,33 +154,56 @@ async fn blocks_are_exchanged_with_go_bitswap_in_both_directions() {
     let network = Network::start(args).await.unwrap();
     let store = Arc::new(MemoryBlocks::default());
     network.serve_blocks(Arc::clone(&store) as Arc<dyn Blocks>);
-    network.add_addr(&addr.clone().with_p2p(go_peer).unwrap_or(addr)).unwrap();
+    network
+        .add_addr(&addr.clone().with_p2p(go_peer).unwrap_or(addr))
+        .unwrap();
     network.dial(go_peer).await.unwrap();
 
     // Fetch blocks from the Go peer.
-    let blocks: Vec<Vec<u8>> = (0..n_blocks).map(|i| format!("theirs {i:0400}").into_bytes()).collect();
+    let blocks: Vec<Vec<u8>> = (0..n_blocks)
+        .map(|i| format!("theirs {i:0400}").into_bytes())
+        .collect();
     for block in &blocks {
-        probe.send_line(&format!("block {}", hex::encode(block))).await;
+        probe
+            .send_line(&format!("block {}", hex::encode(block)))
+            .await;
         probe.event("done").await;
     }
     let began = Instant::now();
     for block in &blocks {
-        let fetched = tokio::time::timeout(TIMEOUT, network.fetch_block(cid_of(block), &[go_peer])).await;
+        let fetched =
+            tokio::time::timeout(TIMEOUT, network.fetch_block(cid_of(block), &[go_peer])).await;
         assert_eq!(&fetched.expect("a block").unwrap()[..], block);
     }
-    println!("{n_blocks} from the probe one after another: {:?}", began.elapsed());
+    println!(
+        "{n_blocks} from the probe one after another: {:?}",
+        began.elapsed()
+    );
     let began = Instant::now();
-    let all = blocks.iter().map(|block| network.fetch_block(cid_of(block), &[]));
-    let all = tokio::time::timeout(TIMEOUT, futures::future::join_all(all)).await.unwrap();
-    assert!(all.into_iter().zip(&blocks).all(|(fetched, block)| fetched.unwrap() == block[..]));
+    let all = blocks
+        .iter()
+        .map(|block| network.fetch_block(cid_of(block), &[]));
+    let all = tokio::time::timeout(TIMEOUT, futures::future::join_all(all))
+        .await
+        .unwrap();
+    assert!(
+        all.into_iter()
+            .zip(&blocks)
+            .all(|(fetched, block)| fetched.unwrap() == block[..])
+    );
     println!("{n_blocks} from the probe at once: {:?}", began.elapsed());
     // Request a block that the Go peer does not have yet and receives later.
     let (late, likely) = (b"stored late", [go_peer]);
     let (fetched, ()) = tokio::join!(network.fetch_block(cid_of(late), &likely), async {
         // The Go peer handles requests in order, so after this fetch it has also seen the request for the block that it
         // lacks.
-        network.fetch_block(cid_of(&blocks[0]), &likely).await.unwrap();
-        probe.send_line(&format!("block {}", hex::encode(late))).await;
+        network
+            .fetch_block(cid_of(&blocks[0]), &likely)
+            .await
+            .unwrap();
+        probe
+            .send_line(&format!("block {}", hex::encode(late)))
+            .await;
     });
     assert_eq!(fetched.unwrap(), &late[..]);
     probe.event("done").await;
@@ -171,7 +219,11 @@ async fn blocks_are_exchanged_with_go_bitswap_in_both_directions() {
         assert_eq!(&probe.fetches(cid).await, block);
         probe.event("done").await;
     }
-    println!("{} to the probe one after another: {:?}", blocks.len(), began.elapsed());
+    println!(
+        "{} to the probe one after another: {:?}",
+        blocks.len(),
+        began.elapsed()
+    );
     let late = b"we store it late";
     let cid = cid_of(late);
     let (fetched, ()) = tokio::join!(probe.fetches(&cid), async {

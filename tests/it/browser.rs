@@ -19,7 +19,13 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_DROP_POLLS: u32 = 200;
 
 /// Names of the Chromium executable in common distributions.
-const NAMES: [&str; 5] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome"];
+const NAMES: [&str; 5] = [
+    "chromium",
+    "chromium-browser",
+    "google-chrome",
+    "google-chrome-stable",
+    "chrome",
+];
 
 /// Returns the executable named by `CHROMIUM_BIN`, or else the first Chromium on `PATH`.
 pub(crate) fn program() -> Option<PathBuf> {
@@ -27,7 +33,9 @@ pub(crate) fn program() -> Option<PathBuf> {
         return Some(path.into());
     }
     let dirs = std::env::var_os("PATH")?;
-    std::env::split_paths(&dirs).flat_map(|dir| NAMES.map(|name| dir.join(name))).find(|path| path.is_file())
+    std::env::split_paths(&dirs)
+        .flat_map(|dir| NAMES.map(|name| dir.join(name)))
+        .find(|path| path.is_file())
 }
 
 /// A Chromium process with one open page.
@@ -53,17 +61,39 @@ impl Browser {
         };
         let dir = tempfile::tempdir().unwrap();
         let pipes = ["commands", "messages"].map(|name| dir.path().join(name));
-        assert!(Command::new("mkfifo").args(&pipes).status().unwrap().success());
+        assert!(
+            Command::new("mkfifo")
+                .args(&pipes)
+                .status()
+                .unwrap()
+                .success()
+        );
         // Chromium reads DevTools commands from descriptor 3 and writes messages to descriptor 4.
         let child = Command::new("sh")
             .args(["-c", "exec \"$0\" \"$@\" 3<commands 4>messages"])
             .arg(program)
-            .args(["--headless=new", "--remote-debugging-pipe", "--no-first-run", "--no-sandbox"])
-            .args(["--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking"])
-            .args(["--disable-component-update", "--disable-sync", "--hide-scrollbars"])
+            .args([
+                "--headless=new",
+                "--remote-debugging-pipe",
+                "--no-first-run",
+                "--no-sandbox",
+            ])
+            .args([
+                "--disable-gpu",
+                "--disable-dev-shm-usage",
+                "--disable-background-networking",
+            ])
+            .args([
+                "--disable-component-update",
+                "--disable-sync",
+                "--hide-scrollbars",
+            ])
             // These resolver rules keep every request of a page on this machine.
             .arg("--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
-            .arg(format!("--user-data-dir={}", dir.path().join("profile").display()))
+            .arg(format!(
+                "--user-data-dir={}",
+                dir.path().join("profile").display()
+            ))
             .current_dir(dir.path())
             .env("HOME", dir.path())
             // Without a UTF-8 locale, Chromium cannot read files with non-ASCII names.
@@ -89,11 +119,21 @@ impl Browser {
             }
         });
         let (requests, errors) = (Vec::new(), Vec::new());
-        let mut browser =
-            Self { child, commands, messages, session: None, n_commands: 0, requests, errors, _dir: dir };
+        let mut browser = Self {
+            child,
+            commands,
+            messages,
+            session: None,
+            n_commands: 0,
+            requests,
+            errors,
+            _dir: dir,
+        };
         let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
-        let attached =
-            browser.call("Target.attachToTarget", json!({ "targetId": target["targetId"], "flatten": true }));
+        let attached = browser.call(
+            "Target.attachToTarget",
+            json!({ "targetId": target["targetId"], "flatten": true }),
+        );
         browser.session = Some(attached["sessionId"].as_str().unwrap().to_owned());
         for domain in ["Page", "Runtime", "Network", "Log", "DOM", "Performance"] {
             browser.call(&format!("{domain}.enable"), json!({}));
@@ -109,11 +149,15 @@ impl Browser {
         if let Some(session) = &self.session {
             command["sessionId"] = session.as_str().into();
         }
-        self.commands.write_all(command.to_string().as_bytes()).unwrap();
+        self.commands
+            .write_all(command.to_string().as_bytes())
+            .unwrap();
         self.commands.write_all(&[0]).unwrap();
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let message = self.message(deadline).unwrap_or_else(|| panic!("{method} got no response"));
+            let message = self
+                .message(deadline)
+                .unwrap_or_else(|| panic!("{method} got no response"));
             if message["id"] == id {
                 assert!(message["error"].is_null(), "{method}: {}", message["error"]);
                 return message["result"].clone();
@@ -131,9 +175,16 @@ impl Browser {
         let params = &message["params"];
         match message["method"].as_str() {
             Some("Network.requestWillBeSent") => {
-                self.requests.push(params["request"]["url"].as_str().unwrap_or_default().to_owned());
+                self.requests.push(
+                    params["request"]["url"]
+                        .as_str()
+                        .unwrap_or_default()
+                        .to_owned(),
+                );
             }
-            Some("Runtime.exceptionThrown") => self.errors.push(params["exceptionDetails"].to_string()),
+            Some("Runtime.exceptionThrown") => {
+                self.errors.push(params["exceptionDetails"].to_string())
+            }
             Some("Log.entryAdded") if params["entry"]["source"] != "network" => {
                 self.errors.push(params["entry"]["text"].to_string());
             }
@@ -160,13 +211,20 @@ impl Browser {
     pub(crate) fn eval(&mut self, expression: &str) -> Value {
         let params = json!({ "expression": expression, "awaitPromise": true, "returnByValue": true, "userGesture": true });
         let result = self.call("Runtime.evaluate", params);
-        assert!(result["exceptionDetails"].is_null(), "{expression}: {}", result["exceptionDetails"]);
+        assert!(
+            result["exceptionDetails"].is_null(),
+            "{expression}: {}",
+            result["exceptionDetails"]
+        );
         result["result"]["value"].clone()
     }
 
     /// Returns the visible text of the page.
     pub(crate) fn text(&mut self) -> String {
-        self.eval("document.body?.innerText ?? ''").as_str().unwrap_or_default().to_owned()
+        self.eval("document.body?.innerText ?? ''")
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Waits until a JavaScript expression is truthy.
@@ -188,7 +246,13 @@ impl Browser {
     /// Waits until the page has reloaded itself for the first time, and then until an expression is truthy.
     pub(crate) fn wait_after_reload(&mut self, expression: &str) {
         let deadline = Instant::now() + TIMEOUT;
-        while self.requests.iter().filter(|url| url.ends_with("/ui/app.js")).count() < 2 {
+        while self
+            .requests
+            .iter()
+            .filter(|url| url.ends_with("/ui/app.js"))
+            .count()
+            < 2
+        {
             self.message(deadline).expect("the page reloads");
         }
         self.wait(expression);
@@ -196,7 +260,10 @@ impl Browser {
 
     /// Waits until the page shows `text`.
     pub(crate) fn wait_for(&mut self, text: &str) {
-        self.wait(&format!("document.body.innerText.includes({})", json!(text)));
+        self.wait(&format!(
+            "document.body.innerText.includes({})",
+            json!(text)
+        ));
     }
 
     /// Waits until the expression `find` yields an element, and calls its `method`. Both happen in one step, so the
@@ -217,7 +284,10 @@ impl Browser {
 
     /// Types `text` into the input field that matches `selector`.
     pub(crate) fn fill(&mut self, selector: &str, text: &str) {
-        self.call_on(&format!("document.querySelector({})", json!(selector)), "focus");
+        self.call_on(
+            &format!("document.querySelector({})", json!(selector)),
+            "focus",
+        );
         self.call("Input.insertText", json!({ "text": text }));
     }
 
@@ -225,8 +295,14 @@ impl Browser {
     pub(crate) fn choose(&mut self, selector: &str, files: &[PathBuf]) {
         let document = self.call("DOM.getDocument", json!({}));
         let root = &document["root"]["nodeId"];
-        let field = self.call("DOM.querySelector", json!({ "nodeId": root, "selector": selector }));
-        self.call("DOM.setFileInputFiles", json!({ "nodeId": field["nodeId"], "files": files }));
+        let field = self.call(
+            "DOM.querySelector",
+            json!({ "nodeId": root, "selector": selector }),
+        );
+        self.call(
+            "DOM.setFileInputFiles",
+            json!({ "nodeId": field["nodeId"], "files": files }),
+        );
     }
 
     /// Drags files or directories onto the element that matches `selector`, and repeats until the expression
@@ -261,7 +337,10 @@ impl Browser {
             if happens(self, is_accepted) {
                 return;
             }
-            assert!(Instant::now() < deadline, "the page does not accept the drop on {selector}");
+            assert!(
+                Instant::now() < deadline,
+                "the page does not accept the drop on {selector}"
+            );
         }
     }
 
@@ -272,7 +351,8 @@ impl Browser {
             "Enter" => (13, Some("\r")),
             _ => (27, None),
         };
-        let mut event = json!({ "type": "keyDown", "key": key, "code": key, "windowsVirtualKeyCode": code });
+        let mut event =
+            json!({ "type": "keyDown", "key": key, "code": key, "windowsVirtualKeyCode": code });
         if let Some(text) = text {
             event["text"] = text.into();
         }
@@ -302,7 +382,9 @@ impl Browser {
 
     /// Returns what axe-core finds wrong with the page. Without `AXE_JS`, records the test as skipped.
     pub(crate) fn accessibility_violations(&mut self) -> Vec<String> {
-        let Some(path) = program_of("AXE_JS") else { return Vec::new() };
+        let Some(path) = program_of("AXE_JS") else {
+            return Vec::new();
+        };
         if self.eval("'axe' in window") == false {
             self.eval(&format!("{};0", std::fs::read_to_string(path).unwrap()));
         }
@@ -318,22 +400,33 @@ impl Browser {
         self.call("HeapProfiler.collectGarbage", json!({}));
         let metrics = self.call("Performance.getMetrics", json!({}));
         let metrics = metrics["metrics"].as_array().unwrap();
-        metrics.iter().find(|metric| metric["name"] == "JSHeapUsedSize").unwrap()["value"].as_f64().unwrap()
+        metrics
+            .iter()
+            .find(|metric| metric["name"] == "JSHeapUsedSize")
+            .unwrap()["value"]
+            .as_f64()
+            .unwrap()
     }
 
     /// Sets the window size and the preferred colour scheme.
     pub(crate) fn set_screen(&mut self, width: u32, height: u32, is_dark: bool) {
-        let metrics = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
+        let metrics =
+            json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
         self.call("Emulation.setDeviceMetricsOverride", metrics);
         let scheme = if is_dark { "dark" } else { "light" };
         let feature = json!({ "name": "prefers-color-scheme", "value": scheme });
-        self.call("Emulation.setEmulatedMedia", json!({ "features": [feature] }));
+        self.call(
+            "Emulation.setEmulatedMedia",
+            json!({ "features": [feature] }),
+        );
     }
 
     /// Saves a screenshot as a PNG file.
     pub(crate) fn screenshot(&mut self, path: &Path) {
         let shot = self.call("Page.captureScreenshot", json!({ "format": "png" }));
-        let data = base64::engine::general_purpose::STANDARD.decode(shot["data"].as_str().unwrap()).unwrap();
+        let data = base64::engine::general_purpose::STANDARD
+            .decode(shot["data"].as_str().unwrap())
+            .unwrap();
         std::fs::write(path, data).unwrap();
     }
 }

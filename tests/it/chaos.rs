@@ -34,12 +34,17 @@ const MAX_EXTENSION: Duration = Duration::from_secs(240);
 /// Parses an environment variable as a number. Returns `None` if the variable is not set.
 pub(crate) fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{variable} is not a number: {text:?}")))
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("{variable} is not a number: {text:?}")),
+    )
 }
 
 async fn collect_garbage(endpoints: &[Endpoint], mut chance: Chance, is_over: &Cell<bool>) {
     while !is_over.get() {
-        endpoints[chance.below(endpoints.len())].collect_garbage().await;
+        endpoints[chance.below(endpoints.len())]
+            .collect_garbage()
+            .await;
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -47,29 +52,51 @@ async fn collect_garbage(endpoints: &[Endpoint], mut chance: Chance, is_over: &C
 async fn run(is_raft: bool, default_seed: u64) {
     let seed = number("CHAOS_SEED").unwrap_or(default_seed);
     let end = Duration::from_secs(number("CHAOS_SECONDS").unwrap_or(DEFAULT_SECONDS));
-    let (mut machines, endpoints) = Machines::start(3 + usize::try_from(seed % 3).unwrap(), is_raft).await;
+    let (mut machines, endpoints) =
+        Machines::start(3 + usize::try_from(seed % 3).unwrap(), is_raft).await;
     let (ledger, is_over, end) = (Ledger::default(), Cell::new(false), Instant::now() + end);
     let chance = |stream: u64| Chance::new(seed * 8 + stream);
     let should_continue = || {
         let is_conclusive = ledger.n_acknowledged() >= MIN_ACKNOWLEDGED;
-        Instant::now() < if is_conclusive { end } else { end + MAX_EXTENSION }
+        Instant::now()
+            < if is_conclusive {
+                end
+            } else {
+                end + MAX_EXTENSION
+            }
     };
     let faults = async {
-        let result = Faults::new(&mut machines, &endpoints, &ledger, chance(0)).run(should_continue).await;
+        let result = Faults::new(&mut machines, &endpoints, &ledger, chance(0))
+            .run(should_continue)
+            .await;
         is_over.set(true);
         result
     };
     let client = |stream: u64| Workload::new(&endpoints, &ledger, chance(stream)).run(&is_over);
-    let (mut result, ..) =
-        tokio::join!(faults, client(1), client(2), collect_garbage(&endpoints, chance(3), &is_over));
+    let (mut result, ..) = tokio::join!(
+        faults,
+        client(1),
+        client(2),
+        collect_garbage(&endpoints, chance(3), &is_over)
+    );
     if result.is_ok() {
         result = ledger.wait_for_convergence(&mut machines, &endpoints).await;
     }
     if let Err(violation) = result {
-        panic!("seed {seed}: {violation}\n{}", machines.logs_about(&violation));
+        panic!(
+            "seed {seed}: {violation}\n{}",
+            machines.logs_about(&violation)
+        );
     }
-    eprintln!("seed {seed}, {} peers: {}", endpoints.len(), ledger.summary());
-    assert!(ledger.n_acknowledged() >= MIN_ACKNOWLEDGED, "too few requests succeeded to prove anything");
+    eprintln!(
+        "seed {seed}, {} peers: {}",
+        endpoints.len(),
+        ledger.summary()
+    );
+    assert!(
+        ledger.n_acknowledged() >= MIN_ACKNOWLEDGED,
+        "too few requests succeeded to prove anything"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

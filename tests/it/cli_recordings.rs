@@ -65,7 +65,12 @@ impl Run {
     fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join("work")).unwrap();
-        Self { root, ports: Mutex::default(), unedited: BTreeMap::new(), served: Arc::default() }
+        Self {
+            root,
+            ports: Mutex::default(),
+            unedited: BTreeMap::new(),
+            served: Arc::default(),
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -73,7 +78,12 @@ impl Run {
     }
 
     fn port(&self, name: &str) -> u16 {
-        *self.ports.lock().unwrap().entry(name.to_owned()).or_insert_with(free_port)
+        *self
+            .ports
+            .lock()
+            .unwrap()
+            .entry(name.to_owned())
+            .or_insert_with(free_port)
     }
 
     /// Replaces the placeholders in recorded text with this replay's directory, ports and peer ids.
@@ -89,12 +99,18 @@ impl Run {
     /// Replaces this replay's directory, host name and ports in output with the recording's placeholders.
     fn unfill(&self, text: &str) -> String {
         let text = text.replace(&self.root.path().display().to_string(), "{root}");
-        let host = format!("\"peername\": \"{}\"", gethostname::gethostname().to_string_lossy());
+        let host = format!(
+            "\"peername\": \"{}\"",
+            gethostname::gethostname().to_string_lossy()
+        );
         let text = text.replace(&host, "\"peername\": \"{hostname}\"");
         let ports = self.ports.lock().unwrap();
         let name = |found: &Captures<'_>| {
             let known = ports.iter().find(|(_, port)| port.to_string() == found[2]);
-            known.map_or_else(|| found[0].to_owned(), |(name, _)| format!("{}{{{name}}}", &found[1]))
+            known.map_or_else(
+                || found[0].to_owned(),
+                |(name, _)| format!("{}{{{name}}}", &found[1]),
+            )
         };
         PORTS.replace_all(&text, name).into_owned()
     }
@@ -117,12 +133,18 @@ impl Run {
             "write" => self.write(step),
             "remove" => {
                 let path = self.file(step);
-                if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) }
-                    .unwrap();
+                if path.is_dir() {
+                    std::fs::remove_dir_all(path)
+                } else {
+                    std::fs::remove_file(path)
+                }
+                .unwrap();
             }
             "file" => {
                 let path = self.file(step);
-                let Ok(content) = std::fs::read(&path) else { return Some(json!({ "exists": false })) };
+                let Ok(content) = std::fs::read(&path) else {
+                    return Some(json!({ "exists": false }));
+                };
                 let content = self.unfill(&String::from_utf8(content).unwrap());
                 return Some(
                     json!({ "mode": format!("0o{:o}", mode(&path)), "content": { "text": content } }),
@@ -131,7 +153,9 @@ impl Run {
             "tree" => return Some(json!({ "files": self.tree(step) })),
             "serve" => self.serve(step),
             "served" => {
-                return Some(json!({ "requests": std::mem::take(&mut *self.served.lock().unwrap()) }));
+                return Some(
+                    json!({ "requests": std::mem::take(&mut *self.served.lock().unwrap()) }),
+                );
             }
             other => panic!("no step {other}"),
         }
@@ -143,15 +167,27 @@ impl Run {
         let text = |value: &Value| self.fill(value.as_str().unwrap());
         let mut args = match program {
             _ if step["bare"] == true => Vec::new(),
-            "ipfs-cluster-service" => vec!["-c".to_owned(), self.path("cluster0").display().to_string()],
-            "ipfs-cluster-ctl" => {
-                vec!["--host".to_owned(), format!("/ip4/127.0.0.1/tcp/{}", self.port("rest0"))]
+            "ipfs-cluster-service" => {
+                vec!["-c".to_owned(), self.path("cluster0").display().to_string()]
             }
-            _ => vec!["--config".to_owned(), self.path("follow0").display().to_string()],
+            "ipfs-cluster-ctl" => {
+                vec![
+                    "--host".to_owned(),
+                    format!("/ip4/127.0.0.1/tcp/{}", self.port("rest0")),
+                ]
+            }
+            _ => vec![
+                "--config".to_owned(),
+                self.path("follow0").display().to_string(),
+            ],
         };
         args.extend(step["args"].as_array().unwrap().iter().map(text));
         for (name, content) in step["files"].as_object().into_iter().flatten() {
-            std::fs::write(self.path("work").join(name), content["text"].as_str().unwrap()).unwrap();
+            std::fs::write(
+                self.path("work").join(name),
+                content["text"].as_str().unwrap(),
+            )
+            .unwrap();
         }
         let binary = match program {
             "ipfs-cluster-service" => env!("CARGO_BIN_EXE_ipfs-cluster-service"),
@@ -160,17 +196,30 @@ impl Run {
         };
         // The umask is fixed because the recordings include file modes.
         let mut command = Command::new("sh");
-        command.args(["-c", "umask 022; exec \"$0\" \"$@\"", binary]).args(args);
-        command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
-        command.env("HOME", self.path("work")).current_dir(self.path("work"));
+        command
+            .args(["-c", "umask 022; exec \"$0\" \"$@\"", binary])
+            .args(args);
+        command
+            .env_clear()
+            .env("PATH", std::env::var_os("PATH").unwrap_or_default());
+        command
+            .env("HOME", self.path("work"))
+            .current_dir(self.path("work"));
         for (name, value) in step["env"].as_object().into_iter().flatten() {
             command.env(name, text(value));
         }
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
         // A write error is ignored, because the program may exit without reading its input.
-        let _ =
-            child.stdin.take().unwrap().write_all(step["stdin"]["text"].as_str().unwrap_or("").as_bytes());
+        let _ = child
+            .stdin
+            .take()
+            .unwrap()
+            .write_all(step["stdin"]["text"].as_str().unwrap_or("").as_bytes());
         let output = child.wait_with_output().unwrap();
         let out = |bytes: &[u8]| self.unfill(&String::from_utf8_lossy(bytes));
         let mut result = json!({
@@ -202,7 +251,10 @@ impl Run {
             "mdns_interval": "0s", "monitor_ping_interval": "2s", "peer_watch_interval": "1s",
             "state_sync_interval": "10m", "pin_recover_interval": "1h",
         });
-        config["cluster"].as_object_mut().unwrap().extend(cluster.as_object().unwrap().clone());
+        config["cluster"]
+            .as_object_mut()
+            .unwrap()
+            .extend(cluster.as_object().unwrap().clone());
         config["consensus"]["crdt"]["trusted_peers"] = json!(["*"]);
         config["api"]["restapi"]["http_listen_multiaddress"] = addr("rest0");
         config["api"]["ipfsproxy"]["listen_multiaddress"] = addr("proxy0");
@@ -219,14 +271,22 @@ impl Run {
         if step["anew"] == true {
             self.unedited.remove(&path);
         }
-        let mut document = self.unedited.entry(path.clone()).or_insert_with(read).clone();
+        let mut document = self
+            .unedited
+            .entry(path.clone())
+            .or_insert_with(read)
+            .clone();
         for (key, value) in step["set"].as_object().into_iter().flatten() {
             let value: Value = serde_json::from_str(&self.fill(&value.to_string())).unwrap();
             let place = key.split('/').fold(&mut document, |at, part| &mut at[part]);
             *place = value;
         }
         for key in step["unset"].as_array().into_iter().flatten() {
-            let (above, last) = key.as_str().unwrap().rsplit_once('/').unwrap_or(("", key.as_str().unwrap()));
+            let (above, last) = key
+                .as_str()
+                .unwrap()
+                .rsplit_once('/')
+                .unwrap_or(("", key.as_str().unwrap()));
             let parts = above.split('/').filter(|part| !part.is_empty());
             let place = parts.fold(&mut document, |at, part| &mut at[part]);
             place.as_object_mut().unwrap().remove(last);
@@ -238,7 +298,11 @@ impl Run {
         let path = self.file(step);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         let text = step["content"]["text"].as_str().unwrap();
-        let text = if step["fill"] == true { self.fill(text) } else { text.to_owned() };
+        let text = if step["fill"] == true {
+            self.fill(text)
+        } else {
+            text.to_owned()
+        };
         std::fs::write(&path, text).unwrap();
         if let Some(mode) = step["mode"].as_str() {
             let mode = u32::from_str_radix(mode.trim_start_matches("0o"), 8).unwrap();
@@ -280,7 +344,10 @@ impl Run {
     /// Serves the documents that a recorded step lists over HTTP, until the test ends.
     fn serve(&self, step: &Value) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        self.ports.lock().unwrap().insert("web0".to_owned(), listener.local_addr().unwrap().port());
+        self.ports
+            .lock()
+            .unwrap()
+            .insert("web0".to_owned(), listener.local_addr().unwrap().port());
         let mut pages: BTreeMap<String, String> = BTreeMap::new();
         for (path, route) in step["routes"].as_object().unwrap() {
             let body = match route["file"].as_str() {
@@ -304,7 +371,10 @@ impl Run {
                 let mut stream = stream.unwrap();
                 let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
                 let first = lines.next().unwrap().unwrap();
-                while lines.next().is_some_and(|line| line.is_ok_and(|line| !line.is_empty())) {}
+                while lines
+                    .next()
+                    .is_some_and(|line| line.is_ok_and(|line| !line.is_empty()))
+                {}
                 let mut words = first.split(' ');
                 let (method, path) = (words.next().unwrap(), words.next().unwrap());
                 served.lock().unwrap().push(format!("{method} {path}"));
@@ -315,7 +385,11 @@ impl Run {
 }
 
 fn mode(path: &Path) -> u32 {
-    std::fs::symlink_metadata(path).unwrap().permissions().mode() & 0o777
+    std::fs::symlink_metadata(path)
+        .unwrap()
+        .permissions()
+        .mode()
+        & 0o777
 }
 
 /// Removes log lines and their continuation lines from a program's output.
@@ -339,7 +413,10 @@ fn offers(page: &str) -> BTreeSet<String> {
             let words = row.split([',', ' ']).filter(|word| !word.is_empty());
             names.extend(words.map(|word| format!("command {word}")));
         } else if section.ends_with("OPTIONS") && line.trim_start().starts_with('-') {
-            names.extend(FLAG.captures_iter(row).map(|flag| format!("flag {}", &flag[1])));
+            names.extend(
+                FLAG.captures_iter(row)
+                    .map(|flag| format!("flag {}", &flag[1])),
+            );
         }
     }
     names
@@ -351,7 +428,12 @@ fn comparable(result: &Value, step: &Value) -> Vec<String> {
         .as_array()
         .into_iter()
         .flatten()
-        .map(|mask| (regex(mask[0].as_str().unwrap()), mask[1].as_str().unwrap().replace("\\1", "${1}")))
+        .map(|mask| {
+            (
+                regex(mask[0].as_str().unwrap()),
+                mask[1].as_str().unwrap().replace("\\1", "${1}"),
+            )
+        })
         .collect();
     let mut lines = Vec::new();
     for (key, value) in result.as_object().unwrap() {
@@ -393,21 +475,32 @@ fn replay(name: &str) {
     let mut wrong = String::new();
     for (number, step) in recording["steps"].as_array().unwrap().iter().enumerate() {
         let result = run.execute(step);
-        let (Some(result), expected) = (result, &step["answer"]) else { continue };
+        let (Some(result), expected) = (result, &step["answer"]) else {
+            continue;
+        };
         if expected.is_null() || DEVIATIONS.contains(&(name, number)) {
             continue;
         }
         let mut expected = expected.clone();
         // A mistyped value gets Go's first line, but no help page.
-        if expected["first"].as_str().is_some_and(|line| line.ends_with(": parse error")) {
+        if expected["first"]
+            .as_str()
+            .is_some_and(|line| line.ends_with(": parse error"))
+        {
             expected["offers"] = json!([]);
         }
         let got = comparable(&without_extra_offers(result, &expected), step);
         let wanted = comparable(&expected, step);
         if got != wanted {
             wrong.push_str(&format!("step {number}: {} {}\n", step["do"], step["args"]));
-            let lost = wanted.iter().filter(|line| !got.contains(line)).map(|line| format!("  - {line}\n"));
-            let new = got.iter().filter(|line| !wanted.contains(line)).map(|line| format!("  + {line}\n"));
+            let lost = wanted
+                .iter()
+                .filter(|line| !got.contains(line))
+                .map(|line| format!("  - {line}\n"));
+            let new = got
+                .iter()
+                .filter(|line| !wanted.contains(line))
+                .map(|line| format!("  + {line}\n"));
             wrong.extend(lost.chain(new));
         }
     }

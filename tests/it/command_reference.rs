@@ -34,7 +34,11 @@ fn sections(roff: &str) -> Vec<Section> {
     while let Some(line) = lines.next() {
         if let Some((request @ (".SH" | ".SS"), title)) = line.split_once(' ') {
             let title = literal(title);
-            sections.push(Section { title, is_command: request == ".SS", body: String::new() });
+            sections.push(Section {
+                title,
+                is_command: request == ".SS",
+                body: String::new(),
+            });
             continue;
         }
         let body = &mut sections.last_mut().unwrap().body;
@@ -43,7 +47,10 @@ fn sections(roff: &str) -> Vec<Section> {
             ".PP" => "\n".to_owned(),
             ".nf" => {
                 let block = lines.by_ref().take_while(|line| *line != ".fi");
-                format!("```text\n{}\n```\n", block.map(literal).collect::<Vec<_>>().join("\n"))
+                format!(
+                    "```text\n{}\n```\n",
+                    block.map(literal).collect::<Vec<_>>().join("\n")
+                )
             }
             ".TP" => {
                 if !body.ends_with(" |\n") {
@@ -51,7 +58,10 @@ fn sections(roff: &str) -> Vec<Section> {
                     body.push_str(gap);
                     body.push_str("| option | meaning |\n| --- | --- |\n");
                 }
-                option_row(lines.next().unwrap().strip_prefix(".B ").unwrap(), lines.next().unwrap())
+                option_row(
+                    lines.next().unwrap().strip_prefix(".B ").unwrap(),
+                    lines.next().unwrap(),
+                )
             }
             _ => {
                 assert!(!line.starts_with('.'), "unknown roff request: {line}");
@@ -65,7 +75,10 @@ fn sections(roff: &str) -> Vec<Section> {
 
 fn option_row(names: &str, usage: &str) -> String {
     let names = literal(names).replace(", ", "`, `");
-    let usage = match usage.strip_suffix(']').and_then(|usage| usage.rsplit_once(" [$")) {
+    let usage = match usage
+        .strip_suffix(']')
+        .and_then(|usage| usage.rsplit_once(" [$"))
+    {
         Some((usage, variable)) => format!("{} (environment variable: `{variable}`)", prose(usage)),
         None => prose(usage),
     };
@@ -74,7 +87,10 @@ fn option_row(names: &str, usage: &str) -> String {
 
 /// Removes roff's escapes from a line.
 fn literal(line: &str) -> String {
-    line.strip_prefix("\\&").unwrap_or(line).replace("\\-", "-").replace("\\e", "\\")
+    line.strip_prefix("\\&")
+        .unwrap_or(line)
+        .replace("\\-", "-")
+        .replace("\\e", "\\")
 }
 
 /// Converts a line of roff text to Markdown that shows the same characters.
@@ -91,7 +107,12 @@ fn prose(line: &str) -> String {
 
 fn markdown(sections: &[Section]) -> String {
     let mut page = String::new();
-    for Section { title, is_command, body } in sections {
+    for Section {
+        title,
+        is_command,
+        body,
+    } in sections
+    {
         let heading = if *is_command {
             format!("### `{title}`")
         } else {
@@ -104,32 +125,54 @@ fn markdown(sections: &[Section]) -> String {
 }
 
 fn check(name: &str, sections: &[Section]) {
-    assert!(sections.iter().any(|section| section.is_command), "{name} would list no command");
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/commands").join(name);
+    assert!(
+        sections.iter().any(|section| section.is_command),
+        "{name} would list no command"
+    );
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("docs/reference/commands")
+        .join(name);
     let page = std::fs::read_to_string(&path).unwrap();
-    let (introduction, written) = page.split_once(MARKER).expect("the page has lost its marker");
+    let (introduction, written) = page
+        .split_once(MARKER)
+        .expect("the page has lost its marker");
     let expected = markdown(sections);
     if std::env::var_os("BLESS").is_some() {
         std::fs::write(&path, format!("{introduction}{MARKER}{expected}")).unwrap();
     } else {
-        let difference = written.lines().zip(expected.lines()).find(|(old, new)| old != new);
-        assert!(written == expected, "{name} is stale, and BLESS=1 rewrites it. Difference: {difference:?}");
+        let difference = written
+            .lines()
+            .zip(expected.lines())
+            .find(|(old, new)| old != new);
+        assert!(
+            written == expected,
+            "{name} is stale, and BLESS=1 rewrites it. Difference: {difference:?}"
+        );
     }
 }
 
 #[test]
 fn service_page_matches_the_command_table() {
-    check("service.md", &manual(env!("CARGO_BIN_EXE_ipfs-cluster-service"), "man"));
+    check(
+        "service.md",
+        &manual(env!("CARGO_BIN_EXE_ipfs-cluster-service"), "man"),
+    );
 }
 
 #[test]
 fn ctl_page_matches_the_command_table() {
-    check("ctl.md", &manual(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"), "man"));
+    check(
+        "ctl.md",
+        &manual(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"), "man"),
+    );
 }
 
 #[test]
 fn follow_page_matches_the_command_table() {
-    check("follow.md", &manual(env!("CARGO_BIN_EXE_ipfs-cluster-follow"), "--man"));
+    check(
+        "follow.md",
+        &manual(env!("CARGO_BIN_EXE_ipfs-cluster-follow"), "--man"),
+    );
 }
 
 /// The shell's page leaves out the commands that ctl's page describes in the same words.

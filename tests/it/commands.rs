@@ -19,7 +19,10 @@ impl Desk {
     async fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("photos")).unwrap();
-        Self { demo: Demo::start(dir.path().join("demo"), 1).await.unwrap(), dir }
+        Self {
+            demo: Demo::start(dir.path().join("demo"), 1).await.unwrap(),
+            dir,
+        }
     }
 
     fn path(&self) -> &Path {
@@ -42,11 +45,17 @@ impl Desk {
     /// Adds a file to `photos`, stores the directory and returns its CID.
     async fn add_photo(&self, name: &str) -> String {
         fs::write(self.path().join("photos").join(name), name).unwrap();
-        let cid = stdout(self.ctl(&["add", "-Q", "-r", "--wait", "photos"])).trim().to_owned();
+        let cid = stdout(self.ctl(&["add", "-Q", "-r", "--wait", "photos"]))
+            .trim()
+            .to_owned();
         let is_known = async || {
-            stdout(self.ctl(&["ls"])).lines().any(|line| line.starts_with(&cid) && line.ends_with("| photos"))
+            stdout(self.ctl(&["ls"]))
+                .lines()
+                .any(|line| line.starts_with(&cid) && line.ends_with("| photos"))
         };
-        eventually("the file name is listed", is_known).await.unwrap();
+        eventually("the file name is listed", is_known)
+            .await
+            .unwrap();
         cid
     }
 }
@@ -70,16 +79,22 @@ async fn folder_is_known_by_its_name_in_lists_filters_prompts_and_completion() {
     assert!(!stdout(desk.ctl(&["--enc", "json", "status", "photos"])).contains("photos"));
 
     for condition in ["name!~photos", "name!=photos and status=pinned", "size>1MB"] {
-        assert_eq!(stdout(desk.shell(&format!("pins where {condition} | count"))), "0\n", "{condition}");
+        assert_eq!(
+            stdout(desk.shell(&format!("pins where {condition} | count"))),
+            "0\n",
+            "{condition}"
+        );
     }
     assert_refused(&desk.shell("pins | each pin rm"), "for 1 pin: \"photos\"?");
 
     assert_eq!(desk.complete("get pho"), "photos\n");
     assert_eq!(desk.complete("cat photos/b"), "photos/beach.txt\n");
     stdout(desk.ctl(&["pin", "rm", "--no-status", "photos"]));
-    eventually("the pin can be restored", async || desk.complete("pin restore pho") == "photos\n")
-        .await
-        .unwrap();
+    eventually("the pin can be restored", async || {
+        desk.complete("pin restore pho") == "photos\n"
+    })
+    .await
+    .unwrap();
     assert_refused(&desk.shell(&format!("pin forget {cid}")), "\"photos\"?");
 }
 
@@ -94,9 +109,15 @@ async fn lists_by_pin_name_say_that_they_leave_out_file_names() {
         ("status --sort -name", "only a file name"),
     ] {
         let shown = desk.shell(line);
-        assert!(String::from_utf8_lossy(&shown.stderr).contains(hint), "{line}: {shown:?}");
+        assert!(
+            String::from_utf8_lossy(&shown.stderr).contains(hint),
+            "{line}: {shown:?}"
+        );
         let piped = desk.ctl(&line.split(' ').collect::<Vec<_>>());
-        assert!(piped.status.success() && piped.stderr.is_empty(), "{line}: {piped:?}");
+        assert!(
+            piped.status.success() && piped.stderr.is_empty(),
+            "{line}: {piped:?}"
+        );
     }
     assert!(stdout(desk.shell("pin ls --text photos")).contains("photos"));
 }
@@ -107,14 +128,24 @@ async fn ties_list_their_candidates_and_published_names_win() {
     let first = desk.add_photo("beach.txt").await;
     fs::write(desk.path().join("other"), "other").unwrap();
     stdout(desk.ctl(&["add", "--wait", "--name", "photos/beach.txt", "other"]));
-    assert_refused(&desk.ctl(&["cat", "photos/beach.txt"]), "matches several pins");
+    assert_refused(
+        &desk.ctl(&["cat", "photos/beach.txt"]),
+        "matches several pins",
+    );
 
     let second = desk.add_photo("wedding.txt").await;
-    for refusal in [desk.ctl(&["ls", "photos"]), desk.ctl(&["status", "photos"]), desk.shell("why photos")] {
+    for refusal in [
+        desk.ctl(&["ls", "photos"]),
+        desk.ctl(&["status", "photos"]),
+        desk.shell("why photos"),
+    ] {
         assert_refused(&refusal, "last pinned or restored");
-        for part in
-            [first.as_str(), second.as_str(), " B | photos | for the cluster's users", "give the CID of one"]
-        {
+        for part in [
+            first.as_str(),
+            second.as_str(),
+            " B | photos | for the cluster's users",
+            "give the CID of one",
+        ] {
             assert_refused(&refusal, part);
         }
     }

@@ -14,12 +14,13 @@ fn member(config: &mut Value) {
     set_member(config, SECRET);
     config["cluster"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
     config["consensus"]["crdt"]["rebroadcast_interval"] = "1s".into();
-    config["consensus"]["crdt"]["compaction"] =
-        json!({ "check_interval": "500ms", "delay": "1s", "min_history_bytes": 1, "history_ratio": 1 });
+    config["consensus"]["crdt"]["compaction"] = json!({ "check_interval": "500ms", "delay": "1s", "min_history_bytes": 1, "history_ratio": 1 });
 }
 
 async fn pin(peer: &Peer, n: usize, name: &str) {
-    let reply = peer.rest("POST", &format!("/pins/{}?name={name}", cid(n))).await;
+    let reply = peer
+        .rest("POST", &format!("/pins/{}?name={name}", cid(n)))
+        .await;
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
@@ -30,14 +31,22 @@ async fn unpin(peer: &Peer, n: usize) {
 
 /// Waits until the peer's pinset is exactly `expected`, given as CID numbers with their pin names.
 async fn wait_for_pinset(peer: &Peer, expected: &[(usize, &str)]) {
-    let expected: BTreeMap<_, _> =
-        expected.iter().map(|(n, name)| (cid(*n).to_string(), (*name).to_owned())).collect();
+    let expected: BTreeMap<_, _> = expected
+        .iter()
+        .map(|(n, name)| (cid(*n).to_string(), (*name).to_owned()))
+        .collect();
     // The timeout is doubled because a Go peer stalls for two minutes if it requests a compacted DAG node.
-    if eventually_within(TIMEOUT * 2, "the pins are listed", async || peer.pins().await == expected)
-        .await
-        .is_err()
+    if eventually_within(TIMEOUT * 2, "the pins are listed", async || {
+        peer.pins().await == expected
+    })
+    .await
+    .is_err()
     {
-        panic!("{:?} instead of {expected:?}\n{}", peer.pins().await, tail(&peer.log()));
+        panic!(
+            "{:?} instead of {expected:?}\n{}",
+            peer.pins().await,
+            tail(&peer.log())
+        );
     }
 }
 
@@ -55,11 +64,19 @@ async fn repin(peer: &Peer, n: usize) {
 }
 
 /// The expected pinset after [`migrate_and_compact`].
-const COMPACTED: [(usize, &str); 5] = [(0, "old"), (2, "renamed"), (4, "renamed"), (5, "often"), (6, "new")];
+const COMPACTED: [(usize, &str); 5] = [
+    (0, "old"),
+    (2, "renamed"),
+    (4, "renamed"),
+    (5, "often"),
+    (6, "new"),
+];
 
 /// Migrates two Go peers to Rust peers, and changes the pinset both before and after compaction starts.
 async fn migrate_and_compact(go: &OsString, daemons: &[FakeKubo; 2]) -> [Peer; 2] {
-    let mut peers = daemons.each_ref().map(|daemon| Peer::init_program(go.clone(), daemon, member));
+    let mut peers = daemons
+        .each_ref()
+        .map(|daemon| Peer::init_program(go.clone(), daemon, member));
     let addr = peers[0].addr();
     peers[0].start().await;
     peers[1].start_with(&["--bootstrap", &addr]).await;
@@ -97,7 +114,11 @@ async fn roll_back(peer: &mut Peer, go: &OsString, cleans_up: bool, other: &Peer
     std::fs::remove_file(peer.path("log")).unwrap();
     if cleans_up {
         // The Go `state` commands sometimes panic after finishing their work, so the cleanup is retried.
-        assert!((0..3).any(|_| peer.service(&["state", "cleanup", "--force"]).status.success()));
+        assert!((0..3).any(|_| {
+            peer.service(&["state", "cleanup", "--force"])
+                .status
+                .success()
+        }));
     }
     peer.start_with(&["--bootstrap", &other.addr()]).await;
 }
@@ -105,7 +126,10 @@ async fn roll_back(peer: &mut Peer, go: &OsString, cleans_up: bool, other: &Peer
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_rollback_to_go_works_after_compaction() {
     let Some(go) = go_service() else { return };
-    let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
+    let daemons = [
+        FakeKubo::start().await.unwrap(),
+        FakeKubo::start().await.unwrap(),
+    ];
     let [mut last, mut first] = migrate_and_compact(&go, &daemons).await;
 
     // While a Rust peer remains, a rolled-back Go peer converges from its old datastore.
@@ -117,7 +141,9 @@ async fn documented_rollback_to_go_works_after_compaction() {
         let pinned = daemons[1].pins();
         pinned.len() == expected.len() && expected.iter().all(|cid| pinned.contains_key(cid))
     };
-    eventually_within(TIMEOUT, "the IPFS daemon has exactly the pins", is_in_sync).await.unwrap();
+    eventually_within(TIMEOUT, "the IPFS daemon has exactly the pins", is_in_sync)
+        .await
+        .unwrap();
 
     // Removing a pin on either peer must not resurrect an old version of that pin.
     unpin(&first, 2).await;
@@ -162,7 +188,8 @@ async fn superseded_versions_are_removed_and_a_new_member_joins() {
 async fn pending_batch_survives_a_crash() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
-        config["consensus"]["crdt"]["batching"] = json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
+        config["consensus"]["crdt"]["batching"] =
+            json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
     });
     peer.start().await;
     for n in 0..20 {
@@ -174,5 +201,8 @@ async fn pending_batch_survives_a_crash() {
     pin(&peer, 20, "batched").await;
     peer.kill();
     let export = peer.service(&["state", "export"]);
-    assert_eq!(String::from_utf8(export.stdout).unwrap().lines().count(), 21);
+    assert_eq!(
+        String::from_utf8(export.stdout).unwrap().lines().count(),
+        21
+    );
 }

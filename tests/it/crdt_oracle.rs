@@ -32,7 +32,10 @@ struct GeneratedNode {
 /// separate root with the key `/END`; once it is merged, all earlier nodes have been processed.
 fn history(seed: u64) -> Value {
     let mut rng = Chance::new(seed);
-    let keys: Vec<String> = (0..5).map(|n| key::of_cid(&cid(n))).chain(["/odd".to_owned()]).collect();
+    let keys: Vec<String> = (0..5)
+        .map(|n| key::of_cid(&cid(n)))
+        .chain(["/odd".to_owned()])
+        .collect();
     let mut generated: Vec<GeneratedNode> = Vec::new();
     let mut steps = Vec::new();
     for n in 0..15 + rng.below(15) {
@@ -40,12 +43,25 @@ fn history(seed: u64) -> Value {
         let mut parents = BTreeSet::new();
         while parents.len() < n_parents {
             // Parents are mostly recent nodes, which gives long branches; some branches fork from much older nodes.
-            let back = if rng.below(3) == 0 { rng.below(generated.len()) } else { rng.below(3) };
+            let back = if rng.below(3) == 0 {
+                rng.below(generated.len())
+            } else {
+                rng.below(3)
+            };
             parents.insert(generated.len() - 1 - back.min(generated.len() - 1));
         }
-        let height = parents.iter().map(|at| generated[*at].height).max().unwrap_or(0) + 1;
+        let height = parents
+            .iter()
+            .map(|at| generated[*at].height)
+            .max()
+            .unwrap_or(0)
+            + 1;
         // Give some DAG nodes an arbitrary height, because a writer can claim any height for its node.
-        let height = if rng.below(12) == 0 { rng.below(20) as u64 } else { height };
+        let height = if rng.below(12) == 0 {
+            rng.below(20) as u64
+        } else {
+            height
+        };
         let mut free: Vec<&String> = keys.iter().collect();
         let mut elements = Vec::new();
         for _ in 0..rng.below(4) {
@@ -54,14 +70,29 @@ fn history(seed: u64) -> Value {
         }
         let mut tombstones = Vec::new();
         for _ in 0..[0, 0, 0, 1, 1, 2][rng.below(6)] {
-            let Some(at) = (!generated.is_empty()).then(|| rng.below(generated.len())) else { continue };
+            let Some(at) = (!generated.is_empty()).then(|| rng.below(generated.len())) else {
+                continue;
+            };
             if let Some(key) = generated[at].keys.first() {
-                tombstones.push((key.clone(), key::encode_key(&generated[at].cid.hash().to_bytes())));
+                tombstones.push((
+                    key.clone(),
+                    key::encode_key(&generated[at].cid.hash().to_bytes()),
+                ));
             }
         }
         let delta = Delta {
-            elements: elements.iter().map(|(key, value)| Element { key, id: "", value }).collect(),
-            tombstones: tombstones.iter().map(|(key, id)| Element { key, id, value: b"" }).collect(),
+            elements: elements
+                .iter()
+                .map(|(key, value)| Element { key, id: "", value })
+                .collect(),
+            tombstones: tombstones
+                .iter()
+                .map(|(key, id)| Element {
+                    key,
+                    id,
+                    value: b"",
+                })
+                .collect(),
             priority: height,
         };
         let mut links: Vec<Cid> = parents.iter().map(|at| generated[*at].cid).collect();
@@ -72,17 +103,29 @@ fn history(seed: u64) -> Value {
             continue;
         }
         let keys = elements.iter().map(|(key, _)| (*key).clone()).collect();
-        generated.push(GeneratedNode { cid: node, height, keys });
+        generated.push(GeneratedNode {
+            cid: node,
+            height,
+            keys,
+        });
         steps.push(json!({ "node": node.to_string(), "block": hex::encode(&block) }));
         if n % 3 == 2 {
-            let tips: BTreeSet<_> =
-                (0..=rng.below(3)).map(|_| generated.len() - 1 - rng.below(generated.len().min(5))).collect();
-            let tips: Vec<_> = tips.iter().map(|at| generated[*at].cid.to_string()).collect();
+            let tips: BTreeSet<_> = (0..=rng.below(3))
+                .map(|_| generated.len() - 1 - rng.below(generated.len().min(5)))
+                .collect();
+            let tips: Vec<_> = tips
+                .iter()
+                .map(|at| generated[*at].cid.to_string())
+                .collect();
             steps.push(json!({ "announce": tips }));
         }
     }
     let last = Delta {
-        elements: vec![Element { key: "/END", id: "", value: b"" }],
+        elements: vec![Element {
+            key: "/END",
+            id: "",
+            value: b"",
+        }],
         tombstones: vec![],
         priority: 1,
     };
@@ -106,13 +149,24 @@ async fn go_rows(history: &Value) -> Option<BTreeMap<String, String>> {
             go.run(&format!("take {}", tips.join(" "))).await;
         }
     }
-    let last: Cid = steps.last().unwrap()["announce"][0].as_str().unwrap().parse().unwrap();
+    let last: Cid = steps.last().unwrap()["announce"][0]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
     let head = last.to_string();
-    eventually("the last head is there", async || go.heads().await.contains(&head)).await.unwrap();
+    eventually("the last head is there", async || {
+        go.heads().await.contains(&head)
+    })
+    .await
+    .unwrap();
     let store = go.run("store").await;
     let rows = store["set"].as_object().unwrap().iter();
     let rows = rows.filter(|(key, _)| !key.starts_with("/c/b/blocks/"));
-    Some(rows.map(|(key, value)| (key.clone(), value.as_str().unwrap().to_owned())).collect())
+    Some(
+        rows.map(|(key, value)| (key.clone(), value.as_str().unwrap().to_owned()))
+            .collect(),
+    )
 }
 
 fn fixture() -> PathBuf {
@@ -122,11 +176,15 @@ fn fixture() -> PathBuf {
 #[tokio::test(flavor = "multi_thread")]
 async fn recorded_random_histories_match_go_ds_crdt() {
     if std::env::var("BLESS").is_ok() {
-        let wanted = std::env::var("ORACLE_HISTORIES").ok().and_then(|n| n.parse().ok());
+        let wanted = std::env::var("ORACLE_HISTORIES")
+            .ok()
+            .and_then(|n| n.parse().ok());
         let mut text = String::new();
         for seed in 1..=wanted.unwrap_or(N_HISTORIES) {
             let mut history = history(seed);
-            let Some(rows) = go_rows(&history).await else { return };
+            let Some(rows) = go_rows(&history).await else {
+                return;
+            };
             history["rows"] = json!(rows);
             text.push_str(&format!("{history}\n"));
         }
@@ -136,13 +194,20 @@ async fn recorded_random_histories_match_go_ds_crdt() {
     for (line, seed) in recorded.lines().zip(1..) {
         let mut recorded: Value = serde_json::from_str(line).unwrap();
         let expected: BTreeMap<String, String> =
-            serde_json::from_value(recorded.as_object_mut().unwrap().remove("rows").unwrap()).unwrap();
-        assert_eq!(recorded, history(seed), "the fixture differs from the generated history");
+            serde_json::from_value(recorded.as_object_mut().unwrap().remove("rows").unwrap())
+                .unwrap();
+        assert_eq!(
+            recorded,
+            history(seed),
+            "the fixture differs from the generated history"
+        );
         if std::env::var("ORACLE").is_err() {
             skip("ORACLE is not set");
             continue;
         }
-        let Some(found) = go_rows(&recorded).await else { return };
+        let Some(found) = go_rows(&recorded).await else {
+            return;
+        };
         assert_eq!(found, expected, "history {seed}");
     }
 }

@@ -13,7 +13,10 @@ const CTL: &str = env!("CARGO_BIN_EXE_ipfs-cluster-ctl");
 
 /// Returns the ctl arguments that select the peer's REST socket.
 fn host(peer: &Peer) -> [String; 2] {
-    ["--host".to_owned(), format!("/unix{}", peer.path("rest").display())]
+    [
+        "--host".to_owned(),
+        format!("/unix{}", peer.path("rest").display()),
+    ]
 }
 
 /// Runs ctl against a peer and returns its exit code, standard output and standard error.
@@ -24,7 +27,13 @@ pub(crate) fn ctl(peer: &Peer, args: &[&str]) -> (Option<i32>, String, String) {
 fn command(peer: &Peer, args: &[&str]) -> Command {
     let mut command = Command::new(CTL);
     command.args(host(peer)).args(args).stdin(Stdio::null());
-    for name in ["CLUSTER_CREDENTIALS", "CLUSTER_TOKEN", "GOLOG_LOG_LEVEL", "GOLOG_FILE", "GOLOG_OUTPUT"] {
+    for name in [
+        "CLUSTER_CREDENTIALS",
+        "CLUSTER_TOKEN",
+        "GOLOG_LOG_LEVEL",
+        "GOLOG_FILE",
+        "GOLOG_OUTPUT",
+    ] {
         command.env_remove(name);
     }
     command
@@ -32,7 +41,11 @@ fn command(peer: &Peer, args: &[&str]) -> Command {
 
 fn decode_output(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    (output.status.code(), text(&output.stdout), text(&output.stderr))
+    (
+        output.status.code(),
+        text(&output.stdout),
+        text(&output.stderr),
+    )
 }
 
 /// Runs ctl against a peer on a pseudo-terminal.
@@ -54,17 +67,38 @@ fn large_file(peer: &Peer) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn ctl_reports_an_offline_daemon_on_stderr_only() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());
+    let mut peer = Peer::init(&daemon, |config| {
+        config["cluster"]["peername"] = "alpha".into()
+    });
     peer.start().await;
-    for args in [&["status"][..], &["recover"], &["recover", "--local"], &["status", "--filter", "error"]] {
-        assert_eq!(ctl(&peer, args), (Some(0), String::new(), String::new()), "{args:?}");
+    for args in [
+        &["status"][..],
+        &["recover"],
+        &["recover", "--local"],
+        &["status", "--filter", "error"],
+    ] {
+        assert_eq!(
+            ctl(&peer, args),
+            (Some(0), String::new(), String::new()),
+            "{args:?}"
+        );
     }
     let port = daemon.authority();
     daemon.stop().await;
-    for args in [&["status"][..], &["recover"], &["recover", "--local"], &["sync"]] {
-        let expected =
-            format!("error asking the IPFS daemons: alpha: dial tcp {port}: connect: connection refused\n");
-        assert_eq!(ctl(&peer, args), (Some(2), String::new(), expected), "{args:?}");
+    for args in [
+        &["status"][..],
+        &["recover"],
+        &["recover", "--local"],
+        &["sync"],
+    ] {
+        let expected = format!(
+            "error asking the IPFS daemons: alpha: dial tcp {port}: connect: connection refused\n"
+        );
+        assert_eq!(
+            ctl(&peer, args),
+            (Some(2), String::new(), expected),
+            "{args:?}"
+        );
     }
     let (code, stdout, stderr) = ctl(&peer, &["ipfs", "gc"]);
     assert!(
@@ -73,14 +107,23 @@ async fn ctl_reports_an_offline_daemon_on_stderr_only() {
     );
     let file = large_file(&peer);
     let (code, stdout, stderr) = ctl(&peer, &["add", &file]);
-    let failure = "An error occurred:\n  Code: 500\n  Message: failed to put block on all destinations\n";
+    let failure =
+        "An error occurred:\n  Code: 500\n  Message: failed to put block on all destinations\n";
     assert!(code == Some(2) && stdout.ends_with(failure), "{stdout}");
-    assert_eq!(stderr, format!("alpha: dial tcp {port}: connect: connection refused\n"));
+    assert_eq!(
+        stderr,
+        format!("alpha: dial tcp {port}: connect: connection refused\n")
+    );
     // A client that does not request failure details receives the same error text as from a Go peer.
-    let request = peer.client("rest").post("http://peer/add?stream-channels=false");
+    let request = peer
+        .client("rest")
+        .post("http://peer/add?stream-channels=false");
     let added = with_file(request, b"x").send().await;
     let text = added.unwrap().text().await.unwrap();
-    assert_eq!(text, "{\"code\":500,\"message\":\"failed to put block on all destinations\"}\n");
+    assert_eq!(
+        text,
+        "{\"code\":500,\"message\":\"failed to put block on all destinations\"}\n"
+    );
     assert!(peer.stop().await.success());
 }
 
@@ -92,11 +135,17 @@ async fn unknown_pin_name_is_explained_before_the_error() {
     for name in ["status", "why", "recover"] {
         let (code, stdout, stderr) = ctl(&peer, &[name, "film"]);
         assert_eq!((code, stdout.as_str()), (Some(1), ""), "{name}");
-        assert!(stderr.starts_with("no pin has the name \"film\"\nerror parsing cid: "), "{name}: {stderr}");
+        assert!(
+            stderr.starts_with("no pin has the name \"film\"\nerror parsing cid: "),
+            "{name}: {stderr}"
+        );
     }
     let (code, _, stderr) = ctl(&peer, &["pin", "rm", "film"]);
     assert_eq!(code, Some(1));
-    assert!(stderr.contains("no pin has the name") && stderr.contains("invalid path"), "{stderr}");
+    assert!(
+        stderr.contains("no pin has the name") && stderr.contains("invalid path"),
+        "{stderr}"
+    );
     assert!(peer.stop().await.success());
 }
 
@@ -106,13 +155,19 @@ async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let (first, second) = (cid(1).to_string(), cid(2).to_string());
-    assert_eq!(ctl(&peer, &["pin", "add", "--no-status", &first]).0, Some(0));
+    assert_eq!(
+        ctl(&peer, &["pin", "add", "--no-status", &first]).0,
+        Some(0)
+    );
     let warning = "ignored because a CID is given: --name, --limit\n";
     let with_flags = |args: &[&str]| ctl(&peer, &[args, &["-n", "other", "--limit", "1"]].concat());
     for (cid, code) in [(&first, 0), (&second, 2)] {
         let (plain_code, stdout, stderr) = ctl(&peer, &["pin", "ls", cid]);
         assert_eq!((plain_code, stderr.as_str()), (Some(code), ""));
-        assert_eq!(with_flags(&["pin", "ls", cid]), (Some(code), stdout, warning.to_owned()));
+        assert_eq!(
+            with_flags(&["pin", "ls", cid]),
+            (Some(code), stdout, warning.to_owned())
+        );
     }
     // The output of `status` includes a timestamp, so only check that it names the CID instead of comparing it with
     // another run.
@@ -121,14 +176,19 @@ async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
         assert_eq!((code, stderr.as_str()), (Some(0), warning), "{args:?}");
         assert!(stdout.contains(&first), "{stdout}");
     }
-    assert_eq!(with_flags(&["pin", "ls"]), (Some(0), String::new(), String::new()));
+    assert_eq!(
+        with_flags(&["pin", "ls"]),
+        (Some(0), String::new(), String::new())
+    );
     assert!(peer.stop().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn terminal_shows_progress_of_add_and_pin() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());
+    let mut peer = Peer::init(&daemon, |config| {
+        config["cluster"]["peername"] = "alpha".into()
+    });
     peer.start().await;
     let file = large_file(&peer);
     let mut adding = on_terminal(&peer, &["add", &file]);
@@ -148,9 +208,14 @@ async fn terminal_shows_progress_of_add_and_pin() {
     let fetching = vec![Part::Bytes(progress.into()), Part::Hang];
     daemon.set_rules(vec![Rule::new(&format!("pin/add.*{cid}"), fetching)]);
     let waiting = on_terminal(&peer, &["pin", "add", "--wait", &cid]);
-    waiting.wait_for_text("pinned on 0 of 1 peers; alpha: 41 blocks").await;
+    waiting
+        .wait_for_text("pinned on 0 of 1 peers; alpha: 41 blocks")
+        .await;
     drop(waiting);
-    let (code, stdout, stderr) = ctl(&peer, &["pin", "add", "--wait", "--wait-timeout", "2s", &cid]);
+    let (code, stdout, stderr) = ctl(
+        &peer,
+        &["pin", "add", "--wait", "--wait-timeout", "2s", &cid],
+    );
     assert_eq!((code, stdout.as_str()), (Some(62), ""), "{stderr}");
     assert!(!stderr.contains("blocks"), "{stderr}");
     assert!(peer.stop().await.success());
@@ -165,17 +230,32 @@ async fn log_level_is_read_from_the_environment() {
     assert_eq!(ctl(&peer, &["version"]), silent);
     let in_shell = ["shell", "-c", "version"];
     assert_eq!(ctl(&peer, &in_shell), silent);
-    for (level, args) in
-        [("debug", &["version"][..]), ("error,apiclient=debug", &["version"]), ("debug", &in_shell)]
-    {
-        let output = command(&peer, args).env("GOLOG_LOG_LEVEL", level).output().unwrap();
+    for (level, args) in [
+        ("debug", &["version"][..]),
+        ("error,apiclient=debug", &["version"]),
+        ("debug", &in_shell),
+    ] {
+        let output = command(&peer, args)
+            .env("GOLOG_LOG_LEVEL", level)
+            .output()
+            .unwrap();
         let (code, stdout, stderr) = decode_output(&output);
         assert_eq!((code, stdout), (silent.0, silent.1.clone()), "{level}");
-        assert!(stderr.contains("apiclient\t") && stderr.contains("/version"), "{level}: {stderr}");
+        assert!(
+            stderr.contains("apiclient\t") && stderr.contains("/version"),
+            "{level}: {stderr}"
+        );
     }
     let log = peer.path("ctl.log");
-    let quiet = command(&peer, &["version"]).env("GOLOG_LOG_LEVEL", "debug").env("GOLOG_FILE", &log).output();
+    let quiet = command(&peer, &["version"])
+        .env("GOLOG_LOG_LEVEL", "debug")
+        .env("GOLOG_FILE", &log)
+        .output();
     assert_eq!(decode_output(&quiet.unwrap()), silent);
-    assert!(std::fs::read_to_string(Path::new(&log)).unwrap().contains("apiclient"));
+    assert!(
+        std::fs::read_to_string(Path::new(&log))
+            .unwrap()
+            .contains("apiclient")
+    );
     assert!(peer.stop().await.success());
 }

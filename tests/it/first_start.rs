@@ -26,10 +26,18 @@ async fn embedded_node_picks_other_ports_if_its_own_are_in_use() {
     });
     peer.start().await;
     for addr in [&swarm, &gateway] {
-        assert_eq!(peer.logged(&format!("another program listens on {addr}: ")).len(), 1, "{}", peer.log());
+        assert_eq!(
+            peer.logged(&format!("another program listens on {addr}: "))
+                .len(),
+            1,
+            "{}",
+            peer.log()
+        );
     }
     let is_logged = async || !peer.logged("Files in a browser: ").is_empty();
-    eventually("the gateway URL is logged", is_logged).await.unwrap();
+    eventually("the gateway URL is logged", is_logged)
+        .await
+        .unwrap();
     let line = peer.logged("Files in a browser: ").remove(0);
     let (_, url) = line.split_once("Files in a browser: ").unwrap();
     let empty = url.replace("<CID>", "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn");
@@ -48,19 +56,33 @@ async fn port_conflict_error_lists_all_conflicts_and_suggests_free_ports() {
     let refused = peer.service(&["daemon"]);
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert_eq!(refused.status.code(), Some(1), "{stderr}");
-    assert!(stderr.contains(&format!("listen address {swarm} is already in use")), "{stderr}");
+    assert!(
+        stderr.contains(&format!("listen address {swarm} is already in use")),
+        "{stderr}"
+    );
     assert!(
         stderr.contains("cluster.listen_multiaddress, api.restapi.http_listen_multiaddress in "),
         "{stderr}"
     );
-    let line = stderr.lines().find_map(|line| line.strip_prefix("    CLUSTER_")).expect("variables to set");
+    let line = stderr
+        .lines()
+        .find_map(|line| line.strip_prefix("    CLUSTER_"))
+        .expect("variables to set");
     let line = format!("CLUSTER_{line}");
-    let variables: Vec<(&str, &str)> = line.split(' ').map(|set| set.split_once('=').unwrap()).collect();
+    let variables: Vec<(&str, &str)> = line
+        .split(' ')
+        .map(|set| set.split_once('=').unwrap())
+        .collect();
     let mut child = spawn_quiet(service(&peer.path(""), &["daemon"]).envs(variables.clone()));
-    let (_, addr) = variables.iter().find(|(name, _)| name.contains("RESTAPI")).expect("one for the API");
+    let (_, addr) = variables
+        .iter()
+        .find(|(name, _)| name.contains("RESTAPI"))
+        .expect("one for the API");
     let url = format!("http://127.0.0.1:{}/id", addr.rsplit('/').next().unwrap());
     let up = eventually("the API responds on the suggested port", async || {
-        reqwest::get(&url).await.is_ok_and(|reply| reply.status() == 200)
+        reqwest::get(&url)
+            .await
+            .is_ok_and(|reply| reply.status() == 200)
     });
     let up = up.await;
     child.kill().unwrap();
@@ -86,15 +108,23 @@ async fn systemd_is_notified_while_waiting_for_ipfs_and_when_ready() {
     };
     let notification = async || {
         let mut buffer = [0; 1024];
-        let n =
-            tokio::time::timeout(Duration::from_secs(30), socket.recv(&mut buffer)).await.unwrap().unwrap();
+        let n = tokio::time::timeout(Duration::from_secs(30), socket.recv(&mut buffer))
+            .await
+            .unwrap()
+            .unwrap();
         String::from_utf8(buffer[..n].to_vec()).unwrap()
     };
     let mut child = start();
     let notified = notification().await;
     stop(&mut child);
-    assert!(notified.starts_with("READY=1\nSTATUS=Waiting for the IPFS daemon at "), "{notified}");
-    assert!(notified.contains(&missing) && notified.contains("--embedded"), "{notified}");
+    assert!(
+        notified.starts_with("READY=1\nSTATUS=Waiting for the IPFS daemon at "),
+        "{notified}"
+    );
+    assert!(
+        notified.contains(&missing) && notified.contains("--embedded"),
+        "{notified}"
+    );
     peer.reconfigure(|config| {
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = daemon.multiaddr().into();
     });

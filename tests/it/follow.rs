@@ -18,7 +18,8 @@ use test_support::{Peer, Reply, SECRET, cid, eventually, free_port, send, servic
 use crate::go_cluster::go_service;
 
 /// The error with which a follower rejects every write.
-const REFUSAL: &str = "this peer is configured to be in follower mode. Write operations are disabled";
+const REFUSAL: &str =
+    "this peer is configured to be in follower mode. Write operations are disabled";
 
 /// A follower process and its configuration directory, which contains a single cluster named `one`.
 struct Follower {
@@ -29,7 +30,11 @@ struct Follower {
 
 impl Follower {
     fn new(daemon: String) -> Self {
-        Self { dir: tempfile::tempdir().unwrap(), daemon, child: None }
+        Self {
+            dir: tempfile::tempdir().unwrap(),
+            daemon,
+            child: None,
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -38,7 +43,12 @@ impl Follower {
 
     fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-follow"));
-        command.arg("--config").arg(self.dir.path()).arg("one").args(args).stdin(Stdio::null());
+        command
+            .arg("--config")
+            .arg(self.dir.path())
+            .arg("one")
+            .args(args)
+            .stdin(Stdio::null());
         command.env("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", &self.daemon);
         command.env("CLUSTER_LISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0");
         command
@@ -57,18 +67,34 @@ impl Follower {
     }
 
     async fn start(&mut self, args: &[&str]) {
-        let log =
-            std::fs::File::options().create(true).append(true).open(self.dir.path().join("log")).unwrap();
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.dir.path().join("log"))
+            .unwrap();
         let mut command = self.command(&["run"]);
-        self.child = Some(command.args(args).stdout(Stdio::null()).stderr(log).spawn().unwrap());
-        let responses =
-            eventually("the follower responds", async || self.try_rest("GET", "/id").await.is_some());
-        responses.await.unwrap_or_else(|missing| panic!("{missing}\n{}", self.log()));
+        self.child = Some(
+            command
+                .args(args)
+                .stdout(Stdio::null())
+                .stderr(log)
+                .spawn()
+                .unwrap(),
+        );
+        let responses = eventually("the follower responds", async || {
+            self.try_rest("GET", "/id").await.is_some()
+        });
+        responses
+            .await
+            .unwrap_or_else(|missing| panic!("{missing}\n{}", self.log()));
     }
 
     async fn try_rest(&self, method: &str, target: &str) -> Option<Reply> {
         let socket = self.path("api-socket");
-        let client = reqwest::Client::builder().unix_socket(socket).build().unwrap();
+        let client = reqwest::Client::builder()
+            .unix_socket(socket)
+            .build()
+            .unwrap();
         send(&client, method, target).await.ok()
     }
 
@@ -78,8 +104,11 @@ impl Follower {
 
     async fn stop(&mut self) -> Option<i32> {
         let mut child = self.child.take().unwrap();
-        rustix::process::kill_process(rustix::process::Pid::from_child(&child), rustix::process::Signal::HUP)
-            .unwrap();
+        rustix::process::kill_process(
+            rustix::process::Pid::from_child(&child),
+            rustix::process::Signal::HUP,
+        )
+        .unwrap();
         let mut status = None;
         let run = eventually("the follower exits", async || {
             status = child.try_wait().unwrap();
@@ -116,7 +145,10 @@ fn serve(document: &str) -> String {
 fn serve_until(document: &str) -> (String, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/template.json", listener.local_addr().unwrap());
-    let reply = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{document}", document.len());
+    let reply = format!(
+        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{document}",
+        document.len()
+    );
     let is_over = Arc::new(AtomicBool::new(false));
     let ends = Arc::clone(&is_over);
     std::thread::spawn(move || {
@@ -142,13 +174,23 @@ async fn follower_starts_from_cached_template_while_the_server_is_offline() {
     assert_eq!(follower.stop().await, Some(0), "{}", follower.log());
 
     is_over.store(true, Ordering::Relaxed);
-    let authority = url.trim_start_matches("http://").trim_end_matches("/template.json");
+    let authority = url
+        .trim_start_matches("http://")
+        .trim_end_matches("/template.json");
     drop(std::net::TcpStream::connect(authority));
-    eventually("the server is offline", async || std::net::TcpStream::connect(authority).is_err())
-        .await
-        .unwrap();
+    eventually("the server is offline", async || {
+        std::net::TcpStream::connect(authority).is_err()
+    })
+    .await
+    .unwrap();
     follower.start(&[]).await;
-    assert!(follower.log().contains("going on with the configuration that http://"), "{}", follower.log());
+    assert!(
+        follower
+            .log()
+            .contains("going on with the configuration that http://"),
+        "{}",
+        follower.log()
+    );
     let id = follower.rest("GET", "/id").await.documents().remove(0);
     assert_eq!(id["peername"], "from the template");
 }
@@ -159,8 +201,9 @@ async fn follower_takes_free_ports_if_those_of_its_template_are_in_use() {
     let owner = start_peer(None, &daemon, None, json!([])).await;
     pin(&owner, &cid(1).to_string(), "first").await;
     let others = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let [swarm, rpc] =
-        others.each_ref().map(|other| format!("/ip4/127.0.0.1/tcp/{}", other.local_addr().unwrap().port()));
+    let [swarm, rpc] = others
+        .each_ref()
+        .map(|other| format!("/ip4/127.0.0.1/tcp/{}", other.local_addr().unwrap().port()));
     let mut config: Value = serde_json::from_str(&template(&owner).await).unwrap();
     config["cluster"]["listen_multiaddress"] = json!([swarm]);
     config["ipfs_connector"]["embedded"] = json!({
@@ -174,14 +217,25 @@ async fn follower_takes_free_ports_if_those_of_its_template_are_in_use() {
     let mut follower = Follower::new(daemon.multiaddr().to_owned());
     let log = std::fs::File::create(follower.dir.path().join("log")).unwrap();
     let mut command = follower.command(&["run", "--init", &url]);
-    command.env_remove("CLUSTER_LISTENMULTIADDRESS").stdout(Stdio::null()).stderr(log);
+    command
+        .env_remove("CLUSTER_LISTENMULTIADDRESS")
+        .stdout(Stdio::null())
+        .stderr(log);
     follower.child = Some(command.spawn().unwrap());
 
     let has_pin = eventually("the follower has the pin", async || {
-        follower.try_rest("GET", "/allocations").await.is_some_and(|reply| reply.text().contains("first"))
+        follower
+            .try_rest("GET", "/allocations")
+            .await
+            .is_some_and(|reply| reply.text().contains("first"))
     });
-    has_pin.await.unwrap_or_else(|missing| panic!("{missing}\n{}", follower.log()));
-    for line in [format!("{swarm}: the follower takes"), format!("{rpc}: the RPC API")] {
+    has_pin
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}\n{}", follower.log()));
+    for line in [
+        format!("{swarm}: the follower takes"),
+        format!("{rpc}: the RPC API"),
+    ] {
         assert!(follower.log().contains(&line), "{}", follower.log());
     }
 }
@@ -243,7 +297,9 @@ async fn pin(peer: &Peer, cid: &str, name: &str) {
 
 async fn wait_until_listed(follower: &Follower, line: &str) {
     let listed = eventually(line, async || follower.list().contains(line));
-    listed.await.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", follower.list(), follower.log()));
+    listed
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", follower.list(), follower.log()));
 }
 
 /// Tests a follower's life cycle. Its daemon must be able to pin `pins`; `holds` checks whether the daemon has a pin.
@@ -253,7 +309,10 @@ async fn check_follower_lifecycle(
     pins: [String; 3],
     holds: impl AsyncFn(&str) -> bool,
 ) {
-    let (daemon_a, daemon_b) = (FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap());
+    let (daemon_a, daemon_b) = (
+        FakeKubo::start().await.unwrap(),
+        FakeKubo::start().await.unwrap(),
+    );
     let owner = start_peer(program.as_ref(), &daemon_a, None, json!([])).await;
     pin(&owner, &pins[0], "before").await;
     let url = serve(&template(&owner).await);
@@ -280,17 +339,25 @@ async fn check_follower_lifecycle(
         let pings = follower.rest("GET", "/monitor/metrics/ping").await.text();
         ids.iter().all(|id| pings.contains(id.as_str()))
     };
-    eventually("the follower knows both peers", knows_all).await.unwrap();
+    eventually("the follower knows both peers", knows_all)
+        .await
+        .unwrap();
     pin(&untrusted, &pins[1], "stranger").await;
     pin(&owner, &pins[2], "owner").await;
     wait_until_listed(&follower, &format!("{:<20} {} owner\n", "pinned", pins[2])).await;
     assert!(!follower.list().contains(&pins[1]), "{}", follower.list());
 
     // The follower rejects writes, and also garbage collection requested by the trusted peer.
-    for (method, target) in [("POST", format!("/pins/{}", pins[1])), ("DELETE", format!("/pins/{}", pins[0]))]
-    {
+    for (method, target) in [
+        ("POST", format!("/pins/{}", pins[1])),
+        ("DELETE", format!("/pins/{}", pins[0])),
+    ] {
         let reply = follower.rest(method, &target).await;
-        assert!(reply.status == 500 && reply.text().contains(REFUSAL), "{}", reply.text());
+        assert!(
+            reply.status == 500 && reply.text().contains(REFUSAL),
+            "{}",
+            reply.text()
+        );
     }
     let id = follower.rest("GET", "/id").await.documents().remove(0);
     assert_eq!(id["peername"], "from the template");
@@ -298,7 +365,10 @@ async fn check_follower_lifecycle(
     let collected = owner.rest("POST", "/ipfs/gc").await.documents().remove(0);
     // The follower rejects the garbage collection request, so the trusted peer omits the follower from its response.
     let rows = collected["peer_map"].as_object().unwrap();
-    assert!(rows.contains_key(&ids[0]) && !rows.contains_key(follower_id), "{collected}");
+    assert!(
+        rows.contains_key(&ids[0]) && !rows.contains_key(follower_id),
+        "{collected}"
+    );
 
     // After the follower has shut down cleanly, its `list` command reads the pins from disk.
     assert!(!follower.path("peerstore").exists());
@@ -306,7 +376,10 @@ async fn check_follower_lifecycle(
     assert!(!follower.path("api-socket").exists() && follower.path("peerstore").exists());
     let offline = follower.list();
     for (cid, name) in [(&pins[0], "before"), (&pins[2], "owner")] {
-        assert!(offline.contains(&format!("{:<20} {cid} {name}\n", "offline")), "{offline}");
+        assert!(
+            offline.contains(&format!("{:<20} {cid} {name}\n", "offline")),
+            "{offline}"
+        );
     }
 
     // A running follower locks its directory, and a killed follower can restart.
@@ -314,10 +387,18 @@ async fn check_follower_lifecycle(
     let second = follower.run(&["run"]);
     assert!(second.status.code() == Some(1), "{second:?}");
     let stderr = String::from_utf8(second.stderr).unwrap();
-    assert!(stderr.contains("someone else has the lock\ncreating datastore\n"), "{stderr}");
-    let cleanup = service(&follower.path(""), &["state", "cleanup", "-f"]).output().unwrap();
+    assert!(
+        stderr.contains("someone else has the lock\ncreating datastore\n"),
+        "{stderr}"
+    );
+    let cleanup = service(&follower.path(""), &["state", "cleanup", "-f"])
+        .output()
+        .unwrap();
     let stderr = String::from_utf8(cleanup.stderr).unwrap();
-    assert!(stderr.contains("error obtaining execution lock: lock "), "{stderr}");
+    assert!(
+        stderr.contains("error obtaining execution lock: lock "),
+        "{stderr}"
+    );
     follower.kill();
     assert!(follower.path("api-socket").exists());
     follower.start(&[]).await;
@@ -327,7 +408,10 @@ async fn check_follower_lifecycle(
     follower.kill();
     std::fs::write(follower.path("lmdb/data.mdb"), "garbage").unwrap();
     let refused = follower.run(&["run"]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("data.mdb is damaged"), "{refused:?}");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("data.mdb is damaged"),
+        "{refused:?}"
+    );
     std::fs::rename(follower.path("lmdb"), follower.path("lmdb.damaged")).unwrap();
     follower.start(&[]).await;
     wait_until_listed(&follower, &pins[2]).await;
@@ -356,15 +440,24 @@ async fn follower_replicates_a_trusted_go_peer_and_rejects_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_pins_the_content_of_a_go_cluster_in_kubo() {
-    let (Some(go), Some(program)) = (go_service(), kubo::program()) else { return };
+    let (Some(go), Some(program)) = (go_service(), kubo::program()) else {
+        return;
+    };
     let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     let mut pins = Vec::new();
     for text in ["one", "two", "three"] {
-        let added = kubo.rpc.send("add", &[("pin", "false")], vec![text.into()]).await;
+        let added = kubo
+            .rpc
+            .send("add", &[("pin", "false")], vec![text.into()])
+            .await;
         pins.push(added[0]["Hash"].as_str().unwrap().to_owned());
     }
     let api = kubo.rpc.addr();
-    let holds =
-        async |cid: &str| kubo.rpc.call_raw("pin/ls", &[("arg", cid), ("type", "recursive")]).await.is_ok();
+    let holds = async |cid: &str| {
+        kubo.rpc
+            .call_raw("pin/ls", &[("arg", cid), ("type", "recursive")])
+            .await
+            .is_ok()
+    };
     check_follower_lifecycle(Some(go), api, pins.try_into().unwrap(), holds).await;
 }

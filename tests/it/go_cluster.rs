@@ -43,7 +43,16 @@ pub(crate) fn go_service() -> Option<OsString> {
 
 pub(crate) fn kinds(letters: &str) -> Vec<PeerKind> {
     let letters = std::env::var("LAB_KINDS").unwrap_or_else(|_| letters.to_owned());
-    letters.chars().map(|letter| if letter == 'g' { PeerKind::Go } else { PeerKind::Rust }).collect()
+    letters
+        .chars()
+        .map(|letter| {
+            if letter == 'g' {
+                PeerKind::Go
+            } else {
+                PeerKind::Rust
+            }
+        })
+        .collect()
 }
 
 pub(crate) struct MixedCluster {
@@ -93,11 +102,14 @@ impl MixedCluster {
         let daemon = FakeKubo::start().await.unwrap();
         let set = |config: &mut Value| {
             set_member(config, SECRET);
-            config["cluster"]["pubsub"]["heartbeat_interval"] = format!("{}s", HEARTBEAT.as_secs()).into();
-            config["cluster"]["monitor_ping_interval"] = format!("{}s", self.ping_every.as_secs()).into();
+            config["cluster"]["pubsub"]["heartbeat_interval"] =
+                format!("{}s", HEARTBEAT.as_secs()).into();
+            config["cluster"]["monitor_ping_interval"] =
+                format!("{}s", self.ping_every.as_secs()).into();
             config["cluster"]["peer_addresses"] = json!(earlier);
             if let (PeerKind::Go, Some(every)) = (kind, self.rebroadcast_every) {
-                config["consensus"]["crdt"]["rebroadcast_interval"] = format!("{}s", every.as_secs()).into();
+                config["consensus"]["crdt"]["rebroadcast_interval"] =
+                    format!("{}s", every.as_secs()).into();
             }
             config["monitor"]["pubsubmon"]["check_interval"] = "1s".into();
             for (_, informer) in config["informer"].as_object_mut().unwrap() {
@@ -105,7 +117,8 @@ impl MixedCluster {
             }
             // The port is fixed so that a restarted peer keeps its address.
             let port = free_port();
-            config["cluster"]["listen_multiaddress"] = json!([format!("/ip4/127.0.0.1/tcp/{port}")]);
+            config["cluster"]["listen_multiaddress"] =
+                json!([format!("/ip4/127.0.0.1/tcp/{port}")]);
         };
         let mut peer = match kind {
             PeerKind::Rust => Peer::init(&daemon, set),
@@ -126,27 +139,41 @@ impl MixedCluster {
                 let pings = peer.rest("GET", "/monitor/metrics/ping").await.text();
                 self.ids.iter().all(|id| pings.contains(id))
             });
-            known.await.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
+            known
+                .await
+                .unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
         }
         sleep(HEARTBEAT * 2).await;
     }
 
     /// Waits until every peer's pinset equals `expected`, and returns how long each peer took.
-    pub(crate) async fn wait_for_pinset(&self, expected: &BTreeMap<String, String>) -> Vec<Duration> {
+    pub(crate) async fn wait_for_pinset(
+        &self,
+        expected: &BTreeMap<String, String>,
+    ) -> Vec<Duration> {
         let started = Instant::now();
-        let each = self.peers.iter().enumerate().map(|(i, (kind, peer))| async move {
-            let what = format!("peer {i} ({kind:?}) lists the {} pins", expected.len());
-            let listed = eventually_within(TIMEOUT, &what, async || peer.pins().await == *expected).await;
-            listed.unwrap_or_else(|missing| panic!("{missing}\n{}", tail(&peer.log())));
-            started.elapsed()
-        });
+        let each = self
+            .peers
+            .iter()
+            .enumerate()
+            .map(|(i, (kind, peer))| async move {
+                let what = format!("peer {i} ({kind:?}) lists the {} pins", expected.len());
+                let listed =
+                    eventually_within(TIMEOUT, &what, async || peer.pins().await == *expected)
+                        .await;
+                listed.unwrap_or_else(|missing| panic!("{missing}\n{}", tail(&peer.log())));
+                started.elapsed()
+            });
         futures::future::join_all(each).await
     }
 
     /// Pins CID number `n` through peer `at`, and returns the CID and the pin name.
     pub(crate) async fn pin(&self, at: usize, n: usize) -> (String, String) {
         let (cid, name) = (cid(n).to_string(), format!("n{n}"));
-        let reply = self.peers[at].1.rest("POST", &format!("/pins/{cid}?name={name}")).await;
+        let reply = self.peers[at]
+            .1
+            .rest("POST", &format!("/pins/{cid}?name={name}"))
+            .await;
         assert_eq!(reply.status, 200, "{}", reply.text());
         (cid, name)
     }
@@ -158,7 +185,9 @@ impl MixedCluster {
             let client = client.clone();
             async move {
                 let (cid, name) = (cid(n).to_string(), format!("n{n}"));
-                let reply = send(&client, "POST", &format!("/pins/{cid}?name={name}")).await.unwrap();
+                let reply = send(&client, "POST", &format!("/pins/{cid}?name={name}"))
+                    .await
+                    .unwrap();
                 assert_eq!(reply.status, 200, "{}", reply.text());
                 (cid, name)
             }
@@ -175,7 +204,10 @@ pub(crate) fn tail(log: &str) -> String {
 
 fn assert_within(what: &str, took: &[Duration], limit: Duration) {
     eprintln!("{what}: {took:.2?}");
-    assert!(took.iter().all(|took| *took < limit), "{what} took longer than {limit:?}: {took:.2?}");
+    assert!(
+        took.iter().all(|took| *took < limit),
+        "{what} took longer than {limit:?}: {took:.2?}"
+    );
 }
 
 /// Each peer pins a CID, then each peer unpins the CID of the next peer.
@@ -194,7 +226,10 @@ async fn pins_and_unpins(letters: &str) {
     }
     for (at, kind) in kinds.iter().enumerate() {
         let cid = cid((at + 1) % kinds.len()).to_string();
-        let reply = cluster.peers[at].1.rest("DELETE", &format!("/pins/{cid}")).await;
+        let reply = cluster.peers[at]
+            .1
+            .rest("DELETE", &format!("/pins/{cid}"))
+            .await;
         assert_eq!(reply.status, 200, "{}", reply.text());
         expected.remove(&cid);
         assert_within(
@@ -206,8 +241,15 @@ async fn pins_and_unpins(letters: &str) {
     // A pin must also reach the IPFS daemon of every peer.
     expected.extend([cluster.pin(0, 100).await]);
     let pin = cid(100).to_string();
-    let is_pinned = async || cluster.daemons.iter().all(|daemon| daemon.pins().contains_key(&pin));
-    eventually_within(PROMPT * 2, "every daemon pins", is_pinned).await.unwrap();
+    let is_pinned = async || {
+        cluster
+            .daemons
+            .iter()
+            .all(|daemon| daemon.pins().contains_key(&pin))
+    };
+    eventually_within(PROMPT * 2, "every daemon pins", is_pinned)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -236,10 +278,18 @@ async fn burst_on_a_rust_peer_reaches_go_peers_promptly() {
     let Some(go) = go_service() else { return };
     let cluster = MixedCluster::start(go, &kinds("ogg")).await;
     let mut expected = cluster.burst(0, 0, 200).await;
-    assert_within("burst of 200", &cluster.wait_for_pinset(&expected).await, Duration::from_secs(5));
+    assert_within(
+        "burst of 200",
+        &cluster.wait_for_pinset(&expected).await,
+        Duration::from_secs(5),
+    );
     // The second burst of pins extends the CRDT DAG that the first burst created.
     expected.extend(cluster.burst(0, 1000, 200).await);
-    assert_within("second burst of 200", &cluster.wait_for_pinset(&expected).await, Duration::from_secs(5));
+    assert_within(
+        "second burst of 200",
+        &cluster.wait_for_pinset(&expected).await,
+        Duration::from_secs(5),
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -258,7 +308,11 @@ async fn burst_among_rust_peers_replicates_promptly() {
     let (first, second) = futures::join!(cluster.burst(0, 5000, 200), cluster.burst(1, 6000, 200));
     expected.extend(first);
     expected.extend(second);
-    assert_within("bursts of 200 by two at once", &cluster.wait_for_pinset(&expected).await, PROMPT);
+    assert_within(
+        "bursts of 200 by two at once",
+        &cluster.wait_for_pinset(&expected).await,
+        PROMPT,
+    );
 }
 
 /// A Go peer drops some announcements of CRDT heads, even those from other Go peers. Convergence can therefore take
@@ -269,7 +323,11 @@ async fn concurrent_bursts_on_rust_and_go_peers_converge() {
     let cluster = MixedCluster::start(go, &kinds("og")).await;
     let (rust, go_pins) = futures::join!(cluster.burst(0, 0, 100), cluster.burst(1, 1000, 100));
     let expected = rust.into_iter().chain(go_pins).collect();
-    assert_within("bursts of 100 by both kinds", &cluster.wait_for_pinset(&expected).await, TIMEOUT);
+    assert_within(
+        "bursts of 100 by both kinds",
+        &cluster.wait_for_pinset(&expected).await,
+        TIMEOUT,
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -311,9 +369,17 @@ async fn killed_peer_of_either_implementation_catches_up() {
         let started = Instant::now();
         cluster.peers[1].1.start().await;
         cluster.wait_for_pinset(&expected).await;
-        assert_within(&format!("{letters}: {:?} is back", kinds[1]), &[started.elapsed()], TIMEOUT);
+        assert_within(
+            &format!("{letters}: {:?} is back", kinds[1]),
+            &[started.elapsed()],
+            TIMEOUT,
+        );
         cluster.connected().await;
         expected.extend([cluster.pin(1, 300).await]);
-        assert_within(&format!("{letters}: its next pin"), &cluster.wait_for_pinset(&expected).await, PROMPT);
+        assert_within(
+            &format!("{letters}: its next pin"),
+            &cluster.wait_for_pinset(&expected).await,
+            PROMPT,
+        );
     }
 }

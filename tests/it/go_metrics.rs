@@ -50,36 +50,57 @@ impl GoPeer {
         };
         assert!(command(&["init"]).status().unwrap().success());
         let path = dir.path().join("service.json");
-        let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-        config["cluster"]["listen_multiaddress"] = vec![format!("/ip4/127.0.0.1/tcp/{swarm}")].into();
+        let mut config: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        config["cluster"]["listen_multiaddress"] =
+            vec![format!("/ip4/127.0.0.1/tcp/{swarm}")].into();
         config["cluster"]["monitor_ping_interval"] = "2s".into();
         config["cluster"]["mdns_interval"] = "0s".into();
-        config["cluster"]["peer_addresses"] =
-            peer_address.iter().map(ToString::to_string).collect::<Vec<_>>().into();
+        config["cluster"]["peer_addresses"] = peer_address
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .into();
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = kubo.multiaddr().into();
-        config["api"]["restapi"]["http_listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{rest}").into();
-        config["api"]["ipfsproxy"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{proxy}").into();
+        config["api"]["restapi"]["http_listen_multiaddress"] =
+            format!("/ip4/127.0.0.1/tcp/{rest}").into();
+        config["api"]["ipfsproxy"]["listen_multiaddress"] =
+            format!("/ip4/127.0.0.1/tcp/{proxy}").into();
         config["api"].as_object_mut().unwrap().remove("pinsvcapi");
         std::fs::write(&path, config.to_string()).unwrap();
         let identity = std::fs::read(dir.path().join("identity.json")).unwrap();
         let identity: serde_json::Value = serde_json::from_slice(&identity).unwrap();
         let child = command(&["daemon"]).spawn().unwrap();
-        Self { child, rest, swarm, peer: identity["id"].as_str().unwrap().parse().unwrap(), _dir: dir }
+        Self {
+            child,
+            rest,
+            swarm,
+            peer: identity["id"].as_str().unwrap().parse().unwrap(),
+            _dir: dir,
+        }
     }
 
     fn addr(&self) -> Multiaddr {
-        format!("/ip4/127.0.0.1/tcp/{}/p2p/{}", self.swarm, self.peer).parse().unwrap()
+        format!("/ip4/127.0.0.1/tcp/{}/p2p/{}", self.swarm, self.peer)
+            .parse()
+            .unwrap()
     }
 
     async fn get(&self, path: &str) -> Option<serde_json::Value> {
-        let response = reqwest::get(format!("http://127.0.0.1:{}{path}", self.rest)).await.ok()?;
+        let response = reqwest::get(format!("http://127.0.0.1:{}{path}", self.rest))
+            .await
+            .ok()?;
         serde_json::from_slice(&response.bytes().await.ok()?).ok()
     }
 
     async fn get_until(&self, path: &str, text: &str) -> String {
         let mut last = String::new();
         let has_text = async || {
-            last = self.get(path).await.map(|response| response.to_string()).unwrap_or_default();
+            last = self
+                .get(path)
+                .await
+                .map(|response| response.to_string())
+                .unwrap_or_default();
             last.contains(text)
         };
         let found = eventually(&format!("{path} contains {text}"), has_text).await;
@@ -105,8 +126,10 @@ fn ping(peer: PeerId) -> Vec<u8> {
 async fn check_gossip(go_dials: bool) {
     let Some(binary) = go_service() else { return };
     let tasks = Tasks::new();
-    let config =
-        Cluster { listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()], ..Cluster::default() };
+    let config = Cluster {
+        listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
+        ..Cluster::default()
+    };
     let network = Network::start(NetworkArgs {
         keypair: Keypair::generate_ed25519(),
         secret: Some(SECRET),
@@ -117,8 +140,12 @@ async fn check_gossip(go_dials: bool) {
     .await
     .unwrap();
     let rust = network.local_peer();
-    let mut messages = network.subscribe(TOPIC, std::sync::Arc::new(|_: &PeerId, _: &[u8]| true)).unwrap();
-    let rust_addr: Multiaddr = format!("{}/p2p/{rust}", network.listen_addrs()[0]).parse().unwrap();
+    let mut messages = network
+        .subscribe(TOPIC, std::sync::Arc::new(|_: &PeerId, _: &[u8]| true))
+        .unwrap();
+    let rust_addr: Multiaddr = format!("{}/p2p/{rust}", network.listen_addrs()[0])
+        .parse()
+        .unwrap();
 
     // A Go peer publishes no metrics until it has an IPFS daemon.
     let kubo = FakeKubo::start().await.unwrap();
@@ -135,13 +162,21 @@ async fn check_gossip(go_dials: bool) {
         .unwrap();
 
     // The Go peer's metrics must reach the Rust swarm.
-    let message = tokio::time::timeout(TIMEOUT, messages.recv()).await.expect("a metric arrives").unwrap();
+    let message = tokio::time::timeout(TIMEOUT, messages.recv())
+        .await
+        .expect("a metric arrives")
+        .unwrap();
     let metric = wire::metric::decode(&message.data).unwrap();
-    assert_eq!((message.source, metric.peer), (go_peer.peer, Some(go_peer.peer)));
+    assert_eq!(
+        (message.source, metric.peer),
+        (go_peer.peer, Some(go_peer.peer))
+    );
 
     // A ping from the Rust swarm makes it a member in the Go peer's view. The Go peer learns its address from identify.
     network.publish(TOPIC, ping(rust));
-    go_peer.get_until("/monitor/metrics/ping", &rust.to_string()).await;
+    go_peer
+        .get_until("/monitor/metrics/ping", &rust.to_string())
+        .await;
     go_peer.get_until("/id", &rust_addr.to_string()).await;
     assert_eq!(network.addrs_of(&[go_peer.peer]), [go_peer.addr()]);
     tasks.stop();

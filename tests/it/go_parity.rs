@@ -24,7 +24,10 @@ fn all_requests() -> Vec<(&'static str, String)> {
         ("GET", format!("/pins/{none}")),
         ("GET", "/pins".to_owned()),
         ("GET", "/pins?filter=pinned".to_owned()),
-        ("GET", "/pins?filter=cluster_error,pin_error,error".to_owned()),
+        (
+            "GET",
+            "/pins?filter=cluster_error,pin_error,error".to_owned(),
+        ),
         ("GET", "/allocations".to_owned()),
         ("GET", "/health/graph".to_owned()),
         ("POST", format!("/pins/{everywhere}/recover")),
@@ -45,7 +48,9 @@ fn all_requests() -> Vec<(&'static str, String)> {
 fn bounded_requests() -> Vec<(&'static str, String)> {
     let queried = all_requests().into_iter();
     queried
-        .filter(|(_, target)| target == "/peers" || target == "/allocations" || target.starts_with("/pins/b"))
+        .filter(|(_, target)| {
+            target == "/peers" || target == "/allocations" || target.starts_with("/pins/b")
+        })
         .collect()
 }
 
@@ -60,7 +65,10 @@ async fn start(mut cluster: MixedCluster, kinds: &[PeerKind]) -> MixedCluster {
         let mut is_known = true;
         for (_, peer) in &cluster.peers {
             for name in ["freespace", "pinqueue", "tag:group"] {
-                let metrics = peer.rest("GET", &format!("/monitor/metrics/{name}")).await.text();
+                let metrics = peer
+                    .rest("GET", &format!("/monitor/metrics/{name}"))
+                    .await
+                    .text();
                 is_known &= cluster.ids.iter().all(|id| metrics.contains(id));
             }
         }
@@ -68,7 +76,10 @@ async fn start(mut cluster: MixedCluster, kinds: &[PeerKind]) -> MixedCluster {
     });
     is_known.await.unwrap();
     let reply = cluster.peers[0].1.rest("POST", &target).await.text();
-    assert!(reply.contains(&format!(r#""allocations":["{last}"]"#)), "{reply}");
+    assert!(
+        reply.contains(&format!(r#""allocations":["{last}"]"#)),
+        "{reply}"
+    );
     expected.insert(cid.to_string(), "n2".to_owned());
     cluster.wait_for_pinset(&expected).await;
     let converged = eventually_within(TIMEOUT, "every peer sees every pin pinned", async || {
@@ -94,7 +105,11 @@ struct Comparison<'a> {
 
 impl<'a> Comparison<'a> {
     fn of(cluster: &'a MixedCluster, queried: impl IntoIterator<Item = usize>) -> Self {
-        Self { cluster, queried: queried.into_iter().collect(), n_different: 0 }
+        Self {
+            cluster,
+            queried: queried.into_iter().collect(),
+            n_different: 0,
+        }
     }
 
     /// Sends each request to all selected peers concurrently and compares the responses.
@@ -102,7 +117,9 @@ impl<'a> Comparison<'a> {
         let (cluster, queried) = (self.cluster, &self.queried);
         let rows = requests.iter().map(|(method, target)| async move {
             let started = Instant::now();
-            let responses = queried.iter().map(|at| response(&cluster.peers[*at].1, method, target));
+            let responses = queried
+                .iter()
+                .map(|at| response(&cluster.peers[*at].1, method, target));
             (method, target, join_all(responses).await, started.elapsed())
         });
         // If any request modifies state, the requests are sent one after another.
@@ -134,9 +151,14 @@ impl<'a> Comparison<'a> {
     async fn compare_eventually(&mut self, situation: &str, requests: &[(&'static str, String)]) {
         for (method, target) in requests {
             let _ = eventually_within(Duration::from_secs(20), "identical responses", async || {
-                let responses =
-                    self.queried.iter().map(|at| response(&self.cluster.peers[*at].1, method, target));
-                join_all(responses).await.windows(2).all(|pair| pair[0] == pair[1])
+                let responses = self
+                    .queried
+                    .iter()
+                    .map(|at| response(&self.cluster.peers[*at].1, method, target));
+                join_all(responses)
+                    .await
+                    .windows(2)
+                    .all(|pair| pair[0] == pair[1])
             })
             .await;
         }
@@ -144,7 +166,10 @@ impl<'a> Comparison<'a> {
     }
 
     fn end(self) {
-        assert_eq!(self.n_different, 0, "requests whose responses differ; see above");
+        assert_eq!(
+            self.n_different, 0,
+            "requests whose responses differ; see above"
+        );
     }
 }
 
@@ -166,8 +191,14 @@ fn normalise(value: &mut Value) {
     match value {
         Value::Object(map) => {
             for (key, value) in map {
-                let volatile_keys =
-                    ["timestamp", "created", "cluster_id", "expire", "received_at", "triggered_at"];
+                let volatile_keys = [
+                    "timestamp",
+                    "created",
+                    "cluster_id",
+                    "expire",
+                    "received_at",
+                    "triggered_at",
+                ];
                 if volatile_keys.contains(&key.as_str()) {
                     *value = Value::Null;
                 }
@@ -204,8 +235,11 @@ async fn freeze(peer: &Peer) {
     let threads = format!("/proc/{}/task", peer.pid());
     let are_stopped = eventually_within(TIMEOUT, "every thread stops", async || {
         std::fs::read_dir(&threads).unwrap().all(|thread| {
-            let stat = std::fs::read_to_string(thread.unwrap().path().join("stat")).unwrap_or_default();
-            stat.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with('T'))
+            let stat =
+                std::fs::read_to_string(thread.unwrap().path().join("stat")).unwrap_or_default();
+            stat.rsplit(')')
+                .next()
+                .is_some_and(|rest| rest.trim_start().starts_with('T'))
         })
     });
     are_stopped.await.unwrap();
@@ -216,7 +250,9 @@ async fn check_healthy_cluster(letters: &str) {
     let kinds = kinds(letters);
     let cluster = start(MixedCluster::new(go), &kinds).await;
     let mut comparison = Comparison::of(&cluster, 0..kinds.len());
-    comparison.compare(&format!("{letters}: all well"), &all_requests()).await;
+    comparison
+        .compare(&format!("{letters}: all well"), &all_requests())
+        .await;
     comparison.end();
 }
 
@@ -239,36 +275,64 @@ async fn check_last_peer_frozen_and_killed(letters: &str) {
     let mut comparison = Comparison::of(&cluster, 0..last);
     // Send only `GET` requests, which run concurrently. They must all start within the two seconds before the frozen
     // peer's last ping expires.
-    let requests: Vec<_> = bounded_requests().into_iter().filter(|(method, _)| *method == "GET").collect();
-    comparison.compare(&format!("{letters}: last frozen"), &requests).await;
-    comparison.compare_eventually(&format!("{letters}: last frozen, ping over"), &all_requests()).await;
+    let requests: Vec<_> = bounded_requests()
+        .into_iter()
+        .filter(|(method, _)| *method == "GET")
+        .collect();
+    comparison
+        .compare(&format!("{letters}: last frozen"), &requests)
+        .await;
+    comparison
+        .compare_eventually(
+            &format!("{letters}: last frozen, ping over"),
+            &all_requests(),
+        )
+        .await;
     n_different += comparison.n_different;
 
     signal(&cluster.peers[last].1, Signal::CONT);
     cluster.connected().await;
     let mut comparison = Comparison::of(&cluster, 0..kinds.len());
-    comparison.compare_eventually(&format!("{letters}: last back"), &all_requests()).await;
+    comparison
+        .compare_eventually(&format!("{letters}: last back"), &all_requests())
+        .await;
     n_different += comparison.n_different;
 
     cluster.peers[last].1.kill();
     let mut comparison = Comparison::of(&cluster, 0..last);
-    comparison.compare(&format!("{letters}: last killed"), &requests).await;
-    comparison.compare_eventually(&format!("{letters}: last killed, ping over"), &all_requests()).await;
+    comparison
+        .compare(&format!("{letters}: last killed"), &requests)
+        .await;
+    comparison
+        .compare_eventually(
+            &format!("{letters}: last killed, ping over"),
+            &all_requests(),
+        )
+        .await;
     let killed = &cluster.ids[last];
     // A Go peer raises only the `ping` alert for a dead peer, whereas a Rust peer also raises alerts for its other
     // expired metrics.
     for (kind, peer) in &cluster.peers[..last] {
-        let names: &[&str] =
-            if *kind == PeerKind::Rust { &["ping", "freespace", "pinqueue"] } else { &["ping"] };
+        let names: &[&str] = if *kind == PeerKind::Rust {
+            &["ping", "freespace", "pinqueue"]
+        } else {
+            &["ping"]
+        };
         let mut alerts = Vec::new();
         let alerted = eventually_within(Duration::from_secs(40), "alerts", async || {
             alerts = peer.rest("GET", "/health/alerts").await.documents();
             let alerts = alerts[0].as_array().unwrap();
-            let has_alert =
-                |name| alerts.iter().any(|alert| alert["name"] == name && alert["peer"] == killed.as_str());
+            let has_alert = |name| {
+                alerts
+                    .iter()
+                    .any(|alert| alert["name"] == name && alert["peer"] == killed.as_str())
+            };
             names.iter().all(|name| has_alert(*name))
         });
-        assert!(alerted.await.is_ok(), "{kind:?} does not report {names:?}: {alerts:?}");
+        assert!(
+            alerted.await.is_ok(),
+            "{kind:?} does not report {names:?}: {alerts:?}"
+        );
     }
     n_different += comparison.n_different;
     assert_eq!(n_different, 0, "requests whose responses differ; see above");
@@ -294,7 +358,9 @@ async fn check_last_daemon_stopped(letters: &str) {
     let mut cluster = start(cluster, &kinds).await;
     cluster.daemons.pop().unwrap().stop().await;
     let mut comparison = Comparison::of(&cluster, 0..kinds.len());
-    comparison.compare_eventually(&format!("{letters}: last daemon down"), &all_requests()).await;
+    comparison
+        .compare_eventually(&format!("{letters}: last daemon down"), &all_requests())
+        .await;
     comparison.end();
 }
 

@@ -127,11 +127,19 @@ struct Identify {
 
 impl Published {
     fn id(&self) -> Vec<u8> {
-        [&self.from.as_ref().unwrap()[..16], self.seqno.as_ref().unwrap()].concat()
+        [
+            &self.from.as_ref().unwrap()[..16],
+            self.seqno.as_ref().unwrap(),
+        ]
+        .concat()
     }
 
     fn signed_bytes(&self) -> Vec<u8> {
-        let unsigned = Self { signature: None, key: None, ..self.clone() };
+        let unsigned = Self {
+            signature: None,
+            key: None,
+            ..self.clone()
+        };
         [SIGNED_PREFIX, &unsigned.encode_to_vec()].concat()
     }
 
@@ -142,7 +150,8 @@ impl Published {
             Some(key) if !key.is_empty() => PublicKey::try_decode_protobuf(key).unwrap(),
             _ => PublicKey::try_decode_protobuf(&source.to_bytes()[2..]).unwrap(),
         };
-        key.to_peer_id() == source && key.verify(&self.signed_bytes(), self.signature.as_ref().unwrap())
+        key.to_peer_id() == source
+            && key.verify(&self.signed_bytes(), self.signature.as_ref().unwrap())
     }
 
     fn new(keypair: &Keypair, seqno: u64, data: Vec<u8>) -> Self {
@@ -160,7 +169,8 @@ impl Published {
 }
 
 fn frames() -> Vec<Value> {
-    let file: Value = serde_json::from_str(include_str!("../../fixtures/wire/gossip-frames.json")).unwrap();
+    let file: Value =
+        serde_json::from_str(include_str!("../../fixtures/wire/gossip-frames.json")).unwrap();
     file["frames"].as_array().unwrap().clone()
 }
 
@@ -173,7 +183,10 @@ fn recorded_frames_round_trip() {
     for frame in frames() {
         let bytes = hex::decode(frame["frame"].as_str().unwrap()).unwrap();
         let rpc = Rpc::decode(&bytes[..]).unwrap();
-        assert_eq!(hex::encode(rpc.encode_to_vec()), frame["frame"].as_str().unwrap());
+        assert_eq!(
+            hex::encode(rpc.encode_to_vec()),
+            frame["frame"].as_str().unwrap()
+        );
         let expected = &frame["decoded"];
         let list = |name: &str| expected[name].as_array().cloned().unwrap_or_default();
         let control = rpc.control.unwrap_or_default();
@@ -222,7 +235,8 @@ fn recorded_messages_bear_valid_signatures_and_the_recorded_ids() {
     for frame in frames() {
         for expected in frame["decoded"]["publish"].as_array().into_iter().flatten() {
             let message =
-                Published::decode(&hex::decode(expected["message"].as_str().unwrap()).unwrap()[..]).unwrap();
+                Published::decode(&hex::decode(expected["message"].as_str().unwrap()).unwrap()[..])
+                    .unwrap();
             assert_eq!(hex::encode(message.id()), expected["id"].as_str().unwrap());
             assert!(message.is_signed(), "{expected}");
             let mut forged = message.clone();
@@ -236,15 +250,22 @@ fn recorded_messages_bear_valid_signatures_and_the_recorded_ids() {
 
 #[test]
 fn recorded_peers_identify_themselves_with_signed_records() {
-    let file: Value = serde_json::from_str(include_str!("../../fixtures/wire/identify.json")).unwrap();
+    let file: Value =
+        serde_json::from_str(include_str!("../../fixtures/wire/identify.json")).unwrap();
     for expected in file["peers"].as_array().unwrap() {
         let raw = hex::decode(expected["raw"].as_str().unwrap()).unwrap();
         let message = Identify::decode_length_delimited(&raw[..]).unwrap();
-        assert_eq!(hex::encode(message.encode_length_delimited_to_vec()), expected["raw"].as_str().unwrap());
-        let peer = PublicKey::try_decode_protobuf(message.public_key.as_ref().unwrap()).unwrap().to_peer_id();
+        assert_eq!(
+            hex::encode(message.encode_length_delimited_to_vec()),
+            expected["raw"].as_str().unwrap()
+        );
+        let peer = PublicKey::try_decode_protobuf(message.public_key.as_ref().unwrap())
+            .unwrap()
+            .to_peer_id();
         assert_eq!(peer.to_string(), expected["peer"].as_str().unwrap());
         let envelope =
-            SignedEnvelope::from_protobuf_encoding(message.signed_peer_record.as_ref().unwrap()).unwrap();
+            SignedEnvelope::from_protobuf_encoding(message.signed_peer_record.as_ref().unwrap())
+                .unwrap();
         let record = PeerRecord::from_signed_envelope_interop(envelope).unwrap();
         assert_eq!(record.peer_id(), peer);
         let listen: Value = record.addresses().iter().map(ToString::to_string).collect();
@@ -257,22 +278,37 @@ fn recorded_peers_identify_themselves_with_signed_records() {
 async fn listener(protocol: &'static str) -> (Peer, Peer, mpsc::Receiver<Message>, Stream) {
     let start = async || try_start(&config(), None, vec![]).await.unwrap();
     let (listener, raw) = (start().await, start().await);
-    let messages = listener.network.subscribe(TOPIC, Arc::new(|_: &PeerId, _: &[u8]| true)).unwrap();
+    let messages = listener
+        .network
+        .subscribe(TOPIC, Arc::new(|_: &PeerId, _: &[u8]| true))
+        .unwrap();
     let addr: Multiaddr = listener.network.listen_addrs()[0].clone();
-    raw.network.add_addr(&addr.with(Protocol::P2p(listener.network.local_peer()))).unwrap();
-    let (stream, _) = raw.network.open(listener.network.local_peer(), &[protocol]).await.unwrap();
+    raw.network
+        .add_addr(&addr.with(Protocol::P2p(listener.network.local_peer())))
+        .unwrap();
+    let (stream, _) = raw
+        .network
+        .open(listener.network.local_peer(), &[protocol])
+        .await
+        .unwrap();
     (listener, raw, messages, stream)
 }
 
 async fn write(stream: &mut Stream, frame: &[u8]) {
     let mut head = unsigned_varint::encode::usize_buffer();
-    stream.write_all(unsigned_varint::encode::usize(frame.len(), &mut head)).await.unwrap();
+    stream
+        .write_all(unsigned_varint::encode::usize(frame.len(), &mut head))
+        .await
+        .unwrap();
     stream.write_all(frame).await.unwrap();
     stream.flush().await.unwrap();
 }
 
 async fn next(messages: &mut mpsc::Receiver<Message>) -> Message {
-    tokio::time::timeout(TIMEOUT, messages.recv()).await.expect("a message arrives").unwrap()
+    tokio::time::timeout(TIMEOUT, messages.recv())
+        .await
+        .expect("a message arrives")
+        .unwrap()
 }
 
 #[tokio::test]
@@ -297,7 +333,10 @@ async fn recorded_frames_are_delivered_once_and_forged_ones_never() {
         write(&mut stream, &bytes).await;
     }
     let end = Published::new(&Keypair::generate_ed25519(), 1, b"end".to_vec());
-    let rpc = Rpc { publish: vec![end], ..Rpc::default() };
+    let rpc = Rpc {
+        publish: vec![end],
+        ..Rpc::default()
+    };
     write(&mut stream, &rpc.encode_to_vec()).await;
     let mut received = Vec::new();
     loop {
@@ -319,24 +358,49 @@ async fn large_frames_from_go_peers_do_not_close_the_stream() {
     let id = |seqno: u64| Published::new(&author, seqno, Vec::new()).id();
     let ids: Vec<Vec<u8>> = {
         let first = id(0);
-        (0..10_000u64).map(|i| [&first[..16], &i.to_be_bytes()].concat()).collect()
+        (0..10_000u64)
+            .map(|i| [&first[..16], &i.to_be_bytes()].concat())
+            .collect()
     };
-    let ihave = Control { ihave: vec![Ids { topic: Some(TOPIC.to_owned()), ids }], ..Control::default() };
-    let announcement = Rpc { control: Some(ihave), ..Rpc::default() }.encode_to_vec();
+    let ihave = Control {
+        ihave: vec![Ids {
+            topic: Some(TOPIC.to_owned()),
+            ids,
+        }],
+        ..Control::default()
+    };
+    let announcement = Rpc {
+        control: Some(ihave),
+        ..Rpc::default()
+    }
+    .encode_to_vec();
     assert!(announcement.len() > 240_000);
     write(&mut stream, &announcement).await;
     // Send 900 KiB of small messages in one frame.
-    let publish: Vec<Published> =
-        (0..700).map(|i| Published::new(&author, 1_000_000 + i, vec![i as u8; 1200])).collect();
+    let publish: Vec<Published> = (0..700)
+        .map(|i| Published::new(&author, 1_000_000 + i, vec![i as u8; 1200]))
+        .collect();
     let n_messages = publish.len();
-    let burst = Rpc { publish, ..Rpc::default() }.encode_to_vec();
+    let burst = Rpc {
+        publish,
+        ..Rpc::default()
+    }
+    .encode_to_vec();
     assert!(burst.len() > 900 * 1024 && burst.len() < 1 << 20);
     write(&mut stream, &burst).await;
     for _ in 0..n_messages {
         next(&mut messages).await;
     }
     let end = Published::new(&author, 2_000_000, b"end".to_vec());
-    write(&mut stream, &Rpc { publish: vec![end], ..Rpc::default() }.encode_to_vec()).await;
+    write(
+        &mut stream,
+        &Rpc {
+            publish: vec![end],
+            ..Rpc::default()
+        }
+        .encode_to_vec(),
+    )
+    .await;
     assert_eq!(next(&mut messages).await.data, b"end");
 }
 
@@ -344,20 +408,46 @@ async fn large_frames_from_go_peers_do_not_close_the_stream() {
 async fn identify_advertises_the_same_protocols_as_go_peers() {
     let (_listener, _raw, _messages, mut stream) = listener("/ipfs/id/1.0.0").await;
     let mut bytes = Vec::new();
-    tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes)).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes))
+        .await
+        .unwrap()
+        .unwrap();
     let identify = Identify::decode_length_delimited(&bytes[..]).unwrap();
-    let file: Value = serde_json::from_str(include_str!("../../fixtures/wire/identify.json")).unwrap();
-    let go_protocols: HashSet<&str> =
-        file["peers"][0]["protocols"].as_array().unwrap().iter().map(|id| id.as_str().unwrap()).collect();
+    let file: Value =
+        serde_json::from_str(include_str!("../../fixtures/wire/identify.json")).unwrap();
+    let go_protocols: HashSet<&str> = file["peers"][0]["protocols"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|id| id.as_str().unwrap())
+        .collect();
     // Exclude Bitswap and the cluster protocols from the comparison with Go's protocol list, because the `Network`
     // under test runs without those services.
-    let is_core_protocol = |id: &&str| !id.starts_with("/ipfs/bitswap") && !id.starts_with("/ipfscluster/");
-    let spoken: HashSet<&str> =
-        identify.protocols.iter().map(String::as_str).filter(is_core_protocol).collect();
-    assert_eq!(spoken, go_protocols.into_iter().filter(|id| is_core_protocol(id)).collect());
+    let is_core_protocol =
+        |id: &&str| !id.starts_with("/ipfs/bitswap") && !id.starts_with("/ipfscluster/");
+    let spoken: HashSet<&str> = identify
+        .protocols
+        .iter()
+        .map(String::as_str)
+        .filter(is_core_protocol)
+        .collect();
+    assert_eq!(
+        spoken,
+        go_protocols
+            .into_iter()
+            .filter(|id| is_core_protocol(id))
+            .collect()
+    );
     assert_eq!(identify.protocol_version.as_deref(), Some(""));
-    let envelope = SignedEnvelope::from_protobuf_encoding(&identify.signed_peer_record.unwrap()).unwrap();
+    let envelope =
+        SignedEnvelope::from_protobuf_encoding(&identify.signed_peer_record.unwrap()).unwrap();
     // rust-libp2p signs peer records with its own domain, which Go peers reject; they use the unsigned addresses.
-    assert_eq!(PeerRecord::from_signed_envelope(envelope).unwrap().addresses().len(), 1);
+    assert_eq!(
+        PeerRecord::from_signed_envelope(envelope)
+            .unwrap()
+            .addresses()
+            .len(),
+        1
+    );
     assert_eq!(identify.listen_addrs.len(), 1);
 }

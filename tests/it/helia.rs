@@ -29,17 +29,35 @@ impl Helia {
         let packages = std::fs::canonicalize(program_of("HELIA")?).unwrap();
         // Node.js looks for packages next to the scripts.
         let dir = tempfile::tempdir().unwrap();
-        std::os::unix::fs::symlink(packages.join("node_modules"), dir.path().join("node_modules")).unwrap();
+        std::os::unix::fs::symlink(
+            packages.join("node_modules"),
+            dir.path().join("node_modules"),
+        )
+        .unwrap();
         for name in ["driver.mjs", "commands.mjs", "page.mjs"] {
-            let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/helia").join(name);
+            let script = Path::new(env!("CARGO_MANIFEST_DIR"))
+                .join("tests/helia")
+                .join(name);
             std::fs::copy(script, dir.path().join(name)).unwrap();
         }
         let mut command = Command::new("node");
         command.arg("driver.mjs").args(browser).current_dir(&dir);
-        let mut process =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
-        let (commands, results) = (process.stdin.take().unwrap(), process.stdout.take().unwrap());
-        Some(Self { commands, results: BufReader::new(results).lines(), _process: process, _dir: dir })
+        let mut process = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap();
+        let (commands, results) = (
+            process.stdin.take().unwrap(),
+            process.stdout.take().unwrap(),
+        );
+        Some(Self {
+            commands,
+            results: BufReader::new(results).lines(),
+            _process: process,
+            _dir: dir,
+        })
     }
 
     fn start_in_chromium() -> Option<Self> {
@@ -51,10 +69,19 @@ impl Helia {
     }
 
     async fn call(&mut self, command: Value) -> Value {
-        self.commands.write_all(format!("{command}\n").as_bytes()).await.unwrap();
-        let line = within(&command.to_string(), self.results.next_line()).await.unwrap();
+        self.commands
+            .write_all(format!("{command}\n").as_bytes())
+            .await
+            .unwrap();
+        let line = within(&command.to_string(), self.results.next_line())
+            .await
+            .unwrap();
         let mut response: Value = serde_json::from_str(&line.expect("Helia has exited")).unwrap();
-        assert!(response["error"].is_null(), "{command}: {}", response["error"].as_str().unwrap());
+        assert!(
+            response["error"].is_null(),
+            "{command}: {}",
+            response["error"].as_str().unwrap()
+        );
         response["result"].take()
     }
 }
@@ -65,7 +92,12 @@ fn sha256(bytes: &[u8]) -> String {
 
 async fn wait_for_replicas(members: &Members, cid: &str, n_replicas: usize) {
     let has_them = async || {
-        statuses(members, cid).await.iter().filter(|status| *status == "pinned").count() == n_replicas
+        statuses(members, cid)
+            .await
+            .iter()
+            .filter(|status| *status == "pinned")
+            .count()
+            == n_replicas
     };
     eventually("the pin has its replicas", has_them)
         .await
@@ -74,14 +106,25 @@ async fn wait_for_replicas(members: &Members, cid: &str, n_replicas: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_are_exchanged_in_both_directions_over_one_connection() {
-    let Some(mut helia) = Helia::start(None) else { return };
+    let Some(mut helia) = Helia::start(None) else {
+        return;
+    };
     let (node, bytes) = (LocalNode::start().await, content(30_000_000));
-    let cid = node.rpc.send("add", &[], vec![bytes.clone()]).await.remove(0)["Hash"].take();
+    let cid = node
+        .rpc
+        .send("add", &[], vec![bytes.clone()])
+        .await
+        .remove(0)["Hash"]
+        .take();
     let connection = helia.call(json!(["dial", node.addr()])).await;
     assert_eq!(helia.call(json!(["cat", cid])).await, sha256(&bytes));
     for n_bytes in [1000, 3_000_000, 30_000_000] {
         let added = helia.call(json!(["add", n_bytes])).await;
-        let fetched = node.rpc.call_raw("cat", &[("arg", added["cid"].as_str().unwrap())]).await.unwrap();
+        let fetched = node
+            .rpc
+            .call_raw("cat", &[("arg", added["cid"].as_str().unwrap())])
+            .await
+            .unwrap();
         assert_eq!(added["hash"], sha256(&fetched));
     }
     assert_eq!(helia.call(json!(["pings", 3])).await, connection);
@@ -89,7 +132,9 @@ async fn files_are_exchanged_in_both_directions_over_one_connection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn remote_pinning_library_pins_lists_and_unpins_its_content() {
-    let Some(mut helia) = Helia::start(None) else { return };
+    let Some(mut helia) = Helia::start(None) else {
+        return;
+    };
     let port = free_port();
     let members = start_with(|at, config| {
         if at == 0 {
@@ -98,22 +143,39 @@ async fn remote_pinning_library_pins_lists_and_unpins_its_content() {
         }
     })
     .await;
-    let (url, added) = (format!("http://127.0.0.1:{port}"), helia.call(json!(["add", 5_000_000])).await);
+    let (url, added) = (
+        format!("http://127.0.0.1:{port}"),
+        helia.call(json!(["add", 5_000_000])).await,
+    );
     let cid = added["cid"].as_str().unwrap();
-    assert_eq!(helia.call(json!(["pinRemotely", url, cid, "from Helia"])).await, json!([cid]));
+    assert_eq!(
+        helia
+            .call(json!(["pinRemotely", url, cid, "from Helia"]))
+            .await,
+        json!([cid])
+    );
     wait_for_replicas(&members, cid, 3).await;
     assert_eq!(
         added["hash"],
-        sha256(&call_node(&members, 2, &format!("cat?arg={cid}&offline=true")).await.1)
+        sha256(
+            &call_node(&members, 2, &format!("cat?arg={cid}&offline=true"))
+                .await
+                .1
+        )
     );
-    assert_eq!(helia.call(json!(["remotePins", url])).await, json!([[cid, "from Helia"]]));
+    assert_eq!(
+        helia.call(json!(["remotePins", url])).await,
+        json!([[cid, "from Helia"]])
+    );
     helia.call(json!(["unpinRemotely", url, cid])).await;
     assert_eq!(helia.call(json!(["remotePins", url])).await, json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn browser_exchanges_files_over_a_secure_websocket() {
-    let Some(mut browser) = Helia::start_in_chromium() else { return };
+    let Some(mut browser) = Helia::start_in_chromium() else {
+        return;
+    };
     let (port, bytes) = (free_port(), content(5_000_000));
     let members = start_with(|at, config| {
         if at == 0 {
@@ -124,17 +186,33 @@ async fn browser_exchanges_files_over_a_secure_websocket() {
     let cid = add(&members.peers[0], "local=true", &bytes).await;
     let id = node_id(&members, 0).await["ID"].take();
     browser
-        .call(json!(["dial", format!("/dns4/localhost/tcp/{port}/tls/ws/p2p/{}", id.as_str().unwrap())]))
+        .call(json!([
+            "dial",
+            format!(
+                "/dns4/localhost/tcp/{port}/tls/ws/p2p/{}",
+                id.as_str().unwrap()
+            )
+        ]))
         .await;
     assert_eq!(browser.call(json!(["cat", cid])).await, sha256(&bytes));
     let added = browser.call(json!(["add", 10_000_000])).await;
     let cat = format!("cat?arg={}", added["cid"].as_str().unwrap());
-    assert_eq!(added["hash"], sha256(&within("the browser's file", call_node(&members, 0, &cat)).await.1));
+    assert_eq!(
+        added["hash"],
+        sha256(
+            &within("the browser's file", call_node(&members, 0, &cat))
+                .await
+                .1
+        )
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn verified_fetch_loads_a_site_by_cid_and_name_from_the_cluster_alone_while_a_holder_is_dead() {
-    let Some(mut browser) = Helia::start_in_chromium() else { return };
+async fn verified_fetch_loads_a_site_by_cid_and_name_from_the_cluster_alone_while_a_holder_is_dead()
+{
+    let Some(mut browser) = Helia::start_in_chromium() else {
+        return;
+    };
     let ports = [free_port(), free_port(), free_port()];
     let mut members = start_with(|at, config| {
         let gateway = format!("/ip4/127.0.0.1/tcp/{}", ports[at]);
@@ -150,20 +228,39 @@ async fn verified_fetch_loads_a_site_by_cid_and_name_from_the_cluster_alone_whil
     let mut body = Vec::new();
     for (name, bytes) in [("index.html", &page), ("video", &video)] {
         body.extend(
-            format!("--part\r\nContent-Disposition: form-data; name=file; filename={name}\r\n").bytes(),
+            format!("--part\r\nContent-Disposition: form-data; name=file; filename={name}\r\n")
+                .bytes(),
         );
-        body.extend([b"Content-Type: application/octet-stream\r\n\r\n", &bytes[..], b"\r\n"].concat());
+        body.extend(
+            [
+                b"Content-Type: application/octet-stream\r\n\r\n",
+                &bytes[..],
+                b"\r\n",
+            ]
+            .concat(),
+        );
     }
     body.extend(b"--part--\r\n");
     let holders = format!("{},{}", members.peers[0].id(), members.peers[1].id());
-    let options =
-        format!("wrap-with-directory=true&replication-min=2&replication-max=2&user-allocations={holders}");
-    let request = members.peers[0].client("rest").post(format!("http://peer/add?{options}")).body(body);
-    let added = request.header("content-type", "multipart/form-data; boundary=part").send().await.unwrap();
-    let root: Value = serde_json::from_str(added.text().await.unwrap().lines().last().unwrap()).unwrap();
+    let options = format!(
+        "wrap-with-directory=true&replication-min=2&replication-max=2&user-allocations={holders}"
+    );
+    let request = members.peers[0]
+        .client("rest")
+        .post(format!("http://peer/add?{options}"))
+        .body(body);
+    let added = request
+        .header("content-type", "multipart/form-data; boundary=part")
+        .send()
+        .await
+        .unwrap();
+    let root: Value =
+        serde_json::from_str(added.text().await.unwrap().lines().last().unwrap()).unwrap();
     let cid = root["cid"].as_str().unwrap();
     wait_for_replicas(&members, cid, 2).await;
-    let published = call_node(&members, 0, &format!("name/publish?arg={cid}")).await.1;
+    let published = call_node(&members, 0, &format!("name/publish?arg={cid}"))
+        .await
+        .1;
     let name = serde_json::from_slice::<Value>(&published).unwrap()["Name"].take();
 
     // The client asks the member that has no replica.
@@ -172,10 +269,19 @@ async fn verified_fetch_loads_a_site_by_cid_and_name_from_the_cluster_alone_whil
         if is_killed {
             members.peers[0].kill();
         }
-        for site in [format!("ipfs://{cid}"), format!("ipns://{}", name.as_str().unwrap())] {
+        for site in [
+            format!("ipfs://{cid}"),
+            format!("ipns://{}", name.as_str().unwrap()),
+        ] {
             for (path, bytes) in [("/", &page), ("/video", &video)] {
-                let loaded =
-                    browser.call(json!(["verifiedFetch", format!("{site}{path}"), urls, urls])).await;
+                let loaded = browser
+                    .call(json!([
+                        "verifiedFetch",
+                        format!("{site}{path}"),
+                        urls,
+                        urls
+                    ]))
+                    .await;
                 assert_eq!(loaded, sha256(bytes), "{site}{path}");
             }
         }

@@ -25,19 +25,35 @@ fn helm() -> OsString {
 /// Renders the chart and returns its objects.
 fn render(values: &str) -> Vec<Value> {
     let output = Command::new(helm())
-        .args(["template", NAME, concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/helm/ipfs-cluster")])
+        .args([
+            "template",
+            NAME,
+            concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/helm/ipfs-cluster"),
+        ])
         .args(["--namespace", "test", "--set", values])
-        .args(["--set", "image.repository=unused,ipfs.private=true,env.CLUSTER_MONITORPINGINTERVAL=5s"])
+        .args([
+            "--set",
+            "image.repository=unused,ipfs.private=true,env.CLUSTER_MONITORPINGINTERVAL=5s",
+        ])
         .args(["--set", "preStop.delaySeconds=0"])
         .output()
         .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     let text = String::from_utf8(output.stdout).unwrap();
-    text.split("\n---\n").map(|document| serde_norway::from_str(document).unwrap()).collect()
+    text.split("\n---\n")
+        .map(|document| serde_norway::from_str(document).unwrap())
+        .collect()
 }
 
 fn find<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {
-    objects.iter().find(|object| object["kind"] == kind && object["metadata"]["name"] == name).unwrap()
+    objects
+        .iter()
+        .find(|object| object["kind"] == kind && object["metadata"]["name"] == name)
+        .unwrap()
 }
 
 fn first_container(workload: &Value) -> &Value {
@@ -69,7 +85,9 @@ struct Release {
 impl Release {
     /// Starts three pods, or records the test as skipped.
     fn install(consensus: &str) -> Option<Self> {
-        if [helm(), "curl".into()].iter().any(|program| Command::new(program).arg("--help").output().is_err())
+        if [helm(), "curl".into()]
+            .iter()
+            .any(|program| Command::new(program).arg("--help").output().is_err())
         {
             skip("the chart's tests need curl, and helm on PATH or in HELM_BIN");
             return None;
@@ -77,7 +95,12 @@ impl Release {
         let lab = Lab::new()?;
         lab.bridge("lan");
         let objects = render(&format!("consensus={consensus}"));
-        let mut release = Self { pods: BTreeMap::new(), objects, last_address: 0, lab };
+        let mut release = Self {
+            pods: BTreeMap::new(),
+            objects,
+            last_address: 0,
+            lab,
+        };
         (0..3).for_each(|ordinal| release.create_pod(ordinal));
         Some(release)
     }
@@ -94,8 +117,11 @@ impl Release {
     fn resolve(&self, variable: &Value, ordinal: usize) -> String {
         let source = &variable["valueFrom"];
         let data = |kind: &str, reference: &Value| {
-            text(&find(&self.objects, kind, text(&reference["name"]))["data"][text(&reference["key"])])
-                .to_owned()
+            text(
+                &find(&self.objects, kind, text(&reference["name"]))["data"]
+                    [text(&reference["key"])],
+            )
+            .to_owned()
         };
         if let Some(reference) = source.get("secretKeyRef") {
             String::from_utf8(STANDARD.decode(data("Secret", reference)).unwrap()).unwrap()
@@ -112,10 +138,15 @@ impl Release {
 
     /// Builds a command that runs in a container's environment.
     fn command(&self, host: &Host, ordinal: usize, container: &Value, words: &[&str]) -> Command {
-        let programs = Path::new(env!("CARGO_BIN_EXE_ipfs-cluster-service")).parent().unwrap();
+        let programs = Path::new(env!("CARGO_BIN_EXE_ipfs-cluster-service"))
+            .parent()
+            .unwrap();
         let mut command = host.command(words[0]);
         command.args(&words[1..]).stdin(Stdio::null()).env_clear();
-        command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
+        command.env(
+            "PATH",
+            format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()),
+        );
         for variable in container["env"].as_array().unwrap() {
             command.env(text(&variable["name"]), self.resolve(variable, ordinal));
         }
@@ -123,10 +154,25 @@ impl Release {
     }
 
     fn start(&self, host: &Host, ordinal: usize, container: &Value) -> Process {
-        let words: Vec<&str> = container["command"].as_array().unwrap().iter().map(text).collect();
-        let log = fs::File::options().create(true).append(true).open(self.lab.dir().join("log")).unwrap();
+        let words: Vec<&str> = container["command"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(text)
+            .collect();
+        let log = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.lab.dir().join("log"))
+            .unwrap();
         let mut command = self.command(host, ordinal, container, &words);
-        Process(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
+        Process(
+            command
+                .stdout(log.try_clone().unwrap())
+                .stderr(log)
+                .spawn()
+                .unwrap(),
+        )
     }
 
     fn start_pre_stop_hook(&self, ordinal: usize) -> Process {
@@ -142,12 +188,17 @@ impl Release {
     /// Starts a pod at an address that no pod has had before.
     fn create_pod(&mut self, ordinal: usize) {
         self.last_address += 1;
-        let host = self.lab.host("lan", &format!("10.1.0.{}/24", self.last_address));
+        let host = self
+            .lab
+            .host("lan", &format!("10.1.0.{}/24", self.last_address));
         let process = self.start(&host, ordinal, self.peer_container());
         self.pods.insert(ordinal, (host, process));
         let service = text(&find(&self.objects, "StatefulSet", NAME)["spec"]["serviceName"]);
-        let names: Vec<String> =
-            self.pods.keys().map(|n| format!("{NAME}-{n}.{service}.test.svc.cluster.local")).collect();
+        let names: Vec<String> = self
+            .pods
+            .keys()
+            .map(|n| format!("{NAME}-{n}.{service}.test.svc.cluster.local"))
+            .collect();
         let records: Vec<(&str, &str)> = names
             .iter()
             .zip(self.pods.values())
@@ -163,11 +214,22 @@ impl Release {
     }
 
     fn exec(&self, ordinal: usize, words: &[&str]) -> Output {
-        self.command(&self.pods[&ordinal].0, ordinal, self.peer_container(), words).output().unwrap()
+        self.command(
+            &self.pods[&ordinal].0,
+            ordinal,
+            self.peer_container(),
+            words,
+        )
+        .output()
+        .unwrap()
     }
 
     fn ctl(&self, ordinal: usize, args: &[&str]) -> String {
-        let words = [&["ipfs-cluster-ctl", "--force-http", "--timeout", "30"][..], args].concat();
+        let words = [
+            &["ipfs-cluster-ctl", "--force-http", "--timeout", "30"][..],
+            args,
+        ]
+        .concat();
         String::from_utf8(self.exec(ordinal, &words).stdout).unwrap()
     }
 
@@ -176,16 +238,31 @@ impl Release {
         let ports = self.peer_container()["ports"].as_array().unwrap();
         let number = &ports.iter().find(|entry| entry["name"] == port).unwrap()["containerPort"];
         let url = format!("http://{}:{number}{path}", self.pods[&ordinal].0.ip());
-        let output =
-            self.exec(ordinal, &["curl", "-q", "-sm10", "-o/dev/null", "-w%{http_code}", url.as_str()]);
+        let output = self.exec(
+            ordinal,
+            &[
+                "curl",
+                "-q",
+                "-sm10",
+                "-o/dev/null",
+                "-w%{http_code}",
+                url.as_str(),
+            ],
+        );
         String::from_utf8(output.stdout).unwrap().parse().unwrap()
     }
 
     fn passes_probes(&self, ordinal: usize) -> bool {
-        ["startupProbe", "livenessProbe", "readinessProbe"].into_iter().all(|probe| {
-            let request = &self.peer_container()[probe]["httpGet"];
-            (200..300).contains(&self.http_status(ordinal, text(&request["port"]), text(&request["path"])))
-        })
+        ["startupProbe", "livenessProbe", "readinessProbe"]
+            .into_iter()
+            .all(|probe| {
+                let request = &self.peer_container()[probe]["httpGet"];
+                (200..300).contains(&self.http_status(
+                    ordinal,
+                    text(&request["port"]),
+                    text(&request["path"]),
+                ))
+            })
     }
 
     /// Waits for a condition, and meanwhile restarts the peers that exit.
@@ -211,7 +288,10 @@ impl Release {
         self.wait_until("all pods are ready", |release| {
             release.pods.keys().all(|&n| {
                 release.passes_probes(n)
-                    && release.ctl(n, &["health", "metrics", "freespace"]).lines().count()
+                    && release
+                        .ctl(n, &["health", "metrics", "freespace"])
+                        .lines()
+                        .count()
                         == release.pods.len()
             })
         })
@@ -222,7 +302,10 @@ impl Release {
     async fn wait_until_replicated(&mut self, cid: &str) {
         self.wait_until("all pods have the file", |release| {
             let replicas = |n: usize| release.ctl(n, &["status", cid]).matches(": PINNED").count();
-            release.pods.keys().all(|&n| replicas(n) == release.pods.len())
+            release
+                .pods
+                .keys()
+                .all(|&n| replicas(n) == release.pods.len())
         })
         .await;
     }
@@ -235,15 +318,22 @@ impl Release {
     }
 
     async fn wait_for_success(&mut self, step: &str, mut process: Process) {
-        self.wait_until(step, |_| process.0.try_wait().unwrap().is_some()).await;
+        self.wait_until(step, |_| process.0.try_wait().unwrap().is_some())
+            .await;
         assert!(process.0.wait().unwrap().success(), "{step} failed");
     }
 }
 
 async fn survives_restarts_and_scales_down(consensus: &str) {
-    let Some(mut release) = Release::install(consensus) else { return };
+    let Some(mut release) = Release::install(consensus) else {
+        return;
+    };
     release.wait_until_ready().await;
-    for (port, path) in [("api", "/pins"), ("proxy", "/api/v0/id"), ("pinning", "/pins")] {
+    for (port, path) in [
+        ("api", "/pins"),
+        ("proxy", "/api/v0/id"),
+        ("pinning", "/pins"),
+    ] {
         assert_eq!(release.http_status(0, port, path), 401, "{port}");
     }
 
@@ -267,19 +357,25 @@ async fn survives_restarts_and_scales_down(consensus: &str) {
     release.wait_until_ready().await;
     release.wait_until_replicated(cid).await;
 
-    let upgrade = render(&format!("consensus={consensus},replicas=2,scaleDown.from=3"));
+    let upgrade = render(&format!(
+        "consensus={consensus},replicas=2,scaleDown.from=3"
+    ));
     release.run_job(&upgrade, "drain").await;
     release.delete_pod(2);
     release.run_job(&upgrade, "remove").await;
     release.wait_until_replicated(cid).await;
     let removed = format!("{NAME}-2");
     release
-        .wait_until("pod 2 is no member", |release| !release.ctl(0, &["peers", "ls"]).contains(&removed))
+        .wait_until("pod 2 is no member", |release| {
+            !release.ctl(0, &["peers", "ls"]).contains(&removed)
+        })
         .await;
 }
 
 async fn scales_back_after_a_pod_never_started(consensus: &str) {
-    let Some(mut release) = Release::install(consensus) else { return };
+    let Some(mut release) = Release::install(consensus) else {
+        return;
+    };
     release.wait_until_ready().await;
 
     let upgrade = render(&format!("consensus={consensus},scaleDown.from=4"));
@@ -305,11 +401,17 @@ async fn raft_release_scales_back_after_a_pod_never_started() {
 
 #[tokio::test]
 async fn raft_pod_does_not_stop_until_the_others_are_a_quorum() {
-    let Some(mut release) = Release::install("raft") else { return };
+    let Some(mut release) = Release::install("raft") else {
+        return;
+    };
     release.wait_until_ready().await;
     release
         .wait_until("all pods vote", |release| {
-            release.ctl(2, &["health", "raft"]).matches("| follower | Behind").count() == 2
+            release
+                .ctl(2, &["health", "raft"])
+                .matches("| follower | Behind")
+                .count()
+                == 2
         })
         .await;
 

@@ -25,7 +25,10 @@ fn pin_value(cid: Cid, name: &str) -> String {
     let mut pin = pin_pb::decode_as(cid, b"").unwrap();
     pin.pin_type = cluster_compat::types::PinType::Data;
     pin.max_depth = -1;
-    (pin.options.replication_factor_min, pin.options.replication_factor_max) = (-1, -1);
+    (
+        pin.options.replication_factor_min,
+        pin.options.replication_factor_max,
+    ) = (-1, -1);
     pin.options.name = name.to_owned();
     hex::encode(pin_pb::encode(&pin))
 }
@@ -59,7 +62,12 @@ impl Pair {
         rust.start().await;
         let (rust_id, _) = rust.id_and_addr().await;
         go.grafted(&rust_id).await;
-        Some(Self { _daemon: daemon, rust, go, rust_id })
+        Some(Self {
+            _daemon: daemon,
+            rust,
+            go,
+            rust_id,
+        })
     }
 
     /// Waits until the Rust peer's pinset equals `expected`, a map from CID to pin name.
@@ -80,7 +88,10 @@ impl Pair {
     }
 }
 
-async fn rust_pinset_becomes(rust: &Peer, expected: &BTreeMap<String, String>) -> Result<(), String> {
+async fn rust_pinset_becomes(
+    rust: &Peer,
+    expected: &BTreeMap<String, String>,
+) -> Result<(), String> {
     let mut found = BTreeMap::new();
     let ended = eventually("the Rust peer has the expected pins", async || {
         found = rust.pins().await;
@@ -90,11 +101,18 @@ async fn rust_pinset_becomes(rust: &Peer, expected: &BTreeMap<String, String>) -
     ended.map_err(|missing| format!("{missing}: {} of {} pins", found.len(), expected.len()))
 }
 
-async fn go_pinset_becomes(go: &mut ScriptedPeer, expected: &BTreeMap<String, String>) -> Result<(), String> {
+async fn go_pinset_becomes(
+    go: &mut ScriptedPeer,
+    expected: &BTreeMap<String, String>,
+) -> Result<(), String> {
     let mut found = BTreeMap::new();
     let ended = eventually("the Go peer holds what was pinned", async || {
         let set = go.set().await;
-        found = set.values().map(read_pin).map(|pin| (pin.cid.to_string(), pin.options.name)).collect();
+        found = set
+            .values()
+            .map(read_pin)
+            .map(|pin| (pin.cid.to_string(), pin.options.name))
+            .collect();
         found == *expected
     })
     .await;
@@ -103,20 +121,29 @@ async fn go_pinset_becomes(go: &mut ScriptedPeer, expected: &BTreeMap<String, St
 
 async fn pin(rust: &Peer, n: usize) -> (String, String) {
     let (cid, name) = (cid(n).to_string(), format!("ours {n}"));
-    let reply = rust.rest("POST", &format!("/pins/{cid}?name=ours%20{n}")).await;
+    let reply = rust
+        .rest("POST", &format!("/pins/{cid}?name=ours%20{n}"))
+        .await;
     assert_eq!(reply.status, 200, "{}", reply.text());
     (cid, name)
 }
 
 async fn put(go: &mut ScriptedPeer, n: usize) -> (String, String) {
     let (cid, name) = (cid(n), format!("go {n}"));
-    go.run(&format!("put {} {}", key::of_cid(&cid), pin_value(cid, &name))).await;
+    go.run(&format!(
+        "put {} {}",
+        key::of_cid(&cid),
+        pin_value(cid, &name)
+    ))
+    .await;
     (cid.to_string(), name)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pins_and_unpins_replicate_promptly_in_both_directions() {
-    let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
+    let Some(mut pair) = Pair::start(&[], |_| {}).await else {
+        return;
+    };
     let mut expected = BTreeMap::new();
     let (mut to_go, mut to_rust) = (Vec::new(), Vec::new());
     for n in 0..4 {
@@ -130,19 +157,29 @@ async fn pins_and_unpins_replicate_promptly_in_both_directions() {
         to_rust.push(started.elapsed());
     }
     for (what, times) in [("Rust", to_go), ("Go", to_rust)] {
-        let is_prompt = times.iter().all(|took| *took < PROMPT) && times.iter().any(|took| *took < FASTEST);
+        let is_prompt =
+            times.iter().all(|took| *took < PROMPT) && times.iter().any(|took| *took < FASTEST);
         assert!(is_prompt, "the pins of {what} took {times:?}");
     }
     // Each peer removes a pin that the other peer wrote.
     let started = Instant::now();
-    let reply = pair.rust.rest("DELETE", &format!("/pins/{}", cid(100))).await;
+    let reply = pair
+        .rust
+        .rest("DELETE", &format!("/pins/{}", cid(100)))
+        .await;
     assert_eq!(reply.status, 200, "{}", reply.text());
     expected.remove(&cid(100).to_string());
     pair.wait_for_go_pinset(&expected).await;
-    pair.go.run(&format!("delete {}", key::of_cid(&cid(0)))).await;
+    pair.go
+        .run(&format!("delete {}", key::of_cid(&cid(0))))
+        .await;
     expected.remove(&cid(0).to_string());
     pair.wait_for_rust_pinset(&expected).await;
-    assert!(started.elapsed() < PROMPT, "unpins took {:?}", started.elapsed());
+    assert!(
+        started.elapsed() < PROMPT,
+        "unpins took {:?}",
+        started.elapsed()
+    );
 
     // The CRDT DAG node of the Rust peer's next write must link to the Go peer's latest node, so that the DAG has a
     // single head.
@@ -157,7 +194,9 @@ async fn batches_replicate_in_both_directions() {
         config["consensus"]["crdt"]["batching"] =
             json!({ "max_batch_size": 50, "max_batch_age": "300ms", "max_queue_size": 5000 });
     };
-    let Some(mut pair) = Pair::start(&[], change).await else { return };
+    let Some(mut pair) = Pair::start(&[], change).await else {
+        return;
+    };
     let mut expected = BTreeMap::new();
     for n in 0..120 {
         expected.extend([pin(&pair.rust, n).await]);
@@ -171,18 +210,26 @@ async fn batches_replicate_in_both_directions() {
         expected.extend([put(&mut pair.go, n).await]);
     }
     for n in 0..50 {
-        pair.go.run(&format!("delete {}", key::of_cid(&cid(n)))).await;
+        pair.go
+            .run(&format!("delete {}", key::of_cid(&cid(n))))
+            .await;
         expected.remove(&cid(n).to_string());
     }
     let started = Instant::now();
     pair.go.run("commit").await;
     pair.wait_for_rust_pinset(&expected).await;
-    assert!(started.elapsed() < PROMPT, "the batch took {:?}", started.elapsed());
+    assert!(
+        started.elapsed() < PROMPT,
+        "the batch took {:?}",
+        started.elapsed()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_nodes_and_gossip_are_tolerated() {
-    let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
+    let Some(mut pair) = Pair::start(&[], |_| {}).await else {
+        return;
+    };
     let (good, empty, unreadable, height_zero) = (cid(1), cid(2), cid(3), cid(4));
     let node = json!({
         "priority": 1,
@@ -200,22 +247,38 @@ async fn malformed_nodes_and_gossip_are_tolerated() {
     let first = made["cid"].as_str().unwrap().to_owned();
     pair.go.run(&format!("announce {first}")).await;
     // A CRDT entry with an empty value decodes to a pin without a name, as in the Go implementation.
-    let mut expected =
-        BTreeMap::from([(good.to_string(), "good".to_owned()), (empty.to_string(), String::new())]);
+    let mut expected = BTreeMap::from([
+        (good.to_string(), "good".to_owned()),
+        (empty.to_string(), String::new()),
+    ]);
     pair.wait_for_rust_pinset(&expected).await;
 
     // Send a block that is not a DAG node, then a node with an invalid height and a duplicate parent.
-    let junk = pair.go.run("block ffffffff").await["cid"].as_str().unwrap().to_owned();
+    let junk = pair.go.run("block ffffffff").await["cid"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     pair.go.run(&format!("announce {junk}")).await;
-    let node =
-        json!({ "parents": [first, first], "priority": 0, "elements": [element(height_zero, "height 0")] });
-    let odd = pair.go.run(&format!("node {node}")).await["cid"].as_str().unwrap().to_owned();
-    pair.go.run(&format!("announce {odd} {junk} {first} {odd}")).await;
+    let node = json!({ "parents": [first, first], "priority": 0, "elements": [element(height_zero, "height 0")] });
+    let odd = pair.go.run(&format!("node {node}")).await["cid"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    pair.go
+        .run(&format!("announce {odd} {junk} {first} {odd}"))
+        .await;
     expected.insert(height_zero.to_string(), "height 0".to_owned());
     pair.wait_for_rust_pinset(&expected).await;
 
     // Send gossip messages that are invalid for their topic.
-    for bytes in ["", "ff", "0a00", "0a020a00", "0a03666f6f", &"00".repeat(2000)] {
+    for bytes in [
+        "",
+        "ff",
+        "0a00",
+        "0a020a00",
+        "0a03666f6f",
+        &"00".repeat(2000),
+    ] {
         pair.go.run(&format!("gossip heads {bytes}")).await;
         pair.go.run(&format!("gossip metrics {bytes}")).await;
     }
@@ -224,32 +287,47 @@ async fn malformed_nodes_and_gossip_are_tolerated() {
     pair.wait_for_rust_pinset(&expected).await;
     let log = pair.rust.log();
     assert!(!log.contains("panicked"), "{log}");
-    assert!(!pair.rust.logged(&junk).is_empty(), "nothing logged of the block that is no node:\n{log}");
+    assert!(
+        !pair.rust.logged(&junk).is_empty(),
+        "nothing logged of the block that is no node:\n{log}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unavailable_head_does_not_block_other_heads() {
-    let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
+    let Some(mut pair) = Pair::start(&[], |_| {}).await else {
+        return;
+    };
     let mut withheld = Vec::new();
     for n in 0..3 {
-        let node = json!({ "priority": 1, "elements": [element(cid(n), "never")], "withhold": true });
+        let node =
+            json!({ "priority": 1, "elements": [element(cid(n), "never")], "withhold": true });
         let made = pair.go.run(&format!("node {node}")).await;
         withheld.push(made);
     }
     // An announced DAG head whose block is unavailable must not block later updates, even while the Rust peer's pinset
     // is empty.
-    let cids: Vec<_> = withheld.iter().map(|made| made["cid"].as_str().unwrap()).collect();
+    let cids: Vec<_> = withheld
+        .iter()
+        .map(|made| made["cid"].as_str().unwrap())
+        .collect();
     pair.go.run(&format!("announce {}", cids.join(" "))).await;
     let started = Instant::now();
     let mut expected = BTreeMap::from([put(&mut pair.go, 10).await]);
     pair.wait_for_rust_pinset(&expected).await;
     expected.extend([pin(&pair.rust, 11).await]);
     pair.wait_for_go_pinset(&expected).await;
-    assert!(started.elapsed() < PROMPT, "other heads took {:?}", started.elapsed());
+    assert!(
+        started.elapsed() < PROMPT,
+        "other heads took {:?}",
+        started.elapsed()
+    );
 
     // The Rust peer's own write does not link to the head whose block the Go peer withheld. The Rust peer merges that
     // head once the Go peer serves the block and announces it again.
-    pair.go.run(&format!("block {}", withheld[0]["block"].as_str().unwrap())).await;
+    pair.go
+        .run(&format!("block {}", withheld[0]["block"].as_str().unwrap()))
+        .await;
     pair.go.run(&format!("announce {}", cids[0])).await;
     expected.insert(cid(0).to_string(), "never".to_owned());
     pair.wait_for_rust_pinset(&expected).await;
@@ -257,12 +335,19 @@ async fn unavailable_head_does_not_block_other_heads() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn untrusted_writer_is_ignored_and_logged_once() {
-    let Some(trusted) = ScriptedPeer::start(&[]).await else { return };
+    let Some(trusted) = ScriptedPeer::start(&[]).await else {
+        return;
+    };
     let trusted_id = trusted.id.to_string();
-    let change = |config: &mut Value| config["consensus"]["crdt"]["trusted_peers"] = json!([trusted_id]);
-    let Some(mut pair) = Pair::start(&["--rebroadcast", "1s"], change).await else { return };
+    let change =
+        |config: &mut Value| config["consensus"]["crdt"]["trusted_peers"] = json!([trusted_id]);
+    let Some(mut pair) = Pair::start(&["--rebroadcast", "1s"], change).await else {
+        return;
+    };
     let mut trusted = trusted;
-    trusted.run(&format!("connect {}", pair.rust.id_and_addr().await.1)).await;
+    trusted
+        .run(&format!("connect {}", pair.rust.id_and_addr().await.1))
+        .await;
     trusted.grafted(&pair.rust_id).await;
 
     for n in 0..5 {
@@ -274,20 +359,32 @@ async fn untrusted_writer_is_ignored_and_logged_once() {
     pair.wait_for_rust_pinset(&expected).await;
     expected.extend([pin(&pair.rust, 11).await]);
     let untrusted_pins = (0..5).map(|n| (cid(n).to_string(), format!("go {n}")));
-    pair.wait_for_go_pinset(&expected.clone().into_iter().chain(untrusted_pins).collect()).await;
+    pair.wait_for_go_pinset(&expected.clone().into_iter().chain(untrusted_pins).collect())
+        .await;
     pair.wait_for_rust_pinset(&expected).await;
     // An untrusted writer is logged only if no trusted peer announces its update within a minute, because followers
     // also announce the updates that they relay.
     let line = format!("ignoring the pinset updates of {}", pair.go.id);
-    eventually("the untrusted writer is logged", async || !pair.rust.logged(&line).is_empty()).await.unwrap();
+    eventually("the untrusted writer is logged", async || {
+        !pair.rust.logged(&line).is_empty()
+    })
+    .await
+    .unwrap();
     pair.wait_for_rust_pinset(&expected).await;
-    assert_eq!(pair.rust.logged(&line).len(), 1, "lines about the untrusted writer:\n{}", pair.rust.log());
+    assert_eq!(
+        pair.rust.logged(&line).len(),
+        1,
+        "lines about the untrusted writer:\n{}",
+        pair.rust.log()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_rust_and_go_peers_sync_from_each_other() {
     let daemon = FakeKubo::start().await.unwrap();
-    let Some(mut go) = ScriptedPeer::start(&["--rebroadcast", "1s"]).await else { return };
+    let Some(mut go) = ScriptedPeer::start(&["--rebroadcast", "1s"]).await else {
+        return;
+    };
     let mut expected = BTreeMap::new();
     for n in 0..300 {
         expected.extend([put(&mut go, n).await]);
@@ -296,7 +393,9 @@ async fn empty_rust_and_go_peers_sync_from_each_other() {
         config["cluster"]["peer_addresses"] = json!([go.addr.to_string()]);
     });
     rust.start().await;
-    rust_pinset_becomes(&rust, &expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", rust.log()));
+    rust_pinset_becomes(&rust, &expected)
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}\n{}", rust.log()));
     drop(go);
 
     // The Go writer is offline, so peers that join later must get the whole set from the Rust peer.
@@ -316,7 +415,9 @@ async fn empty_rust_and_go_peers_sync_from_each_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_rust_peer_catches_up_after_restart() {
-    let Some(mut pair) = Pair::start(&["--rebroadcast", "1s"], |_| {}).await else { return };
+    let Some(mut pair) = Pair::start(&["--rebroadcast", "1s"], |_| {}).await else {
+        return;
+    };
     let mut expected = BTreeMap::new();
     for n in 0..20 {
         expected.extend([pin(&pair.rust, n).await]);
@@ -332,7 +433,10 @@ async fn killed_rust_peer_catches_up_after_restart() {
 
     // A Go peer with an empty datastore recovers the whole set from the Rust peer.
     let addr = pair.rust.id_and_addr().await.1;
-    let dead = std::mem::replace(&mut pair.go, ScriptedPeer::start(&["--bootstrap", &addr]).await.unwrap());
+    let dead = std::mem::replace(
+        &mut pair.go,
+        ScriptedPeer::start(&["--bootstrap", &addr]).await.unwrap(),
+    );
     dead.kill();
     pair.wait_for_go_pinset(&expected).await;
     expected.extend([put(&mut pair.go, 130).await]);
@@ -341,20 +445,42 @@ async fn killed_rust_peer_catches_up_after_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_with_a_different_secret_is_rejected() {
-    let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
+    let Some(mut pair) = Pair::start(&[], |_| {}).await else {
+        return;
+    };
     let addr = pair.rust.id_and_addr().await.1;
-    let outsider =
-        ScriptedPeer::start_on("/ip4/127.0.0.1/tcp/0", &"11".repeat(32), &["--bootstrap", &addr]).await;
+    let outsider = ScriptedPeer::start_on(
+        "/ip4/127.0.0.1/tcp/0",
+        &"11".repeat(32),
+        &["--bootstrap", &addr],
+    )
+    .await;
     let mut outsider = outsider.expect("the Go peer is available");
-    let refused = outsider.event("it is refused", |event| event["event"] == "unreachable").await;
-    assert!(refused["error"].as_str().unwrap().contains("failed to negotiate"), "{refused}");
+    let refused = outsider
+        .event("it is refused", |event| event["event"] == "unreachable")
+        .await;
+    assert!(
+        refused["error"]
+            .as_str()
+            .unwrap()
+            .contains("failed to negotiate"),
+        "{refused}"
+    );
     put(&mut outsider, 1).await;
-    assert_ne!(outsider.try_run(&format!("connect {addr}")).await["error"], "");
+    assert_ne!(
+        outsider.try_run(&format!("connect {addr}")).await["error"],
+        ""
+    );
 
     let mut expected = BTreeMap::from([put(&mut pair.go, 2).await]);
     expected.extend([pin(&pair.rust, 3).await]);
     pair.wait_for_rust_pinset(&expected).await;
     pair.wait_for_go_pinset(&expected).await;
     let logged = pair.rust.logged("secret");
-    assert_eq!(logged.len(), 1, "lines about the other secret:\n{}", pair.rust.log());
+    assert_eq!(
+        logged.len(),
+        1,
+        "lines about the other secret:\n{}",
+        pair.rust.log()
+    );
 }

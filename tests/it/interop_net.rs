@@ -34,7 +34,10 @@ impl Drop for RustSwarm {
 
 async fn start(listen: &str, has_secret: bool) -> RustSwarm {
     let tasks = Tasks::new();
-    let mut config = Cluster { listen_multiaddress: vec![listen.parse().unwrap()], ..Cluster::default() };
+    let mut config = Cluster {
+        listen_multiaddress: vec![listen.parse().unwrap()],
+        ..Cluster::default()
+    };
     config.pubsub.heartbeat_interval = cluster_compat::go::time::Duration::from_millis(500);
     config.mdns_interval = cluster_compat::go::time::Duration::from_secs(0);
     let secret: [u8; 32] = hex::decode(SECRET).unwrap().try_into().unwrap();
@@ -47,13 +50,24 @@ async fn start(listen: &str, has_secret: bool) -> RustSwarm {
     })
     .await
     .unwrap();
-    let messages = network.subscribe(TOPIC, Arc::new(|_: &PeerId, _: &[u8]| true)).unwrap();
-    RustSwarm { network, messages, tasks }
+    let messages = network
+        .subscribe(TOPIC, Arc::new(|_: &PeerId, _: &[u8]| true))
+        .unwrap();
+    RustSwarm {
+        network,
+        messages,
+        tasks,
+    }
 }
 
 /// Checks that a Rust and a Go peer connect with the given transport and security protocol, identify each other, and
 /// gossip in both directions. Returns `None` if the Go peer is unavailable.
-async fn check_connection(transport: &str, security: &str, has_secret: bool, rust_dials: bool) -> Option<()> {
+async fn check_connection(
+    transport: &str,
+    security: &str,
+    has_secret: bool,
+    rust_dials: bool,
+) -> Option<()> {
     let what = format!("{transport:?} {security} secret {has_secret} we dial {rust_dials}");
     let listen = format!("/ip4/127.0.0.1/tcp/0{transport}");
     let secret = if has_secret { SECRET } else { "" };
@@ -63,18 +77,42 @@ async fn check_connection(transport: &str, security: &str, has_secret: bool, rus
     let mut go = ScriptedPeer::start_on(&listen, secret, &["--security", security]).await?;
     if rust_dials {
         let peer = rust.network.add_addr(&go.addr).unwrap();
-        rust.network.dial(peer).await.unwrap_or_else(|cause| panic!("{what}: {cause}"));
+        rust.network
+            .dial(peer)
+            .await
+            .unwrap_or_else(|cause| panic!("{what}: {cause}"));
     } else {
-        go.run(&format!("connect {}/p2p/{rust_id}", rust.network.listen_addrs()[0])).await;
+        go.run(&format!(
+            "connect {}/p2p/{rust_id}",
+            rust.network.listen_addrs()[0]
+        ))
+        .await;
     }
-    let connected = go.event(&what, |event| event["event"] == "connected" && event["peer"] == rust_id).await;
-    assert!(connected["security"].as_str().unwrap().contains(security), "{what}: {connected}");
-    let identified = async { while events.recv().await.unwrap() != PeerEvent::Identified(go.id) {} };
-    tokio::time::timeout(TIMEOUT, identified).await.unwrap_or_else(|_| panic!("{what}: identify"));
+    let connected = go
+        .event(&what, |event| {
+            event["event"] == "connected" && event["peer"] == rust_id
+        })
+        .await;
+    assert!(
+        connected["security"].as_str().unwrap().contains(security),
+        "{what}: {connected}"
+    );
+    let identified =
+        async { while events.recv().await.unwrap() != PeerEvent::Identified(go.id) {} };
+    tokio::time::timeout(TIMEOUT, identified)
+        .await
+        .unwrap_or_else(|_| panic!("{what}: identify"));
     assert!(rust.network.speaks(&go.id, "/ipfs/bitswap/1.2.0"), "{what}");
-    let identify = |event: &serde_json::Value| event["event"] == "identify" && event["peer"] == rust_id;
+    let identify =
+        |event: &serde_json::Value| event["event"] == "identify" && event["peer"] == rust_id;
     let identified = go.event(&what, identify).await;
-    assert!(identified["agent"].as_str().unwrap().starts_with("ipfs-cluster-rs/"), "{identified}");
+    assert!(
+        identified["agent"]
+            .as_str()
+            .unwrap()
+            .starts_with("ipfs-cluster-rs/"),
+        "{identified}"
+    );
 
     // Wait for the gossipsub graft event, which shows that the two peers have joined the same gossip mesh.
     let grafted = |event: &serde_json::Value| event["event"] == "graft" && event["topic"] == TOPIC;
@@ -98,8 +136,14 @@ async fn check_connection(transport: &str, security: &str, has_secret: bool, rus
     assert_eq!(&data[..data.len() - 8], b"from ours\xc1dir");
     go.run("gossip metrics 676f").await;
     let received = tokio::time::timeout(TIMEOUT, rust.messages.recv()).await;
-    let received = received.unwrap_or_else(|_| panic!("{what}: no message arrives")).unwrap();
-    assert_eq!((received.source, received.from, &received.data[..]), (go.id, go.id, &b"go"[..]), "{what}");
+    let received = received
+        .unwrap_or_else(|_| panic!("{what}: no message arrives"))
+        .unwrap();
+    assert_eq!(
+        (received.source, received.from, &received.data[..]),
+        (go.id, go.id, &b"go"[..]),
+        "{what}"
+    );
     Some(())
 }
 
@@ -109,7 +153,10 @@ async fn every_transport_and_security_connects_and_gossips_both_ways() {
         for security in ["noise", "tls"] {
             for has_secret in [true, false] {
                 for rust_dials in [true, false] {
-                    if check_connection(transport, security, has_secret, rust_dials).await.is_none() {
+                    if check_connection(transport, security, has_secret, rust_dials)
+                        .await
+                        .is_none()
+                    {
                         return;
                     }
                 }
@@ -120,13 +167,29 @@ async fn every_transport_and_security_connects_and_gossips_both_ways() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mismatched_secret_is_rejected_in_both_directions() {
-    for (has_secret, secret) in [(true, "11".repeat(32)), (true, String::new()), (false, SECRET.to_owned())] {
+    for (has_secret, secret) in [
+        (true, "11".repeat(32)),
+        (true, String::new()),
+        (false, SECRET.to_owned()),
+    ] {
         let rust = start("/ip4/127.0.0.1/tcp/0", has_secret).await;
-        let Some(mut go) = ScriptedPeer::start_on("/ip4/127.0.0.1/tcp/0", &secret, &[]).await else { return };
+        let Some(mut go) = ScriptedPeer::start_on("/ip4/127.0.0.1/tcp/0", &secret, &[]).await
+        else {
+            return;
+        };
         let peer = rust.network.add_addr(&go.addr).unwrap();
-        let refused = tokio::time::timeout(TIMEOUT, rust.network.dial(peer)).await.expect("a dial that ends");
-        assert!(refused.is_err(), "we reached a peer of the secret {secret:?}");
-        let addr = format!("{}/p2p/{}", rust.network.listen_addrs()[0], rust.network.local_peer());
+        let refused = tokio::time::timeout(TIMEOUT, rust.network.dial(peer))
+            .await
+            .expect("a dial that ends");
+        assert!(
+            refused.is_err(),
+            "we reached a peer of the secret {secret:?}"
+        );
+        let addr = format!(
+            "{}/p2p/{}",
+            rust.network.listen_addrs()[0],
+            rust.network.local_peer()
+        );
         assert_ne!(go.try_run(&format!("connect {addr}")).await["error"], "");
         assert!(rust.network.connected_peers().is_empty());
     }
@@ -148,7 +211,9 @@ fn block(n: usize, length: usize) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_of_all_sizes_and_late_blocks_are_exchanged() {
     let rust = start("/ip4/127.0.0.1/tcp/0", true).await;
-    let Some(mut go) = ScriptedPeer::start(&[]).await else { return };
+    let Some(mut go) = ScriptedPeer::start(&[]).await else {
+        return;
+    };
     // The sizes straddle the 1024-byte limit up to which Bitswap responds to a want-have with the block itself.
     let blocks: Vec<_> = [0, 1, 100, 1023, 1024, 1025, 70_000, 1 << 20, 2 << 20]
         .into_iter()
@@ -168,8 +233,8 @@ async fn blocks_of_all_sizes_and_late_blocks_are_exchanged() {
         let (block, cid) = (block(n, length), node_cid(&block(n, length)));
         go.run(&format!("block {}", hex::encode(&block))).await;
         let fetched = tokio::time::timeout(TIMEOUT, rust.network.fetch_block(cid, &[go.id])).await;
-        let fetched =
-            fetched.unwrap_or_else(|_| panic!("no block of {length} bytes comes\n{}", go.last_events()));
+        let fetched = fetched
+            .unwrap_or_else(|_| panic!("no block of {length} bytes comes\n{}", go.last_events()));
         assert_eq!(fetched.unwrap(), block, "block of {length} bytes");
     }
 
@@ -179,7 +244,10 @@ async fn blocks_of_all_sizes_and_late_blocks_are_exchanged() {
     let serve = async {
         // The Go peer handles requests in order, so after this fetch it has also seen the request for the block that it
         // lacks.
-        rust.network.fetch_block(node_cid(&block(100, 1)), &[go.id]).await.unwrap();
+        rust.network
+            .fetch_block(node_cid(&block(100, 1)), &[go.id])
+            .await
+            .unwrap();
         go.run(&format!("block {}", hex::encode(&late))).await;
     };
     let (fetched, ()) = tokio::join!(tokio::time::timeout(TIMEOUT, fetch), serve);

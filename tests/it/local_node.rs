@@ -25,7 +25,9 @@ impl LocalNode {
 
     /// Starts a node after `change` has edited its configuration.
     pub(crate) async fn start_with(change: impl FnOnce(&mut Embedded)) -> Self {
-        Self::start_as(tempfile::tempdir().unwrap(), change).await.unwrap()
+        Self::start_as(tempfile::tempdir().unwrap(), change)
+            .await
+            .unwrap()
     }
 
     /// Starts a node that keeps its data in `dir`, after `change` has edited its configuration.
@@ -46,7 +48,12 @@ impl LocalNode {
             ..Embedded::default()
         };
         change(&mut config);
-        let args = NodeArgs { config, folder: dir.path().to_owned(), keypair: None, is_alone: true };
+        let args = NodeArgs {
+            config,
+            folder: dir.path().to_owned(),
+            keypair: None,
+            is_alone: true,
+        };
         let node = Node::start(args).await.map_err(|cause| cause.to_string())?;
         let rpc = Rpc::new(&node.apis()[0]);
         Ok(Self { node, rpc, dir })
@@ -55,13 +62,18 @@ impl LocalNode {
     /// Returns the node's TCP swarm address, including its peer id.
     pub(crate) fn addr(&self) -> String {
         let addrs = self.node.addrs();
-        let addr = addrs.iter().find(|addr| addr.to_string().contains("/tcp/")).unwrap();
+        let addr = addrs
+            .iter()
+            .find(|addr| addr.to_string().contains("/tcp/"))
+            .unwrap();
         format!("{addr}/p2p/{}", self.node.peer())
     }
 
     /// Connects this node to `other`.
     pub(crate) async fn connect(&self, other: &Self) {
-        self.rpc.call("swarm/connect", &[("arg", &other.addr())]).await;
+        self.rpc
+            .call("swarm/connect", &[("arg", &other.addr())])
+            .await;
     }
 
     /// Sends a `GET` request to the node's gateway.
@@ -71,7 +83,12 @@ impl LocalNode {
 
     /// Returns the port of the node's gateway.
     pub(crate) fn gateway_port(&self) -> String {
-        self.node.gateways()[0].to_string().rsplit('/').next().unwrap().to_owned()
+        self.node.gateways()[0]
+            .to_string()
+            .rsplit('/')
+            .next()
+            .unwrap()
+            .to_owned()
     }
 
     /// Sends a request with any method to the node's gateway, without following redirects.
@@ -81,8 +98,14 @@ impl LocalNode {
         path: &str,
         headers: &[(&str, &str)],
     ) -> reqwest::Response {
-        let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().unwrap();
-        let mut request = client.request(method, format!("http://127.0.0.1:{}{path}", self.gateway_port()));
+        let client = reqwest::Client::builder()
+            .redirect(reqwest::redirect::Policy::none())
+            .build()
+            .unwrap();
+        let mut request = client.request(
+            method,
+            format!("http://127.0.0.1:{}{path}", self.gateway_port()),
+        );
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
@@ -93,9 +116,15 @@ impl LocalNode {
     pub(crate) async fn add_directory(&self, files: &[(&str, &[u8])]) -> String {
         for (name, bytes) in files {
             let path = format!("/made/{name}");
-            let args =
-                [("arg", path.as_str()), ("create", "true"), ("parents", "true"), ("truncate", "true")];
-            self.rpc.send("files/write", &args, vec![bytes.to_vec()]).await;
+            let args = [
+                ("arg", path.as_str()),
+                ("create", "true"),
+                ("parents", "true"),
+                ("truncate", "true"),
+            ];
+            self.rpc
+                .send("files/write", &args, vec![bytes.to_vec()])
+                .await;
         }
         let stat = self.rpc.call("files/stat", &[("arg", "/made")]).await;
         stat["Hash"].as_str().unwrap().to_owned()

@@ -11,15 +11,25 @@ const CHUNK_BYTES: u64 = 200_000;
 
 /// Returns the paths of all data chunks in a Kubo blockstore.
 fn chunks(blocks: &Path) -> Vec<PathBuf> {
-    let dirs = std::fs::read_dir(blocks).unwrap().map(|dir| dir.unwrap().path());
-    let files = dirs.filter(|path| path.is_dir()).flat_map(|dir| std::fs::read_dir(dir).unwrap());
-    let is_chunk = |path: &PathBuf| std::fs::metadata(path).is_ok_and(|file| file.len() >= CHUNK_BYTES);
-    files.map(|file| file.unwrap().path()).filter(is_chunk).collect()
+    let dirs = std::fs::read_dir(blocks)
+        .unwrap()
+        .map(|dir| dir.unwrap().path());
+    let files = dirs
+        .filter(|path| path.is_dir())
+        .flat_map(|dir| std::fs::read_dir(dir).unwrap());
+    let is_chunk =
+        |path: &PathBuf| std::fs::metadata(path).is_ok_and(|file| file.len() >= CHUNK_BYTES);
+    files
+        .map(|file| file.unwrap().path())
+        .filter(is_chunk)
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
-    let Some(program) = kubo::program_on_request() else { return };
+    let Some(program) = kubo::program_on_request() else {
+        return;
+    };
     let here = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     let there = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     let content: Vec<u8> = (0..500_000_u32).flat_map(u32::to_le_bytes).collect();
@@ -34,18 +44,32 @@ async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
         config["pin_tracker"]["verify"]["daily_budget"] = "24h".into();
     });
     peer.start().await;
-    assert_eq!(peer.rest("POST", &format!("/pins/{root}")).await.status, 200);
+    assert_eq!(
+        peer.rest("POST", &format!("/pins/{root}")).await.status,
+        200
+    );
     let status = async || peer.rest("GET", &format!("/pins/{root}")).await.text();
-    eventually("the content is pinned", async || status().await.contains("\"pinned\"")).await.unwrap();
+    eventually("the content is pinned", async || {
+        status().await.contains("\"pinned\"")
+    })
+    .await
+    .unwrap();
 
     let all = chunks(&here.blocks());
     assert!(all.len() > 5, "{all:?}");
-    all[..3].iter().for_each(|file| std::fs::remove_file(file).unwrap());
-    let is_back = async || all.iter().all(|file| file.exists()) && status().await.contains("\"pinned\"");
+    all[..3]
+        .iter()
+        .for_each(|file| std::fs::remove_file(file).unwrap());
+    let is_back =
+        async || all.iter().all(|file| file.exists()) && status().await.contains("\"pinned\"");
     let found = eventually("all blocks are there again", is_back).await;
     found.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
     assert!(!peer.logged("could not find").is_empty(), "{}", peer.log());
-    let back = here.rpc.call_raw("cat", &[("arg", root), ("offline", "true")]).await.unwrap();
+    let back = here
+        .rpc
+        .call_raw("cat", &[("arg", root), ("offline", "true")])
+        .await
+        .unwrap();
     assert!(back == content);
 
     // Truncate a block file, as a power failure can. Kubo does not refetch a block that exists but is corrupt.
@@ -53,12 +77,17 @@ async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
     let broken = PathBuf::from(format!("{}.broken", all[0].display()));
     std::fs::write(&broken, &intact[..intact.len() / 2]).unwrap();
     std::fs::rename(&broken, &all[0]).unwrap();
-    let is_reported =
-        async || !peer.logged("unexpected EOF").is_empty() && status().await.contains("\"pin_error\"");
+    let is_reported = async || {
+        !peer.logged("unexpected EOF").is_empty() && status().await.contains("\"pin_error\"")
+    };
     let found = eventually("the damage is reported", is_reported).await;
     found.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
     std::fs::remove_file(&all[0]).unwrap();
-    eventually("the pin is healthy again", async || status().await.contains("\"pinned\"")).await.unwrap();
+    eventually("the pin is healthy again", async || {
+        status().await.contains("\"pinned\"")
+    })
+    .await
+    .unwrap();
     assert!(std::fs::read(&all[0]).unwrap() == intact);
     assert!(peer.stop().await.success());
 }

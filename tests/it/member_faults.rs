@@ -29,7 +29,10 @@ struct Fixture {
 impl Fixture {
     async fn start(members: &[ScriptedPeer], change: impl FnOnce(&mut Value)) -> Self {
         let daemon = FakeKubo::start().await.unwrap();
-        let addrs: Vec<_> = members.iter().map(|member| member.addr.to_string()).collect();
+        let addrs: Vec<_> = members
+            .iter()
+            .map(|member| member.addr.to_string())
+            .collect();
         let mut rust = Peer::init_member(&daemon, SECRET, |config| {
             config["cluster"]["peer_addresses"] = json!(addrs);
             change(config);
@@ -41,13 +44,23 @@ impl Fixture {
         for member in members {
             member.grafted(&rust_id).await;
         }
-        Self { _daemon: daemon, rust, rust_id }
+        Self {
+            _daemon: daemon,
+            rust,
+            rust_id,
+        }
     }
 
     /// Waits until the Rust peer has received a ping from `member`.
     async fn wait_for_ping(&self, member: &ScriptedPeer) {
         let id = member.id.to_string();
-        let known = async || self.rust.rest("GET", "/monitor/metrics/ping").await.text().contains(&id);
+        let known = async || {
+            self.rust
+                .rest("GET", "/monitor/metrics/ping")
+                .await
+                .text()
+                .contains(&id)
+        };
         eventually("the member is known", known).await.unwrap();
     }
 }
@@ -65,20 +78,39 @@ async fn ping(member: &mut ScriptedPeer, lifetime: i64) {
         partitionable: false,
         received_at: 0,
     };
-    member.run(&format!("gossip metrics {}", hex::encode(metric::encode(&ping)))).await;
+    member
+        .run(&format!(
+            "gossip metrics {}",
+            hex::encode(metric::encode(&ping))
+        ))
+        .await;
 }
 
 /// Encodes the header of an RPC response.
 fn head(service: &str, method: &str, error: &str, error_type: i64) -> Vec<u8> {
-    let service = ServiceId { service: service.into(), method: method.into() };
-    Response { service, error: error.into(), error_type }.encode()
+    let service = ServiceId {
+        service: service.into(),
+        method: method.into(),
+    };
+    Response {
+        service,
+        error: error.into(),
+        error_type,
+    }
+    .encode()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clock_skew_is_logged_once_and_tolerated() {
-    let Some(ahead) = ScriptedPeer::start(&[]).await else { return };
-    let Some(behind) = ScriptedPeer::start(&[]).await else { return };
-    let Some(right) = ScriptedPeer::start(&[]).await else { return };
+    let Some(ahead) = ScriptedPeer::start(&[]).await else {
+        return;
+    };
+    let Some(behind) = ScriptedPeer::start(&[]).await else {
+        return;
+    };
+    let Some(right) = ScriptedPeer::start(&[]).await else {
+        return;
+    };
     let mut members = [ahead, behind, right];
     let fixture = Fixture::start(&members, |_| {}).await;
     // Each ping is valid for twice the ping interval, according to its sender's skewed clock.
@@ -95,21 +127,50 @@ async fn clock_skew_is_logged_once_and_tolerated() {
     for (member, word) in [(ahead, "ahead"), (behind, "behind")] {
         let id = member.id.to_string();
         let about = || fixture.rust.logged(&format!("the clock of {id}"));
-        eventually("the clock skew is logged", async || !about().is_empty()).await.unwrap();
+        eventually("the clock skew is logged", async || !about().is_empty())
+            .await
+            .unwrap();
         let logged = about();
         assert_eq!(logged.len(), 1, "{logged:?}");
         let line = &logged[0];
         assert!(line.contains("WARN") && line.contains(word), "{line}");
-        assert!(line.contains("about 1h0m") || line.contains("about 59m"), "{line}");
+        assert!(
+            line.contains("about 1h0m") || line.contains("about 59m"),
+            "{line}"
+        );
     }
-    assert!(fixture.rust.logged(&format!("the clock of {}", right.id)).is_empty());
+    assert!(
+        fixture
+            .rust
+            .logged(&format!("the clock of {}", right.id))
+            .is_empty()
+    );
     let warning = "The clock of odd is about";
-    let is_reported = async || fixture.rust.rest("GET", "/health/summary").await.text().contains(warning);
-    eventually("the health summary reports the skew", is_reported).await.unwrap();
+    let is_reported = async || {
+        fixture
+            .rust
+            .rest("GET", "/health/summary")
+            .await
+            .text()
+            .contains(warning)
+    };
+    eventually("the health summary reports the skew", is_reported)
+        .await
+        .unwrap();
     // As in the Go implementation, a peer whose clock is behind is not a member, but a peer whose clock is ahead is.
-    let pings = fixture.rust.rest("GET", "/monitor/metrics/ping").await.text();
-    assert!(pings.contains(&ahead.id.to_string()) && !pings.contains(&behind.id.to_string()), "{pings}");
-    let reply = fixture.rust.rest("POST", &format!("/pins/{}?name=n", cid(1))).await;
+    let pings = fixture
+        .rust
+        .rest("GET", "/monitor/metrics/ping")
+        .await
+        .text();
+    assert!(
+        pings.contains(&ahead.id.to_string()) && !pings.contains(&behind.id.to_string()),
+        "{pings}"
+    );
+    let reply = fixture
+        .rust
+        .rest("POST", &format!("/pins/{}?name=n", cid(1)))
+        .await;
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
@@ -118,7 +179,9 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
     let kinds = ["hangs", "floods", "nonsense", "cut", "refuses"];
     let mut members = Vec::new();
     for _ in kinds {
-        let Some(member) = ScriptedPeer::start(&[]).await else { return };
+        let Some(member) = ScriptedPeer::start(&[]).await else {
+            return;
+        };
         members.push(member);
     }
     let fixture = Fixture::start(&members, |_| {}).await;
@@ -148,7 +211,14 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
         }
     }
     let pin = format!("/pins/{}", cid(1));
-    assert_eq!(fixture.rust.rest("POST", &format!("{pin}?name=n")).await.status, 200);
+    assert_eq!(
+        fixture
+            .rust
+            .rest("POST", &format!("{pin}?name=n"))
+            .await
+            .status,
+        200
+    );
     for member in &mut members {
         ping(member, HOUR).await;
     }
@@ -172,9 +242,16 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
     );
     let ids: Vec<_> = members.iter().map(|member| member.id.to_string()).collect();
     let expected: [&[&str]; 4] = [
-        &["context deadline exceeded", "the peer neither answers nor pings"],
+        &[
+            "context deadline exceeded",
+            "the peer neither answers nor pings",
+        ],
         // On a busy machine, a member's endless response can delay its next response so much that it times out instead.
-        &["a message of more than", "context deadline exceeded", "the peer neither answers nor pings"],
+        &[
+            "a message of more than",
+            "context deadline exceeded",
+            "the peer neither answers nor pings",
+        ],
         &["msgpack"],
         &["unexpected EOF"],
     ];
@@ -198,7 +275,9 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
         }
     };
     let text = |error: &Value| error.as_str().map(str::to_owned);
-    check("GET /peers", &|id| text(&peers.0.iter().find(|row| row["id"] == id)?["error"]));
+    check("GET /peers", &|id| {
+        text(&peers.0.iter().find(|row| row["id"] == id)?["error"])
+    });
     for (what, response) in [
         ("GET /pins/{cid}", &one.0),
         ("GET /pins", &all.0),
@@ -207,7 +286,12 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
     ] {
         check(what, &|id| {
             let row = response.first()?["peer_map"].get(id)?;
-            Some(row.get("error").and_then(Value::as_str).unwrap_or_default().to_owned())
+            Some(
+                row.get("error")
+                    .and_then(Value::as_str)
+                    .unwrap_or_default()
+                    .to_owned(),
+            )
         });
     }
     let links = graph.0[0]["cluster_links"].as_object().unwrap();
@@ -228,20 +312,34 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
         }
     }
     eprintln!("GET /health/graph: {:.1?}", graph.1);
-    assert!(wrong.is_empty(), "{}\n{}", wrong.join("\n"), fixture.rust.log());
+    assert!(
+        wrong.is_empty(),
+        "{}\n{}",
+        wrong.join("\n"),
+        fixture.rust.log()
+    );
     // The log must name each member for which the response contains an error.
     for (id, kind) in ids.iter().zip(kinds).take(expected.len()) {
         let logged = fixture.rust.logged(id);
-        assert!(logged.iter().any(|line| line.contains("error in broadcast response")), "{kind}: {logged:?}");
+        assert!(
+            logged
+                .iter()
+                .any(|line| line.contains("error in broadcast response")),
+            "{kind}: {logged:?}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn untrusted_caller_may_use_only_open_methods() {
-    let Some(member) = ScriptedPeer::start(&[]).await else { return };
+    let Some(member) = ScriptedPeer::start(&[]).await else {
+        return;
+    };
     let mut members = [member];
-    let fixture =
-        Fixture::start(&members, |config| config["consensus"]["crdt"]["trusted_peers"] = json!([])).await;
+    let fixture = Fixture::start(&members, |config| {
+        config["consensus"]["crdt"]["trusted_peers"] = json!([])
+    })
+    .await;
     for (service, method, argument, error_type) in [
         ("PinTracker", "Status", "c0", 3),
         ("PinTracker", "StatusAll", "00", 3),
@@ -253,13 +351,26 @@ async fn untrusted_caller_may_use_only_open_methods() {
         ("Cluster", "ID", "80", 0),
         ("Cluster", "Version", "80", 0),
     ] {
-        let call = ServiceId { service: service.into(), method: method.into() }.encode();
-        let response =
-            members[0].run(&format!("ask {} {}{argument}", fixture.rust_id, hex::encode(call))).await;
+        let call = ServiceId {
+            service: service.into(),
+            method: method.into(),
+        }
+        .encode();
+        let response = members[0]
+            .run(&format!(
+                "ask {} {}{argument}",
+                fixture.rust_id,
+                hex::encode(call)
+            ))
+            .await;
         let reply = hex::decode(response["reply"].as_str().unwrap()).unwrap();
         let head = Response::decode(&reply).unwrap();
         assert_eq!(head.error_type, error_type, "{service}.{method}: {head:?}");
-        assert_eq!(head.error.is_empty(), error_type == 0, "{service}.{method}: {head:?}");
+        assert_eq!(
+            head.error.is_empty(),
+            error_type == 0,
+            "{service}.{method}: {head:?}"
+        );
         if method == "ID" {
             let body = &reply[head.encode().len()..];
             let id: Id = id::decode(body).unwrap();

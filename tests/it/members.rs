@@ -16,7 +16,9 @@ async fn two(args: &[&str], change: impl Fn(usize, &mut Value)) -> Members {
     let mut two = Members::init(2, make).await;
     two.peers[0].start().await;
     let addr = two.peers[0].addr();
-    two.peers[1].start_with(&[&["--bootstrap", &addr], args].concat()).await;
+    two.peers[1]
+        .start_with(&[&["--bootstrap", &addr], args].concat())
+        .await;
     two.wait_until_connected().await;
     two
 }
@@ -60,7 +62,9 @@ async fn every_member_gives_the_same_cluster_wide_response() {
     for id in &two.ids {
         assert_eq!(unknown[0]["peer_map"][id]["status"], "unpinned");
     }
-    let graph = request_from_both(&two, "GET", "/health/graph").await.remove(0);
+    let graph = request_from_both(&two, "GET", "/health/graph")
+        .await
+        .remove(0);
     for (id, other) in [(&two.ids[0], &two.ids[1]), (&two.ids[1], &two.ids[0])] {
         assert_eq!(graph["cluster_links"][id], serde_json::json!([other]));
         assert_eq!(graph["cluster_trust_links"][id], true);
@@ -88,10 +92,18 @@ async fn every_member_gives_the_same_cluster_wide_response() {
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_or_killed_member_affects_only_its_own_row() {
     let mut two = two(&[], |_, _| {}).await;
-    let pin = format!("/pins/{}?name=n&replication=1&user-allocations={}", cid(1), two.ids[1]);
+    let pin = format!(
+        "/pins/{}?name=n&replication=1&user-allocations={}",
+        cid(1),
+        two.ids[1]
+    );
     // Retry the pin, because a peer cannot be allocated pins until its first metrics have arrived.
     eventually("the pin is allocated to the other member", async || {
-        two.peers[0].rest("POST", &pin).await.text().contains(&format!(r#""allocations":["{}"]"#, two.ids[1]))
+        two.peers[0]
+            .rest("POST", &pin)
+            .await
+            .text()
+            .contains(&format!(r#""allocations":["{}"]"#, two.ids[1]))
     })
     .await
     .unwrap();
@@ -116,20 +128,38 @@ async fn frozen_or_killed_member_affects_only_its_own_row() {
 
     two.peers[1].kill();
     let reports_dial_error = async || {
-        let status = two.peers[0].rest("GET", &format!("/pins/{}", cid(1))).await.documents().remove(0);
-        let error = status["peer_map"][&two.ids[1]]["error"].as_str().unwrap_or_default().to_owned();
-        error.starts_with("failed to dial: failed to dial ") && error.ends_with("connect: connection refused")
+        let status = two.peers[0]
+            .rest("GET", &format!("/pins/{}", cid(1)))
+            .await
+            .documents()
+            .remove(0);
+        let error = status["peer_map"][&two.ids[1]]["error"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
+        error.starts_with("failed to dial: failed to dial ")
+            && error.ends_with("connect: connection refused")
     };
-    eventually("the killed member is an error with a reason", reports_dial_error).await.unwrap();
+    eventually(
+        "the killed member is an error with a reason",
+        reports_dial_error,
+    )
+    .await
+    .unwrap();
     let unlisted = async || two.peers[0].rest("GET", "/peers").await.documents().len() == 1;
-    eventually("the killed member is no longer a member", unlisted).await.unwrap();
+    eventually("the killed member is no longer a member", unlisted)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_that_trusts_no_peer_is_omitted_from_statuses() {
     let two = two(&["--no-trust"], |n, config| {
-        config["consensus"]["crdt"]["trusted_peers"] =
-            if n == 0 { serde_json::json!(["*"]) } else { serde_json::json!([]) };
+        config["consensus"]["crdt"]["trusted_peers"] = if n == 0 {
+            serde_json::json!(["*"])
+        } else {
+            serde_json::json!([])
+        };
     })
     .await;
     let pin = format!("/pins/{}", cid(1));
@@ -143,7 +173,10 @@ async fn member_that_trusts_no_peer_is_omitted_from_statuses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn join_stops_at_the_first_working_peer_and_remembers_the_others() {
-    let mut members = Members::init(4, |_, daemon| Peer::init_member(daemon, SECRET, tolerate_stalls)).await;
+    let mut members = Members::init(4, |_, daemon| {
+        Peer::init_member(daemon, SECRET, tolerate_stalls)
+    })
+    .await;
     for peer in &mut members.peers[..2] {
         peer.start().await;
     }
@@ -152,12 +185,24 @@ async fn join_stops_at_the_first_working_peer_and_remembers_the_others() {
     joiner.start_with(&["--bootstrap", &addrs.join(",")]).await;
     let knows_both = async || {
         let peers = joiner.rest("GET", "/peers").await.text();
-        !joiner.logged("'s cluster").is_empty() && members.ids[..2].iter().all(|id| peers.contains(id))
+        !joiner.logged("'s cluster").is_empty()
+            && members.ids[..2].iter().all(|id| peers.contains(id))
     };
-    eventually("the peer has joined, and is connected to both running peers", knows_both).await.unwrap();
+    eventually(
+        "the peer has joined, and is connected to both running peers",
+        knows_both,
+    )
+    .await
+    .unwrap();
     joiner.stop().await;
     assert_eq!(joiner.logged("'s cluster").len(), 1, "{}", joiner.log());
-    assert!(joiner.logged(&format!("bootstrap to {} failed", addrs[2])).is_empty(), "{}", joiner.log());
+    assert!(
+        joiner
+            .logged(&format!("bootstrap to {} failed", addrs[2]))
+            .is_empty(),
+        "{}",
+        joiner.log()
+    );
     let saved = std::fs::read_to_string(joiner.path("peerstore")).unwrap();
     assert!(addrs.iter().all(|addr| saved.contains(addr)), "{saved}");
 }
@@ -167,27 +212,50 @@ async fn join_stops_at_the_first_working_peer_and_remembers_the_others() {
 async fn plan_rebalance(members: &Members) -> (String, Vec<String>) {
     members.wait_for_metrics(1, &[0, 1]).await;
     for n in 0..2 {
-        let target = format!("/pins/{}?replication=1&user-allocations={}", cid(n), members.ids[1]);
+        let target = format!(
+            "/pins/{}?replication=1&user-allocations={}",
+            cid(n),
+            members.ids[1]
+        );
         assert_eq!(members.peers[1].rest("POST", &target).await.status, 200);
     }
     members.wait_for_metrics(0, &[0, 1]).await;
-    eventually("the first member has the pinset", async || members.pins(0).await.len() == 2).await.unwrap();
+    eventually("the first member has the pinset", async || {
+        members.pins(0).await.len() == 2
+    })
+    .await
+    .unwrap();
     for (daemon, used) in members.daemons.iter().zip([0, 2000]) {
         daemon.set_repo(used, 1_000_000);
-        daemon.set_rules(vec![Rule::reply("files/stat.*/ipfs/", "200 OK", r#"{"CumulativeSize":1000}"#)]);
+        daemon.set_rules(vec![Rule::reply(
+            "files/stat.*/ipfs/",
+            "200 OK",
+            r#"{"CumulativeSize":1000}"#,
+        )]);
     }
-    let planned = members.peers[0].rest("POST", "/peers/rebalance?dry-run=true").await;
+    let planned = members.peers[0]
+        .rest("POST", "/peers/rebalance?dry-run=true")
+        .await;
     assert!(planned.status < 300, "{}", planned.text());
-    (planned.text(), members.daemons[0].saw("files/stat?arg=/ipfs/"))
+    (
+        planned.text(),
+        members.daemons[0].saw("files/stat?arg=/ipfs/"),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn size_of_a_pin_is_asked_of_its_holder() {
     let members = two(&[], |_, _| {}).await;
     let (plan, requests) = plan_rebalance(&members).await;
-    assert!(plan.contains(r#""bytes":1000"#) && requests.is_empty(), "{plan} {requests:?}");
+    assert!(
+        plan.contains(r#""bytes":1000"#) && requests.is_empty(),
+        "{plan} {requests:?}"
+    );
     let asked = members.daemons[1].saw("files/stat?arg=/ipfs/");
-    assert!(asked.len() == 2 && asked.iter().all(|line| line.contains("offline=true")), "{asked:?}");
+    assert!(
+        asked.len() == 2 && asked.iter().all(|line| line.contains("offline=true")),
+        "{asked:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,9 +271,15 @@ async fn root_block_is_fetched_if_its_holder_refuses_to_report_the_size() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn why_lists_an_offline_member_for_a_pin_on_every_peer() {
-    let mut members = two(&[], |_, config| config["cluster"]["monitor_ping_interval"] = "1s".into()).await;
+    let mut members = two(&[], |_, config| {
+        config["cluster"]["monitor_ping_interval"] = "1s".into()
+    })
+    .await;
     members.wait_for_metrics(0, &[0, 1]).await;
-    let (pin, why) = (format!("/pins/{}?replication=-1", cid(0)), format!("/pins/{}/why", cid(0)));
+    let (pin, why) = (
+        format!("/pins/{}?replication=-1", cid(0)),
+        format!("/pins/{}/why", cid(0)),
+    );
     assert_eq!(members.peers[0].rest("POST", &pin).await.status, 200);
     members.peers[1].kill();
     let (peer, id) = (&members.peers[0], &members.ids[1]);
@@ -213,35 +287,74 @@ async fn why_lists_an_offline_member_for_a_pin_on_every_peer() {
         let documents = peer.rest("GET", &why).await.documents();
         let rows = documents[0]["peers"].as_array().unwrap();
         let is_offline = peer.rest("GET", "/peers/missing").await.text().contains(id);
-        is_offline && rows.iter().any(|row| row["peer"] == id.as_str() && row["member"] == false)
+        is_offline
+            && rows
+                .iter()
+                .any(|row| row["peer"] == id.as_str() && row["member"] == false)
     };
-    eventually("why lists the offline member", is_listed).await.unwrap();
+    eventually("why lists the offline member", is_listed)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removal_of_an_offline_member_warns_about_its_last_replicas() {
-    let mut members = two(&[], |_, config| config["cluster"]["monitor_ping_interval"] = "1s".into()).await;
+    let mut members = two(&[], |_, config| {
+        config["cluster"]["monitor_ping_interval"] = "1s".into()
+    })
+    .await;
     for (n, replicas) in [1, 1, 2].into_iter().enumerate() {
-        let target = format!("/pins/{}?replication={replicas}&user-allocations={}", cid(n), members.ids[1]);
+        let target = format!(
+            "/pins/{}?replication={replicas}&user-allocations={}",
+            cid(n),
+            members.ids[1]
+        );
         members.wait_for_metrics(0, &[0, 1]).await;
         assert_eq!(members.peers[0].rest("POST", &target).await.status, 200);
     }
     members.peers[1].kill();
     let (peer, id) = (&members.peers[0], &members.ids[1]);
     let is_offline = async || peer.rest("GET", "/peers/missing").await.text().contains(id);
-    eventually("the member is offline", is_offline).await.unwrap();
+    eventually("the member is offline", is_offline)
+        .await
+        .unwrap();
     for (query, n_pins) in [("", 3), ("?allow-shortfall=true", 2)] {
-        let rows = peer.rest("GET", &format!("/peers/{id}/safe-to-stop{query}")).await;
+        let rows = peer
+            .rest("GET", &format!("/peers/{id}/safe-to-stop{query}"))
+            .await;
         assert_eq!(rows.documents().len(), n_pins, "{}", rows.text());
     }
-    let refused = peer.rest("GET", &format!("/peers/{id}/safe-to-stop?allow-shortfall=yes")).await;
-    assert!(refused.status == 400 && refused.text().contains("yes"), "{}", refused.text());
+    let refused = peer
+        .rest(
+            "GET",
+            &format!("/peers/{id}/safe-to-stop?allow-shortfall=yes"),
+        )
+        .await;
+    assert!(
+        refused.status == 400 && refused.text().contains("yes"),
+        "{}",
+        refused.text()
+    );
 
     let host = format!("/unix{}", peer.path("rest").display());
     let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
-    let output = ctl.args(["--host", &host, "peers", "rm", id]).output().await.unwrap();
-    assert!(output.status.success() && output.stdout.is_empty(), "{output:?}");
+    let output = ctl
+        .args(["--host", &host, "peers", "rm", id])
+        .output()
+        .await
+        .unwrap();
+    assert!(
+        output.status.success() && output.stdout.is_empty(),
+        "{output:?}"
+    );
     let warning = "may have the last replica of 2 pins, for example baf";
-    assert!(String::from_utf8_lossy(&output.stderr).contains(warning), "{output:?}");
-    eventually("the peer logs the warning", async || peer.logged(warning).len() == 1).await.unwrap();
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains(warning),
+        "{output:?}"
+    );
+    eventually("the peer logs the warning", async || {
+        peer.logged(warning).len() == 1
+    })
+    .await
+    .unwrap();
 }

@@ -12,14 +12,22 @@ use crate::go_cluster::go_service;
 /// Runs a subcommand, asserts that it succeeds, and returns its standard output.
 fn run_ok(peer: &Peer, args: &[&str]) -> String {
     let output = peer.service(args);
-    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{args:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// Parses an export into a map from CID to pin.
 fn pins(export: &str) -> BTreeMap<String, Value> {
     let pin = |line| serde_json::from_str::<Value>(line).unwrap();
-    export.lines().map(pin).map(|pin| (pin["cid"].as_str().unwrap().to_owned(), pin)).collect()
+    export
+        .lines()
+        .map(pin)
+        .map(|pin| (pin["cid"].as_str().unwrap().to_owned(), pin))
+        .collect()
 }
 
 /// Exports the peer's pinset to the file `name` and parses it.
@@ -36,7 +44,9 @@ async fn go_peer_starts_on_a_directory_initialised_by_the_rust_peer() {
         let daemon = FakeKubo::start().await.unwrap();
         let mut peer = Peer::init(&daemon, |_| ());
         run_ok(&peer, args);
-        peer.configure(&daemon, |config| config["datastore"]["lmdb"]["folder"] = "elsewhere".into());
+        peer.configure(&daemon, |config| {
+            config["datastore"]["lmdb"]["folder"] = "elsewhere".into()
+        });
         peer.set_program(go.clone());
         peer.start().await;
         assert!(peer.stop().await.success(), "{}", peer.log());
@@ -73,18 +83,44 @@ async fn pins_migrate_from_go_and_back_through_export_files() {
             })
             .collect();
         std::fs::write(peer.path("seed.json"), lines).unwrap();
-        run_go_state_command(&peer, &["state", "import", "-f", peer.path("seed.json").to_str().unwrap()]);
-        run_go_state_command(&peer, &["state", "export", "-f", peer.path("go.json").to_str().unwrap()]);
+        run_go_state_command(
+            &peer,
+            &[
+                "state",
+                "import",
+                "-f",
+                peer.path("seed.json").to_str().unwrap(),
+            ],
+        );
+        run_go_state_command(
+            &peer,
+            &[
+                "state",
+                "export",
+                "-f",
+                peer.path("go.json").to_str().unwrap(),
+            ],
+        );
         let go_export = pins(&std::fs::read_to_string(peer.path("go.json")).unwrap());
         assert_eq!(go_export.len(), 300);
 
         peer.use_tested_program();
         assert_eq!(export(&peer, "ours.json"), go_export);
-        run_ok(&peer, &["state", "import", "-f", peer.path("go.json").to_str().unwrap()]);
+        run_ok(
+            &peer,
+            &[
+                "state",
+                "import",
+                "-f",
+                peer.path("go.json").to_str().unwrap(),
+            ],
+        );
         assert_eq!(export(&peer, "ours.json"), go_export);
         peer.start().await;
         assert_eq!(peer.pins().await.len(), 300);
-        let added = peer.rest("POST", &format!("/pins/{}?name=later", cid(1000))).await;
+        let added = peer
+            .rest("POST", &format!("/pins/{}?name=later", cid(1000)))
+            .await;
         assert_eq!(added.status, 200, "{}", added.text());
         assert!(peer.stop().await.success(), "{}", peer.log());
         let rust_export = export(&peer, "ours.json");
@@ -92,9 +128,28 @@ async fn pins_migrate_from_go_and_back_through_export_files() {
 
         // Migrate back by importing into the old Go datastore.
         peer.set_program(go.clone());
-        run_go_state_command(&peer, &["state", "import", "-f", peer.path("ours.json").to_str().unwrap()]);
-        run_go_state_command(&peer, &["state", "export", "-f", peer.path("go.json").to_str().unwrap()]);
-        assert_eq!(pins(&std::fs::read_to_string(peer.path("go.json")).unwrap()), rust_export);
+        run_go_state_command(
+            &peer,
+            &[
+                "state",
+                "import",
+                "-f",
+                peer.path("ours.json").to_str().unwrap(),
+            ],
+        );
+        run_go_state_command(
+            &peer,
+            &[
+                "state",
+                "export",
+                "-f",
+                peer.path("go.json").to_str().unwrap(),
+            ],
+        );
+        assert_eq!(
+            pins(&std::fs::read_to_string(peer.path("go.json")).unwrap()),
+            rust_export
+        );
         peer.start().await;
         assert_eq!(peer.pins().await.len(), 301);
         assert!(peer.stop().await.success());
@@ -104,7 +159,10 @@ async fn pins_migrate_from_go_and_back_through_export_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn crdt_member_migrates_in_place_and_back() {
     let Some(go) = go_service() else { return };
-    let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
+    let daemons = [
+        FakeKubo::start().await.unwrap(),
+        FakeKubo::start().await.unwrap(),
+    ];
     let member = |port: u16| {
         move |config: &mut Value| {
             set_member(config, SECRET);
@@ -118,13 +176,20 @@ async fn crdt_member_migrates_in_place_and_back() {
     let mut moves = Peer::init_program(go.clone(), &daemons[1], member(free_port()));
     moves.start_with(&["--bootstrap", &addr]).await;
     let wait_for_pins = async |peer: &Peer, n_pins: usize| {
-        eventually("all pins are listed", async || peer.pins().await.len() == n_pins)
-            .await
-            .unwrap_or_else(|missing| panic!("{missing}: {n_pins}\n{}", peer.log()));
+        eventually("all pins are listed", async || {
+            peer.pins().await.len() == n_pins
+        })
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}: {n_pins}\n{}", peer.log()));
     };
     for n in 0..20 {
         let peer = if n % 2 == 0 { &stays } else { &moves };
-        assert_eq!(peer.rest("POST", &format!("/pins/{}?name=n{n}", cid(n))).await.status, 200);
+        assert_eq!(
+            peer.rest("POST", &format!("/pins/{}?name=n{n}", cid(n)))
+                .await
+                .status,
+            200
+        );
     }
     wait_for_pins(&stays, 20).await;
     wait_for_pins(&moves, 20).await;
@@ -134,7 +199,13 @@ async fn crdt_member_migrates_in_place_and_back() {
     moves.start().await;
     wait_for_pins(&moves, 20).await;
     assert!(!moves.logged("took over the pins of the Go peer").is_empty());
-    assert_eq!(moves.rest("POST", &format!("/pins/{}?name=ours", cid(100))).await.status, 200);
+    assert_eq!(
+        moves
+            .rest("POST", &format!("/pins/{}?name=ours", cid(100)))
+            .await
+            .status,
+        200
+    );
     wait_for_pins(&stays, 21).await;
     assert!(moves.stop().await.success(), "{}", moves.log());
 
@@ -154,15 +225,22 @@ async fn raft_cluster_migrates_from_go_and_back() {
     let init = || Peer::init_raft_program(go.clone(), &daemon, SECRET, |_| {});
     let (mut first, mut second) = (init(), init());
     let wait_for_pins = async |peer: &Peer, n_pins: usize| {
-        eventually("all pins are listed", async || peer.pins().await.len() == n_pins)
-            .await
-            .unwrap_or_else(|missing| panic!("{missing}: {n_pins}\n{}", peer.log()));
+        eventually("all pins are listed", async || {
+            peer.pins().await.len() == n_pins
+        })
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}: {n_pins}\n{}", peer.log()));
     };
     first.start().await;
     second.start_with(&["--bootstrap", &first.addr()]).await;
     for n in 0..20 {
         let peer = if n % 2 == 0 { &first } else { &second };
-        assert_eq!(peer.rest("POST", &format!("/pins/{}?name=n{n}", cid(n))).await.status, 200);
+        assert_eq!(
+            peer.rest("POST", &format!("/pins/{}?name=n{n}", cid(n)))
+                .await
+                .status,
+            200
+        );
     }
     wait_for_pins(&first, 20).await;
     wait_for_pins(&second, 20).await;
@@ -180,7 +258,13 @@ async fn raft_cluster_migrates_from_go_and_back() {
     second.start_with(&["--bootstrap", &first.addr()]).await;
     wait_for_pins(&second, 20).await;
     assert_eq!(second.pins().await, before);
-    assert_eq!(second.rest("POST", &format!("/pins/{}?name=ours", cid(100))).await.status, 200);
+    assert_eq!(
+        second
+            .rest("POST", &format!("/pins/{}?name=ours", cid(100)))
+            .await
+            .status,
+        200
+    );
     wait_for_pins(&first, 21).await;
 
     // Migrate back to Go, again by exporting and importing the pinset.

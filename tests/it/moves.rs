@@ -13,16 +13,26 @@ use crate::repair::start_connected;
 /// Returns the sorted allocations of pin `n`, first waiting for the pin to replicate to `peer`.
 pub(crate) async fn allocations(peer: &Peer, n: usize) -> Vec<String> {
     let target = format!("/allocations/{}", cid(n));
-    eventually("the peer has the pin", async || peer.rest("GET", &target).await.status == 200).await.unwrap();
+    eventually("the peer has the pin", async || {
+        peer.rest("GET", &target).await.status == 200
+    })
+    .await
+    .unwrap();
     let pin = peer.rest("GET", &target).await.documents().remove(0);
-    let mut peers: Vec<String> =
-        pin["allocations"].as_array().unwrap().iter().map(|id| id.as_str().unwrap().to_owned()).collect();
+    let mut peers: Vec<String> = pin["allocations"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|id| id.as_str().unwrap().to_owned())
+        .collect();
     peers.sort();
     peers
 }
 
 pub(crate) async fn pin(peer: &Peer, n: usize, options: &str) {
-    let reply = peer.rest("POST", &format!("/pins/{}?{options}", cid(n))).await;
+    let reply = peer
+        .rest("POST", &format!("/pins/{}?{options}", cid(n)))
+        .await;
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
@@ -40,20 +50,37 @@ pub(crate) async fn post(peer: &Peer, target: &str) -> Value {
 /// Returns the number of allocations of each pin, by CID.
 async fn replica_counts(members: &Members, at: usize) -> BTreeMap<String, usize> {
     let pins = members.pins(at).await;
-    let count = |pin: &Value| (pin["cid"].to_string(), pin["allocations"].as_array().unwrap().len());
+    let count = |pin: &Value| {
+        (
+            pin["cid"].to_string(),
+            pin["allocations"].as_array().unwrap().len(),
+        )
+    };
     pins.iter().map(count).collect()
 }
 
 /// Waits until no pin is allocated to the drained peer, then asserts that no pin has fewer replicas than before.
-async fn wait_until_drained(members: &Members, at: usize, source: usize, before: &BTreeMap<String, usize>) {
+async fn wait_until_drained(
+    members: &Members,
+    at: usize,
+    source: usize,
+    before: &BTreeMap<String, usize>,
+) {
     eventually("every pin has left the peer", async || {
         let pins = members.pins(at).await;
-        pins.iter().all(|pin| !pin["allocations"].to_string().contains(&members.ids[source]))
+        pins.iter().all(|pin| {
+            !pin["allocations"]
+                .to_string()
+                .contains(&members.ids[source])
+        })
     })
     .await
     .unwrap_or_else(|missing| panic!("{missing}\n{}", members.peers[source].log()));
     let now = replica_counts(members, at).await;
-    assert!(before.iter().all(|(cid, n)| now[cid] >= *n), "{before:?} became {now:?}");
+    assert!(
+        before.iter().all(|(cid, n)| now[cid] >= *n),
+        "{before:?} became {now:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,14 +91,24 @@ async fn drained_peer_hands_over_its_pins_and_gets_no_new_ones() {
     }
     pin(&members.peers[0], 60, "replication=-1").await;
     for at in 0..5 {
-        eventually("every member has all pins", async || members.pins(at).await.len() == 61).await.unwrap();
+        eventually("every member has all pins", async || {
+            members.pins(at).await.len() == 61
+        })
+        .await
+        .unwrap();
     }
     let before = replica_counts(&members, 0).await;
     // Send the drain request to a different peer than the one being drained, and identify the drained peer by name.
     let response = post(&members.peers[0], "/peers/n4/drain").await;
-    assert_eq!((&response["id"], &response["moved_by"]), (&members.ids[4].as_str().into(), &response["id"]));
     assert_eq!(
-        (&response["everywhere"], response["left"].as_u64().unwrap() > 0),
+        (&response["id"], &response["moved_by"]),
+        (&members.ids[4].as_str().into(), &response["id"])
+    );
+    assert_eq!(
+        (
+            &response["everywhere"],
+            response["left"].as_u64().unwrap() > 0
+        ),
         (&1.into(), true),
         "{response}"
     );
@@ -89,7 +126,10 @@ async fn drained_peer_hands_over_its_pins_and_gets_no_new_ones() {
         .unwrap();
         // Go peers choose allocations by the `freespace` metric, so the drained peer must stop publishing it.
         eventually("the drained peer is no allocation candidate", async || {
-            let metrics = members.peers[at].rest("GET", "/monitor/metrics/freespace").await.text();
+            let metrics = members.peers[at]
+                .rest("GET", "/monitor/metrics/freespace")
+                .await
+                .text();
             !metrics.contains(&members.ids[4])
         })
         .await
@@ -97,24 +137,48 @@ async fn drained_peer_hands_over_its_pins_and_gets_no_new_ones() {
     }
     for n in 100..130 {
         pin(&members.peers[n % 5], n, "").await;
-        assert!(!allocations(&members.peers[n % 5], n).await.contains(&members.ids[4]));
+        assert!(
+            !allocations(&members.peers[n % 5], n)
+                .await
+                .contains(&members.ids[4])
+        );
     }
 
     let refused = members.peers[0].rest("POST", "/peers/n1/drain?to=n4").await;
     assert_eq!(refused.status, 400, "{}", refused.text());
-    assert_eq!(members.peers[2].rest("DELETE", "/peers/n4/drain").await.status, 204);
+    assert_eq!(
+        members.peers[2]
+            .rest("DELETE", "/peers/n4/drain")
+            .await
+            .status,
+        204
+    );
     eventually("the peer is an allocation candidate again", async || {
-        let metrics = members.peers[0].rest("GET", "/monitor/metrics/freespace").await.text();
+        let metrics = members.peers[0]
+            .rest("GET", "/monitor/metrics/freespace")
+            .await
+            .text();
         metrics.contains(&members.ids[4])
     })
     .await
     .unwrap();
     eventually("the peer is no longer listed as drained", async || {
-        members.peers[0].rest("GET", "/peers/drained").await.text().trim() == "[]"
+        members.peers[0]
+            .rest("GET", "/peers/drained")
+            .await
+            .text()
+            .trim()
+            == "[]"
     })
     .await
     .unwrap();
-    assert_eq!(members.peers[2].rest("DELETE", "/peers/n4/drain").await.status, 404);
+    assert_eq!(
+        members.peers[2]
+            .rest("DELETE", "/peers/n4/drain")
+            .await
+            .status,
+        404
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,16 +193,27 @@ async fn move_and_drain_work_through_any_raft_member() {
     for n in 0..10 {
         pin(&three.peers[queried], n, &options).await;
     }
-    post(&three.peers[queried], &format!("/pins/{}/move?to={}", cid(0), three.ids[leader])).await;
+    post(
+        &three.peers[queried],
+        &format!("/pins/{}/move?to={}", cid(0), three.ids[leader]),
+    )
+    .await;
     eventually("the copy is on the leader", async || {
         allocations(&three.peers[queried], 0).await == [three.ids[leader].clone()]
     })
     .await
     .unwrap_or_else(|missing| panic!("{missing}\n{}", three.peers[queried].log()));
-    post(&three.peers[other], &format!("/peers/{}/drain", three.ids[queried])).await;
+    post(
+        &three.peers[other],
+        &format!("/peers/{}/drain", three.ids[queried]),
+    )
+    .await;
     eventually("the drained member has nothing left", async || {
         for n in 0..10 {
-            if allocations(&three.peers[other], n).await.contains(&three.ids[queried]) {
+            if allocations(&three.peers[other], n)
+                .await
+                .contains(&three.ids[queried])
+            {
                 return false;
             }
         }
@@ -151,23 +226,36 @@ async fn move_and_drain_work_through_any_raft_member() {
 /// Returns the number of pins that are allocated to `id`, according to `peer`.
 async fn count_allocated_to(peer: &Peer, id: &str) -> usize {
     let pins = peer.rest("GET", "/allocations").await.documents();
-    pins.iter().filter(|pin| pin["allocations"].to_string().contains(id)).count()
+    pins.iter()
+        .filter(|pin| pin["allocations"].to_string().contains(id))
+        .count()
 }
 
 /// This test needs Go peers, so it is skipped unless `IPFS_CLUSTER_GO` is set.
 #[tokio::test(flavor = "multi_thread")]
 async fn go_peers_can_be_drained_and_do_not_allocate_to_drained_peers() {
     let Some(go) = go_service() else { return };
-    let cluster =
-        MixedCluster::start(go, &[PeerKind::Rust, PeerKind::Rust, PeerKind::Go, PeerKind::Go]).await;
-    let metrics_of =
-        async |at: usize| cluster.peers[at].1.rest("GET", "/monitor/metrics/freespace").await.text();
+    let cluster = MixedCluster::start(
+        go,
+        &[PeerKind::Rust, PeerKind::Rust, PeerKind::Go, PeerKind::Go],
+    )
+    .await;
+    let metrics_of = async |at: usize| {
+        cluster.peers[at]
+            .1
+            .rest("GET", "/monitor/metrics/freespace")
+            .await
+            .text()
+    };
     for at in 0..4 {
         eventually("all metrics of all are known", async || {
             let mut is_known = true;
             for name in ["tag:group", "freespace", "pinqueue"] {
-                let metrics =
-                    cluster.peers[at].1.rest("GET", &format!("/monitor/metrics/{name}")).await.text();
+                let metrics = cluster.peers[at]
+                    .1
+                    .rest("GET", &format!("/monitor/metrics/{name}"))
+                    .await
+                    .text();
                 is_known &= cluster.ids.iter().all(|id| metrics.contains(id));
             }
             is_known
@@ -201,27 +289,51 @@ async fn go_peers_can_be_drained_and_do_not_allocate_to_drained_peers() {
         })
         .await
         .unwrap_or_else(|missing| {
-            panic!("{missing}\n{}", cluster.peers[if drained == 1 { 1 } else { 0 }].1.log())
+            panic!(
+                "{missing}\n{}",
+                cluster.peers[if drained == 1 { 1 } else { 0 }].1.log()
+            )
         });
         for n in 0..8 {
             let cid = cid(n + drained * 100).to_string();
-            let n_holders =
-                || cluster.daemons.iter().filter(|daemon| daemon.pins().contains_key(&cid)).count();
+            let n_holders = || {
+                cluster
+                    .daemons
+                    .iter()
+                    .filter(|daemon| daemon.pins().contains_key(&cid))
+                    .count()
+            };
             assert!(n_holders() >= 1);
-            eventually("the old replica is released", async || n_holders() == 1).await.unwrap();
+            eventually("the old replica is released", async || n_holders() == 1)
+                .await
+                .unwrap();
         }
     }
     // A drained Rust peer stops publishing its allocation metric, so that Go peers no longer allocate pins to it.
-    eventually("the Go peers have no metric of the drained peer", async || {
-        !metrics_of(2).await.contains(&cluster.ids[1]) && !metrics_of(3).await.contains(&cluster.ids[1])
-    })
+    eventually(
+        "the Go peers have no metric of the drained peer",
+        async || {
+            !metrics_of(2).await.contains(&cluster.ids[1])
+                && !metrics_of(3).await.contains(&cluster.ids[1])
+        },
+    )
     .await
     .unwrap();
     for n in 1000..1030 {
         pin(&cluster.peers[2 + n % 2].1, n, "replication=1").await;
-        assert_ne!(allocations(&cluster.peers[2 + n % 2].1, n).await, [cluster.ids[1].clone()]);
+        assert_ne!(
+            allocations(&cluster.peers[2 + n % 2].1, n).await,
+            [cluster.ids[1].clone()]
+        );
     }
     for id in [&cluster.ids[1], &cluster.ids[3]] {
-        assert_eq!(cluster.peers[0].1.rest("DELETE", &format!("/peers/{id}/drain")).await.status, 204);
+        assert_eq!(
+            cluster.peers[0]
+                .1
+                .rest("DELETE", &format!("/peers/{id}/drain"))
+                .await
+                .status,
+            204
+        );
     }
 }

@@ -45,10 +45,17 @@ async fn start_cluster(peers: &mut [Peer], address: &str) {
 }
 
 /// Awaits `work`. If it takes longer than `limit`, panics with the logs of the peers.
-async fn finish_within(limit: Duration, what: &str, peers: &[Peer], work: impl Future<Output = ()>) {
+async fn finish_within(
+    limit: Duration,
+    what: &str,
+    peers: &[Peer],
+    work: impl Future<Output = ()>,
+) {
     if tokio::time::timeout(limit, work).await.is_err() {
-        let logs: Vec<String> =
-            peers.iter().map(|peer| format!("--- log of a peer\n{}", peer.log())).collect();
+        let logs: Vec<String> = peers
+            .iter()
+            .map(|peer| format!("--- log of a peer\n{}", peer.log()))
+            .collect();
         panic!("not within {limit:?}: {what}\n{}", logs.join("\n"));
     }
 }
@@ -67,7 +74,16 @@ async fn wait_until(what: &str, peers: &[Peer], holds: impl AsyncFnMut() -> bool
 
 /// Returns the body of a successful response, or `None` if the request fails or times out.
 async fn try_send(request: reqwest::RequestBuilder) -> Option<String> {
-    request.timeout(REQUEST_TIMEOUT).send().await.ok()?.error_for_status().ok()?.text().await.ok()
+    request
+        .timeout(REQUEST_TIMEOUT)
+        .send()
+        .await
+        .ok()?
+        .error_for_status()
+        .ok()?
+        .text()
+        .await
+        .ok()
 }
 
 /// Sends a GET request to the REST API with [`try_send`].
@@ -78,7 +94,9 @@ async fn try_get(peer: &Peer, target: &str) -> Option<String> {
 /// Counts the members that responded, in the JSON output of `peers ls`.
 fn count_reached(listing: &str) -> usize {
     let rows = serde_json::Deserializer::from_str(listing).into_iter::<Value>();
-    rows.map_while(Result::ok).filter(|row| row["error"] == "").count()
+    rows.map_while(Result::ok)
+        .filter(|row| row["error"] == "")
+        .count()
 }
 
 /// Returns whether every peer can call every other peer.
@@ -92,34 +110,64 @@ async fn is_connected(peers: &[Peer]) -> bool {
 }
 
 async fn wait_until_connected(peers: &[Peer]) {
-    wait_until("every peer reaches all others", peers, async || is_connected(peers).await).await;
+    wait_until("every peer reaches all others", peers, async || {
+        is_connected(peers).await
+    })
+    .await;
 }
 
 /// Waits until `peers[0]` has the metrics that it needs to allocate a pin to any of the peers.
 async fn wait_for_metrics(peers: &[Peer]) {
     for name in ["ping", "freespace", "tag:group"] {
         let has_all = async || {
-            let metrics = try_get(&peers[0], &format!("/monitor/metrics/{name}")).await.unwrap_or_default();
+            let metrics = try_get(&peers[0], &format!("/monitor/metrics/{name}"))
+                .await
+                .unwrap_or_default();
             peers.iter().all(|peer| metrics.contains(&peer.id()))
         };
-        wait_until("the first peer has the metrics of all peers", peers, has_all).await;
+        wait_until(
+            "the first peer has the metrics of all peers",
+            peers,
+            has_all,
+        )
+        .await;
     }
 }
 
 /// Returns the query that allocates a pin to `peer` alone.
 fn only_on(peer: &Peer) -> String {
-    format!("replication-min=1&replication-max=1&user-allocations={}", peer.id())
+    format!(
+        "replication-min=1&replication-max=1&user-allocations={}",
+        peer.id()
+    )
 }
 
 /// Uploads a file and returns its CID.
 async fn add(peer: &Peer, query: &str, content: &[u8]) -> String {
-    let request = with_file(peer.client("rest").post(format!("http://peer/add?{query}")), content);
-    let text = request.timeout(LIMIT).send().await.unwrap().text().await.unwrap();
+    let request = with_file(
+        peer.client("rest").post(format!("http://peer/add?{query}")),
+        content,
+    );
+    let text = request
+        .timeout(LIMIT)
+        .send()
+        .await
+        .unwrap()
+        .text()
+        .await
+        .unwrap();
     let last: Value = serde_json::from_str(text.lines().last().unwrap_or("null")).unwrap();
-    last["cid"].as_str().unwrap_or_else(|| panic!("{text}\n{}", peer.log())).to_owned()
+    last["cid"]
+        .as_str()
+        .unwrap_or_else(|| panic!("{text}\n{}", peer.log()))
+        .to_owned()
 }
 
 /// Reads a file through the peer's embedded node, which fetches it from other nodes if necessary.
 async fn try_cat(peer: &Peer, cid: &str) -> Option<String> {
-    try_send(peer.client("node-socket").post(format!("http://node/api/v0/cat?arg={cid}"))).await
+    try_send(
+        peer.client("node-socket")
+            .post(format!("http://node/api/v0/cat?arg={cid}")),
+    )
+    .await
 }

@@ -29,12 +29,25 @@ pub(crate) struct Attack {
 const FORM: &str = "multipart/form-data; boundary=b";
 
 fn attack(name: impl Into<String>, body: Body, expect: Expect) -> Attack {
-    Attack { name: name.into(), options: "", content_type: FORM.into(), body, expect }
+    Attack {
+        name: name.into(),
+        options: "",
+        content_type: FORM.into(),
+        body,
+        expect,
+    }
 }
 
 /// Encodes one multipart part with the given header lines.
 pub(crate) fn part(head: &str, content: impl AsRef<[u8]>) -> Vec<u8> {
-    [b"--b\r\n", head.as_bytes(), b"\r\n\r\n", content.as_ref(), b"\r\n"].concat()
+    [
+        b"--b\r\n",
+        head.as_bytes(),
+        b"\r\n\r\n",
+        content.as_ref(),
+        b"\r\n",
+    ]
+    .concat()
 }
 
 /// Returns the `Content-Disposition` header of a file part.
@@ -47,7 +60,10 @@ fn file(name: &str, content: &str) -> Vec<u8> {
 }
 
 fn typed(name: &str, content_type: &str, content: impl AsRef<[u8]>) -> Vec<u8> {
-    part(&format!("{}\r\nContent-Type: {content_type}", named(name)), content)
+    part(
+        &format!("{}\r\nContent-Type: {content_type}", named(name)),
+        content,
+    )
 }
 
 /// Joins parts into a multipart body and appends the closing boundary.
@@ -68,20 +84,54 @@ fn boundaries() -> Vec<Attack> {
     let long = "0123456789".repeat(1000);
     let dashes = "-".repeat(2000);
     let with = |boundary: &str, content: &str| {
-        format!("--{boundary}\r\n{}\r\n\r\n{content}\r\n--{boundary}--\r\n", named("a")).into_bytes()
+        format!(
+            "--{boundary}\r\n{}\r\n\r\n{content}\r\n--{boundary}--\r\n",
+            named("a")
+        )
+        .into_bytes()
     };
-    let plain = |name: &str, body: &str, expect| attack(name, Body::Fixed(body.as_bytes().to_vec()), expect);
+    let plain = |name: &str, body: &str, expect| {
+        attack(name, Body::Fixed(body.as_bytes().to_vec()), expect)
+    };
     vec![
         other("no content type", "", Refused("isn't multipart/form-data")),
-        other("another content type", "text/plain", Refused("isn't multipart/form-data")),
-        other("a content type that is none", "multipart/form-data; boundary", Refused("multipart")),
-        other("no boundary", "multipart/form-data", Refused("no multipart boundary param")),
-        other("an empty boundary", "multipart/form-data; boundary=\"\"", Refused("multipart")),
-        other("another boundary", "multipart/form-data; boundary=c", Refused("multipart: NextPart: EOF")),
-        other("two boundaries", "multipart/form-data; boundary=b; boundary=c", Refused("isn't multipart")),
+        other(
+            "another content type",
+            "text/plain",
+            Refused("isn't multipart/form-data"),
+        ),
+        other(
+            "a content type that is none",
+            "multipart/form-data; boundary",
+            Refused("multipart"),
+        ),
+        other(
+            "no boundary",
+            "multipart/form-data",
+            Refused("no multipart boundary param"),
+        ),
+        other(
+            "an empty boundary",
+            "multipart/form-data; boundary=\"\"",
+            Refused("multipart"),
+        ),
+        other(
+            "another boundary",
+            "multipart/form-data; boundary=c",
+            Refused("multipart: NextPart: EOF"),
+        ),
+        other(
+            "two boundaries",
+            "multipart/form-data; boundary=b; boundary=c",
+            Refused("isn't multipart"),
+        ),
         Attack {
             content_type: format!("multipart/form-data; boundary={long}"),
-            ..attack("a boundary of 10,000 bytes", Body::Fixed(with(&long, "x")), Refused("Too Large"))
+            ..attack(
+                "a boundary of 10,000 bytes",
+                Body::Fixed(with(&long, "x")),
+                Refused("Too Large"),
+            )
         },
         Attack {
             content_type: format!("multipart/form-data; boundary={dashes}"),
@@ -96,11 +146,19 @@ fn boundaries() -> Vec<Attack> {
             complete(&[file("a", "x\r\n--bx\r\n--\r\n--bb--")]),
             Accepted("\"a\""),
         ),
-        attack("an end in the data", complete(&[file("a", "x\r\n--b--\r\ny")]), Accepted("\"a\"")),
+        attack(
+            "an end in the data",
+            complete(&[file("a", "x\r\n--b--\r\ny")]),
+            Accepted("\"a\""),
+        ),
         plain("an empty body", "", Refused("NextPart: EOF")),
         plain("an end alone", "--b--\r\n", Refused("no file parts")),
         plain("a beginning alone", "--b\r\n", Refused("first part")),
-        plain("words before an end", "hello\r\n--b--\r\n", Refused("no file parts")),
+        plain(
+            "words before an end",
+            "hello\r\n--b--\r\n",
+            Refused("no file parts"),
+        ),
         plain("words alone", "hello", Refused("NextPart: EOF")),
         plain(
             "carriage returns alone",
@@ -112,7 +170,11 @@ fn boundaries() -> Vec<Attack> {
             "--b\nContent-Disposition: form-data; filename=\"a\"\n\nx\n--b--\n",
             Accepted("\"a\""),
         ),
-        plain("a boundary with more", "--bcd\r\n\r\n--b--", Refused("no file parts")),
+        plain(
+            "a boundary with more",
+            "--bcd\r\n\r\n--b--",
+            Refused("no file parts"),
+        ),
         attack(
             "a megabyte before the first boundary",
             Body::Fixed(vec![b'x'; 1 << 20]),
@@ -148,24 +210,76 @@ fn part_headers() -> Vec<Attack> {
     let many_params: String = (0..20_000).map(|n| format!("; p{n}=v")).collect();
     vec![
         head("no head", "", Refused("Content-Disposition")),
-        head("a head without a colon", &format!("{a}\r\nhello"), Refused("missing colon")),
-        head("a line of a megabyte", &format!("{a}\r\nX: {}", "x".repeat(1 << 20)), Refused("buffer full")),
+        head(
+            "a head without a colon",
+            &format!("{a}\r\nhello"),
+            Refused("missing colon"),
+        ),
+        head(
+            "a line of a megabyte",
+            &format!("{a}\r\nX: {}", "x".repeat(1 << 20)),
+            Refused("buffer full"),
+        ),
         head(
             "a megabyte of lines",
             &format!("{a}{}", "\r\nX: y".repeat(200_000)),
             Refused("message too large"),
         ),
-        head("5,000 lines", &format!("{a}{}", "\r\nA: b".repeat(5000)), Accepted("\"a\"")),
-        head("no disposition", "Content-Type: text/plain", Refused("Content-Disposition")),
-        head("an open quote", "Content-Disposition: form-data; filename=\"a", Refused("Content-Disposition")),
-        head("a disposition of nothing", "Content-Disposition: ;;;", Refused("Content-Disposition")),
-        head("two names", &format!("{a}; filename=\"b\""), Refused("duplicate parameter")),
-        head("20,000 parameters", &format!("{a}{many_params}"), Accepted("\"a\"")),
-        head("an extended name", "Content-Disposition: form-data; filename*=x''%zz", Accepted("ize\"")),
-        head("two dispositions", &format!("{a}\r\n{}", named("b")), Accepted("\"a\"")),
-        head("no name", "Content-Disposition: form-data; name=\"file\"", Accepted("ize\"")),
-        head("a NUL in the head", &format!("X: \0\r\n{a}"), Accepted("\"a\"")),
-        head("a kind that is none", &format!("{a}\r\nContent-Type: a/b/c"), Refused("mime")),
+        head(
+            "5,000 lines",
+            &format!("{a}{}", "\r\nA: b".repeat(5000)),
+            Accepted("\"a\""),
+        ),
+        head(
+            "no disposition",
+            "Content-Type: text/plain",
+            Refused("Content-Disposition"),
+        ),
+        head(
+            "an open quote",
+            "Content-Disposition: form-data; filename=\"a",
+            Refused("Content-Disposition"),
+        ),
+        head(
+            "a disposition of nothing",
+            "Content-Disposition: ;;;",
+            Refused("Content-Disposition"),
+        ),
+        head(
+            "two names",
+            &format!("{a}; filename=\"b\""),
+            Refused("duplicate parameter"),
+        ),
+        head(
+            "20,000 parameters",
+            &format!("{a}{many_params}"),
+            Accepted("\"a\""),
+        ),
+        head(
+            "an extended name",
+            "Content-Disposition: form-data; filename*=x''%zz",
+            Accepted("ize\""),
+        ),
+        head(
+            "two dispositions",
+            &format!("{a}\r\n{}", named("b")),
+            Accepted("\"a\""),
+        ),
+        head(
+            "no name",
+            "Content-Disposition: form-data; name=\"file\"",
+            Accepted("ize\""),
+        ),
+        head(
+            "a NUL in the head",
+            &format!("X: \0\r\n{a}"),
+            Accepted("\"a\""),
+        ),
+        head(
+            "a kind that is none",
+            &format!("{a}\r\nContent-Type: a/b/c"),
+            Refused("mime"),
+        ),
         head(
             "a kind with two boundaries",
             &format!("{a}\r\nContent-Type: x/y; a=1; a=2"),
@@ -182,7 +296,10 @@ fn part_headers() -> Vec<Attack> {
             Refused("invalid URL escape"),
         ),
         // The REST API reports a missing file path, and the proxy that it has no filestore.
-        Attack { options: "&nocopy=true", ..head("no path to refer to", &a, Refused(" file")) },
+        Attack {
+            options: "&nocopy=true",
+            ..head("no path to refer to", &a, Refused(" file"))
+        },
     ]
 }
 
@@ -199,18 +316,46 @@ fn names() -> Vec<Attack> {
         one("a bad escape", "100%zz", Accepted("100%zz")),
         one("half an escape", "100%", Accepted("100%")),
         one("a NUL", "a%00b", Accepted("a\\u0000b")),
-        one("bytes that are no text", "%ff%fe", Accepted("\u{fffd}\u{fffd}")),
-        one("a way out", "..%2F..%2F..%2Fetc%2Fpasswd", Accepted("\"etc/passwd\"")),
-        one("a way out by backslashes", "..%5C..%5Ca", Accepted("\"..\\\\..\\\\a\"")),
+        one(
+            "bytes that are no text",
+            "%ff%fe",
+            Accepted("\u{fffd}\u{fffd}"),
+        ),
+        one(
+            "a way out",
+            "..%2F..%2F..%2Fetc%2Fpasswd",
+            Accepted("\"etc/passwd\""),
+        ),
+        one(
+            "a way out by backslashes",
+            "..%5C..%5Ca",
+            Accepted("\"..\\\\..\\\\a\""),
+        ),
         one("the root", "%2F", Accepted("ize\"")),
         one("dots", "..", Accepted("ize\"")),
         one("slashes", "%2F%2F%2Fa%2F%2F%2Fb%2F%2F", Accepted("\"a/b\"")),
         one("a name of 64 KiB", &"n".repeat(64 << 10), Accepted("nnnn")),
-        one("a name of 300 KiB", &"n".repeat(300 << 10), Refused("buffer full")),
-        one("1,025 directories", &deep(1026), Refused("path has more than 1024 components: d/d/d/d")),
+        one(
+            "a name of 300 KiB",
+            &"n".repeat(300 << 10),
+            Refused("buffer full"),
+        ),
+        one(
+            "1,025 directories",
+            &deep(1026),
+            Refused("path has more than 1024 components: d/d/d/d"),
+        ),
         one("1,023 directories", &deep(1024), Accepted("d/d/d")),
-        one("long names, a thousand deep", &long_and_deep, Accepted("nnnn")),
-        one("dots without number", &vec!["."; 80_000].join("/"), Accepted("ize\"")),
+        one(
+            "long names, a thousand deep",
+            &long_and_deep,
+            Accepted("nnnn"),
+        ),
+        one(
+            "dots without number",
+            &vec!["."; 80_000].join("/"),
+            Accepted("ize\""),
+        ),
         tree(
             "a file over a directory",
             &[file("d%2Fa", "x"), file("d", "y")],
@@ -226,11 +371,23 @@ fn names() -> Vec<Attack> {
             &[file("p", "x"), typed("p", "application/x-directory", "")],
             Refused("file already exists: p"),
         ),
-        tree("the same name twice", &[file("p", "x"), file("p", "y")], Accepted("\"p\"")),
-        tree("a file below a file", &[file("p", "x"), file("p%2Fq", "y")], Accepted("\"p\"")),
+        tree(
+            "the same name twice",
+            &[file("p", "x"), file("p", "y")],
+            Accepted("\"p\""),
+        ),
+        tree(
+            "a file below a file",
+            &[file("p", "x"), file("p%2Fq", "y")],
+            Accepted("\"p\""),
+        ),
         attack(
             "a link of 64 KiB and a byte",
-            complete(&[typed("a", "application/symlink", vec![b'x'; (64 << 10) + 1])]),
+            complete(&[typed(
+                "a",
+                "application/symlink",
+                vec![b'x'; (64 << 10) + 1],
+            )]),
             Refused("target of link a is too long"),
         ),
         attack(
@@ -248,7 +405,11 @@ fn names() -> Vec<Attack> {
             },
             Refused("target of link a is too long"),
         ),
-        attack("a link to nothing", complete(&[typed("a", "application/symlink", "")]), Accepted("\"a\"")),
+        attack(
+            "a link to nothing",
+            complete(&[typed("a", "application/symlink", "")]),
+            Accepted("\"a\""),
+        ),
         attack(
             "a link to bytes",
             complete(&[typed("a", "application/symlink", b"\0\xff\r\n")]),
@@ -296,26 +457,61 @@ fn framing() -> Vec<Attack> {
     let chunks = |pieces: &[&[u8]]| pieces.concat();
     let length = good().len();
     vec![
-        framed("a length that never comes", "Content-Length: 100000\r\n", good(), Accepted("\"a\"")),
+        framed(
+            "a length that never comes",
+            "Content-Length: 100000\r\n",
+            good(),
+            Accepted("\"a\""),
+        ),
         framed(
             "a length that never comes, of nothing",
             "Content-Length: 100000\r\n",
             b"--b\r\n".to_vec(),
             Refused("EOF"),
         ),
-        framed("a length that cuts", "Content-Length: 70\r\n", good(), Refused("multipart")),
+        framed(
+            "a length that cuts",
+            "Content-Length: 70\r\n",
+            good(),
+            Refused("multipart"),
+        ),
         framed("no length", "", good(), Refused("")),
-        framed("a negative length", "Content-Length: -5\r\n", good(), Broken),
-        framed("a length that is no number", "Content-Length: x\r\n", good(), Broken),
-        framed("two lengths", "Content-Length: 5\r\nContent-Length: 6\r\n", good(), Broken),
-        framed("a length beyond all numbers", "Content-Length: 99999999999999999999999\r\n", good(), Broken),
+        framed(
+            "a negative length",
+            "Content-Length: -5\r\n",
+            good(),
+            Broken,
+        ),
+        framed(
+            "a length that is no number",
+            "Content-Length: x\r\n",
+            good(),
+            Broken,
+        ),
+        framed(
+            "two lengths",
+            "Content-Length: 5\r\nContent-Length: 6\r\n",
+            good(),
+            Broken,
+        ),
+        framed(
+            "a length beyond all numbers",
+            "Content-Length: 99999999999999999999999\r\n",
+            good(),
+            Broken,
+        ),
         framed(
             "a length and chunks",
             "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n",
             good(),
             Refused(""),
         ),
-        framed("chunks that are none", "Transfer-Encoding: chunked\r\n", good(), Refused("")),
+        framed(
+            "chunks that are none",
+            "Transfer-Encoding: chunked\r\n",
+            good(),
+            Refused(""),
+        ),
         framed(
             "a chunk of no size",
             "Transfer-Encoding: chunked\r\n",
@@ -343,7 +539,11 @@ fn framing() -> Vec<Attack> {
         framed(
             "chunks without an end",
             "Transfer-Encoding: chunked\r\n",
-            chunks(&[format!("{:x}\r\n", length - 10).as_bytes(), &good()[..length - 10], b"\r\n"]),
+            chunks(&[
+                format!("{:x}\r\n", length - 10).as_bytes(),
+                &good()[..length - 10],
+                b"\r\n",
+            ]),
             Refused("EOF"),
         ),
         framed(
@@ -355,7 +555,11 @@ fn framing() -> Vec<Attack> {
         framed(
             "a megabyte of trailers",
             "Transfer-Encoding: chunked\r\n",
-            chunks(&[b"5\r\n--b\r\n\r\n0\r\n", &b"X: y\r\n".repeat(200_000), b"\r\n"]),
+            chunks(&[
+                b"5\r\n--b\r\n\r\n0\r\n",
+                &b"X: y\r\n".repeat(200_000),
+                b"\r\n",
+            ]),
             Refused(""),
         ),
         framed(
@@ -371,15 +575,34 @@ fn framing() -> Vec<Attack> {
 fn options() -> Vec<Attack> {
     let option = |options: &'static str, expect| Attack {
         options,
-        ..attack(format!("option {options}"), complete(&[file("a", &"x".repeat(200))]), expect)
+        ..attack(
+            format!("option {options}"),
+            complete(&[file("a", &"x".repeat(200))]),
+            expect,
+        )
     };
     vec![
-        option("&chunker=size-0", Refused("chunker size must be greater than 0")),
-        option("&chunker=size-2096897", Refused("may not exceed the maximum chunk size")),
-        option("&chunker=size-99999999999999999999", Refused("99999999999999999999")),
-        option("&chunker=rabin-1-2-3", Refused("rabin min must be greater than 16")),
+        option(
+            "&chunker=size-0",
+            Refused("chunker size must be greater than 0"),
+        ),
+        option(
+            "&chunker=size-2096897",
+            Refused("may not exceed the maximum chunk size"),
+        ),
+        option(
+            "&chunker=size-99999999999999999999",
+            Refused("99999999999999999999"),
+        ),
+        option(
+            "&chunker=rabin-1-2-3",
+            Refused("rabin min must be greater than 16"),
+        ),
         option("&chunker=rabin-17-99999999999-3", Refused("rabin")),
-        option("&chunker=nope", Refused("unrecognized chunker option: nope")),
+        option(
+            "&chunker=nope",
+            Refused("unrecognized chunker option: nope"),
+        ),
         option("&hash=nope", Refused("hash function name not known")),
         option("&hash=x11", Refused("4352 (0x1100)")),
         option("&hash=identity&raw-leaves=true", Refused("identity")),
@@ -417,8 +640,15 @@ fn truncations() -> Vec<Attack> {
 }
 
 pub(crate) fn all() -> Vec<Attack> {
-    [boundaries(), part_headers(), names(), framing(), options(), truncations()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        boundaries(),
+        part_headers(),
+        names(),
+        framing(),
+        options(),
+        truncations(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }

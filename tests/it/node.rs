@@ -23,11 +23,17 @@ struct NodeProcess {
 
 impl NodeProcess {
     fn new() -> Self {
-        Self { dir: tempfile::tempdir().unwrap(), child: None }
+        Self {
+            dir: tempfile::tempdir().unwrap(),
+            child: None,
+        }
     }
 
     async fn start(&mut self) -> reqwest::Client {
-        let log = std::fs::File::options().create(true).append(true).open(self.dir.path().join("log"));
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.dir.path().join("log"));
         let child = service(self.dir.path(), &["node"])
             .envs(ON_LOOPBACK)
             .stdout(Stdio::null())
@@ -35,9 +41,16 @@ impl NodeProcess {
             .spawn();
         self.child = Some(child.unwrap());
         let socket = self.dir.path().join("node-socket");
-        let client = reqwest::Client::builder().unix_socket(socket).build().unwrap();
+        let client = reqwest::Client::builder()
+            .unix_socket(socket)
+            .build()
+            .unwrap();
         let polled = client.clone();
-        eventually("the node responds", async || call(&polled, "id", None).await.is_some()).await.unwrap();
+        eventually("the node responds", async || {
+            call(&polled, "id", None).await.is_some()
+        })
+        .await
+        .unwrap();
         client
     }
 
@@ -68,7 +81,9 @@ async fn call(client: &reqwest::Client, path: &str, file: Option<Vec<u8>>) -> Op
         return None;
     }
     let text = response.text().await.ok()?;
-    text.lines().map(|line| serde_json::from_str(line).ok()).collect()
+    text.lines()
+        .map(|line| serde_json::from_str(line).ok())
+        .collect()
 }
 
 /// Returns content that is unique to `n`. The size varies with `n`, from below one chunk to several chunks.
@@ -80,7 +95,10 @@ fn content(n: usize) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_node_loses_no_acknowledged_write() {
-    let rounds = std::env::var(ROUNDS).ok().and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_ROUNDS);
+    let rounds = std::env::var(ROUNDS)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(DEFAULT_ROUNDS);
     let mut node = NodeProcess::new();
     let acknowledged: Arc<Mutex<Vec<String>>> = Arc::default();
     let next = Arc::new(AtomicUsize::new(0));
@@ -97,10 +115,19 @@ async fn killed_node_loses_no_acknowledged_write() {
             work.spawn(async move {
                 loop {
                     let file = Some(content(next.fetch_add(1, Ordering::Relaxed)));
-                    let path = if writer % 2 == 0 { "add?raw-leaves=true" } else { "block/put?pin=true" };
-                    let Some(rows) = call(&client, path, file).await else { return };
+                    let path = if writer % 2 == 0 {
+                        "add?raw-leaves=true"
+                    } else {
+                        "block/put?pin=true"
+                    };
+                    let Some(rows) = call(&client, path, file).await else {
+                        return;
+                    };
                     let last = rows.last().expect("the response has a row");
-                    let cid = last["Hash"].as_str().or(last["Key"].as_str()).expect("a row has a CID");
+                    let cid = last["Hash"]
+                        .as_str()
+                        .or(last["Key"].as_str())
+                        .expect("a row has a CID");
                     acknowledged.lock().await.push(cid.to_owned());
                     progress.notify_one();
                 }
@@ -115,15 +142,32 @@ async fn killed_node_loses_no_acknowledged_write() {
         while work.join_next().await.is_some() {}
 
         let client = node.start().await;
-        let rows = call(&client, "repo/verify", None).await.expect("every block matches its CID");
-        assert_eq!(rows.last().unwrap()["Msg"], "verify complete, all blocks validated.");
-        let rows = call(&client, "pin/verify?verbose=true", None).await.unwrap();
-        assert!(rows.iter().all(|row| row["Ok"] == json!(true)), "round {round}: {rows:?}");
-        let pins = call(&client, "pin/ls?type=recursive&stream=true", None).await.unwrap();
-        let pins: std::collections::HashSet<&str> =
-            pins.iter().map(|pin| pin["Cid"].as_str().unwrap()).collect();
+        let rows = call(&client, "repo/verify", None)
+            .await
+            .expect("every block matches its CID");
+        assert_eq!(
+            rows.last().unwrap()["Msg"],
+            "verify complete, all blocks validated."
+        );
+        let rows = call(&client, "pin/verify?verbose=true", None)
+            .await
+            .unwrap();
+        assert!(
+            rows.iter().all(|row| row["Ok"] == json!(true)),
+            "round {round}: {rows:?}"
+        );
+        let pins = call(&client, "pin/ls?type=recursive&stream=true", None)
+            .await
+            .unwrap();
+        let pins: std::collections::HashSet<&str> = pins
+            .iter()
+            .map(|pin| pin["Cid"].as_str().unwrap())
+            .collect();
         for cid in acknowledged.lock().await.iter() {
-            assert!(pins.contains(cid.as_str()), "round {round}: {cid} was acknowledged but is not pinned");
+            assert!(
+                pins.contains(cid.as_str()),
+                "round {round}: {cid} was acknowledged but is not pinned"
+            );
         }
         node.kill();
     }
@@ -134,7 +178,9 @@ async fn mfs_and_keys_survive_gc_and_a_kill() {
     let mut node = NodeProcess::new();
     let client = node.start().await;
     let call_ok = async |client: &reqwest::Client, path: &str| {
-        call(client, path, None).await.unwrap_or_else(|| panic!("{path} failed"))
+        call(client, path, None)
+            .await
+            .unwrap_or_else(|| panic!("{path} failed"))
     };
     let write = async |path: &str, bytes: &[u8]| {
         let path = format!("files/write?arg={path}&create=true&parents=true");
@@ -143,9 +189,24 @@ async fn mfs_and_keys_survive_gc_and_a_kill() {
     write("/a/b/file", b"first content").await;
     write("/a/b/file&offset=6", b"CONTENT!").await;
     write("/a/large", &content(7)).await;
-    let added = call(&client, "add?to-files=/added", Some(b"hello world\n".to_vec())).await.unwrap();
-    assert_eq!(added[0]["Hash"], "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o");
-    call(&client, "pin/rm?arg=QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o", None).await.unwrap();
+    let added = call(
+        &client,
+        "add?to-files=/added",
+        Some(b"hello world\n".to_vec()),
+    )
+    .await
+    .unwrap();
+    assert_eq!(
+        added[0]["Hash"],
+        "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o"
+    );
+    call(
+        &client,
+        "pin/rm?arg=QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o",
+        None,
+    )
+    .await
+    .unwrap();
     call_ok(&client, "files/cp?arg=/a/b&arg=/copy").await;
     call_ok(&client, "files/mv?arg=/a/b/file&arg=/a/moved").await;
     // Content that is no longer reachable in MFS must be garbage-collected.
@@ -159,7 +220,11 @@ async fn mfs_and_keys_survive_gc_and_a_kill() {
     let client = node.start().await;
     assert_eq!(call_ok(&client, "files/stat?arg=/").await, root);
     let read = async |path: &str| {
-        let reply = client.post(format!("http://node/api/v0/files/read?arg={path}")).send().await.unwrap();
+        let reply = client
+            .post(format!("http://node/api/v0/files/read?arg={path}"))
+            .send()
+            .await
+            .unwrap();
         reply.bytes().await.unwrap().to_vec()
     };
     assert_eq!(read("/copy/file").await, b"first CONTENT!");
@@ -167,11 +232,21 @@ async fn mfs_and_keys_survive_gc_and_a_kill() {
     assert_eq!(read("/added").await, b"hello world\n");
     assert_eq!(read("/a/large").await, content(7));
     let names = call_ok(&client, "files/ls?arg=/").await.remove(0);
-    let names: Vec<&str> =
-        names["Entries"].as_array().unwrap().iter().map(|entry| entry["Name"].as_str().unwrap()).collect();
+    let names: Vec<&str> = names["Entries"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|entry| entry["Name"].as_str().unwrap())
+        .collect();
     assert_eq!(names, ["a", "added", "copy"]);
-    let lost = format!("block/stat?arg={}&offline=true", removed["Hash"].as_str().unwrap());
-    assert!(call(&client, &lost, None).await.is_none(), "it was collected");
+    let lost = format!(
+        "block/stat?arg={}&offline=true",
+        removed["Hash"].as_str().unwrap()
+    );
+    assert!(
+        call(&client, &lost, None).await.is_none(),
+        "it was collected"
+    );
     assert_eq!(call_ok(&client, "key/list").await[0]["Keys"][1], key);
     node.kill();
 }
@@ -180,8 +255,11 @@ async fn mfs_and_keys_survive_gc_and_a_kill() {
 async fn sharded_mfs_directory_keeps_its_cid_after_add_and_remove() {
     let mut node = NodeProcess::new();
     let client = node.start().await;
-    let call_ok =
-        async |path: &str| call(&client, path, None).await.unwrap_or_else(|| panic!("{path} failed"));
+    let call_ok = async |path: &str| {
+        call(&client, path, None)
+            .await
+            .unwrap_or_else(|| panic!("{path} failed"))
+    };
     // Create 4,000 files with 100-byte names, far more than fit in a directory without HAMT sharding.
     let name = |n: usize| format!("{n:0>100}");
     let form: String = (0..4000)
@@ -198,14 +276,33 @@ async fn sharded_mfs_directory_keeps_its_cid_after_add_and_remove() {
         .header("Content-Type", "multipart/form-data; boundary=limit")
         .body(form + "--limit--\r\n");
     let reply = request.send().await.unwrap().text().await.unwrap();
-    let root = reply.lines().last().map(|line| serde_json::from_str::<Value>(line).unwrap()).unwrap();
-    assert_eq!(call_ok("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
+    let root = reply
+        .lines()
+        .last()
+        .map(|line| serde_json::from_str::<Value>(line).unwrap())
+        .unwrap();
+    assert_eq!(
+        call_ok("files/stat?arg=/dir").await[0]["Hash"],
+        root["Hash"]
+    );
     // Adding an entry and removing it again must restore the directory's CID.
     call_ok(&format!("files/cp?arg=/dir/{}&arg=/dir/more", name(7))).await;
-    assert_ne!(call_ok("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
-    assert_eq!(call_ok("files/ls?arg=/dir").await[0]["Entries"].as_array().unwrap().len(), 4001);
+    assert_ne!(
+        call_ok("files/stat?arg=/dir").await[0]["Hash"],
+        root["Hash"]
+    );
+    assert_eq!(
+        call_ok("files/ls?arg=/dir").await[0]["Entries"]
+            .as_array()
+            .unwrap()
+            .len(),
+        4001
+    );
     call_ok("files/rm?arg=/dir/more").await;
-    assert_eq!(call_ok("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
+    assert_eq!(
+        call_ok("files/stat?arg=/dir").await[0]["Hash"],
+        root["Hash"]
+    );
     node.kill();
 }
 
@@ -236,17 +333,35 @@ async fn peer_with_embedded_node_adds_serves_and_unpins() {
     };
     eventually("the file is pinned", pinned).await.unwrap();
     let call_ok = async |path: &str| {
-        let reply = proxy.post(format!("http://peer/api/v0/{path}")).send().await.unwrap();
+        let reply = proxy
+            .post(format!("http://peer/api/v0/{path}"))
+            .send()
+            .await
+            .unwrap();
         reply.text().await.unwrap()
     };
     assert_eq!(call_ok(&format!("cat?arg={cid}")).await, "hello world\n");
-    assert_eq!(call_ok(&format!("cat?arg={cid}&offset=6&length=3")).await, "wor");
-    assert!(call_ok("repo/stat").await.contains("\"StorageMax\":10000000000"));
+    assert_eq!(
+        call_ok(&format!("cat?arg={cid}&offset=6&length=3")).await,
+        "wor"
+    );
+    assert!(
+        call_ok("repo/stat")
+            .await
+            .contains("\"StorageMax\":10000000000")
+    );
     let unpinned = peer.rest("DELETE", &format!("/pins/{cid}")).await;
     assert_eq!(unpinned.status, 200);
-    let removed = async || call_ok(&format!("pin/ls?arg={cid}")).await.contains("not pinned");
+    let removed = async || {
+        call_ok(&format!("pin/ls?arg={cid}"))
+            .await
+            .contains("not pinned")
+    };
     eventually("the node unpins it", removed).await.unwrap();
-    assert!(call_ok("repo/gc").await.contains("bafkrei"), "what is not pinned is collected");
+    assert!(
+        call_ok("repo/gc").await.contains("bafkrei"),
+        "what is not pinned is collected"
+    );
     assert!(peer.stop().await.success());
     assert!(!peer.path("node-socket").exists(), "nothing is left behind");
 }
@@ -262,9 +377,14 @@ async fn daemon_init_keeps_an_existing_configuration() {
                 .envs(ON_LOOPBACK)
                 .env("CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS", &socket),
         );
-        let client = reqwest::Client::builder().unix_socket(dir.path().join("rest")).build().unwrap();
-        let up =
-            eventually("the peer responds", async || client.get("http://peer/id").send().await.is_ok()).await;
+        let client = reqwest::Client::builder()
+            .unix_socket(dir.path().join("rest"))
+            .build()
+            .unwrap();
+        let up = eventually("the peer responds", async || {
+            client.get("http://peer/id").send().await.is_ok()
+        })
+        .await;
         let pid = rustix::process::Pid::from_child(&child);
         rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
         let status = child.wait().unwrap();
@@ -275,6 +395,7 @@ async fn daemon_init_keeps_an_existing_configuration() {
     assert_eq!(files[0], files[1]);
     let config: Value = serde_json::from_str(&files[0]).unwrap();
     assert!(
-        config["ipfs_connector"]["embedded"].is_object() && config["ipfs_connector"]["ipfshttp"].is_null()
+        config["ipfs_connector"]["embedded"].is_object()
+            && config["ipfs_connector"]["ipfshttp"].is_null()
     );
 }

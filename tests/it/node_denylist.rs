@@ -18,14 +18,28 @@ async fn start_in(dir: tempfile::TempDir, links: &[(&str, String)]) -> Result<Lo
         bootstrap: Vec::new(),
         delegated_routers: Vec::new(),
         mdns: false,
-        dnslinks: links.iter().map(|(domain, path)| ((*domain).to_owned(), path.clone())).collect(),
+        dnslinks: links
+            .iter()
+            .map(|(domain, path)| ((*domain).to_owned(), path.clone()))
+            .collect(),
         ..Embedded::default()
     };
     let mut options = NodeOptions::default();
     options.network.denylists = vec!["lists".to_owned()];
-    let args = NodeArgs { config, folder: dir.path().to_owned(), keypair: None, is_alone: true };
-    let node = Node::start_with(args, options).await.map_err(|cause| cause.to_string())?;
-    Ok(LocalNode { rpc: Rpc::new(&node.apis()[0]), node, dir })
+    let args = NodeArgs {
+        config,
+        folder: dir.path().to_owned(),
+        keypair: None,
+        is_alone: true,
+    };
+    let node = Node::start_with(args, options)
+        .await
+        .map_err(|cause| cause.to_string())?;
+    Ok(LocalNode {
+        rpc: Rpc::new(&node.apis()[0]),
+        node,
+        dir,
+    })
 }
 
 fn write_list(dir: &tempfile::TempDir, name: &str, rules: &str) {
@@ -56,7 +70,11 @@ async fn status(node: &LocalNode, path: &str, headers: &[(&str, &str)]) -> u16 {
 /// Asserts the status of a request, and that `If-None-Match` and `only-if-cached` do not hide a denial.
 async fn assert_status(node: &LocalNode, host: &str, path: &str, expected: u16) {
     let host = ("host", host);
-    assert_eq!(status(node, path, &[host]).await, expected, "{host:?} {path}");
+    assert_eq!(
+        status(node, path, &[host]).await,
+        expected,
+        "{host:?} {path}"
+    );
     for header in [("if-none-match", "*"), ("cache-control", "only-if-cached")] {
         let is_gone = status(node, path, &[host, header]).await == 410;
         assert_eq!(is_gone, expected == 410, "{host:?} {path} {header:?}");
@@ -70,22 +88,36 @@ async fn denied_block_is_gone_by_every_route() {
         ("good.txt", b"good"),
         ("bad.txt", b"bad"),
         ("site/index.html", b"bad"),
-        ("_redirects", b"/old /bad.txt 200\n/lost /bad.txt 404\n/fine /good.txt 200\n"),
+        (
+            "_redirects",
+            b"/old /bad.txt 200\n/lost /bad.txt 404\n/fine /good.txt 200\n",
+        ),
     ];
     let root = cid_at(&node, &node.add_directory(&files).await).await;
     let bad = cid_at(&node, &format!("{root}/bad.txt")).await;
     let content: Vec<u8> = (0..2000_u32).flat_map(u32::to_be_bytes).collect();
-    let added = node.rpc.send("add", &[("chunker", "size-1000")], vec![content]).await;
+    let added = node
+        .rpc
+        .send("add", &[("chunker", "size-1000")], vec![content])
+        .await;
     let large = added[0]["Hash"].as_str().unwrap();
     let leaf = cid_at(&node, &format!("/ipld/{large}/Links/7/Hash")).await;
     let links = [("site.example", format!("/ipfs/{root}"))];
-    let node = restart(node, &format!("\u{feff}/ipfs/{bad}\r\n/ipfs/{leaf}\r\n"), &links).await;
+    let node = restart(
+        node,
+        &format!("\u{feff}/ipfs/{bad}\r\n/ipfs/{leaf}\r\n"),
+        &links,
+    )
+    .await;
 
     let subdomain = format!("{}.ipfs.localhost", Cid::new_v1(root.codec(), *root.hash()));
     let prefix = format!("/ipfs/{root}");
-    for (host, prefix) in
-        [("127.0.0.1", &*prefix), ("127.0.0.1", "/ipns/site.example"), (&subdomain, ""), ("site.example", "")]
-    {
+    for (host, prefix) in [
+        ("127.0.0.1", &*prefix),
+        ("127.0.0.1", "/ipns/site.example"),
+        (&subdomain, ""),
+        ("site.example", ""),
+    ] {
         for format in ["", "?format=raw", "?format=car", "?format=tar"] {
             assert_status(&node, host, &format!("{prefix}/bad.txt{format}"), 410).await;
             assert_status(&node, host, &format!("{prefix}/good.txt{format}"), 200).await;
@@ -107,20 +139,37 @@ async fn denied_block_is_gone_by_every_route() {
         assert_status(&node, "127.0.0.1", &format!("/ipfs/{path}"), 410).await;
     }
     for command in ["cat", "get"] {
-        let refusal = node.rpc.call_raw(command, &[("arg", &bad.to_string())]).await.unwrap_err();
+        let refusal = node
+            .rpc
+            .call_raw(command, &[("arg", &bad.to_string())])
+            .await
+            .unwrap_err();
         assert!(refusal.contains("denylist"), "{command}: {refusal}");
     }
-    assert!(node.rpc.call_raw("block/get", &[("arg", &bad.to_string())]).await.is_ok());
+    assert!(
+        node.rpc
+            .call_raw("block/get", &[("arg", &bad.to_string())])
+            .await
+            .is_ok()
+    );
 }
 
 #[tokio::test]
 async fn paths_and_names_are_denied_with_exceptions() {
     let node = isolated().await;
-    let files: [(&str, &[u8]); 5] =
-        [("a b", b"1"), ("other", b"2"), ("sub/open", b"3"), ("sub/shut", b"4"), ("web/index.html", b"5")];
+    let files: [(&str, &[u8]); 5] = [
+        ("a b", b"1"),
+        ("other", b"2"),
+        ("sub/open", b"3"),
+        ("sub/shut", b"4"),
+        ("web/index.html", b"5"),
+    ];
     let root = node.add_directory(&files).await;
     let sub = cid_at(&node, &format!("{root}/sub")).await;
-    let key = node.rpc.call("name/publish", &[("arg", &root), ("allow-offline", "true")]).await;
+    let key = node
+        .rpc
+        .call("name/publish", &[("arg", &root), ("allow-offline", "true")])
+        .await;
     let key = key["Name"].as_str().unwrap();
     let links = [
         ("shut.example", format!("/ipfs/{root}")),
@@ -150,26 +199,64 @@ async fn paths_and_names_are_denied_with_exceptions() {
     ] {
         assert_status(&node, "127.0.0.1", &path, expected).await;
     }
-    let url = format!("http://127.0.0.1:{}/ipns/open.example/web?format=tar", node.gateway_port());
+    let url = format!(
+        "http://127.0.0.1:{}/ipns/open.example/web?format=tar",
+        node.gateway_port()
+    );
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    let archive = async { client.get(url).send().await?.error_for_status()?.bytes().await };
-    assert!(within("the archive", archive).await.is_err(), "an archive contains a denied path");
+    let archive = async {
+        client
+            .get(url)
+            .send()
+            .await?
+            .error_for_status()?
+            .bytes()
+            .await
+    };
+    assert!(
+        within("the archive", archive).await.is_err(),
+        "an archive contains a denied path"
+    );
 }
 
 #[tokio::test]
 async fn bitswap_sends_a_denied_block_only_to_members() {
     let (node, member, stranger) = (isolated().await, isolated().await, isolated().await);
-    let root = node.add_directory(&[("good", b"good"), ("bad", b"bad")]).await;
+    let root = node
+        .add_directory(&[("good", b"good"), ("bad", b"bad")])
+        .await;
     let bad = cid_at(&node, &format!("{root}/bad")).await.to_string();
     let node = restart(node, &format!("/ipfs/{bad}"), &[]).await;
     let peer = member.node.peer();
-    let members = move || vec![node::Member::new(peer, net::Contact { peer, addrs: Vec::new() }, true)];
-    node.node.set_cluster(node::ClusterView::new(node.node.peer(), |_| Ok(None), members));
+    let members = move || {
+        vec![node::Member::new(
+            peer,
+            net::Contact {
+                peer,
+                addrs: Vec::new(),
+            },
+            true,
+        )]
+    };
+    node.node.set_cluster(node::ClusterView::new(
+        node.node.peer(),
+        |_| Ok(None),
+        members,
+    ));
     stranger.connect(&node).await;
-    within("an allowed block", stranger.rpc.call_raw("cat", &[("arg", &format!("{root}/good"))]))
+    within(
+        "an allowed block",
+        stranger
+            .rpc
+            .call_raw("cat", &[("arg", &format!("{root}/good"))]),
+    )
+    .await
+    .unwrap();
+    let refused = stranger
+        .rpc
+        .call_raw("block/get", &[("arg", &bad), ("timeout", "2s")])
         .await
-        .unwrap();
-    let refused = stranger.rpc.call_raw("block/get", &[("arg", &bad), ("timeout", "2s")]).await.unwrap_err();
+        .unwrap_err();
     assert!(refused.contains("deadline"), "{refused}");
     member.connect(&node).await;
     within("the replica", member.rpc.call("pin/add", &[("arg", &root)])).await;
@@ -178,12 +265,17 @@ async fn bitswap_sends_a_denied_block_only_to_members() {
 #[tokio::test]
 async fn lists_are_reloaded_and_an_invalid_line_is_reported() {
     let node = isolated().await;
-    let path = format!("/ipfs/{}/file", node.add_directory(&[("file", b"file")]).await);
+    let path = format!(
+        "/ipfs/{}/file",
+        node.add_directory(&[("file", b"file")]).await
+    );
     let node = restart(node, "", &[]).await;
     let becomes = async |expected: u16| {
-        eventually("the lists are reloaded", async || status(&node, &path, &[]).await == expected)
-            .await
-            .unwrap();
+        eventually("the lists are reloaded", async || {
+            status(&node, &path, &[]).await == expected
+        })
+        .await
+        .unwrap();
     };
     assert_eq!(status(&node, &path, &[]).await, 200);
     write_list(&node.dir, "ignored.txt", "nonsense");
@@ -192,15 +284,25 @@ async fn lists_are_reloaded_and_an_invalid_line_is_reported() {
     write_list(&node.dir, "b.deny", &format!("!{path}\nnonsense"));
     becomes(200).await;
     let fault = node.node.denylist_fault();
-    eventually("the line is reported", async || fault().contains("b.deny:2: ")).await.unwrap();
+    eventually("the line is reported", async || {
+        fault().contains("b.deny:2: ")
+    })
+    .await
+    .unwrap();
     std::fs::remove_file(node.dir.path().join("lists/b.deny")).unwrap();
     becomes(410).await;
 }
 
 #[tokio::test]
 async fn missing_list_prevents_the_start_and_an_invalid_line_does_not() {
-    let error = start_in(tempfile::tempdir().unwrap(), &[]).await.err().unwrap();
-    assert!(error.contains("cannot read the denylist") && error.contains("/lists"), "{error}");
+    let error = start_in(tempfile::tempdir().unwrap(), &[])
+        .await
+        .err()
+        .unwrap();
+    assert!(
+        error.contains("cannot read the denylist") && error.contains("/lists"),
+        "{error}"
+    );
     let dir = tempfile::tempdir().unwrap();
     write_list(&dir, "a.deny", "# comment\n/ipfs/nonsense\n");
     let node = start_in(dir, &[]).await.unwrap();
@@ -210,7 +312,9 @@ async fn missing_list_prevents_the_start_and_an_invalid_line_does_not() {
 
 #[tokio::test]
 async fn doctor_reports_an_invalid_line() {
-    let daemon = cluster_compat::testing::kubo::FakeKubo::start().await.unwrap();
+    let daemon = cluster_compat::testing::kubo::FakeKubo::start()
+        .await
+        .unwrap();
     let peer = test_support::Peer::init(&daemon, |config| {
         crate::proxy_cluster::use_embedded_node(config);
         config["ipfs_connector"]["network"] = serde_json::json!({"denylists": ["a.deny"]});
@@ -218,25 +322,55 @@ async fn doctor_reports_an_invalid_line() {
     std::fs::write(peer.path("a.deny"), "nonsense\n").unwrap();
     let output = peer.service(&["doctor"]);
     let report = String::from_utf8_lossy(&output.stdout);
-    assert!(!output.status.success() && report.contains("a.deny:1: "), "{report}");
+    assert!(
+        !output.status.success() && report.contains("a.deny:1: "),
+        "{report}"
+    );
 }
 
 #[tokio::test]
 async fn path_rule_of_a_subdirectory_holds_in_an_archive_of_its_parent() {
     let node = isolated().await;
-    let files: [(&str, &[u8]); 4] =
-        [("sub/deep/shut", b"2"), ("sub/open", b"1"), ("sub/shut", b"secret"), ("web/shut", b"3")];
+    let files: [(&str, &[u8]); 4] = [
+        ("sub/deep/shut", b"2"),
+        ("sub/open", b"1"),
+        ("sub/shut", b"secret"),
+        ("web/shut", b"3"),
+    ];
     let root = node.add_directory(&files).await;
     let sub = cid_at(&node, &format!("{root}/sub")).await;
     let node = restart(node, &format!("/ipfs/{sub}/shut"), &[]).await;
     for format in ["car", "tar"] {
         for (path, expected) in [("", 410), ("/sub", 410), ("/sub/deep", 200), ("/web", 200)] {
-            assert_status(&node, "127.0.0.1", &format!("/ipfs/{root}{path}?format={format}"), expected).await;
+            assert_status(
+                &node,
+                "127.0.0.1",
+                &format!("/ipfs/{root}{path}?format={format}"),
+                expected,
+            )
+            .await;
         }
     }
-    assert_status(&node, "127.0.0.1", &format!("/ipfs/{sub}?format=car&dag-scope=entity"), 200).await;
-    assert!(node.rpc.call_raw("cat", &[("arg", &format!("{root}/sub/shut"))]).await.is_err());
-    assert_eq!(node.rpc.call_raw("cat", &[("arg", &format!("{root}/sub/open"))]).await.unwrap(), b"1");
+    assert_status(
+        &node,
+        "127.0.0.1",
+        &format!("/ipfs/{sub}?format=car&dag-scope=entity"),
+        200,
+    )
+    .await;
+    assert!(
+        node.rpc
+            .call_raw("cat", &[("arg", &format!("{root}/sub/shut"))])
+            .await
+            .is_err()
+    );
+    assert_eq!(
+        node.rpc
+            .call_raw("cat", &[("arg", &format!("{root}/sub/open"))])
+            .await
+            .unwrap(),
+        b"1"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -249,8 +383,17 @@ async fn list_without_an_embedded_node_is_reported() {
     .await;
     members.start_and_wait_for_metrics(&[0]).await;
     let peer = &members.peers[0];
-    let is_reported =
-        async || peer.rest("GET", "/health/summary").await.text().contains("denylists has no effect");
-    eventually("the summary names the key", is_reported).await.unwrap();
-    assert!(String::from_utf8_lossy(&peer.service(&["doctor"]).stdout).contains("denylists cannot apply"));
+    let is_reported = async || {
+        peer.rest("GET", "/health/summary")
+            .await
+            .text()
+            .contains("denylists has no effect")
+    };
+    eventually("the summary names the key", is_reported)
+        .await
+        .unwrap();
+    assert!(
+        String::from_utf8_lossy(&peer.service(&["doctor"]).stdout)
+            .contains("denylists cannot apply")
+    );
 }

@@ -42,7 +42,11 @@ impl Dag {
     fn node(&mut self, message: &[Vec<u8>], links: &[(impl AsRef<str>, Cid)]) -> Cid {
         let mut data = Vec::new();
         for (name, cid) in links {
-            let link = [bytes_field(1, &cid.to_bytes()), bytes_field(2, name.as_ref().as_bytes())].concat();
+            let link = [
+                bytes_field(1, &cid.to_bytes()),
+                bytes_field(2, name.as_ref().as_bytes()),
+            ]
+            .concat();
             data.extend(bytes_field(2, &link));
         }
         data.extend(bytes_field(1, &message.concat()));
@@ -55,20 +59,38 @@ impl Dag {
 
     /// Adds a directory that links to the same node under `n_names` names.
     fn repeating(&mut self, cid: Cid, n_names: usize) -> Cid {
-        self.directory(&(0..n_names).map(|n| (format!("{n:05}"), cid)).collect::<Vec<_>>())
+        self.directory(
+            &(0..n_names)
+                .map(|n| (format!("{n:05}"), cid))
+                .collect::<Vec<_>>(),
+        )
     }
 
     /// Adds a node of a HAMT-sharded directory.
     fn shard(&mut self, links: &[(impl AsRef<str>, Cid)]) -> Cid {
-        self.node(&[number_field(1, 5), number_field(5, 0x22), number_field(6, 256)], links)
+        self.node(
+            &[
+                number_field(1, 5),
+                number_field(5, 0x22),
+                number_field(6, 256),
+            ],
+            links,
+        )
     }
 
     /// Adds a UnixFS file node whose children are declared with the given sizes.
     fn file(&mut self, content: &[u8], parts: &[(Cid, usize)]) -> Cid {
         let size = content.len() + parts.iter().map(|(_, size)| size).sum::<usize>();
-        let mut message = vec![number_field(1, 2), bytes_field(2, content), number_field(3, size)];
+        let mut message = vec![
+            number_field(1, 2),
+            bytes_field(2, content),
+            number_field(3, size),
+        ];
         message.extend(parts.iter().map(|(_, size)| number_field(4, *size)));
-        self.node(&message, &parts.iter().map(|(cid, _)| ("", *cid)).collect::<Vec<_>>())
+        self.node(
+            &message,
+            &parts.iter().map(|(cid, _)| ("", *cid)).collect::<Vec<_>>(),
+        )
     }
 
     fn text(&mut self, content: &str) -> Cid {
@@ -76,7 +98,10 @@ impl Dag {
     }
 
     fn symlink(&mut self, target: &str) -> Cid {
-        self.node(&[number_field(1, 4), bytes_field(2, target.as_bytes())], &[] as &[(&str, Cid)])
+        self.node(
+            &[number_field(1, 4), bytes_field(2, target.as_bytes())],
+            &[] as &[(&str, Cid)],
+        )
     }
 
     async fn store(self, rpc: &Rpc) {
@@ -86,7 +111,8 @@ impl Dag {
             let section = [cid.to_bytes(), data].concat();
             car.extend([varint(section.len()), section].concat());
         }
-        rpc.send("dag/import", &[("pin-roots", "false")], vec![car]).await;
+        rpc.send("dag/import", &[("pin-roots", "false")], vec![car])
+            .await;
     }
 }
 
@@ -107,27 +133,62 @@ impl NodeProcess {
             .arg(dir.path())
             .arg("node")
             .envs(ON_LOOPBACK)
-            .env("CLUSTER_EMBEDDED_GATEWAYLISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0")
+            .env(
+                "CLUSTER_EMBEDDED_GATEWAYLISTENMULTIADDRESS",
+                "/ip4/127.0.0.1/tcp/0",
+            )
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let client = reqwest::Client::builder().unix_socket(dir.path().join("node-socket")).build().unwrap();
+        let client = reqwest::Client::builder()
+            .unix_socket(dir.path().join("node-socket"))
+            .build()
+            .unwrap();
         let rpc = Rpc::with_client(client.clone());
-        let mut node = Self { process, client, rpc, gateway: String::new(), _dir: dir };
-        let is_up = async || node.client.post("http://node/api/v0/version").send().await.is_ok();
+        let mut node = Self {
+            process,
+            client,
+            rpc,
+            gateway: String::new(),
+            _dir: dir,
+        };
+        let is_up = async || {
+            node.client
+                .post("http://node/api/v0/version")
+                .send()
+                .await
+                .is_ok()
+        };
         eventually("the node's RPC", is_up).await.unwrap();
-        let address = node.rpc.call("config", &[("arg", "Addresses.Gateway")]).await;
-        let port = address["Value"].as_str().unwrap().rsplit('/').next().unwrap();
+        let address = node
+            .rpc
+            .call("config", &[("arg", "Addresses.Gateway")])
+            .await;
+        let port = address["Value"]
+            .as_str()
+            .unwrap()
+            .rsplit('/')
+            .next()
+            .unwrap();
         node.gateway = format!("http://127.0.0.1:{port}");
         node
     }
 
     fn peak_mib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() >> 10
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
+        let line = status
+            .lines()
+            .find(|line| line.starts_with("VmHWM"))
+            .unwrap();
+        line.split_whitespace()
+            .nth(1)
+            .unwrap()
+            .parse::<u64>()
+            .unwrap()
+            >> 10
     }
 
     /// Reads the first 100 kB of a response. A target with a leading slash goes to the gateway, any other to the RPC
@@ -168,12 +229,26 @@ async fn small_crafted_dags_use_bounded_memory() {
     let large = dag.text(&"x".repeat(500_000));
     let repeated = dag.file(b"", &vec![(large, 500_000); 3000]);
     let nested = (0..100).fold(file, |below, level| {
-        dag.file(b"", &[&[(below, 1 + level * 3_500_000)][..], &[(large, 500_000); 7]].concat())
+        dag.file(
+            b"",
+            &[
+                &[(below, 1 + level * 3_500_000)][..],
+                &[(large, 500_000); 7],
+            ]
+            .concat(),
+        )
     });
     let symlink = dag.symlink(&"t".repeat(200_000));
     let symlinks = dag.repeating(symlink, 2000);
-    let numbers =
-        dag.block(DAG_CBOR, [&[0x9a][..], &1_000_000u32.to_be_bytes(), &vec![0; 1_000_000]].concat());
+    let numbers = dag.block(
+        DAG_CBOR,
+        [
+            &[0x9a][..],
+            &1_000_000u32.to_be_bytes(),
+            &vec![0; 1_000_000],
+        ]
+        .concat(),
+    );
     dag.store(&node.rpc).await;
     let before = node.peak_mib();
     for target in [
@@ -204,25 +279,58 @@ async fn repeated_blocks_do_not_multiply_the_work() {
     let sharded = (0..40).fold(leaf, |below, _| dag.shard(&[("00", below), ("01", below)]));
     let hollow = (0..40).fold(empty, |below, _| dag.file(b"", &[(below, 0); 2]));
     let hollow = dag.file(b"", &[(hollow, 0), (file, 1)]);
-    let doubling = (0..40).fold(file, |below, _| dag.directory(&[("a", below), ("b", below)]));
+    let doubling = (0..40).fold(file, |below, _| {
+        dag.directory(&[("a", below), ("b", below)])
+    });
     let size = dag
         .blocks
         .iter()
         .rev()
         .take(40)
         .rev()
-        .fold(dag.blocks[0].1.len(), |size, (_, data)| 2 * size + data.len());
+        .fold(dag.blocks[0].1.len(), |size, (_, data)| {
+            2 * size + data.len()
+        });
     dag.store(&node.rpc).await;
     let refusal = async |endpoint, arg: &str| {
-        within(endpoint, node.rpc.call_raw(endpoint, &[("arg", arg)])).await.unwrap_err()
+        within(endpoint, node.rpc.call_raw(endpoint, &[("arg", arg)]))
+            .await
+            .unwrap_err()
     };
-    assert!(refusal("ls", &sharded.to_string()).await.contains("occurs twice"));
-    node.rpc.call("files/cp", &[("arg", &format!("/ipfs/{sharded}")), ("arg", "/sharded")]).await;
-    assert!(refusal("files/ls", "/sharded").await.contains("occurs twice"));
-    assert!(refusal("files/mkdir", "/sharded/new").await.contains("occurs twice"));
-    assert!(refusal("cat", &hollow.to_string()).await.contains("limit of 8192 consecutive blocks"));
-    let args = [("arg", &*format!("/ipfs/{doubling}")), ("with-local", "true")];
-    assert_eq!(within("files/stat", node.rpc.call("files/stat", &args)).await["SizeLocal"], size);
+    assert!(
+        refusal("ls", &sharded.to_string())
+            .await
+            .contains("occurs twice")
+    );
+    node.rpc
+        .call(
+            "files/cp",
+            &[("arg", &format!("/ipfs/{sharded}")), ("arg", "/sharded")],
+        )
+        .await;
+    assert!(
+        refusal("files/ls", "/sharded")
+            .await
+            .contains("occurs twice")
+    );
+    assert!(
+        refusal("files/mkdir", "/sharded/new")
+            .await
+            .contains("occurs twice")
+    );
+    assert!(
+        refusal("cat", &hollow.to_string())
+            .await
+            .contains("limit of 8192 consecutive blocks")
+    );
+    let args = [
+        ("arg", &*format!("/ipfs/{doubling}")),
+        ("with-local", "true"),
+    ];
+    assert_eq!(
+        within("files/stat", node.rpc.call("files/stat", &args)).await["SizeLocal"],
+        size
+    );
     node.stop().await;
 }
 
@@ -231,11 +339,22 @@ async fn streamed_listing_is_one_sorted_json_document() {
     let node = LocalNode::start().await;
     let mut dag = Dag::default();
     let symlink = dag.symlink(&"t".repeat(1_000_000));
-    let root = dag.directory(&["f", "e", "d", "c", "b", "a"].map(|name| (name, symlink))).to_string();
+    let root = dag
+        .directory(&["f", "e", "d", "c", "b", "a"].map(|name| (name, symlink)))
+        .to_string();
     dag.store(&node.rpc).await;
-    let listing = node.rpc.call("ls", &[("arg", &root), ("arg", "bafkqaaa")]).await;
+    let listing = node
+        .rpc
+        .call("ls", &[("arg", &root), ("arg", "bafkqaaa")])
+        .await;
     let links = listing["Objects"][0]["Links"].as_array().unwrap();
-    assert_eq!(links.iter().map(|link| link["Name"].as_str().unwrap()).collect::<String>(), "abcdef");
+    assert_eq!(
+        links
+            .iter()
+            .map(|link| link["Name"].as_str().unwrap())
+            .collect::<String>(),
+        "abcdef"
+    );
     assert_eq!(listing["Objects"][1]["Links"], Value::Array(Vec::new()));
     node.stop().await;
 }
@@ -248,26 +367,65 @@ async fn oversized_input_is_rejected_with_its_limit() {
     let site = dag.directory(&[("_redirects", rules)]);
     let deep_file = (0..200).fold(rules, |below, _| dag.file(b"", &[(below, 1)]));
     dag.store(&node.rpc).await;
-    let (host, long) = (format!("{site}.ipfs.localhost"), format!("z{}", "2".repeat(50_000)));
+    let (host, long) = (
+        format!("{site}.ipfs.localhost"),
+        format!("z{}", "2".repeat(50_000)),
+    );
     for (target, host, status, expected) in [
-        (format!("/{}", "x".repeat(8000)), &*host, 500, "limit of 32768 bytes"),
+        (
+            format!("/{}", "x".repeat(8000)),
+            &*host,
+            500,
+            "limit of 32768 bytes",
+        ),
         (format!("/ipfs/{long}"), "127.0.0.1", 414, "limit is 8192"),
-        (format!("/ipfs/{}", &long[..8000]), "127.0.0.1", 400, "limit is 1024"),
-        (format!("/ipfs/{site}?{long}"), "127.0.0.1", 414, "limit is 16384"),
-        (format!("/ipfs/{site}{}", "/a".repeat(3000)), "127.0.0.1", 400, "limit is 1024 segments"),
+        (
+            format!("/ipfs/{}", &long[..8000]),
+            "127.0.0.1",
+            400,
+            "limit is 1024",
+        ),
+        (
+            format!("/ipfs/{site}?{long}"),
+            "127.0.0.1",
+            414,
+            "limit is 16384",
+        ),
+        (
+            format!("/ipfs/{site}{}", "/a".repeat(3000)),
+            "127.0.0.1",
+            400,
+            "limit is 1024 segments",
+        ),
         (format!("/ipfs/{site}"), &long[..5000], 400, "limit is 512"),
-        (format!("/ipfs/{site}"), "localhost:@example.com", 400, "not a host name"),
+        (
+            format!("/ipfs/{site}"),
+            "localhost:@example.com",
+            400,
+            "not a host name",
+        ),
         (format!("/ipfs/{deep_file}"), "127.0.0.1", 500, "128 levels"),
     ] {
         let response = node.get(&target, &[("x-forwarded-host", host)]).await;
         assert_eq!(response.status(), status, "{expected}");
-        assert!(response.text().await.unwrap().contains(expected), "{expected}");
+        assert!(
+            response.text().await.unwrap().contains(expected),
+            "{expected}"
+        );
     }
     let (address, site) = (format!("/p2p/{long}"), site.to_string());
     for (endpoint, args, expected) in [
         ("cat", &[("arg", &*long)][..], "limit is 8192"),
-        ("files/mkdir", &[("arg", &*"/a".repeat(3000)), ("parents", "true")], "limit is 1024 segments"),
-        ("refs", &[("arg", &*site), ("format", &*long)], "limit is 4096"),
+        (
+            "files/mkdir",
+            &[("arg", &*"/a".repeat(3000)), ("parents", "true")],
+            "limit is 1024 segments",
+        ),
+        (
+            "refs",
+            &[("arg", &*site), ("format", &*long)],
+            "limit is 4096",
+        ),
         ("id", &[("arg", &*long)], "limit is 1024"),
         ("routing/findprovs", &[("arg", &*long)], "limit is 1024"),
         ("swarm/connect", &[("arg", &*address)], "limit is 4096"),
@@ -276,7 +434,13 @@ async fn oversized_input_is_rejected_with_its_limit() {
         assert!(refusal.contains(expected), "{endpoint}: {refusal:.200}");
     }
     let document = format!(r#"{{"/":"{long}"}}"#).into_bytes();
-    assert!(node.rpc.try_send("dag/put", &[], vec![document]).await.unwrap_err().contains("limit is 1024"));
+    assert!(
+        node.rpc
+            .try_send("dag/put", &[], vec![document])
+            .await
+            .unwrap_err()
+            .contains("limit is 1024")
+    );
     node.stop().await;
 }
 
@@ -307,7 +471,11 @@ async fn no_archive_writes_outside_of_its_root() {
     let has_payload = async |root: Cid| {
         // Use the RPC API, which ends a failed response cleanly, so that the test receives all archive bytes written
         // before the failure.
-        let archive = node.rpc.call_raw("get", &[("arg", &root.to_string())]).await.unwrap_or_default();
+        let archive = node
+            .rpc
+            .call_raw("get", &[("arg", &root.to_string())])
+            .await
+            .unwrap_or_default();
         archive.windows(7).any(|bytes| bytes == b"PAYLOAD")
     };
     for (root, links) in roots.into_iter().zip(trees) {
@@ -332,9 +500,15 @@ async fn names_and_paths_are_escaped_in_headers() {
         "/example.com?format=raw"
     );
     let name = "%5C%22%0D%0AX:%20y";
-    assert_eq!(node.get(&format!("/{name}"), &headers[..1]).await.headers()["location"], format!("/{name}/"));
-    let car = node.get(&format!("/{name}?format=car"), &headers[..1]).await;
-    let expected = format!("attachment; filename=\"{root}_{name}.car\"; filename*=UTF-8''{root}_{name}.car");
+    assert_eq!(
+        node.get(&format!("/{name}"), &headers[..1]).await.headers()["location"],
+        format!("/{name}/")
+    );
+    let car = node
+        .get(&format!("/{name}?format=car"), &headers[..1])
+        .await;
+    let expected =
+        format!("attachment; filename=\"{root}_{name}.car\"; filename*=UTF-8''{root}_{name}.car");
     assert_eq!(car.headers()["content-disposition"], expected);
     node.stop().await;
 }

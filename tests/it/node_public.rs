@@ -25,8 +25,17 @@ impl Daemon {
     async fn kubo(lab: &Lab, host: &Host, name: &str, change: impl FnOnce(&mut Value)) -> Self {
         let (kubo, dir) = (kubo::program().unwrap(), lab.dir().join(name));
         let mut init = Command::from(host.command(&kubo));
-        assert!(init.arg("init").env("IPFS_PATH", &dir).output().await.unwrap().status.success());
-        let mut config: Value = serde_json::from_slice(&fs::read(dir.join("config")).unwrap()).unwrap();
+        assert!(
+            init.arg("init")
+                .env("IPFS_PATH", &dir)
+                .output()
+                .await
+                .unwrap()
+                .status
+                .success()
+        );
+        let mut config: Value =
+            serde_json::from_slice(&fs::read(dir.join("config")).unwrap()).unwrap();
         kubo::isolate(&mut config, host.ip());
         config["Addresses"]["API"] = json!(format!("/unix{}/node-socket", dir.display()));
         config["Routing"] = json!({"Type": "dhtserver", "LoopbackAddressesOnLanDHT": true});
@@ -34,7 +43,10 @@ impl Daemon {
         change(&mut config);
         fs::write(dir.join("config"), config.to_string()).unwrap();
         let mut command = Command::from(host.command(kubo));
-        command.arg("daemon").env("IPFS_PATH", &dir).env("IPFS_TELEMETRY", "off");
+        command
+            .arg("daemon")
+            .env("IPFS_PATH", &dir)
+            .env("IPFS_TELEMETRY", "off");
         Self::start(host, dir, command).await
     }
 
@@ -53,14 +65,22 @@ impl Daemon {
 
     async fn start(host: &Host, dir: PathBuf, mut command: Command) -> Self {
         let log = File::create(dir.join("log")).unwrap();
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).kill_on_drop(true);
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log)
+            .kill_on_drop(true);
         let daemon = Self {
             host: host.clone(),
             kubo: kubo::program().unwrap(),
             dir,
             _process: command.spawn().unwrap(),
         };
-        eventually("the daemon starts", async || daemon.log().contains("Daemon is ready")).await.unwrap();
+        eventually("the daemon starts", async || {
+            daemon.log().contains("Daemon is ready")
+        })
+        .await
+        .unwrap();
         daemon
     }
 
@@ -75,23 +95,45 @@ impl Daemon {
             .arg(format!("--api=/unix{}/node-socket", self.dir.display()))
             .arg("--timeout=100s")
             .args(args);
-        let output = command.env("IPFS_PATH", &self.dir).kill_on_drop(true).output().await.unwrap();
+        let output = command
+            .env("IPFS_PATH", &self.dir)
+            .kill_on_drop(true)
+            .output()
+            .await
+            .unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        if output.status.success() {
+            Ok(text(&output.stdout))
+        } else {
+            Err(text(&output.stderr))
+        }
     }
 
     async fn run(&self, args: &[&str]) -> String {
-        self.try_run(args).await.unwrap_or_else(|cause| panic!("{args:?}: {cause}\n{}", self.log()))
+        self.try_run(args)
+            .await
+            .unwrap_or_else(|cause| panic!("{args:?}: {cause}\n{}", self.log()))
     }
 
     async fn add(&self, file: &Path) -> String {
-        self.run(&["add", "-Q", "--cid-version=1", "--chunker=size-1000", file.to_str().unwrap()]).await
+        self.run(&[
+            "add",
+            "-Q",
+            "--cid-version=1",
+            "--chunker=size-1000",
+            file.to_str().unwrap(),
+        ])
+        .await
     }
 
     /// Returns the daemon's TCP address for libp2p, with its peer ID.
     async fn addr(&self) -> String {
         let addrs = self.run(&["id", "-f", "<addrs>"]).await;
-        addrs.lines().find(|addr| addr.contains("/tcp/") && !addr.contains("/http")).unwrap().to_owned()
+        addrs
+            .lines()
+            .find(|addr| addr.contains("/tcp/") && !addr.contains("/http"))
+            .unwrap()
+            .to_owned()
     }
 }
 
@@ -101,7 +143,13 @@ fn lab() -> Option<(Lab, PathBuf)> {
     let lab = Lab::new()?;
     lab.bridge("internet");
     let file = lab.dir().join("file");
-    fs::write(&file, (10_000..30_000).map(|n: u32| n.to_string()).collect::<String>()).unwrap();
+    fs::write(
+        &file,
+        (10_000..30_000)
+            .map(|n: u32| n.to_string())
+            .collect::<String>(),
+    )
+    .unwrap();
     Some((lab, file))
 }
 
@@ -122,13 +170,17 @@ fn corrupt_blocks(repo: &Path) {
 #[tokio::test]
 async fn content_that_only_a_router_knows_is_pinned_over_http_and_wrong_bytes_are_refused() {
     let Some((lab, file)) = lab() else { return };
-    let (remote, local) = (lab.host("internet", "10.1.0.1/24"), lab.host("internet", "10.1.0.2/24"));
+    let (remote, local) = (
+        lab.host("internet", "10.1.0.1/24"),
+        lab.host("internet", "10.1.0.2/24"),
+    );
     // The router and the providers speak libp2p only on their own loopback, where the node cannot reach them.
     let start = async |name: &str, port: u16| {
         Daemon::kubo(&lab, &remote, name, |config| {
             config["Addresses"]["Swarm"] = json!(["/ip4/127.0.0.1/tcp/0"]);
             config["Addresses"]["Gateway"] = json!(format!("/ip4/10.1.0.1/tcp/{port}"));
-            config["Addresses"]["AppendAnnounce"] = json!([format!("/ip4/10.1.0.1/tcp/{port}/http")]);
+            config["Addresses"]["AppendAnnounce"] =
+                json!([format!("/ip4/10.1.0.1/tcp/{port}/http")]);
             config["Gateway"]["NoFetch"] = json!(true);
             config["Gateway"]["ExposeRoutingAPI"] = json!(true);
             config["Provide"] = json!({"Strategy": "roots"});
@@ -137,10 +189,15 @@ async fn content_that_only_a_router_knows_is_pinned_over_http_and_wrong_bytes_ar
     };
     let router = start("router", 8080).await;
     let announce = async |provider: &Daemon| {
-        provider.run(&["swarm", "connect", &router.addr().await]).await;
+        provider
+            .run(&["swarm", "connect", &router.addr().await])
+            .await;
         let cid = provider.add(&file).await;
         eventually("the root is announced", async || {
-            provider.try_run(&["routing", "provide", &cid]).await.is_ok()
+            provider
+                .try_run(&["routing", "provide", &cid])
+                .await
+                .is_ok()
         })
         .await
         .unwrap();
@@ -152,8 +209,13 @@ async fn content_that_only_a_router_knows_is_pinned_over_http_and_wrong_bytes_ar
 
     let node = Daemon::node(&lab, &local, "", "http://10.1.0.1:8080").await;
     let honest = async {
-        let is_dropped = async || node.log().contains("dropping the provider http://10.1.0.1:8081");
-        eventually("the provider of wrong bytes is dropped", is_dropped).await.unwrap();
+        let is_dropped = async || {
+            node.log()
+                .contains("dropping the provider http://10.1.0.1:8081")
+        };
+        eventually("the provider of wrong bytes is dropped", is_dropped)
+            .await
+            .unwrap();
         let honest = start("honest", 8082).await;
         announce(&honest).await;
         honest
@@ -180,9 +242,16 @@ async fn kubo_finds_our_content_by_its_cid_alone() {
     let (cid, id) = (node.add(&file).await, node.run(&["id", "-f", "<id>"]).await);
     let leaves = node.run(&["refs", &cid]).await;
     let blocks: Vec<&str> = leaves.lines().step_by(33).chain([cid.as_str()]).collect();
-    let is_provided = async |block: &str| servers[2].run(&["routing", "findprovs", "-n1", block]).await == id;
+    let is_provided = async |block: &str| {
+        servers[2]
+            .run(&["routing", "findprovs", "-n1", block])
+            .await
+            == id
+    };
     for block in &blocks {
-        eventually("the block is announced", async || is_provided(block).await).await.unwrap();
+        eventually("the block is announced", async || is_provided(block).await)
+            .await
+            .unwrap();
     }
     // The records must be on the servers. The node could otherwise have answered for itself.
     drop(node);

@@ -32,9 +32,16 @@ impl Server {
     {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let server = Self { port, n_requests: Arc::default(), tasks: Tasks::new() };
-        let (tasks, n_requests, respond) =
-            (server.tasks.clone(), Arc::clone(&server.n_requests), Arc::new(respond));
+        let server = Self {
+            port,
+            n_requests: Arc::default(),
+            tasks: Tasks::new(),
+        };
+        let (tasks, n_requests, respond) = (
+            server.tasks.clone(),
+            Arc::clone(&server.n_requests),
+            Arc::new(respond),
+        );
         server.tasks.spawn_until_stopped("server", async move {
             while let Ok((socket, _)) = listener.accept().await {
                 n_requests.fetch_add(1, Ordering::Relaxed);
@@ -52,11 +59,17 @@ impl Server {
     async fn router(cid: &str, addrs: &[String]) -> Self {
         let record = |addr: &String| {
             let (addr, id) = addr.split_once("/p2p/").unwrap_or((addr, ""));
-            let id = if id.is_empty() { PeerId::random().to_string() } else { id.to_owned() };
+            let id = if id.is_empty() {
+                PeerId::random().to_string()
+            } else {
+                id.to_owned()
+            };
             format!("{}\n", json!({"Schema": "peer", "ID": id, "Addrs": [addr]}))
         };
-        let (records, known) =
-            (addrs.iter().map(record).collect::<String>(), format!("/routing/v1/providers/{cid}?"));
+        let (records, known) = (
+            addrs.iter().map(record).collect::<String>(),
+            format!("/routing/v1/providers/{cid}?"),
+        );
         Self::start(move |path| {
             std::future::ready(match path.starts_with(&known) {
                 true => ("200 OK".to_owned(), records.clone().into_bytes()),
@@ -75,8 +88,10 @@ impl Server {
             let request = client.get(format!("http://127.0.0.1:{port}{path}")).send();
             let n_earlier = n_requests.fetch_add(1, Ordering::Relaxed);
             async move {
-                let mut response =
-                    ("200 OK".to_owned(), request.await.unwrap().bytes().await.unwrap().to_vec());
+                let mut response = (
+                    "200 OK".to_owned(),
+                    request.await.unwrap().bytes().await.unwrap().to_vec(),
+                );
                 change(n_earlier, &mut response);
                 response
             }
@@ -109,9 +124,14 @@ async fn serve<F: Future<Output = Response>>(
 ) -> std::io::Result<()> {
     let (mut socket, mut head) = (BufReader::new(socket), String::new());
     while socket.read_line(&mut head).await? > "\r\n".len() {}
-    let Some(path) = head.split(' ').nth(1) else { return Ok(()) };
+    let Some(path) = head.split(' ').nth(1) else {
+        return Ok(());
+    };
     let (status, body) = respond(path.to_owned()).await;
-    let head = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", body.len());
+    let head = format!(
+        "HTTP/1.1 {status}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
+        body.len()
+    );
     socket.write_all(&[head.as_bytes(), &body].concat()).await
 }
 
@@ -119,7 +139,10 @@ async fn serve<F: Future<Output = Response>>(
 async fn source() -> (LocalNode, String, Vec<u8>) {
     let node = LocalNode::start().await;
     let content: Vec<u8> = (0..12_500_u32).flat_map(u32::to_be_bytes).collect();
-    let added = node.rpc.send("add", &[("chunker", "size-1000")], vec![content.clone()]).await;
+    let added = node
+        .rpc
+        .send("add", &[("chunker", "size-1000")], vec![content.clone()])
+        .await;
     (node, added[0]["Hash"].as_str().unwrap().to_owned(), content)
 }
 
@@ -132,7 +155,13 @@ async fn node_with(routers: &[&Server]) -> LocalNode {
 
 async fn assert_pins(node: &LocalNode, cid: &str, content: &[u8]) {
     within("the pin", node.rpc.call("pin/add", &[("arg", cid)])).await;
-    assert!(node.rpc.call_raw("cat", &[("arg", cid), ("offline", "true")]).await.unwrap() == content);
+    assert!(
+        node.rpc
+            .call_raw("cat", &[("arg", cid), ("offline", "true")])
+            .await
+            .unwrap()
+            == content
+    );
 }
 
 /// Runs a pin that must not end.
@@ -143,7 +172,11 @@ async fn pin_forever(node: &LocalNode, cid: &str) {
 
 /// Asserts that a pin is still waiting after the node has had time to search.
 async fn assert_does_not_pin(node: &LocalNode, cid: &str) {
-    let refused = node.rpc.call_raw("pin/add", &[("arg", cid), ("timeout", "3s")]).await.unwrap_err();
+    let refused = node
+        .rpc
+        .call_raw("pin/add", &[("arg", cid), ("timeout", "3s")])
+        .await
+        .unwrap_err();
     assert!(refused.contains("deadline"), "{refused}");
 }
 
@@ -153,16 +186,37 @@ async fn content_is_pinned_over_http_despite_broken_routers_and_providers() {
     let silent = Server::start(|_| std::future::pending()).await;
     let broken = Server::start(async |_| ("200 OK".to_owned(), b"<html>".to_vec())).await;
     let throttled = Server::gateway(&source, |n_earlier, response| match n_earlier % 20 {
-        7 => *response = ("429 Too Many Requests\r\nRetry-After: 1".to_owned(), Vec::new()),
-        9 => *response = ("200 OK\r\nContent-Type: text/html".to_owned(), b"Back soon".to_vec()),
+        7 => {
+            *response = (
+                "429 Too Many Requests\r\nRetry-After: 1".to_owned(),
+                Vec::new(),
+            )
+        }
+        9 => {
+            *response = (
+                "200 OK\r\nContent-Type: text/html".to_owned(),
+                b"Back soon".to_vec(),
+            )
+        }
         _ => {}
     })
     .await;
     let router = Server::router(&cid, &[silent.addr(), broken.addr(), throttled.addr()]).await;
     let node = node_with(&[&silent, &broken, &router]).await;
     assert_pins(&node, &cid, &content).await;
-    assert_eq!(node.rpc.call("swarm/peers", &[]).await["Peers"].as_array().map_or(0, Vec::len), 0);
-    let found: Value = node.rpc.call("routing/findprovs", &[("arg", &cid), ("num-providers", "1")]).await;
+    assert_eq!(
+        node.rpc.call("swarm/peers", &[]).await["Peers"]
+            .as_array()
+            .map_or(0, Vec::len),
+        0
+    );
+    let found: Value = node
+        .rpc
+        .call(
+            "routing/findprovs",
+            &[("arg", &cid), ("num-providers", "1")],
+        )
+        .await;
     assert_eq!(found["Responses"][0]["Addrs"], json!([silent.addr()]));
 }
 
@@ -180,7 +234,12 @@ async fn provider_that_sends_wrong_bytes_is_dropped() {
         }
     }
     assert_eq!(liar.n_requests(), 1);
-    assert!(node.rpc.call_raw("block/stat", &[("arg", &cid), ("offline", "true")]).await.is_err());
+    assert!(
+        node.rpc
+            .call_raw("block/stat", &[("arg", &cid), ("offline", "true")])
+            .await
+            .is_err()
+    );
 }
 
 #[tokio::test]
@@ -189,8 +248,14 @@ async fn interrupted_pin_continues_from_a_provider_of_its_root() {
     let gateway = Server::gateway(&source, |_, _| ()).await;
     let router = Server::router(&cid, &[gateway.addr()]).await;
     let node = node_with(&[&router]).await;
-    let root = source.rpc.call_raw("block/get", &[("arg", &cid)]).await.unwrap();
-    node.rpc.send("block/put", &[("cid-codec", "dag-pb")], vec![root]).await;
+    let root = source
+        .rpc
+        .call_raw("block/get", &[("arg", &cid)])
+        .await
+        .unwrap();
+    node.rpc
+        .send("block/put", &[("cid-codec", "dag-pb")], vec![root])
+        .await;
     assert_pins(&node, &cid, &content).await;
 }
 
@@ -217,9 +282,12 @@ async fn live_provider_is_reached_behind_many_dead_ones() {
     let (source, cid, content) = source().await;
     // Nobody accepts these connections, so each dial lasts until its timeout. Four dials at a time would need minutes.
     let dead = join_all((0..80).map(|_| TcpListener::bind("127.0.0.1:0"))).await;
-    let port =
-        |listener: &std::io::Result<TcpListener>| listener.as_ref().unwrap().local_addr().unwrap().port();
-    let dead = dead.iter().map(|listener| format!("/ip4/127.0.0.1/tcp/{}", port(listener)));
+    let port = |listener: &std::io::Result<TcpListener>| {
+        listener.as_ref().unwrap().local_addr().unwrap().port()
+    };
+    let dead = dead
+        .iter()
+        .map(|listener| format!("/ip4/127.0.0.1/tcp/{}", port(listener)));
     let router = Server::router(&cid, &dead.chain([source.addr()]).collect::<Vec<String>>()).await;
     assert_pins(&node_with(&[&router]).await, &cid, &content).await;
 }
@@ -246,7 +314,10 @@ async fn http_is_not_used_if_switched_off_or_in_a_private_network() {
 async fn holders_are_looked_up_once_for_a_pin() {
     let ((holder, cid, content), (stranger, ..)) = (source().await, source().await);
     let (empty_holder, node) = (LocalNode::start().await, LocalNode::start().await);
-    let (root, holders) = (cid.parse::<Cid>().unwrap(), vec![empty_holder.node.peer(), holder.node.peer()]);
+    let (root, holders) = (
+        cid.parse::<Cid>().unwrap(),
+        vec![empty_holder.node.peer(), holder.node.peer()],
+    );
     let asked = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&asked);
     node.node.set_holders(Box::new(move |wanted| {
@@ -266,14 +337,25 @@ async fn unavailable_content_does_not_block_other_pins() {
     let (source, cid, content) = source().await;
     let node = LocalNode::start().await;
     node.connect(&source).await;
-    let absent =
-        |n: u32| json!({"/": Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes())).to_string()});
-    let links = Value::from_iter((0..400).map(absent)).to_string().into_bytes();
-    let stuck = node.rpc.send("dag/put", &[], vec![links]).await[0]["Cid"]["/"].as_str().unwrap().to_owned();
+    let absent = |n: u32| json!({"/": Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes())).to_string()});
+    let links = Value::from_iter((0..400).map(absent))
+        .to_string()
+        .into_bytes();
+    let stuck = node.rpc.send("dag/put", &[], vec![links]).await[0]["Cid"]["/"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let other_pin = async {
-        let n_wants =
-            async || node.rpc.call("bitswap/wantlist", &[]).await["Keys"].as_array().map_or(0, Vec::len);
-        eventually("the first pin uses up its budget", async || n_wants().await >= 256).await.unwrap();
+        let n_wants = async || {
+            node.rpc.call("bitswap/wantlist", &[]).await["Keys"]
+                .as_array()
+                .map_or(0, Vec::len)
+        };
+        eventually("the first pin uses up its budget", async || {
+            n_wants().await >= 256
+        })
+        .await
+        .unwrap();
         assert_pins(&node, &cid, &content).await;
     };
     tokio::select! {
@@ -289,15 +371,23 @@ async fn failing_gateway(
     n_failures: usize,
     status: &'static str,
 ) -> Server {
-    let (port, failing, n_requests) = (source.gateway_port(), failing.to_owned(), AtomicUsize::new(0));
+    let (port, failing, n_requests) = (
+        source.gateway_port(),
+        failing.to_owned(),
+        AtomicUsize::new(0),
+    );
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     Server::start(move |path| {
-        let fails = path.contains(&failing) && n_requests.fetch_add(1, Ordering::Relaxed) < n_failures;
+        let fails =
+            path.contains(&failing) && n_requests.fetch_add(1, Ordering::Relaxed) < n_failures;
         let request = client.get(format!("http://127.0.0.1:{port}{path}")).send();
         async move {
             match fails {
                 true => (status.to_owned(), Vec::new()),
-                false => ("200 OK".to_owned(), request.await.unwrap().bytes().await.unwrap().to_vec()),
+                false => (
+                    "200 OK".to_owned(),
+                    request.await.unwrap().bytes().await.unwrap().to_vec(),
+                ),
             }
         }
     })
@@ -308,9 +398,13 @@ async fn failing_gateway(
 async fn failing_block_does_not_pause_its_provider() {
     let (source, cid, content) = source().await;
     let lost = Cid::new_v1(0x55, Code::Sha2_256.digest(b"lost")).to_string();
-    let gateway = failing_gateway(&source, &lost, usize::MAX, "500 Error\r\nRetry-After: 600").await;
+    let gateway =
+        failing_gateway(&source, &lost, usize::MAX, "500 Error\r\nRetry-After: 600").await;
     let addrs = [gateway.addr()];
-    let routers = (Server::router(&lost, &addrs).await, Server::router(&cid, &addrs).await);
+    let routers = (
+        Server::router(&lost, &addrs).await,
+        Server::router(&cid, &addrs).await,
+    );
     let node = node_with(&[&routers.0, &routers.1]).await;
     assert_does_not_pin(&node, &lost).await;
     assert_eq!(gateway.n_requests(), 1, "Retry-After applies to the block");
@@ -326,7 +420,11 @@ async fn failed_block_is_retried_without_another_search() {
         let router = Server::router(&cid, &[gateway.addr()]).await;
         let node = node_with(&[&router]).await;
         within("the root", node.rpc.call("block/stat", &[("arg", &cid)])).await;
-        assert_eq!((router.n_requests(), gateway.n_requests()), (1, 2), "{status}");
+        assert_eq!(
+            (router.n_requests(), gateway.n_requests()),
+            (1, 2),
+            "{status}"
+        );
         assert_pins(&node, &cid, &content).await;
     }
 }

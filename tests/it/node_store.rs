@@ -12,22 +12,41 @@ use crate::node_cluster::{add, call_node, connect_node, content, start_with, sta
 
 /// Starts members that scrub their pack files all the time.
 async fn start() -> Members {
-    start_with(|_, config| config["ipfs_connector"]["blockstore"] = json!({"scrub_interval": "1s"})).await
+    start_with(|_, config| config["ipfs_connector"]["blockstore"] = json!({"scrub_interval": "1s"}))
+        .await
 }
 
 /// Lists the files below a directory, sorted.
 fn files_in(dir: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path()).collect();
+    let mut paths: Vec<PathBuf> = fs::read_dir(dir)
+        .unwrap()
+        .map(|file| file.unwrap().path())
+        .collect();
     paths.sort();
-    paths.into_iter().flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
+    paths
+        .into_iter()
+        .flat_map(|path| {
+            if path.is_dir() {
+                files_in(&path)
+            } else {
+                vec![path]
+            }
+        })
+        .collect()
 }
 
 /// Changes one bit of a member's replica of a file.
 fn change_one_bit(members: &Members, member: usize, bytes: &[u8]) {
-    let find =
-        |path: PathBuf| Some((memchr::memmem::find(&fs::read(&path).unwrap(), &bytes[1000..1064])?, path));
-    let (at, pack) =
-        files_in(&members.peers[member].path("ipfs/blocks/packs")).into_iter().find_map(find).unwrap();
+    let find = |path: PathBuf| {
+        Some((
+            memchr::memmem::find(&fs::read(&path).unwrap(), &bytes[1000..1064])?,
+            path,
+        ))
+    };
+    let (at, pack) = files_in(&members.peers[member].path("ipfs/blocks/packs"))
+        .into_iter()
+        .find_map(find)
+        .unwrap();
     let pack = fs::File::options().write(true).open(pack).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&pack, &[bytes[1000] ^ 1], at as u64).unwrap();
 }
@@ -35,30 +54,57 @@ fn change_one_bit(members: &Members, member: usize, bytes: &[u8]) {
 async fn holds(members: &Members, at: usize, cid: &str, bytes: &[u8]) -> bool {
     // `cat` would break off its response at a missing block.
     let (_, bad_pins) = call_node(members, at, "pin/verify").await;
-    bad_pins.is_empty() && call_node(members, at, &format!("cat?arg={cid}&offline=true")).await.1 == bytes
+    bad_pins.is_empty()
+        && call_node(members, at, &format!("cat?arg={cid}&offline=true"))
+            .await
+            .1
+            == bytes
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_bit_in_the_only_replica_is_reported_until_the_content_is_added_again() {
     let (members, bytes) = (start().await, content(600_000));
-    let query = format!("replication-min=1&replication-max=1&user-allocations={}", members.peers[0].id());
+    let query = format!(
+        "replication-min=1&replication-max=1&user-allocations={}",
+        members.peers[0].id()
+    );
     let cid = add(&members.peers[0], &query, &bytes).await;
-    let has_status =
-        async |wanted: &str| statuses(&members, &cid).await.iter().any(|status| status == wanted);
-    eventually("it is pinned", async || has_status("pinned").await).await.unwrap();
-
-    change_one_bit(&members, 0, &bytes);
-    eventually("the scrub finds it", async || has_status("pin_error").await).await.unwrap();
-    let summary = async || members.peers[1].rest("GET", "/health/summary").await.documents().remove(0);
-    eventually("another member reports it", async || summary().await["state"] == "data_unavailable")
+    let has_status = async |wanted: &str| {
+        statuses(&members, &cid)
+            .await
+            .iter()
+            .any(|status| status == wanted)
+    };
+    eventually("it is pinned", async || has_status("pinned").await)
         .await
         .unwrap();
 
+    change_one_bit(&members, 0, &bytes);
+    eventually("the scrub finds it", async || has_status("pin_error").await)
+        .await
+        .unwrap();
+    let summary = async || {
+        members.peers[1]
+            .rest("GET", "/health/summary")
+            .await
+            .documents()
+            .remove(0)
+    };
+    eventually("another member reports it", async || {
+        summary().await["state"] == "data_unavailable"
+    })
+    .await
+    .unwrap();
+
     assert_eq!(add(&members.peers[0], &query, &bytes).await, cid);
-    eventually("it is pinned again", async || has_status("pinned").await).await.unwrap();
+    eventually("it is pinned again", async || has_status("pinned").await)
+        .await
+        .unwrap();
     assert!(holds(&members, 0, &cid, &bytes).await);
     let is_reported = async || summary().await.to_string().contains("1 corrupt block");
-    eventually("the summary still names the corruption", is_reported).await.unwrap();
+    eventually("the summary still names the corruption", is_reported)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,28 +157,53 @@ async fn lowering_the_factor_keeps_the_content_although_the_remaining_replica_is
     // Nothing reads the corrupt block before the other peers want to release their replicas.
     let (members, bytes) = (start_with(|_, _| ()).await, content(600_000));
     let cid = add(&members.peers[0], "", &bytes).await;
-    eventually("every member pins it", async || statuses(&members, &cid).await == ["pinned"; 3])
-        .await
-        .unwrap();
+    eventually("every member pins it", async || {
+        statuses(&members, &cid).await == ["pinned"; 3]
+    })
+    .await
+    .unwrap();
     change_one_bit(&members, 0, &bytes);
-    let target =
-        format!("/pins/{cid}?replication-min=1&replication-max=1&user-allocations={}", members.peers[0].id());
+    let target = format!(
+        "/pins/{cid}?replication-min=1&replication-max=1&user-allocations={}",
+        members.peers[0].id()
+    );
     assert_eq!(members.peers[0].rest("POST", &target).await.status, 200);
-    let is_released = async |at: usize| call_node(&members, at, &format!("pin/ls?arg={cid}")).await.0 == 500;
-    eventually("the others release it", async || is_released(1).await && is_released(2).await).await.unwrap();
+    let is_released = async |at: usize| {
+        call_node(&members, at, &format!("pin/ls?arg={cid}"))
+            .await
+            .0
+            == 500
+    };
+    eventually("the others release it", async || {
+        is_released(1).await && is_released(2).await
+    })
+    .await
+    .unwrap();
     assert_eq!(members.peers[0].rest("POST", "/ipfs/gc").await.status, 200);
     assert!(holds(&members, 0, &cid, &bytes).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lone_node_heals_the_pins_with_a_source_among_many_without() {
-    let start =
-        async |dir| LocalNode::start_as(dir, |config| config.delegated_routers.clear()).await.unwrap();
-    let (node, source) =
-        (start(tempfile::tempdir().unwrap()).await, start(tempfile::tempdir().unwrap()).await);
+    let start = async |dir| {
+        LocalNode::start_as(dir, |config| config.delegated_routers.clear())
+            .await
+            .unwrap()
+    };
+    let (node, source) = (
+        start(tempfile::tempdir().unwrap()).await,
+        start(tempfile::tempdir().unwrap()).await,
+    );
     let blocks = |n: u32| Vec::from_iter((0..n).map(|n| n.to_be_bytes().to_vec()));
-    node.rpc.try_send("block/put", &[("pin", "true")], blocks(320)).await.unwrap();
-    source.rpc.try_send("block/put", &[], blocks(20)).await.unwrap();
+    node.rpc
+        .try_send("block/put", &[("pin", "true")], blocks(320))
+        .await
+        .unwrap();
+    source
+        .rpc
+        .try_send("block/put", &[], blocks(20))
+        .await
+        .unwrap();
     let dir = node.stop().await;
     files_in(&dir.path().join("ipfs/blocks/packs"))
         .into_iter()
@@ -143,7 +214,9 @@ async fn lone_node_heals_the_pins_with_a_source_among_many_without() {
         let status = node.node.store().status();
         (status.n_repaired_pins, status.n_damaged_pins)
     };
-    eventually("the 20 pins heal", async || counts() == (20, 300)).await.unwrap();
+    eventually("the 20 pins heal", async || counts() == (20, 300))
+        .await
+        .unwrap();
     node.stop().await;
     source.stop().await;
 }

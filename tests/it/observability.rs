@@ -13,20 +13,41 @@ use test_support::{Peer, SECRET, cid, eventually, service};
 
 /// Prefixes of the metric families that a Go peer exports and a Rust peer does not, each with the reason.
 const NOT_SERVED: &[(&str, &str)] = &[
-    ("libp2p_autonat_", "how Go's library looks for its own addresses"),
+    (
+        "libp2p_autonat_",
+        "how Go's library looks for its own addresses",
+    ),
     ("libp2p_autorelay_", "how Go's library looks for relays"),
     ("libp2p_eventbus_", "rust-libp2p has no event bus"),
     ("libp2p_holepunch_", "how Go's library punches holes"),
     ("libp2p_identify_addrs_", "sizes of Go's own records"),
-    ("libp2p_identify_conn_push_support_total", "rust-libp2p does not report it"),
-    ("libp2p_identify_identify_pushes_triggered_total", "rust-libp2p pushes to each connection by itself"),
+    (
+        "libp2p_identify_conn_push_support_total",
+        "rust-libp2p does not report it",
+    ),
+    (
+        "libp2p_identify_identify_pushes_triggered_total",
+        "rust-libp2p pushes to each connection by itself",
+    ),
     ("libp2p_identify_protocols_", "sizes of Go's own records"),
-    ("libp2p_rcmgr_conn_memory", "the Rust swarm reserves no memory"),
+    (
+        "libp2p_rcmgr_conn_memory",
+        "the Rust swarm reserves no memory",
+    ),
     ("libp2p_rcmgr_memory", "the Rust swarm reserves no memory"),
-    ("libp2p_rcmgr_peer_", "distributions of Go's resource manager"),
-    ("libp2p_rcmgr_previous_", "distributions of Go's resource manager"),
+    (
+        "libp2p_rcmgr_peer_",
+        "distributions of Go's resource manager",
+    ),
+    (
+        "libp2p_rcmgr_previous_",
+        "distributions of Go's resource manager",
+    ),
     ("libp2p_relaysvc_", "how Go's library relays"),
-    ("libp2p_swarm_dial_ranking_delay_seconds", "how Go's library ranks dials"),
+    (
+        "libp2p_swarm_dial_ranking_delay_seconds",
+        "how Go's library ranks dials",
+    ),
 ];
 
 /// Maps the name of each metric family to its type and its label names.
@@ -51,9 +72,22 @@ fn families(page: &str) -> Families {
         assert!(value.parse::<f64>().is_ok(), "{line}");
         let (name, labels) = sample.split_once('{').unwrap_or((sample, "}"));
         let (kind, known) = families.get_mut(&current).unwrap();
-        let suffixes = if kind == "histogram" { &["_bucket", "_sum", "_count"][..] } else { &[""] };
-        assert!(suffixes.iter().any(|suffix| name == format!("{current}{suffix}")), "{line} in {current}");
-        for label in labels.trim_end_matches('}').split("\",").filter(|label| !label.is_empty()) {
+        let suffixes = if kind == "histogram" {
+            &["_bucket", "_sum", "_count"][..]
+        } else {
+            &[""]
+        };
+        assert!(
+            suffixes
+                .iter()
+                .any(|suffix| name == format!("{current}{suffix}")),
+            "{line} in {current}"
+        );
+        for label in labels
+            .trim_end_matches('}')
+            .split("\",")
+            .filter(|label| !label.is_empty())
+        {
             known.insert(label.split('=').next().unwrap().to_owned());
         }
         known.remove("le");
@@ -65,7 +99,10 @@ fn recorded() -> Families {
     let lines = include_str!("../../fixtures/metrics/families.txt").lines();
     let family = |line: &str| {
         let mut fields = line.split(' ').map(str::to_owned);
-        (fields.next().unwrap(), (fields.next().unwrap(), fields.collect()))
+        (
+            fields.next().unwrap(),
+            (fields.next().unwrap(), fields.collect()),
+        )
     };
     lines.map(family).collect()
 }
@@ -109,7 +146,9 @@ impl Collector {
     /// Returns whether any received batch of spans contains `bytes`.
     fn has(&self, bytes: &[u8]) -> bool {
         let bodies = self.bodies.lock().unwrap();
-        bodies.iter().any(|body| body.windows(bytes.len()).any(|window| window == bytes))
+        bodies
+            .iter()
+            .any(|body| body.windows(bytes.len()).any(|window| window == bytes))
     }
 }
 
@@ -118,10 +157,18 @@ fn serve_collector(mut stream: TcpStream, received: &Mutex<Vec<Vec<u8>>>, is_bus
     let mut piece = [0; 4096];
     loop {
         while let Some(end) = read.windows(4).position(|window| window == b"\r\n\r\n") {
-            let head = String::from_utf8(read[..end].to_vec()).unwrap().to_ascii_lowercase();
+            let head = String::from_utf8(read[..end].to_vec())
+                .unwrap()
+                .to_ascii_lowercase();
             assert!(head.starts_with("post /v1/traces http/1.1"), "{head}");
-            assert!(head.contains("content-type: application/x-protobuf"), "{head}");
-            let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
+            assert!(
+                head.contains("content-type: application/x-protobuf"),
+                "{head}"
+            );
+            let length = head
+                .lines()
+                .find_map(|line| line.strip_prefix("content-length: "))
+                .unwrap();
             let request_len = end + 4 + length.parse::<usize>().unwrap();
             if read.len() < request_len {
                 break;
@@ -134,7 +181,9 @@ fn serve_collector(mut stream: TcpStream, received: &Mutex<Vec<Vec<u8>>>, is_bus
                 continue;
             }
             received.lock().unwrap().push(batch);
-            stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").unwrap();
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+                .unwrap();
         }
         match stream.read(&mut piece) {
             Ok(n) if n > 0 => read.extend_from_slice(&piece[..n]),
@@ -154,20 +203,36 @@ fn observe(config: &mut Value, socket: &str, collector: Option<&Collector>) {
 
 /// Requests a path from the metrics listener and returns the status code, content type and body.
 async fn page(peer: &Peer, path: &str) -> (u16, String, String) {
-    let response = peer.client("metrics").get(format!("http://peer{path}")).send().await.unwrap();
-    let kind = response.headers()["content-type"].to_str().unwrap().to_owned();
-    (response.status().as_u16(), kind, response.text().await.unwrap())
+    let response = peer
+        .client("metrics")
+        .get(format!("http://peer{path}"))
+        .send()
+        .await
+        .unwrap();
+    let kind = response.headers()["content-type"]
+        .to_str()
+        .unwrap()
+        .to_owned();
+    (
+        response.status().as_u16(),
+        kind,
+        response.text().await.unwrap(),
+    )
 }
 
 /// Returns the value of a sample that has no labels.
 fn value(page: &str, name: &str) -> Option<f64> {
-    page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    page.lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_and_traces_match_those_of_a_go_peer() {
     let collector = Collector::start(true);
-    let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
+    let daemons = [
+        FakeKubo::start().await.unwrap(),
+        FakeKubo::start().await.unwrap(),
+    ];
     let socket = tempfile::tempdir().unwrap();
     let mut first = Peer::init_member(&daemons[0], SECRET, |config| {
         let dir = socket.path().join("metrics");
@@ -194,9 +259,16 @@ async fn metrics_and_traces_match_those_of_a_go_peer() {
         text.contains("completed_rpcs{gorpc_server_method=\"PinTracker.StatusAll\"}")
             && text.contains("libp2p_swarm_key_types_total{")
     };
-    eventually("the other peer's calls are counted", calls).await.unwrap();
+    eventually("the other peer's calls are counted", calls)
+        .await
+        .unwrap();
 
-    let pinned = async || value(&page(&first, "/metrics").await.2, "ipfscluster_pins_ipfs_pins") == Some(1.0);
+    let pinned = async || {
+        value(
+            &page(&first, "/metrics").await.2,
+            "ipfscluster_pins_ipfs_pins",
+        ) == Some(1.0)
+    };
     eventually("the pin is counted", pinned).await.unwrap();
     // Now that the CID is pinned, a status request has to query the daemon.
     let request = client
@@ -207,17 +279,30 @@ async fn metrics_and_traces_match_those_of_a_go_peer() {
     let (status, kind, text) = page(&first, "/metrics").await;
     assert_eq!(
         (status, kind.as_str()),
-        (200, "text/plain; version=0.0.4; charset=utf-8; escaping=underscores")
+        (
+            200,
+            "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"
+        )
     );
     let (exported, go_families) = (families(&text), recorded());
     for (name, family) in &go_families {
         match is_served(name) {
             true => assert_eq!(exported.get(name), Some(family), "{name}"),
-            false => assert!(!exported.contains_key(name), "{name} is served but listed as not served"),
+            false => assert!(
+                !exported.contains_key(name),
+                "{name} is served but listed as not served"
+            ),
         }
     }
-    let counts = ["ipfscluster_pins", "ipfscluster_pins_pin_add", "ipfscluster_pins_pin_add_errors"];
-    assert_eq!(counts.map(|name| value(&text, name)), [Some(1.0), Some(1.0), Some(0.0)]);
+    let counts = [
+        "ipfscluster_pins",
+        "ipfscluster_pins_pin_add",
+        "ipfscluster_pins_pin_add_errors",
+    ];
+    assert_eq!(
+        counts.map(|name| value(&text, name)),
+        [Some(1.0), Some(1.0), Some(0.0)]
+    );
     assert!(value(&text, "ipfscluster_datastore_size_bytes") > Some(0.0));
     let lines = [
         "libp2p_rcmgr_connections{dir=\"inbound\",scope=\"system\"} 1",
@@ -247,9 +332,18 @@ async fn metrics_and_traces_match_those_of_a_go_peer() {
         .chain([&hex::decode(trace).unwrap()[..]].iter())
         .all(|bytes| collector.has(bytes))
     };
-    eventually("the collector has all spans", is_exported).await.unwrap();
-    let heads: String = daemons[0].requests().iter().map(|seen| format!("{seen:?}")).collect();
-    assert!(heads.contains(&format!("00-{trace}-")), "the daemon gets the id of the trace: {heads}");
+    eventually("the collector has all spans", is_exported)
+        .await
+        .unwrap();
+    let heads: String = daemons[0]
+        .requests()
+        .iter()
+        .map(|seen| format!("{seen:?}"))
+        .collect();
+    assert!(
+        heads.contains(&format!("00-{trace}-")),
+        "the daemon gets the id of the trace: {heads}"
+    );
     assert!(collector.has(b"cluster-daemon-"));
     assert!(first.stop().await.success());
 }
@@ -258,17 +352,36 @@ async fn metrics_and_traces_match_those_of_a_go_peer() {
 async fn unresponsive_collector_delays_neither_requests_nor_shutdown() {
     let collector = Collector::start(false);
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer = Peer::init(&daemon, |config| observe(config, "/ip4/127.0.0.1/tcp/0", Some(&collector)));
+    let mut peer = Peer::init(&daemon, |config| {
+        observe(config, "/ip4/127.0.0.1/tcp/0", Some(&collector))
+    });
     peer.start().await;
     let began = Instant::now();
     let client = peer.client("rest");
     for _ in 0..200 {
-        assert_eq!(client.get("http://peer/version").send().await.unwrap().status().as_u16(), 200);
+        assert_eq!(
+            client
+                .get("http://peer/version")
+                .send()
+                .await
+                .unwrap()
+                .status()
+                .as_u16(),
+            200
+        );
     }
-    assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
+    assert!(
+        began.elapsed() < Duration::from_secs(20),
+        "{:?}",
+        began.elapsed()
+    );
     let began = Instant::now();
     assert!(peer.stop().await.success());
-    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
+    assert!(
+        began.elapsed() < Duration::from_secs(15),
+        "{:?}",
+        began.elapsed()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -276,7 +389,11 @@ async fn tracing_metrics_are_absent_without_tracing() {
     let daemon = FakeKubo::start().await.unwrap();
     let socket = tempfile::tempdir().unwrap();
     let mut peer = Peer::init(&daemon, |config| {
-        observe(config, &format!("/unix{}", socket.path().join("metrics").display()), None);
+        observe(
+            config,
+            &format!("/unix{}", socket.path().join("metrics").display()),
+            None,
+        );
         config["observations"]["metrics"]["enable_stats"] = true.into();
     });
     std::os::unix::fs::symlink(socket.path().join("metrics"), peer.path("metrics")).unwrap();
@@ -285,7 +402,8 @@ async fn tracing_metrics_are_absent_without_tracing() {
     let (_, _, text) = page(&peer, "/metrics").await;
     for (name, family) in recorded() {
         let is_tracing_metric = name.contains("opencensus") || name.contains("gorpc");
-        let needs_a_connection = name.starts_with("libp2p_swarm") || name.starts_with("libp2p_identify");
+        let needs_a_connection =
+            name.starts_with("libp2p_swarm") || name.starts_with("libp2p_identify");
         if is_tracing_metric {
             assert!(!text.contains(&name), "{name}");
         } else if is_served(&name) && !needs_a_connection {
@@ -299,15 +417,34 @@ async fn tracing_metrics_are_absent_without_tracing() {
 fn logged(vars: &[(&str, &str)], args: &[&str]) -> (String, String, String) {
     let dir = tempfile::tempdir().unwrap();
     let run = |args: &[&str], vars: &[(&str, &str)]| {
-        let output = service(dir.path(), args).envs(vars.iter().copied()).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+        let output = service(dir.path(), args)
+            .envs(vars.iter().copied())
+            .output()
+            .unwrap();
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        (
+            String::from_utf8(output.stdout).unwrap(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
     };
     run(&["init"], &[]);
     let file = dir.path().join("log").to_str().unwrap().to_owned();
     let vars: Vec<_> = vars
         .iter()
-        .map(|(key, value)| (*key, if *value == "FILE" { file.as_str() } else { value }))
+        .map(|(key, value)| {
+            (
+                *key,
+                if *value == "FILE" {
+                    file.as_str()
+                } else {
+                    value
+                },
+            )
+        })
         .collect();
     let (out, err) = run(&[args, &["state", "export"]].concat(), &vars);
     (out, err, std::fs::read_to_string(&file).unwrap_or_default())
@@ -327,24 +464,53 @@ fn environment_controls_log_output_format_and_level() {
         let line: Value = serde_json::from_str(&err).unwrap();
         let values = ["level", "logger", "msg", "dc"].map(|key| line[key].as_str().unwrap());
         assert_eq!(values, ["info", "service", message, "sjc"]);
-        assert!(line["ts"].is_string() && line["caller"].is_string() && line["n_pins"] == 0, "{line}");
+        assert!(
+            line["ts"].is_string() && line["caller"].is_string() && line["n_pins"] == 0,
+            "{line}"
+        );
     }
-    assert!(logged(&[("GOLOG_LOG_FMT", "color")], &[]).1.contains("\x1b[34mINFO"));
+    assert!(
+        logged(&[("GOLOG_LOG_FMT", "color")], &[])
+            .1
+            .contains("\x1b[34mINFO")
+    );
     let (out, err, file) = logged(&[("GOLOG_FILE", "FILE")], &[]);
     assert!(out.is_empty() && err.is_empty() && file.contains(message));
-    let (out, err, file) = logged(&[("GOLOG_FILE", "FILE"), ("GOLOG_OUTPUT", "stdout+stderr+file")], &[]);
+    let (out, err, file) = logged(
+        &[
+            ("GOLOG_FILE", "FILE"),
+            ("GOLOG_OUTPUT", "stdout+stderr+file"),
+        ],
+        &[],
+    );
     assert!([out, err, file].iter().all(|text| text.contains(message)));
     // Log levels can be set by flag or environment variable, globally or per logging subsystem.
-    for levels in ["warn", "service:error", "info,service:fatal", "service:critical"] {
+    for levels in [
+        "warn",
+        "service:error",
+        "info,service:fatal",
+        "service:critical",
+    ] {
         assert_eq!(logged(&[], &["--loglevel", levels]).1, "", "{levels}");
-        assert_eq!(logged(&[("IPFS_CLUSTER_LOG_LEVEL", levels)], &[]).1, "", "{levels}");
+        assert_eq!(
+            logged(&[("IPFS_CLUSTER_LOG_LEVEL", levels)], &[]).1,
+            "",
+            "{levels}"
+        );
     }
     for levels in ["debug", "error,service:INFO", "crdt:error"] {
-        assert!(logged(&[], &["--loglevel", levels]).1.contains(message), "{levels}");
+        assert!(
+            logged(&[], &["--loglevel", levels]).1.contains(message),
+            "{levels}"
+        );
     }
     // `GOLOG_LOG_LEVEL` and `IPFS_LOGGING` affect only the logging subsystems for which the program sets no level
     // itself.
     for key in ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"] {
-        assert!(logged(&[(key, "error,service=debug")], &[]).1.contains(message));
+        assert!(
+            logged(&[(key, "error,service=debug")], &[])
+                .1
+                .contains(message)
+        );
     }
 }

@@ -15,12 +15,28 @@ async fn document(peer: &Peer, method: &str, target: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn edit_preserves_other_fields_and_concurrent_edits() {
     let three = start_three().await;
-    let (pin, follower) = (format!("/pins/{}", cid(1)), (three.wait_for_leader().await + 1) % 3);
+    let (pin, follower) = (
+        format!("/pins/{}", cid(1)),
+        (three.wait_for_leader().await + 1) % 3,
+    );
     let peer = &three.peers[follower];
     three.wait_for_metrics(follower, &[follower]).await;
-    document(peer, "POST", &format!("{pin}?name=docs&replication=1&meta-a=1&meta-b=2")).await;
-    let edited = document(peer, "PATCH", &format!("{pin}?name=manual&remove-meta=a&meta-c=3")).await;
-    assert_eq!((&edited["name"], &edited["metadata"]), (&json!("manual"), &json!({"b": "2", "c": "3"})));
+    document(
+        peer,
+        "POST",
+        &format!("{pin}?name=docs&replication=1&meta-a=1&meta-b=2"),
+    )
+    .await;
+    let edited = document(
+        peer,
+        "PATCH",
+        &format!("{pin}?name=manual&remove-meta=a&meta-c=3"),
+    )
+    .await;
+    assert_eq!(
+        (&edited["name"], &edited["metadata"]),
+        (&json!("manual"), &json!({"b": "2", "c": "3"}))
+    );
     assert_eq!(edited["allocations"].as_array().unwrap().len(), 1);
 
     // Edit the same pin concurrently through all peers. No edit may be lost.
@@ -39,13 +55,32 @@ async fn edit_preserves_other_fields_and_concurrent_edits() {
     .unwrap();
 
     for (target, status, error) in [
-        (format!("{pin}?mode=direct"), 400, "an edit cannot change \"mode\""),
-        (format!("{pin}?replication-min=3"), 500, "replication_factor_min is larger than max"),
-        (format!("/pins/{}?name=x", cid(2)), 404, "not part of the pinset"),
+        (
+            format!("{pin}?mode=direct"),
+            400,
+            "an edit cannot change \"mode\"",
+        ),
+        (
+            format!("{pin}?replication-min=3"),
+            500,
+            "replication_factor_min is larger than max",
+        ),
+        (
+            format!("/pins/{}?name=x", cid(2)),
+            404,
+            "not part of the pinset",
+        ),
     ] {
         let refused = peer.rest("PATCH", &target).await;
         assert_eq!(refused.status, status, "{}", refused.text());
-        assert!(refused.documents()[0]["message"].as_str().unwrap().contains(error), "{}", refused.text());
+        assert!(
+            refused.documents()[0]["message"]
+                .as_str()
+                .unwrap()
+                .contains(error),
+            "{}",
+            refused.text()
+        );
     }
 }
 
@@ -57,7 +92,9 @@ async fn orphan_removal_spares_pins_that_the_cluster_did_not_create() {
     for n in 0..3 {
         document(&peer, "POST", &format!("/pins/{}?name=n{n}", cid(n))).await;
     }
-    eventually("the daemon holds them", async || daemon.pins().len() == 3).await.unwrap();
+    eventually("the daemon holds them", async || daemon.pins().len() == 3)
+        .await
+        .unwrap();
     assert_eq!(peer.rest("GET", "/ipfs/orphans").await.status, 204);
 
     assert!(peer.stop().await.success());
@@ -67,17 +104,33 @@ async fn orphan_removal_spares_pins_that_the_cluster_did_not_create() {
     document(&peer, "POST", &format!("/pins/{}", cid(0))).await;
     let mut orphans = peer.rest("GET", "/ipfs/orphans").await.documents();
     orphans.sort_by_key(|row| row["name"].as_str().unwrap().to_owned());
-    let rows: Vec<_> = orphans.iter().map(|row| (&row["cid"], &row["name"], &row["from_cluster"])).collect();
+    let rows: Vec<_> = orphans
+        .iter()
+        .map(|row| (&row["cid"], &row["name"], &row["from_cluster"]))
+        .collect();
     let [one, two, other] = [1, 2, 9].map(|n| json!(cid(n).to_string()));
     let (no, yes) = (json!(false), json!(true));
-    let expected = [(&other, &json!(""), &no), (&one, &json!("n1"), &yes), (&two, &json!("n2"), &yes)];
+    let expected = [
+        (&other, &json!(""), &no),
+        (&one, &json!("n1"), &yes),
+        (&two, &json!("n2"), &yes),
+    ];
     assert_eq!(rows, expected);
 
     // The orphan removal endpoints must keep a pin on the IPFS daemon that the cluster did not create, even if the
     // request names its CID.
     let refused = document(&peer, "DELETE", &format!("/ipfs/orphans/{}", cid(9))).await;
-    assert!(refused["error"].as_str().unwrap().contains("the cluster did not pin it"), "{refused}");
-    assert_eq!(peer.rest("DELETE", "/ipfs/orphans").await.documents().len(), 2);
+    assert!(
+        refused["error"]
+            .as_str()
+            .unwrap()
+            .contains("the cluster did not pin it"),
+        "{refused}"
+    );
+    assert_eq!(
+        peer.rest("DELETE", "/ipfs/orphans").await.documents().len(),
+        2
+    );
     let pinned: Vec<String> = daemon.pins().into_keys().collect();
     let mut expected = [cid(0).to_string(), cid(9).to_string()];
     expected.sort();
@@ -94,11 +147,18 @@ async fn activity_shows_fetching_and_waiting_pins() {
     });
     peer.start().await;
     let idle = document(&peer, "GET", "/health/activity?peer=alone").await;
-    assert_eq!((&idle["fetching"], &idle["waiting"]["new"]), (&json!([]), &json!(0)));
-    let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n";
+    assert_eq!(
+        (&idle["fetching"], &idle["waiting"]["new"]),
+        (&json!([]), &json!(0))
+    );
+    let head =
+        "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n";
     let progress = "{\"Progress\":7}\n";
     let chunk = format!("{head}{:x}\r\n{progress}\r\n", progress.len());
-    daemon.set_rules(vec![Rule::new("pin/add", vec![Part::Bytes(chunk.into_bytes()), Part::Hang])]);
+    daemon.set_rules(vec![Rule::new(
+        "pin/add",
+        vec![Part::Bytes(chunk.into_bytes()), Part::Hang],
+    )]);
     for n in 0..4 {
         document(&peer, "POST", &format!("/pins/{}?name=n{n}", cid(n))).await;
     }
@@ -110,5 +170,11 @@ async fn activity_shows_fetching_and_waiting_pins() {
     .await
     .unwrap();
     let refused = peer.rest("GET", "/health/activity?peer=nobody").await;
-    assert!(refused.text().contains("no member has the name or id nobody"), "{}", refused.text());
+    assert!(
+        refused
+            .text()
+            .contains("no member has the name or id nobody"),
+        "{}",
+        refused.text()
+    );
 }

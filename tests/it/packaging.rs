@@ -16,7 +16,12 @@ fn write_program(path: &Path, script: &str) {
         .stdin(Stdio::piped())
         .spawn()
         .unwrap();
-    child.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
+    child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(script.as_bytes())
+        .unwrap();
     assert!(child.wait().unwrap().success());
 }
 
@@ -28,14 +33,22 @@ struct Image {
 impl Image {
     /// Creates the stubs. The `id` stub reports `user_id`.
     fn new(user_id: u32) -> Self {
-        let image = Self { dir: tempfile::tempdir().unwrap() };
+        let image = Self {
+            dir: tempfile::tempdir().unwrap(),
+        };
         std::fs::create_dir(image.bin()).unwrap();
         std::fs::create_dir(image.data()).unwrap();
         image.stub("id", &format!("echo {user_id}"));
-        image.stub("ipfs-cluster-service", "[ -z \"$FAIL\" ] || [ \"$1\" != \"$FAIL\" ] || exit 7");
+        image.stub(
+            "ipfs-cluster-service",
+            "[ -z \"$FAIL\" ] || [ \"$1\" != \"$FAIL\" ] || exit 7",
+        );
         image.stub("chown", "");
         // The `su-exec` stub runs nothing; `UNWRITABLE` sets the result of its writability check.
-        image.stub("su-exec", "if [ \"$2\" = test ]; then exit \"${UNWRITABLE:-0}\"; fi");
+        image.stub(
+            "su-exec",
+            "if [ \"$2\" = test ]; then exit \"${UNWRITABLE:-0}\"; fi",
+        );
         image
     }
 
@@ -54,12 +67,20 @@ impl Image {
             "#!/bin/sh\n{{ printf '{name}'; for arg in \"$@\"; do printf ' [%s]' \"$arg\"; done; echo; }} >> '{}'\n{then}\n",
             calls.display()
         );
-        let script = if name == "id" { format!("#!/bin/sh\n{then}\n") } else { script };
+        let script = if name == "id" {
+            format!("#!/bin/sh\n{then}\n")
+        } else {
+            script
+        };
         write_program(&path, &script);
     }
 
     fn run(&self, args: &[&str], env: &[(&str, &str)]) -> (Output, Vec<String>) {
-        let path = format!("{}:{}", self.bin().display(), std::env::var("PATH").unwrap());
+        let path = format!(
+            "{}:{}",
+            self.bin().display(),
+            std::env::var("PATH").unwrap()
+        );
         let output = Command::new("sh")
             .arg(script())
             .args(args)
@@ -75,7 +96,11 @@ impl Image {
     /// Returns and clears the recorded calls of the stubs.
     fn calls(&self) -> Vec<String> {
         let calls = self.dir.path().join("calls");
-        let lines = std::fs::read_to_string(&calls).unwrap_or_default().lines().map(str::to_owned).collect();
+        let lines = std::fs::read_to_string(&calls)
+            .unwrap_or_default()
+            .lines()
+            .map(str::to_owned)
+            .collect();
         let _ = std::fs::remove_file(calls);
         lines
     }
@@ -100,10 +125,20 @@ fn entrypoint_initialises_a_missing_configuration_and_runs_the_service() {
     let (output, calls) = image.run(&["daemon", "--stats", "--leave"], &[]);
     assert!(output.status.success());
     let init = service("[init] [--consensus] [crdt]");
-    assert_eq!(calls, [service("[--version]"), init, service("[daemon] [--stats] [--leave]")]);
+    assert_eq!(
+        calls,
+        [
+            service("[--version]"),
+            init,
+            service("[daemon] [--stats] [--leave]")
+        ]
+    );
     // The entrypoint script passes an empty `IPFS_CLUSTER_CONSENSUS` on to `init`, and exits with the code of the
     // failed `init`.
-    let (output, calls) = image.run(&["daemon"], &[("IPFS_CLUSTER_CONSENSUS", ""), ("FAIL", "init")]);
+    let (output, calls) = image.run(
+        &["daemon"],
+        &[("IPFS_CLUSTER_CONSENSUS", ""), ("FAIL", "init")],
+    );
     assert_eq!(output.status.code(), Some(7));
     assert_eq!(calls[1..], [service("[init] [--consensus] []")]);
     // If the service cannot print its version, the script starts nothing.
@@ -111,10 +146,21 @@ fn entrypoint_initialises_a_missing_configuration_and_runs_the_service() {
     assert_eq!((output.status.code(), calls.len()), (Some(7), 1));
     std::fs::write(image.data().join("service.json"), "{}").unwrap();
     let (output, calls) = image.run(&["daemon --debug *"], &[("DOCKER_DEBUG", "1")]);
-    let found = format!("Found IPFS cluster configuration at {}\n", image.data().display());
-    assert!(text(&output.stdout).ends_with(&found), "{}", text(&output.stdout));
+    let found = format!(
+        "Found IPFS cluster configuration at {}\n",
+        image.data().display()
+    );
+    assert!(
+        text(&output.stdout).ends_with(&found),
+        "{}",
+        text(&output.stdout)
+    );
     assert!(text(&output.stderr).contains("+ "), "a trace");
-    assert_eq!(calls[1..], [service("[daemon] [--debug] [*]")], "an argument is split at spaces");
+    assert_eq!(
+        calls[1..],
+        [service("[daemon] [--debug] [*]")],
+        "an argument is split at spaces"
+    );
 }
 
 #[test]
@@ -127,7 +173,14 @@ fn entrypoint_as_root_fixes_ownership_and_drops_privileges() {
     assert_eq!(text(&output.stdout), "Changing user to ipfs\n");
     assert_eq!(calls, [checked.clone(), drops_privileges.clone()]);
     let (_, calls) = image.run(&["daemon", "a b"], &[("UNWRITABLE", "1")]);
-    assert_eq!(calls, [checked, format!("chown [-R] [--] [ipfs] [{}]", data.display()), drops_privileges]);
+    assert_eq!(
+        calls,
+        [
+            checked,
+            format!("chown [-R] [--] [ipfs] [{}]", data.display()),
+            drops_privileges
+        ]
+    );
 }
 
 #[test]
@@ -173,13 +226,28 @@ fn debian_package_contains_binaries_unit_and_scripts() {
         write_program(&path, "#!/bin/sh\necho \"$*\" of $(basename \"$0\")\n");
     }
     let build = repo_root().join("packaging/debian/build");
-    let made = Command::new("sh").arg(build).args([dir.path(), dir.path()]).arg("0.1.0").output().unwrap();
+    let made = Command::new("sh")
+        .arg(build)
+        .args([dir.path(), dir.path()])
+        .arg("0.1.0")
+        .output()
+        .unwrap();
     assert!(made.status.success(), "{}", text(&made.stderr));
-    let mut package = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+    let mut package = std::fs::read_dir(dir.path())
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     let is_package = |path: &PathBuf| path.extension().is_some_and(|end| end == "deb");
     let package = package.find(is_package).unwrap();
-    let dpkg_deb =
-        |what: &str| text(&Command::new("dpkg-deb").arg(what).arg(&package).output().unwrap().stdout);
+    let dpkg_deb = |what: &str| {
+        text(
+            &Command::new("dpkg-deb")
+                .arg(what)
+                .arg(&package)
+                .output()
+                .unwrap()
+                .stdout,
+        )
+    };
     let (contents, info) = (dpkg_deb("--contents"), dpkg_deb("--info"));
     for path in [
         "usr/bin/ipfs-cluster-service",
@@ -212,11 +280,16 @@ fn debian_package_contains_binaries_unit_and_scripts() {
 #[test]
 fn symlink_name_selects_the_program() {
     let dir = tempfile::tempdir().unwrap();
-    for (program, arg) in [("ctl", "--version"), ("follow", "--version"), ("repl", "--version")] {
+    for (program, arg) in [
+        ("ctl", "--version"),
+        ("follow", "--version"),
+        ("repl", "--version"),
+    ] {
         let name = format!("ipfs-cluster-{program}");
         let link = dir.path().join(&name);
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_ipfs-cluster-service"), &link).unwrap();
-        let printed = |program: &Path| text(&Command::new(program).arg(arg).output().unwrap().stdout);
+        let printed =
+            |program: &Path| text(&Command::new(program).arg(arg).output().unwrap().stdout);
         let own = Path::new(env!("CARGO_BIN_EXE_ipfs-cluster-service")).with_file_name(&name);
         assert_eq!(printed(&link), printed(&own));
         assert!(printed(&link).contains(&name), "{}", printed(&link));
@@ -225,15 +298,27 @@ fn symlink_name_selects_the_program() {
 
 /// Runs the unit's `ExecStart` with stubs, and returns the arguments of the service.
 fn start_unit(image: &Image, env: &[(&str, &str)]) -> String {
-    let unit = std::fs::read_to_string(repo_root().join("packaging/systemd/ipfs-cluster.service")).unwrap();
+    let unit = std::fs::read_to_string(repo_root().join("packaging/systemd/ipfs-cluster.service"))
+        .unwrap();
     let unit = unit.replace("\\\n", " ").replace("$$", "$");
-    let command = unit.lines().find_map(|line| line.strip_prefix("ExecStart=")).unwrap();
+    let command = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("ExecStart="))
+        .unwrap();
     let command = command.replace("/usr/bin/", &format!("{}/", image.bin().display()));
     let (shell, line) = command.split_once(" -c ").unwrap();
     let mut start = Command::new(shell);
-    start.args(["-c", line.trim_matches('\'')]).env_clear().envs(env.iter().copied());
+    start
+        .args(["-c", line.trim_matches('\'')])
+        .env_clear()
+        .envs(env.iter().copied());
     assert!(
-        start.env("PATH", image.bin()).env("IPFS_CLUSTER_PATH", image.data()).status().unwrap().success()
+        start
+            .env("PATH", image.bin())
+            .env("IPFS_CLUSTER_PATH", image.data())
+            .status()
+            .unwrap()
+            .success()
     );
     image.calls().concat().replace("ipfs-cluster-service ", "")
 }
@@ -241,18 +326,31 @@ fn start_unit(image: &Image, env: &[(&str, &str)]) -> String {
 #[test]
 fn systemd_unit_creates_a_private_peer_unless_told_otherwise() {
     let image = Image::new(1000);
-    for name in ["IPFS_CLUSTER_JOIN", "IPFS_CLUSTER_JOIN_FILE", "CLUSTER_IPFSHTTP_NODEMULTIADDRESS"] {
+    for name in [
+        "IPFS_CLUSTER_JOIN",
+        "IPFS_CLUSTER_JOIN_FILE",
+        "CLUSTER_IPFSHTTP_NODEMULTIADDRESS",
+    ] {
         assert_eq!(start_unit(&image, &[(name, "x")]), "[up]");
     }
     let flags = ("IPFS_CLUSTER_UP_FLAGS", "--private=false --storage 1GB");
-    assert_eq!(start_unit(&image, &[flags]), "[up] [--private] [--private=false] [--storage] [1GB]");
-    assert_eq!(start_unit(&image, &[(flags.0, "--kubo x")]), "[up] [--kubo] [x]");
+    assert_eq!(
+        start_unit(&image, &[flags]),
+        "[up] [--private] [--private=false] [--storage] [1GB]"
+    );
+    assert_eq!(
+        start_unit(&image, &[(flags.0, "--kubo x")]),
+        "[up] [--kubo] [x]"
+    );
     match std::net::TcpStream::connect("127.0.0.1:5001") {
         Ok(_) => skip("a daemon runs on this machine"),
         Err(_) => assert_eq!(start_unit(&image, &[]), "[up] [--private]"),
     }
     image.stub("ipfs", "");
-    assert_eq!(start_unit(&image, &[]), "[up] [--kubo] [/ip4/127.0.0.1/tcp/5001]");
+    assert_eq!(
+        start_unit(&image, &[]),
+        "[up] [--kubo] [/ip4/127.0.0.1/tcp/5001]"
+    );
 }
 
 #[test]
@@ -261,12 +359,24 @@ fn entrypoint_leaves_the_configuration_to_up_and_never_traces_a_token() {
     let check = |args: &[&str], env: &[(&str, &str)], expected: &str| {
         let (output, calls) = image.run(args, &[env, &[("DOCKER_DEBUG", "1")]].concat());
         assert_eq!(calls, [format!("ipfs-cluster-service {expected}")]);
-        assert!(!text(&output.stderr).contains("join1_"), "{}", text(&output.stderr));
+        assert!(
+            !text(&output.stderr).contains("join1_"),
+            "{}",
+            text(&output.stderr)
+        );
     };
     check(&["daemon"], &[("IPFS_CLUSTER_JOIN", "join1_x")], "[up]");
     check(&["up --join join1_x"], &[], "[up] [--join] [join1_x]");
-    check(&["--debug", "daemon"], &[("IPFS_CLUSTER_JOIN_FILE", "/token")], "[--debug] [up]");
-    check(&["up"], &[("IPFS_CLUSTER_CONSENSUS", "raft")], "[up] [--consensus] [raft]");
+    check(
+        &["--debug", "daemon"],
+        &[("IPFS_CLUSTER_JOIN_FILE", "/token")],
+        "[--debug] [up]",
+    );
+    check(
+        &["up"],
+        &[("IPFS_CLUSTER_CONSENSUS", "raft")],
+        "[up] [--consensus] [raft]",
+    );
     check(&["doctor"], &[], "[doctor]");
 }
 
@@ -275,9 +385,15 @@ fn systemd_unit_keeps_the_settings_of_an_existing_peer() {
     let image = Image::new(1000);
     std::fs::write(image.data().join("service.json"), "{}").unwrap();
     let kubo = ("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", "x");
-    assert_eq!(start_unit(&image, &[("IPFS_CLUSTER_UP_FLAGS", "--private")]), "[up]");
+    assert_eq!(
+        start_unit(&image, &[("IPFS_CLUSTER_UP_FLAGS", "--private")]),
+        "[up]"
+    );
     assert_eq!(start_unit(&image, &[kubo]), "[daemon]");
-    assert_eq!(start_unit(&image, &[kubo, ("IPFS_CLUSTER_JOIN", "join1_x")]), "[up]");
+    assert_eq!(
+        start_unit(&image, &[kubo, ("IPFS_CLUSTER_JOIN", "join1_x")]),
+        "[up]"
+    );
 }
 
 #[test]
@@ -285,7 +401,10 @@ fn first_compose_service_needs_no_kubo() {
     let file = std::fs::read_to_string(repo_root().join("packaging/compose.yaml")).unwrap();
     let (_, services) = file.split_once("\nservices:\n").unwrap();
     let first = services.split("\n\n").next().unwrap();
-    assert!(first.starts_with("  cluster0:\n") && first.contains("[\"daemon\", \"--embedded\"]"), "{first}");
+    assert!(
+        first.starts_with("  cluster0:\n") && first.contains("[\"daemon\", \"--embedded\"]"),
+        "{first}"
+    );
     assert!(!first.contains("depends_on"), "{first}");
     let ignored = std::fs::read_to_string(repo_root().join(".gitignore")).unwrap();
     assert!(
@@ -297,26 +416,43 @@ fn first_compose_service_needs_no_kubo() {
 #[test]
 fn release_archive_has_working_programs_and_a_checksum() {
     let dir = tempfile::tempdir().unwrap();
-    write_program(&dir.path().join("ipfs-cluster-service"), "#!/bin/sh\nbasename \"$0\"\n");
+    write_program(
+        &dir.path().join("ipfs-cluster-service"),
+        "#!/bin/sh\nbasename \"$0\"\n",
+    );
     let run = |script: &str| {
         let mut shell = Command::new("sh");
-        shell.args(["-ec", script]).current_dir(dir.path()).env("R", repo_root().join("packaging/release"));
+        shell
+            .args(["-ec", script])
+            .current_dir(dir.path())
+            .env("R", repo_root().join("packaging/release"));
         shell.output().unwrap()
     };
-    let made = run(r#""$R/archive" . dist >&2; "$R/checksums" dist >&2; "$R/checksums" dist >&2
-        tar -xzf dist/*.tar.gz; ipfs-cluster-rs-*/bin/ipfs-cluster-ctl; cat dist/SHA256SUMS"#);
+    let made = run(
+        r#""$R/archive" . dist >&2; "$R/checksums" dist >&2; "$R/checksums" dist >&2
+        tar -xzf dist/*.tar.gz; ipfs-cluster-rs-*/bin/ipfs-cluster-ctl; cat dist/SHA256SUMS"#,
+    );
     assert!(made.status.success(), "{}", text(&made.stderr));
     let printed = text(&made.stdout);
     let [program, sum, file] = printed.split_whitespace().collect::<Vec<_>>()[..] else {
         panic!("{printed}")
     };
     assert_eq!((program, sum.len()), ("ipfs-cluster-ctl", 64));
-    assert!(file.starts_with(concat!("ipfs-cluster-rs-", env!("CARGO_PKG_VERSION"), "-")), "{file}");
+    assert!(
+        file.starts_with(concat!("ipfs-cluster-rs-", env!("CARGO_PKG_VERSION"), "-")),
+        "{file}"
+    );
 
-    assert!(run(concat!(r#""$R/version" v"#, env!("CARGO_PKG_VERSION"))).status.success());
-    for script in
-        [r#""$R/version" v0.0.0"#, r#"mkdir empty; "$R/checksums" empty"#, r#""$R/archive" none dist"#]
-    {
+    assert!(
+        run(concat!(r#""$R/version" v"#, env!("CARGO_PKG_VERSION")))
+            .status
+            .success()
+    );
+    for script in [
+        r#""$R/version" v0.0.0"#,
+        r#"mkdir empty; "$R/checksums" empty"#,
+        r#""$R/archive" none dist"#,
+    ] {
         assert!(!run(script).status.success(), "{script}");
     }
 }

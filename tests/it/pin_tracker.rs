@@ -15,17 +15,31 @@ async fn unpins_interrupted_by_a_kill_resume_after_restart() {
         let mut peer = Peer::init(&daemon, |_| {});
         peer.start().await;
         for n in 0..N_PINS {
-            assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
+            assert_eq!(
+                peer.rest("POST", &format!("/pins/{}", cid(n))).await.status,
+                200
+            );
         }
-        eventually("all pins are there", async || daemon.pins().len() == N_PINS).await.unwrap();
+        eventually("all pins are there", async || daemon.pins().len() == N_PINS)
+            .await
+            .unwrap();
         daemon.set_rules(vec![Rule::new("POST /api/v0/pin/rm", vec![Part::Hang])]);
         for n in 1..N_PINS {
-            assert_eq!(peer.rest("DELETE", &format!("/pins/{}", cid(n))).await.status, 200);
+            assert_eq!(
+                peer.rest("DELETE", &format!("/pins/{}", cid(n)))
+                    .await
+                    .status,
+                200
+            );
         }
         peer.kill();
         daemon.set_rules(Vec::new());
         let output = peer.service(command);
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         assert_eq!(daemon.pins().len(), N_PINS);
         peer.start().await;
         let left = eventually("the one pin is left", async || daemon.pins().len() == 1).await;
@@ -45,19 +59,45 @@ async fn outer_cluster_reports_the_pin_status_of_the_inner_one() {
     });
     outer.start().await;
     let status = async |filter: &str| {
-        let items = outer.rest("GET", &format!("/pins?filter={filter}")).await.documents();
-        let rows = items.iter().flat_map(|item| item["peer_map"].as_object().unwrap().values().cloned());
-        rows.map(|row| row["status"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+        let items = outer
+            .rest("GET", &format!("/pins?filter={filter}"))
+            .await
+            .documents();
+        let rows = items
+            .iter()
+            .flat_map(|item| item["peer_map"].as_object().unwrap().values().cloned());
+        rows.map(|row| row["status"].as_str().unwrap().to_owned())
+            .collect::<Vec<_>>()
     };
     daemon.set_rules(vec![Rule::new("POST /api/v0/pin/add", vec![Part::Hang])]);
-    assert_eq!(outer.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    assert_eq!(
+        outer
+            .rest("POST", &format!("/pins/{}", cid(1)))
+            .await
+            .status,
+        200
+    );
     daemon.wait_for("pin/add", 1).await;
     let pinning = eventually("the outer peer reports pinning", async || {
-        outer.rest("GET", &format!("/pins/{}", cid(1))).await.text().contains("\"pinning\"")
-            && inner.rest("GET", &format!("/pins/{}", cid(1))).await.text().contains("\"pinning\"")
-            && outer.rest("GET", "/pins?filter=pinning").await.text().contains("\"pinning\"")
+        outer
+            .rest("GET", &format!("/pins/{}", cid(1)))
+            .await
+            .text()
+            .contains("\"pinning\"")
+            && inner
+                .rest("GET", &format!("/pins/{}", cid(1)))
+                .await
+                .text()
+                .contains("\"pinning\"")
+            && outer
+                .rest("GET", "/pins?filter=pinning")
+                .await
+                .text()
+                .contains("\"pinning\"")
     });
-    pinning.await.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", outer.log(), inner.log()));
+    pinning
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", outer.log(), inner.log()));
     assert_eq!(status("pinned").await, Vec::<String>::new());
 
     daemon.set_rules(vec![Rule::reply(
@@ -66,13 +106,26 @@ async fn outer_cluster_reports_the_pin_status_of_the_inner_one() {
         "{\"Message\":\"no\"}",
     )]);
     outer.rest("DELETE", &format!("/pins/{}", cid(1))).await;
-    assert_eq!(outer.rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
-    let failed =
-        eventually("the outer peer reports the error", async || status("pin_error").await == ["pin_error"])
-            .await;
+    assert_eq!(
+        outer
+            .rest("POST", &format!("/pins/{}", cid(2)))
+            .await
+            .status,
+        200
+    );
+    let failed = eventually("the outer peer reports the error", async || {
+        status("pin_error").await == ["pin_error"]
+    })
+    .await;
     failed.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", outer.log(), inner.log()));
 
     daemon.set_rules(Vec::new());
-    inner.rest("POST", &format!("/pins/{}/recover", cid(2))).await;
-    eventually("the outer peer reports pinned", async || status("pinned").await == ["pinned"]).await.unwrap();
+    inner
+        .rest("POST", &format!("/pins/{}/recover", cid(2)))
+        .await;
+    eventually("the outer peer reports pinned", async || {
+        status("pinned").await == ["pinned"]
+    })
+    .await
+    .unwrap();
 }

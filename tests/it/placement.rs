@@ -12,9 +12,11 @@ use crate::repair::start_connected;
 /// Pins CID `n` on the given members through the first peer, and waits until their daemons have it.
 async fn store(members: &Members, n: usize, which: &[usize]) {
     pin(&members.peers[0], n, &on(members, which)).await;
-    eventually("the daemons have the pin", async || which.iter().all(|at| holds(&members.daemons[*at], n)))
-        .await
-        .unwrap();
+    eventually("the daemons have the pin", async || {
+        which.iter().all(|at| holds(&members.daemons[*at], n))
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,8 +25,13 @@ async fn safe_to_stop_maintenance_and_moves_have_routes() {
     store(&members, 0, &[1]).await;
     pin(&members.peers[0], 1, "replication-min=2&replication-max=3").await;
     let at_risk = async |peer: &str| -> Vec<Value> {
-        let rows = members.peers[0].rest("GET", &format!("/peers/{peer}/safe-to-stop")).await.documents();
-        rows.iter().map(|row| json!([row["cid"], row["min"], row["remaining"]])).collect()
+        let rows = members.peers[0]
+            .rest("GET", &format!("/peers/{peer}/safe-to-stop"))
+            .await
+            .documents();
+        rows.iter()
+            .map(|row| json!([row["cid"], row["min"], row["remaining"]]))
+            .collect()
     };
     eventually("only the single replica is at risk", async || {
         at_risk("n1").await == [json!([cid(0).to_string(), 1, 0])] && at_risk("n2").await.is_empty()
@@ -36,15 +43,37 @@ async fn safe_to_stop_maintenance_and_moves_have_routes() {
 
     let host = format!("/unix{}", members.peers[0].path("rest").display());
     let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
-    let output = ctl.args(["--host", &host, "peers", "safe-to-stop", "n1"]).output().await.unwrap();
+    let output = ctl
+        .args(["--host", &host, "peers", "safe-to-stop", "n1"])
+        .output()
+        .await
+        .unwrap();
     assert_eq!(output.status.code(), Some(4), "{output:?}");
-    assert_eq!(members.peers[2].rest("DELETE", "/peers/n1/maintenance").await.documents()[0]["on"], false);
+    assert_eq!(
+        members.peers[2]
+            .rest("DELETE", "/peers/n1/maintenance")
+            .await
+            .documents()[0]["on"],
+        false
+    );
 
     members.daemons[2].set_rules(vec![Rule::new("/api/v0/pin/add", vec![Part::Hang])]);
     post(&members.peers[2], &format!("/pins/{}/move?to=n2", cid(0))).await;
-    assert_eq!(members.peers[2].rest("GET", "/moves").await.documents()[0][0]["left"], 1);
-    assert_eq!(members.peers[2].rest("DELETE", &format!("/moves/{}", cid(1))).await.status, 404);
-    assert_eq!(members.peers[2].rest("DELETE", "/moves").await.documents()[0][0]["cancelled"], 1);
+    assert_eq!(
+        members.peers[2].rest("GET", "/moves").await.documents()[0][0]["left"],
+        1
+    );
+    assert_eq!(
+        members.peers[2]
+            .rest("DELETE", &format!("/moves/{}", cid(1)))
+            .await
+            .status,
+        404
+    );
+    assert_eq!(
+        members.peers[2].rest("DELETE", "/moves").await.documents()[0][0]["cancelled"],
+        1
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +89,11 @@ async fn raft_member_with_the_only_replica_is_not_removed() {
     refuse_pins(&members.daemons[1]);
     let target = format!("/peers/{}", members.ids[2]);
     let refused = members.peers[0].rest("DELETE", &target).await;
-    assert!(refused.text().contains("still has the only replica"), "{}", refused.text());
+    assert!(
+        refused.text().contains("still has the only replica"),
+        "{}",
+        refused.text()
+    );
     for at in [0, 1] {
         members.daemons[at].set_rules(Vec::new());
     }

@@ -35,14 +35,18 @@ const TIMEOUT_AFTER_DIFFERENCE: Duration = Duration::from_secs(15);
 
 fn setting(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name} is not a number: {text:?}")))
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("{name} is not a number: {text:?}")),
+    )
 }
 
 /// Starts a daemon without any pin.
 async fn start_daemon(program: &Path, storage_max: &str) -> Kubo {
-    let daemon =
-        Kubo::start(program, "127.0.0.1", |config| config["Datastore"]["StorageMax"] = json!(storage_max))
-            .await;
+    let daemon = Kubo::start(program, "127.0.0.1", |config| {
+        config["Datastore"]["StorageMax"] = json!(storage_max)
+    })
+    .await;
     let pins = daemon.rpc.call("pin/ls", &[("type", "recursive")]).await;
     for (cid, _) in pins["Keys"].as_object().into_iter().flatten() {
         daemon.rpc.call("pin/rm", &[("arg", cid.as_str())]).await;
@@ -54,7 +58,13 @@ async fn start_daemon(program: &Path, storage_max: &str) -> Kubo {
 async fn start_cluster(daemons: &[Kubo]) -> Members {
     for (n, daemon) in daemons.iter().enumerate() {
         for other in &daemons[..n] {
-            daemon.rpc.call("swarm/connect", &[("arg", other.addr("/tcp/").to_string().as_str())]).await;
+            daemon
+                .rpc
+                .call(
+                    "swarm/connect",
+                    &[("arg", other.addr("/tcp/").to_string().as_str())],
+                )
+                .await;
         }
     }
     let mut members = Members::init(daemons.len(), |n, unused_daemon| {
@@ -65,19 +75,24 @@ async fn start_cluster(daemons: &[Kubo]) -> Members {
             config["cluster"]["monitor_ping_interval"] = json!("10s");
             config["api"]["ipfsproxy"]["mode"] = json!("kubo");
             config["api"]["ipfsproxy"]["node_multiaddress"] = json!(daemons[n].rpc.addr());
-            config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = json!(daemons[n].rpc.addr());
+            config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] =
+                json!(daemons[n].rpc.addr());
         })
     })
     .await;
     members.exchange_addresses();
-    members.start_and_wait_for_metrics(&Vec::from_iter(0..daemons.len())).await;
+    members
+        .start_and_wait_for_metrics(&Vec::from_iter(0..daemons.len()))
+        .await;
     members.wait_until_connected().await;
     members
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_responds_to_random_commands_like_one_kubo() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program() else {
+        return;
+    };
     let seed = setting("PROXY_SEED").unwrap_or(1);
     let n_commands = setting("PROXY_COMMANDS").unwrap_or(100);
     let keeps_going = setting("PROXY_KEEP_GOING") == Some(1);
@@ -86,8 +101,17 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
     let contacted_storage = if seed % 2 == 1 { "5GB" } else { "20GB" };
     let storage = ["10GB", contacted_storage, "10GB", "10GB"];
     let n_daemons = if is_control { 2 } else { storage.len() };
-    let daemons = join_all(storage[..n_daemons].iter().map(|max| start_daemon(&program, max))).await;
-    let cluster = if is_control { None } else { Some(start_cluster(&daemons[1..]).await) };
+    let daemons = join_all(
+        storage[..n_daemons]
+            .iter()
+            .map(|max| start_daemon(&program, max)),
+    )
+    .await;
+    let cluster = if is_control {
+        None
+    } else {
+        Some(start_cluster(&daemons[1..]).await)
+    };
     let single = Endpoint::of_daemon(&daemons[0]);
     let tested = match &cluster {
         Some(cluster) => Endpoint::of_proxy(&cluster.peers[0]),
@@ -99,18 +123,30 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
     let has_old_cid_base = version["Version"].as_str().unwrap() < "0.41";
 
     let mut generator = Generator::new(seed, Reference::new(single.clone()));
-    let [reference, cluster_pins] = [&single, &tested].map(|endpoint| Reference::new(endpoint.clone()));
+    let [reference, cluster_pins] =
+        [&single, &tested].map(|endpoint| Reference::new(endpoint.clone()));
     let mut names = reference.names().await;
     let mut history: Vec<String> = Vec::new();
     let mut counts: BTreeMap<&str, Counts> = BTreeMap::new();
     let mut n_differences = 0;
     for n in 1..=n_commands {
         let mut command = generator.next_command().await;
-        command.query.retain(|(name, _)| !has_old_cid_base || *name != "cid-base");
-        let timeout = if n_differences == 0 { LIMIT } else { TIMEOUT_AFTER_DIFFERENCE };
-        let (expected, found) = tokio::join!(single.send(&command, LIMIT), tested.send(&command, timeout));
-        assert!(expected.broken.is_none(), "PROXY_SEED={seed}: Kubo broke off {n}: {command}\n{expected}");
-        let [expected, found] = [expected, found].map(|output| permitted::normalize(&command, output));
+        command
+            .query
+            .retain(|(name, _)| !has_old_cid_base || *name != "cid-base");
+        let timeout = if n_differences == 0 {
+            LIMIT
+        } else {
+            TIMEOUT_AFTER_DIFFERENCE
+        };
+        let (expected, found) =
+            tokio::join!(single.send(&command, LIMIT), tested.send(&command, timeout));
+        assert!(
+            expected.broken.is_none(),
+            "PROXY_SEED={seed}: Kubo broke off {n}: {command}\n{expected}"
+        );
+        let [expected, found] =
+            [expected, found].map(|output| permitted::normalize(&command, output));
         if !is_control {
             reference.restore_names(&names).await;
         }
@@ -120,8 +156,16 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
         assert!(
             expected != found || names == found_names,
             "PROXY_SEED={seed}: the pins differ after command {n}: {command}\n{expected}\nonly in Kubo: {:?}\nonly in the cluster: {:?}",
-            Vec::from_iter(names.iter().filter(|(cid, pin)| found_names.get(*cid) != Some(pin))),
-            Vec::from_iter(found_names.iter().filter(|(cid, pin)| names.get(*cid) != Some(pin))),
+            Vec::from_iter(
+                names
+                    .iter()
+                    .filter(|(cid, pin)| found_names.get(*cid) != Some(pin))
+            ),
+            Vec::from_iter(
+                found_names
+                    .iter()
+                    .filter(|(cid, pin)| names.get(*cid) != Some(pin))
+            ),
         );
         generator.observe(&command, &expected);
 
@@ -143,14 +187,25 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
         }
         history.push(format!("{n}: {command} -> {}", expected.status));
     }
-    for (path, Counts { sent, rejected, error_trailers, different }) in &counts {
+    for (
+        path,
+        Counts {
+            sent,
+            rejected,
+            error_trailers,
+            different,
+        },
+    ) in &counts
+    {
         eprintln!(
             "{path:12} {sent:4} sent, {rejected:3} rejected, {error_trailers:2} error trailers, {different:3} differ"
         );
     }
     let logs = cluster.as_ref().map(Members::logs).unwrap_or_default();
-    let problems =
-        Vec::from_iter(logs.lines().filter(|line| line.contains("ERROR") || line.contains("WARN")));
+    let problems = Vec::from_iter(
+        logs.lines()
+            .filter(|line| line.contains("ERROR") || line.contains("WARN")),
+    );
     let problems = problems[problems.len().saturating_sub(20)..].join("\n");
     assert!(
         n_differences == 0,
@@ -160,20 +215,37 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_file_does_not_keep_content_from_moving_between_kubo_daemons() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program() else {
+        return;
+    };
     let daemons = join_all(["10GB"; 3].map(|max| start_daemon(&program, max))).await;
     let cluster = start_cluster(&daemons).await;
-    let [first, second, reader] = &cluster.peers[..] else { unreachable!() };
+    let [first, second, reader] = &cluster.peers[..] else {
+        unreachable!()
+    };
     let query = format!(
         "cid-version=1&wrap-with-directory=true&local=true&user-allocations={},{}",
         first.id(),
         second.id()
     );
     let root = add(first, &query, b"").await;
-    let is_pinned =
-        async || daemons[1].rpc.call_raw("pin/ls", &[("arg", &root), ("type", "recursive")]).await.is_ok();
-    eventually("the second daemon has pinned the directory", is_pinned).await.unwrap();
-    let read = command(reader, "proxy", &format!("cat?arg={root}/f&timeout=100s"), None).await;
+    let is_pinned = async || {
+        daemons[1]
+            .rpc
+            .call_raw("pin/ls", &[("arg", &root), ("type", "recursive")])
+            .await
+            .is_ok()
+    };
+    eventually("the second daemon has pinned the directory", is_pinned)
+        .await
+        .unwrap();
+    let read = command(
+        reader,
+        "proxy",
+        &format!("cat?arg={root}/f&timeout=100s"),
+        None,
+    )
+    .await;
     assert_eq!((read.status, read.text().as_str()), (200, ""));
 }
 

@@ -31,28 +31,54 @@ async fn go_raft_directory_is_rejected_and_left_intact() {
     std::fs::write(peer.path("raft/raft.db"), b"bolt").unwrap();
     peer.spawn(&[]);
     assert_eq!(peer.wait_for_exit().await.code(), Some(1));
-    assert_eq!(peer.logged("holds the raft log of a Go peer").len(), 1, "{}", peer.log());
+    assert_eq!(
+        peer.logged("holds the raft log of a Go peer").len(),
+        1,
+        "{}",
+        peer.log()
+    );
     assert_eq!(std::fs::read(peer.path("raft/raft.db")).unwrap(), b"bolt");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_of_another_member_is_rejected() {
     let mut three = start_three().await;
-    assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    assert_eq!(
+        three.peers[0]
+            .rest("POST", &format!("/pins/{}", cid(1)))
+            .await
+            .status,
+        200
+    );
     assert!(three.peers[1].stop().await.success());
     assert!(three.peers[2].stop().await.success());
     std::fs::remove_dir_all(three.peers[1].path("raft")).unwrap();
     copy(&three.peers[2].path("raft"), &three.peers[1].path("raft"));
     three.peers[1].spawn(&[]);
-    assert_eq!(three.peers[1].wait_for_exit().await.code(), Some(1), "{}", three.peers[1].log());
+    assert_eq!(
+        three.peers[1].wait_for_exit().await.code(),
+        Some(1),
+        "{}",
+        three.peers[1].log()
+    );
     let logged = three.peers[1].logged("holds the raft state of");
-    assert!(logged.len() == 1 && logged[0].contains(&three.ids[2]), "{logged:?}\n{}", three.peers[1].log());
+    assert!(
+        logged.len() == 1 && logged[0].contains(&three.ids[2]),
+        "{logged:?}\n{}",
+        three.peers[1].log()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_that_lost_its_directory_rejoins() {
     let mut three = start_three().await;
-    assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    assert_eq!(
+        three.peers[0]
+            .rest("POST", &format!("/pins/{}", cid(1)))
+            .await
+            .status,
+        200
+    );
     let (_, addr) = three.peers[0].id_and_addr().await;
     three.peers[2].kill();
     std::fs::remove_dir_all(three.peers[2].path("raft")).unwrap();
@@ -65,10 +91,22 @@ async fn member_that_lost_its_directory_rejoins() {
         let health = health(&three.peers[2]).await;
         health["state"] == "follower" && health["applied_index"].as_u64() > Some(0)
     };
-    eventually("the member is a follower again", has_all).await.unwrap_or_else(|missing| {
-        panic!("{missing}\n{}\n---\n{}", three.peers[0].log(), three.peers[2].log())
-    });
-    assert_eq!(three.peers[2].rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
+    eventually("the member is a follower again", has_all)
+        .await
+        .unwrap_or_else(|missing| {
+            panic!(
+                "{missing}\n{}\n---\n{}",
+                three.peers[0].log(),
+                three.peers[2].log()
+            )
+        });
+    assert_eq!(
+        three.peers[2]
+            .rest("POST", &format!("/pins/{}", cid(2)))
+            .await
+            .status,
+        200
+    );
     let ids: Vec<String> = three.peers.iter().map(Peer::id).collect();
     for peer in &mut three.peers {
         assert!(peer.stop().await.success());
@@ -96,16 +134,20 @@ async fn newcomer_that_lost_its_directory_while_joining_can_retry() {
     for _ in 0..3 {
         // Kill the joining peer as soon as it knows that it is a Raft member, whether it is still a learner or already
         // a voter.
-        eventually("the newcomer knows that it is a member", async || knows(&member).await)
-            .await
-            .unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", first.log(), newcomer.log()));
+        eventually("the newcomer knows that it is a member", async || {
+            knows(&member).await
+        })
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", first.log(), newcomer.log()));
         newcomer.kill();
         std::fs::remove_dir_all(newcomer.path("raft")).unwrap();
         newcomer.spawn(&["--bootstrap", &addr]);
     }
-    eventually("the newcomer is a follower", async || knows("\"state\":\"follower\"").await)
-        .await
-        .unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", first.log(), newcomer.log()));
+    eventually("the newcomer is a follower", async || {
+        knows("\"state\":\"follower\"").await
+    })
+    .await
+    .unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", first.log(), newcomer.log()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,11 +155,20 @@ async fn peer_with_a_different_secret_cannot_join() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut first = Peer::init_raft(&daemon, SECRET, |_| {});
     first.start().await;
-    eventually("the peer is the leader", async || health(&first).await["state"] == "leader").await.unwrap();
+    eventually("the peer is the leader", async || {
+        health(&first).await["state"] == "leader"
+    })
+    .await
+    .unwrap();
     let (_, addr) = first.id_and_addr().await;
     let mut outsider = Peer::init_raft(&daemon, OTHER_SECRET, |_| {});
     outsider.spawn(&["--bootstrap", &addr]);
-    assert_eq!(outsider.wait_for_exit().await.code(), Some(1), "{}", outsider.log());
+    assert_eq!(
+        outsider.wait_for_exit().await.code(),
+        Some(1),
+        "{}",
+        outsider.log()
+    );
     assert!(!outsider.log().contains("panicked"), "{}", outsider.log());
     let health = health(&first).await;
     assert_eq!(health["members"].as_array().unwrap().len(), 1, "{health}");
@@ -131,7 +182,12 @@ async fn corrupt_database_is_reported_in_one_line() {
     let other = three.peers[(victim + 1) % 3].addr();
     let peer = &mut three.peers[victim];
     for n in 0..100 {
-        assert_eq!(peer.rest("POST", &format!("/pins/{}?name=marked", cid(n))).await.status, 200);
+        assert_eq!(
+            peer.rest("POST", &format!("/pins/{}?name=marked", cid(n)))
+                .await
+                .status,
+            200
+        );
     }
     assert!(peer.stop().await.success());
     let path = peer.path("raft/data.mdb");
@@ -139,7 +195,9 @@ async fn corrupt_database_is_reported_in_one_line() {
     let pages = file.chunks_mut(4096).filter(|page| {
         // Search only the part of the LMDB page that holds live records; the page header gives its offset. The free
         // space before it can contain stale copies.
-        let rows = page.get(usize::from(u16::from_ne_bytes([page[14], page[15]]))..).unwrap_or_default();
+        let rows = page
+            .get(usize::from(u16::from_ne_bytes([page[14], page[15]]))..)
+            .unwrap_or_default();
         memchr::memmem::find(rows, b"marked").is_some()
     });
     pages.for_each(|page| page.fill(0));
@@ -148,16 +206,32 @@ async fn corrupt_database_is_reported_in_one_line() {
     peer.spawn(&[]);
     assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
     let lines = peer.logged("raft/data.mdb is damaged at page");
-    assert!(lines.len() == 1 && lines[0].contains("(raft log)"), "{}", peer.log());
+    assert!(
+        lines.len() == 1 && lines[0].contains("(raft log)"),
+        "{}",
+        peer.log()
+    );
     let backup = peer.path("pins.json");
     std::fs::write(&backup, "an earlier export").unwrap();
     let export = peer.service(&["state", "export", "-f", backup.to_str().unwrap()]);
-    assert!(String::from_utf8_lossy(&export.stderr).contains("(values)") && !export.status.success());
-    assert_eq!(std::fs::read_to_string(backup).unwrap(), "an earlier export");
+    assert!(
+        String::from_utf8_lossy(&export.stderr).contains("(values)") && !export.status.success()
+    );
+    assert_eq!(
+        std::fs::read_to_string(backup).unwrap(),
+        "an earlier export"
+    );
 
     peer.start_with(&["--bootstrap", &other]).await;
-    eventually("the peer has all pins again", async || pinned_cids(peer).await.len() == 100).await.unwrap();
-    assert!(std::fs::read(peer.path("raft.old.0/data.mdb")).unwrap() == file, "the damaged state is kept");
+    eventually("the peer has all pins again", async || {
+        pinned_cids(peer).await.len() == 100
+    })
+    .await
+    .unwrap();
+    assert!(
+        std::fs::read(peer.path("raft.old.0/data.mdb")).unwrap() == file,
+        "the damaged state is kept"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,7 +244,11 @@ async fn leader_wait_timeout_exits_with_advice() {
     });
     peer.spawn(&[]);
     assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
-    assert_eq!(peer.logged("***** ipfs-cluster consensus start timed out (tips below) *****").len(), 1);
+    assert_eq!(
+        peer.logged("***** ipfs-cluster consensus start timed out (tips below) *****")
+            .len(),
+        1
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,16 +263,26 @@ async fn removing_a_dead_member_forgets_its_addresses() {
     three.peers[2].kill();
     // The removal is retried because the cluster can briefly be without a leader after the kill.
     let rm = format!("/peers/{dead}");
-    eventually("the dead member is removed", async || three.peers[0].rest("DELETE", &rm).await.status == 204)
-        .await
-        .unwrap();
+    eventually("the dead member is removed", async || {
+        three.peers[0].rest("DELETE", &rm).await.status == 204
+    })
+    .await
+    .unwrap();
     for peer in &three.peers[..2] {
-        let is_removed =
-            async || !peer.rest("GET", "/peers").await.text().contains(&format!("\"id\":\"{dead}\""));
-        eventually("the dead member is no longer listed", is_removed).await.unwrap();
+        let is_removed = async || {
+            !peer
+                .rest("GET", "/peers")
+                .await
+                .text()
+                .contains(&format!("\"id\":\"{dead}\""))
+        };
+        eventually("the dead member is no longer listed", is_removed)
+            .await
+            .unwrap();
         let cause = || async { peer.rest("GET", &format!("/pins/{}", cid(1))).await.text() };
         let has_no_address = async || cause().await.contains("\"error\":\"routing: not found\"");
-        let forgotten = eventually("the dead member's addresses are forgotten", has_no_address).await;
+        let forgotten =
+            eventually("the dead member's addresses are forgotten", has_no_address).await;
         assert!(forgotten.is_ok(), "{}", cause().await);
     }
 }
@@ -202,7 +290,10 @@ async fn removing_a_dead_member_forgets_its_addresses() {
 /// Limits the size of the peer's files to `n_bytes`, which simulates a full disk. `None` removes the limit.
 fn limit_files(peer: &Peer, n_bytes: Option<u64>) {
     let pid = rustix::process::Pid::from_raw(i32::try_from(peer.pid()).unwrap());
-    let limit = rustix::process::Rlimit { current: n_bytes, maximum: None };
+    let limit = rustix::process::Rlimit {
+        current: n_bytes,
+        maximum: None,
+    };
     rustix::process::prlimit(pid, rustix::process::Resource::Fsize, limit).unwrap();
 }
 
@@ -221,17 +312,30 @@ async fn leader_with_a_full_disk_is_replaced_and_rejoins_when_space_is_freed() {
     let other = three.peers[(full + 1) % 3].client("rest");
     let (mut acknowledged, name) = (BTreeSet::new(), "n".repeat(2_000));
     for n in 0..200 {
-        let response = send(&other, "POST", &format!("/pins/{}?name={name}", cid(n))).await.unwrap();
+        let response = send(&other, "POST", &format!("/pins/{}?name={name}", cid(n)))
+            .await
+            .unwrap();
         if response.status == 200 {
             acknowledged.insert(cid(n).to_string());
         }
     }
     let log = || three.peers[full].log();
-    assert!(acknowledged.len() > 150, "{} are acknowledged\n{}", acknowledged.len(), log());
+    assert!(
+        acknowledged.len() > 150,
+        "{} are acknowledged\n{}",
+        acknowledged.len(),
+        log()
+    );
     let error_lines = errors(&three.peers[full]);
     // Other parts of the peer log an error too if they happen to write while the disk is full.
-    assert!(error_lines.iter().all(|line| line.contains(": database: ")), "{error_lines:?}");
-    let n_from_raft = error_lines.iter().filter(|line| line.contains("takes no part")).count();
+    assert!(
+        error_lines.iter().all(|line| line.contains(": database: ")),
+        "{error_lines:?}"
+    );
+    let n_from_raft = error_lines
+        .iter()
+        .filter(|line| line.contains("takes no part"))
+        .count();
     assert!((1..4).contains(&n_from_raft), "{error_lines:?}");
 
     limit_files(&three.peers[full], None);
@@ -246,14 +350,31 @@ async fn peer_with_the_identity_of_a_running_member_exits_with_the_reason() {
     let three = start_three().await;
     let leader = three.wait_for_leader().await;
     let member = &three.peers[(leader + 1) % 3];
-    assert_eq!(member.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    assert_eq!(
+        member
+            .rest("POST", &format!("/pins/{}", cid(1)))
+            .await
+            .status,
+        200
+    );
     let mut twin = Peer::init_raft(&three.daemons[0], SECRET, |config| {
         config["consensus"]["raft"]["wait_for_leader_timeout"] = "1s".into();
     });
     std::fs::copy(member.path("identity.json"), twin.path("identity.json")).unwrap();
     twin.spawn(&["--bootstrap", &three.peers[leader].addr()]);
     assert_eq!(twin.wait_for_exit().await.code(), Some(1), "{}", twin.log());
-    assert_eq!(twin.logged("the same identity.json").len(), 1, "{}", twin.log());
-    assert_eq!(member.rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
+    assert_eq!(
+        twin.logged("the same identity.json").len(),
+        1,
+        "{}",
+        twin.log()
+    );
+    assert_eq!(
+        member
+            .rest("POST", &format!("/pins/{}", cid(2)))
+            .await
+            .status,
+        200
+    );
     assert_eq!(pinned_cids(member).await.len(), 2);
 }

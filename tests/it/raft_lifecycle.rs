@@ -44,7 +44,9 @@ impl Deployment {
         let members = Members::init(ALL.len(), init).await;
         let mut lines = vec![Vec::new(); ALL.len()];
         match style {
-            Style::Bootstrap => lines[1..].fill(vec!["--bootstrap".to_owned(), members.peers[0].addr()]),
+            Style::Bootstrap => {
+                lines[1..].fill(vec!["--bootstrap".to_owned(), members.peers[0].addr()])
+            }
             Style::InitPeerset => {
                 members.exchange_addresses();
                 for peer in &members.peers {
@@ -54,7 +56,12 @@ impl Deployment {
                 }
             }
         }
-        Self { members, lines, acknowledged: BTreeSet::new(), n_pins: 0 }
+        Self {
+            members,
+            lines,
+            acknowledged: BTreeSet::new(),
+            n_pins: 0,
+        }
     }
 
     /// Starts a cluster and pins a CID through each peer.
@@ -95,15 +102,20 @@ impl Deployment {
     /// Runs a `state` command that must succeed.
     fn state(&self, n: usize, args: &[&str]) {
         let output = self.members.peers[n].service(&[&["state"], args].concat());
-        assert!(output.status.success(), "state {args:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "state {args:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
 
     /// Pins a new CID through a peer and returns whether the pin was acknowledged.
     async fn pin(&mut self, n: usize) -> bool {
         self.n_pins += 1;
         let (client, cid) = (self.peer(n).client("rest"), cid(self.n_pins));
-        let is_done =
-            send(&client, "POST", &format!("/pins/{cid}")).await.is_ok_and(|reply| reply.status == 200);
+        let is_done = send(&client, "POST", &format!("/pins/{cid}"))
+            .await
+            .is_ok_and(|reply| reply.status == 200);
         self.acknowledged.extend(is_done.then(|| cid.to_string()));
         is_done
     }
@@ -113,11 +125,16 @@ impl Deployment {
         let peer = &self.members.peers[n];
         let log = peer.log();
         let is_ready = log.rfind("IPFS Cluster is READY") > log.rfind("Initializing.");
-        let Ok(reply) = send(&peer.client("rest"), "GET", "/health/raft").await else { return false };
+        let Ok(reply) = send(&peer.client("rest"), "GET", "/health/raft").await else {
+            return false;
+        };
         let health = reply.documents().remove(0);
         let listed = health["members"].as_array().cloned().unwrap_or_default();
-        let is_voter =
-            |id: &String| listed.iter().any(|member| member["peer"] == **id && member["voter"] == true);
+        let is_voter = |id: &String| {
+            listed
+                .iter()
+                .any(|member| member["peer"] == **id && member["voter"] == true)
+        };
         let remembered = std::fs::read_to_string(peer.path("raft-member.json")).unwrap_or_default();
         let is_remembered =
             |id: &String| remembered.contains(id) || !self.members.peers[n].runs_tested_program();
@@ -158,15 +175,24 @@ impl Deployment {
                 self.acknowledged.iter().all(|cid| pins.contains_key(cid))
             };
             let complete = eventually("no acknowledged pin is lost", has_all).await;
-            complete.unwrap_or_else(|missing| panic!("peer {n}: {missing}\n{}", self.members.logs()));
+            complete
+                .unwrap_or_else(|missing| panic!("peer {n}: {missing}\n{}", self.members.logs()));
         }
     }
 
     /// Removes member `n` through another member. If `n` is running, waits until it has stopped.
     async fn remove(&mut self, n: usize, through: usize) {
         let target = format!("/peers/{}", self.members.ids[n]);
-        let is_removed = async || self.members.peers[through].rest("DELETE", &target).await.status == 204;
-        eventually("the member is removed", is_removed).await.unwrap();
+        let is_removed = async || {
+            self.members.peers[through]
+                .rest("DELETE", &target)
+                .await
+                .status
+                == 204
+        };
+        eventually("the member is removed", is_removed)
+            .await
+            .unwrap();
         if self.peer(n).is_running() {
             self.peer(n).wait_for_exit().await;
         }
@@ -177,7 +203,11 @@ impl Deployment {
 fn copy_directory(from: &Path, to: &Path) {
     remove_directory(to);
     std::fs::create_dir(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_file()) {
+    for entry in std::fs::read_dir(from)
+        .unwrap()
+        .map(Result::unwrap)
+        .filter(|entry| entry.path().is_file())
+    {
         std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
     }
 }

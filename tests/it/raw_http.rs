@@ -25,24 +25,47 @@ pub(crate) struct RawResponse {
 impl RawResponse {
     pub(crate) fn parse(bytes: &[u8]) -> Self {
         let Some(end) = find(bytes, b"\r\n\r\n") else {
-            return Self { head: String::from_utf8_lossy(bytes).into_owned(), ..Self::default() };
+            return Self {
+                head: String::from_utf8_lossy(bytes).into_owned(),
+                ..Self::default()
+            };
         };
         let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
-        let status = head.get(9..12).and_then(|digits| digits.parse().ok()).unwrap_or_default();
+        let status = head
+            .get(9..12)
+            .and_then(|digits| digits.parse().ok())
+            .unwrap_or_default();
         let mut rest = &bytes[end + 4..];
-        if !head.to_ascii_lowercase().contains("transfer-encoding: chunked") {
+        if !head
+            .to_ascii_lowercase()
+            .contains("transfer-encoding: chunked")
+        {
             let body = String::from_utf8_lossy(rest).into_owned();
-            return Self { status, head, body, trailer_error: None, is_complete: true };
+            return Self {
+                status,
+                head,
+                body,
+                trailer_error: None,
+                is_complete: true,
+            };
         }
         let mut body = Vec::new();
-        let mut response = Self { status, head, ..Self::default() };
+        let mut response = Self {
+            status,
+            head,
+            ..Self::default()
+        };
         while let Some(line) = find(rest, b"\r\n") {
             let size = std::str::from_utf8(&rest[..line]).ok();
-            let Some(size) = size.and_then(|size| usize::from_str_radix(size, 16).ok()) else { break };
+            let Some(size) = size.and_then(|size| usize::from_str_radix(size, 16).ok()) else {
+                break;
+            };
             rest = &rest[line + 2..];
             if size == 0 {
                 let trailers = String::from_utf8_lossy(rest);
-                let trailer_error = trailers.lines().find_map(|line| line.strip_prefix("X-Stream-Error: "));
+                let trailer_error = trailers
+                    .lines()
+                    .find_map(|line| line.strip_prefix("X-Stream-Error: "));
                 response.trailer_error = trailer_error.map(str::to_owned);
                 response.is_complete = true;
                 break;
@@ -64,7 +87,9 @@ impl RawResponse {
 }
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
-    bytes.windows(wanted.len()).position(|window| window == wanted)
+    bytes
+        .windows(wanted.len())
+        .position(|window| window == wanted)
 }
 
 /// A request body and its framing.
@@ -74,13 +99,23 @@ pub(crate) enum Body {
     /// Bytes sent in chunks of the given size.
     Chunks(Vec<u8>, usize),
     /// A chunked body generated while it is sent: `start`, then `piece(n)` for each `n` below `times`, then `end`.
-    Repeated { start: Vec<u8>, piece: fn(usize) -> Vec<u8>, times: usize, end: Vec<u8> },
+    Repeated {
+        start: Vec<u8>,
+        piece: fn(usize) -> Vec<u8>,
+        times: usize,
+        end: Vec<u8>,
+    },
     /// Bytes sent verbatim, with `lines` as the framing headers.
     Framed { lines: &'static str, bytes: Vec<u8> },
 }
 
 /// Sends a `POST` request while concurrently reading the response, until the connection closes.
-pub(crate) async fn exchange(socket: &Path, target: &str, content_type: &str, body: &Body) -> RawResponse {
+pub(crate) async fn exchange(
+    socket: &Path,
+    target: &str,
+    content_type: &str,
+    body: &Body,
+) -> RawResponse {
     let stream = UnixStream::connect(socket).await.unwrap();
     let (mut read, mut write) = stream.into_split();
     let lines = match body {
@@ -88,9 +123,14 @@ pub(crate) async fn exchange(socket: &Path, target: &str, content_type: &str, bo
         Body::Chunks(..) | Body::Repeated { .. } => "Transfer-Encoding: chunked\r\n".into(),
         Body::Framed { lines, .. } => (*lines).into(),
     };
-    let content_type =
-        if content_type.is_empty() { String::new() } else { format!("Content-Type: {content_type}\r\n") };
-    let head = format!("POST {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{content_type}{lines}\r\n");
+    let content_type = if content_type.is_empty() {
+        String::new()
+    } else {
+        format!("Content-Type: {content_type}\r\n")
+    };
+    let head = format!(
+        "POST {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{content_type}{lines}\r\n"
+    );
     let send = async {
         write.write_all(head.as_bytes()).await?;
         match body {
@@ -101,7 +141,12 @@ pub(crate) async fn exchange(socket: &Path, target: &str, content_type: &str, bo
                 }
                 write.write_all(b"0\r\n\r\n").await?;
             }
-            Body::Repeated { start, piece, times, end } => {
+            Body::Repeated {
+                start,
+                piece,
+                times,
+                end,
+            } => {
                 write.write_all(&chunk(start)).await?;
                 for n in 0..*times {
                     write.write_all(&chunk(&piece(n))).await?;
@@ -126,7 +171,9 @@ pub(crate) async fn exchange(socket: &Path, target: &str, content_type: &str, bo
         let (_, bytes) = tokio::join!(send, receive);
         bytes
     };
-    let bytes = tokio::time::timeout(TIMEOUT, both).await.unwrap_or_else(|_| panic!("{target} timed out"));
+    let bytes = tokio::time::timeout(TIMEOUT, both)
+        .await
+        .unwrap_or_else(|_| panic!("{target} timed out"));
     RawResponse::parse(&bytes)
 }
 

@@ -15,7 +15,9 @@ async fn wait_for_probe(peer: &Peer, reason: Option<&str>) {
             None => reply.status == 204,
         }
     });
-    found.await.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
+    found
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,7 +38,10 @@ async fn readiness_needs_no_credentials_and_follows_the_daemon() {
     }
     let n_requests = (daemon.n_requests("/api/v0/id") - n_before) as u64;
     // There is one check a second. The margin covers the requests of the peer's startup.
-    assert!(n_requests <= started.elapsed().as_secs() + 10, "{n_requests}");
+    assert!(
+        n_requests <= started.elapsed().as_secs() + 10,
+        "{n_requests}"
+    );
 
     daemon.set_rules(vec![Rule::new("/api/v0/id", vec![Part::Hang])]);
     wait_for_probe(&peer, Some("the IPFS daemon does not respond")).await;
@@ -50,10 +55,15 @@ async fn crdt_peer_is_not_ready_before_it_has_joined() {
     let mut members = Members::init(2, |_, daemon| Peer::init_member(daemon, SECRET, |_| ())).await;
     let addr = members.peers[0].addr();
     members.peers[1].start_with(&["--bootstrap", &addr]).await;
-    let has_started =
-        eventually("the peer has started", async || members.peers[1].log().contains("is READY"));
+    let has_started = eventually("the peer has started", async || {
+        members.peers[1].log().contains("is READY")
+    });
     has_started.await.unwrap();
-    wait_for_probe(&members.peers[1], Some("the peer has not joined its cluster yet")).await;
+    wait_for_probe(
+        &members.peers[1],
+        Some("the peer has not joined its cluster yet"),
+    )
+    .await;
 
     members.peers[0].start().await;
     wait_for_probe(&members.peers[1], None).await;
@@ -67,7 +77,11 @@ async fn raft_peer_is_not_ready_without_a_quorum() {
         wait_for_probe(peer, None).await;
     }
     members.peers[1].kill();
-    wait_for_probe(&members.peers[0], Some("the peer knows no Raft leader with a quorum")).await;
+    wait_for_probe(
+        &members.peers[0],
+        Some("the peer knows no Raft leader with a quorum"),
+    )
+    .await;
     members.peers[1].start().await;
     wait_for_probe(&members.peers[0], None).await;
 }
@@ -77,10 +91,18 @@ async fn killed_peer_replaces_its_stale_unix_socket() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| ());
     let sockets = ["rest", "second"].map(|name| format!("/unix{}", peer.path(name).display()));
-    peer.reconfigure(|config| config["api"]["restapi"]["http_listen_multiaddress"] = json!(sockets));
+    peer.reconfigure(|config| {
+        config["api"]["restapi"]["http_listen_multiaddress"] = json!(sockets)
+    });
     peer.start().await;
     peer.kill();
     assert!(peer.path("second").exists());
     peer.start().await;
-    assert_eq!(send(&peer.client("second"), "GET", "/health").await.unwrap().status, 204);
+    assert_eq!(
+        send(&peer.client("second"), "GET", "/health")
+            .await
+            .unwrap()
+            .status,
+        204
+    );
 }

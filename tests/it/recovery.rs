@@ -33,16 +33,26 @@ fn patch_meta_pages(file: &mut [u8], at: usize, bytes: &[u8]) {
 
 const DAMAGES: [(&str, Damage); 10] = [
     ("zeroed meta pages", |file| zero_meta_pages(file)),
-    ("garbage in the first meta page", |file| file[..512].fill(0xa5)),
+    ("garbage in the first meta page", |file| {
+        file[..512].fill(0xa5)
+    }),
     ("a zeroed second meta page", |file| {
         let at = page_bytes(file);
         file[at..2 * at].fill(0);
     }),
     ("another version in one meta page", |file| file[20] ^= 2),
-    ("garbage as the version", |file| patch_meta_pages(file, 20, &[0xa5; 4])),
-    ("garbage as the page size", |file| patch_meta_pages(file, 40, &[0xa5; 4])),
-    ("garbage as the last page", |file| patch_meta_pages(file, 136, &[0xa5; 8])),
-    ("only the meta pages", |file| file.truncate(2 * page_bytes(file))),
+    ("garbage as the version", |file| {
+        patch_meta_pages(file, 20, &[0xa5; 4])
+    }),
+    ("garbage as the page size", |file| {
+        patch_meta_pages(file, 40, &[0xa5; 4])
+    }),
+    ("garbage as the last page", |file| {
+        patch_meta_pages(file, 136, &[0xa5; 8])
+    }),
+    ("only the meta pages", |file| {
+        file.truncate(2 * page_bytes(file))
+    }),
     ("a few bytes", |file| file.truncate(100)),
     ("an empty file", Vec::clear),
 ];
@@ -70,7 +80,11 @@ async fn assert_start_fails(peer: &mut Peer, names: &str) {
     peer.spawn(&[]);
     assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
     let lines = peer.logged("state cleanup");
-    assert!(lines.len() == 1 && lines[0].contains(names) && lines[0].contains("damaged"), "{}", peer.log());
+    assert!(
+        lines.len() == 1 && lines[0].contains(names) && lines[0].contains("damaged"),
+        "{}",
+        peer.log()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +97,10 @@ async fn corruption_is_reported_and_backed_up_by_cleanup_and_import() {
             import(&peer, "old", 3);
             let file = damage(&peer, mode, change);
             assert_start_fails(&mut peer, &format!("{mode}/data.mdb")).await;
-            assert!(!peer.service(&["state", "export"]).status.success(), "{mode}: {what}");
+            assert!(
+                !peer.service(&["state", "export"]).status.success(),
+                "{mode}: {what}"
+            );
             let new = import(&peer, "new", 2);
             assert_eq!(exported(&peer), new, "{mode}: {what}");
             assert!(fs::read(&backup).unwrap() == file, "{mode}: {what}");
@@ -107,7 +124,11 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
     let daemon = FakeKubo::start().await.unwrap();
     let failures: [fn(&Peer, &str); 4] = [
         |peer, mode| put(peer, mode, Table::Meta, b"format", b"2"),
-        |peer, mode| drop(damage(peer, mode, |file| patch_meta_pages(file, 20, &2u32.to_ne_bytes()))),
+        |peer, mode| {
+            drop(damage(peer, mode, |file| {
+                patch_meta_pages(file, 20, &2u32.to_ne_bytes())
+            }))
+        },
         // Replace the database file with a directory. Unlike removing permissions, this makes opening it fail for root
         // too.
         |peer, mode| {
@@ -120,12 +141,17 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
             fs::create_dir(peer.path(mode).join("wal")).unwrap();
         },
     ];
-    for (mode, fail) in MODES.into_iter().flat_map(|mode| failures.map(|fail| (mode, fail))) {
+    for (mode, fail) in MODES
+        .into_iter()
+        .flat_map(|mode| failures.map(|fail| (mode, fail)))
+    {
         let mut peer = peer_of(mode, &daemon, |_| {});
         import(&peer, "old", 1);
         fail(&peer, mode);
-        for args in [&["state", "cleanup", "-f"][..], &["state", "import", "-f", &pins_file(&peer, "new", 1)]]
-        {
+        for args in [
+            &["state", "cleanup", "-f"][..],
+            &["state", "import", "-f", &pins_file(&peer, "new", 1)],
+        ] {
             let output = peer.service(args);
             assert_eq!(output.status.code(), Some(1), "{mode} {args:?}: {output:?}");
         }
@@ -133,7 +159,10 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
         peer.spawn(&["--bootstrap", &other.addr()]);
         assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
         assert!(peer.logged("damaged").is_empty(), "{}", peer.log());
-        assert!(peer.path(mode).join("data.mdb").exists() && !peer.path(&format!("{mode}.old.0")).exists());
+        assert!(
+            peer.path(mode).join("data.mdb").exists()
+                && !peer.path(&format!("{mode}.old.0")).exists()
+        );
     }
 }
 
@@ -141,8 +170,10 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
 fn interrupt_burst(peer: &Peer, directory: &str) {
     let (db, path) = (open(peer, directory), peer.path(directory).join("data.mdb"));
     let epoch = || {
-        kv::read(&db, |view| Ok::<_, store::Error>(view.get(Table::Meta, b"wal epoch")?.map(<[u8]>::to_vec)))
-            .unwrap()
+        kv::read(&db, |view| {
+            Ok::<_, store::Error>(view.get(Table::Meta, b"wal epoch")?.map(<[u8]>::to_vec))
+        })
+        .unwrap()
     };
     let copy = (0..10_000).find_map(|_| {
         kv::write(&db, |t| t.put(Table::Meta, b"burst", b"")).unwrap();
@@ -165,7 +196,13 @@ async fn single_peer_exports_its_pins_if_only_a_log_is_corrupt() {
             assert_start_fails(&mut peer, "write-ahead log").await;
             fs::rename(peer.path(mode).join("wal"), peer.path("wal.damaged")).unwrap();
         } else {
-            put(&peer, mode, Table::RaftLog, &3u64.to_be_bytes(), b"an entry with a wrong checksum");
+            put(
+                &peer,
+                mode,
+                Table::RaftLog,
+                &3u64.to_be_bytes(),
+                b"an entry with a wrong checksum",
+            );
             assert_start_fails(&mut peer, "raft log").await;
         }
         let file = peer.path("pins.json").display().to_string();
@@ -180,9 +217,19 @@ async fn single_peer_exports_its_pins_if_only_a_log_is_corrupt() {
 /// first member.
 async fn recover_from_others(mut members: Members, mode: &str, cleans_up: bool) {
     let first = members.peers[0].addr();
-    assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    assert_eq!(
+        members.peers[0]
+            .rest("POST", &format!("/pins/{}", cid(1)))
+            .await
+            .status,
+        200
+    );
     let peer = members.peers.last_mut().unwrap();
-    eventually("the peer has the pin", async || peer.pins().await.len() == 1).await.unwrap();
+    eventually("the peer has the pin", async || {
+        peer.pins().await.len() == 1
+    })
+    .await
+    .unwrap();
     assert!(peer.stop().await.success());
     let file = damage(peer, mode, |file| zero_meta_pages(file));
     assert_start_fails(peer, "(header)").await;
@@ -190,7 +237,11 @@ async fn recover_from_others(mut members: Members, mode: &str, cleans_up: bool) 
         run(peer, &["state", "cleanup", "-f"]);
     }
     peer.start_with(&["--bootstrap", &first]).await;
-    eventually("the peer has the pin again", async || peer.pins().await.len() == 1).await.unwrap();
+    eventually("the peer has the pin again", async || {
+        peer.pins().await.len() == 1
+    })
+    .await
+    .unwrap();
     assert!(fs::read(peer.path(&format!("{mode}.old.0/data.mdb"))).unwrap() == file);
 }
 
@@ -219,7 +270,12 @@ async fn commands_that_read_or_fail_create_no_data_directory() {
         }
         assert!(
             !peer
-                .service(&["state", "import", "-f", peer.path("service.json").to_str().unwrap()])
+                .service(&[
+                    "state",
+                    "import",
+                    "-f",
+                    peer.path("service.json").to_str().unwrap()
+                ])
                 .status
                 .success()
         );
@@ -233,7 +289,11 @@ async fn peer_without_known_peers_writes_an_empty_peerstore() {
     let mut peer = Peer::init_member(&daemon, SECRET, |_| {});
     fs::remove_file(peer.path("peerstore")).unwrap();
     peer.start().await;
-    eventually("the peer is ready", async || !peer.logged("IPFS Cluster is READY").is_empty()).await.unwrap();
+    eventually("the peer is ready", async || {
+        !peer.logged("IPFS Cluster is READY").is_empty()
+    })
+    .await
+    .unwrap();
     assert!(peer.stop().await.success());
     assert_eq!(fs::read_to_string(peer.path("peerstore")).unwrap(), "");
 }

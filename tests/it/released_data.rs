@@ -20,8 +20,17 @@ const GREETING: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 async fn unpack(name: &str) -> Peer {
     let unused_daemon = FakeKubo::start().await.unwrap();
     let peer = Peer::init(&unused_daemon, |_| {});
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/released/{name}.tar.gz"));
-    succeeded(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(peer.path("")).output().unwrap());
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/released/{name}.tar.gz"));
+    succeeded(
+        Command::new("tar")
+            .arg("-xzf")
+            .arg(archive)
+            .arg("-C")
+            .arg(peer.path(""))
+            .output()
+            .unwrap(),
+    );
     peer.configure(&unused_daemon, |config| {
         config["ipfs_connector"]["embedded"]["api_listen_multiaddress"] = json!([]);
         config["ipfs_connector"]["embedded"]["delegated_routers"] = json!([]);
@@ -67,14 +76,29 @@ async fn open(peer: &mut Peer) {
     start.env("TZ", "UTC");
     peer.spawn_command(start);
     let is_ready = async || {
-        let response = peer.client("rest").get("http://peer/health/ready").send().await;
+        let response = peer
+            .client("rest")
+            .get("http://peer/health/ready")
+            .send()
+            .await;
         response.is_ok_and(|response| response.status().is_success())
     };
-    eventually("the peer is ready", is_ready).await.unwrap_or_else(|cause| panic!("{cause}\n{}", peer.log()));
+    eventually("the peer is ready", is_ready)
+        .await
+        .unwrap_or_else(|cause| panic!("{cause}\n{}", peer.log()));
     assert_same_pins(peer).await;
-    assert_eq!(node(peer, &format!("cat?arg={GREETING}&offline=true")).await, "hello\n");
-    assert_eq!(names(&get(peer, "/allocations?meta-colour=blue").await), ["greeting"]);
-    assert_eq!(names(&get(peer, "/allocations?sort=expires").await), ["expiring"]);
+    assert_eq!(
+        node(peer, &format!("cat?arg={GREETING}&offline=true")).await,
+        "hello\n"
+    );
+    assert_eq!(
+        names(&get(peer, "/allocations?meta-colour=blue").await),
+        ["greeting"]
+    );
+    assert_eq!(
+        names(&get(peer, "/allocations?sort=expires").await),
+        ["expiring"]
+    );
 }
 
 /// Checks that the peer accepts writes on top of the old data, and that they are stored.
@@ -83,21 +107,32 @@ async fn write_and_stop(mut peer: Peer) {
     expected.retain(|name| name != "greeting");
     expected.push("z".into());
     add(&peer, "name=z&replication=-1", b"new").await;
-    assert_eq!(peer.rest("DELETE", &format!("/pins/{GREETING}")).await.status, 200);
+    assert_eq!(
+        peer.rest("DELETE", &format!("/pins/{GREETING}"))
+            .await
+            .status,
+        200
+    );
     assert!(peer.stop().await.success());
     assert_eq!(exported(&peer), expected);
 }
 
 /// Checks that the stored events include those of the pins with the given names, in this order.
 async fn assert_events(peer: &Peer, pins: &[&str]) {
-    let after = parse(&read(peer, "event.json"))["id"].to_string().replace('"', "");
-    let request = peer.client("rest").get(format!("http://peer/events?type=pinned&after={after}"));
+    let after = parse(&read(peer, "event.json"))["id"]
+        .to_string()
+        .replace('"', "");
+    let request = peer
+        .client("rest")
+        .get(format!("http://peer/events?type=pinned&after={after}"));
     let (mut response, mut events, mut at) = (request.send().await.unwrap(), String::new(), 0);
     for name in pins {
         let wanted = format!("\"name\":\"{name}\"");
         let event = async {
             while !events[at..].contains(&wanted) {
-                events += &String::from_utf8_lossy(&response.chunk().await.unwrap().expect("an open stream"));
+                events += &String::from_utf8_lossy(
+                    &response.chunk().await.unwrap().expect("an open stream"),
+                );
             }
         };
         within(&wanted, event).await;
@@ -108,18 +143,33 @@ async fn assert_events(peer: &Peer, pins: &[&str]) {
 /// Checks that the token "reader" still has its scope, and that the token "revoked" is still refused.
 async fn assert_tokens(peer: &Peer) {
     let tokens = parse(&read(peer, "tokens.json"));
-    for (name, method, status) in [("reader", "GET", 200), ("reader", "DELETE", 403), ("revoked", "GET", 401)]
-    {
-        let request =
-            peer.client("rest").request(method.parse().unwrap(), format!("http://peer/pins/{GREETING}"));
-        let response = request.bearer_auth(tokens[name]["token"].as_str().unwrap()).send().await.unwrap();
+    for (name, method, status) in [
+        ("reader", "GET", 200),
+        ("reader", "DELETE", 403),
+        ("revoked", "GET", 401),
+    ] {
+        let request = peer.client("rest").request(
+            method.parse().unwrap(),
+            format!("http://peer/pins/{GREETING}"),
+        );
+        let response = request
+            .bearer_auth(tokens[name]["token"].as_str().unwrap())
+            .send()
+            .await
+            .unwrap();
         assert_eq!(response.status(), status, "{method} with the token {name}");
     }
 }
 
 async fn assert_beta_is_drained(peer: &Peer) {
-    let is_drained = async || get(peer, "/peers/drained").await.contains("\"peername\":\"beta\"");
-    eventually("the drain of the other member is known", is_drained).await.unwrap();
+    let is_drained = async || {
+        get(peer, "/peers/drained")
+            .await
+            .contains("\"peername\":\"beta\"")
+    };
+    eventually("the drain of the other member is known", is_drained)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,11 +179,27 @@ async fn first_database_format_and_node_repository_are_read() {
     node(&peer, "repo/gc").await;
     assert_eq!(node(&peer, "files/read?arg=/notes/a.txt").await, "in MFS");
     let keys = parse(&node(&peer, "key/list").await);
-    let site = keys["Keys"].as_array().unwrap().iter().find(|key| key["Name"] == "site").unwrap();
+    let site = keys["Keys"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|key| key["Name"] == "site")
+        .unwrap();
     let name = site["Id"].as_str().unwrap();
-    assert_eq!(node(&peer, &format!("cat?arg=/ipns/{name}&offline=true")).await, "a site");
-    assert!(node(&peer, "pin/ls?type=recursive&names=true").await.contains("\"Name\":\"own\""));
-    assert!(node(&peer, "repo/verify").await.contains("all blocks validated"));
+    assert_eq!(
+        node(&peer, &format!("cat?arg=/ipns/{name}&offline=true")).await,
+        "a site"
+    );
+    assert!(
+        node(&peer, "pin/ls?type=recursive&names=true")
+            .await
+            .contains("\"Name\":\"own\"")
+    );
+    assert!(
+        node(&peer, "repo/verify")
+            .await
+            .contains("all blocks validated")
+    );
     write_and_stop(peer).await;
 }
 
@@ -145,7 +211,9 @@ async fn node_repository_of_each_release_is_converted_despite_kills() {
         for delay_ms in [0, 3, 10, 30] {
             peer.spawn(&["daemon"]);
             let until = std::time::Instant::now() + std::time::Duration::from_secs(60);
-            while !peer.path("ipfs/blocks/legacy").exists() && !peer.path("ipfs/blocks/packs").exists() {
+            while !peer.path("ipfs/blocks/legacy").exists()
+                && !peer.path("ipfs/blocks/packs").exists()
+            {
                 assert!(std::time::Instant::now() < until, "{}", peer.log());
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             }
@@ -153,10 +221,25 @@ async fn node_repository_of_each_release_is_converted_despite_kills() {
             peer.kill();
         }
         peer.start().await;
-        eventually("the conversion ends", async || !peer.path("ipfs/blocks/legacy").exists()).await.unwrap();
-        assert_eq!(node(&peer, &format!("cat?arg={GREETING}&offline=true")).await, "hello\n");
-        assert!(node(&peer, "pin/ls?type=recursive").await.contains(GREETING));
-        assert!(!node(&peer, "pin/verify?verbose=true").await.contains("\"Ok\":false"));
+        eventually("the conversion ends", async || {
+            !peer.path("ipfs/blocks/legacy").exists()
+        })
+        .await
+        .unwrap();
+        assert_eq!(
+            node(&peer, &format!("cat?arg={GREETING}&offline=true")).await,
+            "hello\n"
+        );
+        assert!(
+            node(&peer, "pin/ls?type=recursive")
+                .await
+                .contains(GREETING)
+        );
+        assert!(
+            !node(&peer, "pin/verify?verbose=true")
+                .await
+                .contains("\"Ok\":false")
+        );
     }
 }
 
@@ -164,11 +247,18 @@ async fn node_repository_of_each_release_is_converted_despite_kills() {
 async fn write_ahead_log_index_and_events_of_a_killed_peer_are_read() {
     let without_log = unpack("c789ec4-crdt-killed").await;
     std::fs::remove_file(without_log.path("lmdb/wal")).unwrap();
-    assert!(!exported(&without_log).contains(&"burst-29".into()), "the last pin must be in the log only");
+    assert!(
+        !exported(&without_log).contains(&"burst-29".into()),
+        "the last pin must be in the log only"
+    );
 
     let mut peer = unpack("c789ec4-crdt-killed").await;
     open(&mut peer).await;
-    let last = get(&peer, "/allocations?name=burst-&match=prefix&sort=-name&limit=2").await;
+    let last = get(
+        &peer,
+        "/allocations?name=burst-&match=prefix&sort=-name&limit=2",
+    )
+    .await;
     assert_eq!(names(&last), ["burst-28", "burst-29"]);
     assert_events(&peer, &["greeting", "removed"]).await;
     assert_beta_is_drained(&peer).await;
@@ -192,23 +282,46 @@ async fn tokens_directives_and_owners_are_read() {
     assert!(get(&peer, "/peers/maintenance").await.contains(&peer.id()));
 
     // An upper cluster and the users both own this pin, so it stays when the upper cluster releases it.
-    let shared = parse(&get(&peer, "/allocations?name=shared").await)["cid"].as_str().unwrap().to_owned();
+    let shared = parse(&get(&peer, "/allocations?name=shared").await)["cid"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let upper = format!("pinned-for:cluster/{}", peer.id());
     assert_eq!(pin_of(&peer, &shared).await["metadata"][&upper], "true");
-    let release = peer.client("proxy").post(format!("http://peer/api/v0/pin/rm?arg={shared}"));
-    assert_eq!(release.header("X-From-Cluster", "true").send().await.unwrap().status(), 200);
+    let release = peer
+        .client("proxy")
+        .post(format!("http://peer/api/v0/pin/rm?arg={shared}"));
+    assert_eq!(
+        release
+            .header("X-From-Cluster", "true")
+            .send()
+            .await
+            .unwrap()
+            .status(),
+        200
+    );
     let pin = pin_of(&peer, &shared).await;
-    assert_eq!((&pin["name"], &pin["metadata"][&upper]), (&json!("shared"), &Value::Null));
+    assert_eq!(
+        (&pin["name"], &pin["metadata"][&upper]),
+        (&json!("shared"), &Value::Null)
+    );
     write_and_stop(peer).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn raft_member_keeps_its_cluster_id_and_tokens() {
     let mut peer = unpack("65613ce1-raft").await;
-    let cluster = parse(&read(&peer, "raft-member.json"))["cluster"].as_str().unwrap().to_owned();
+    let cluster = parse(&read(&peer, "raft-member.json"))["cluster"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     open(&mut peer).await;
     assert_tokens(&peer).await;
-    let has_id = async || peer.logged("this peer belongs to").iter().any(|line| line.contains(&cluster));
+    let has_id = async || {
+        peer.logged("this peer belongs to")
+            .iter()
+            .any(|line| line.contains(&cluster))
+    };
     eventually("the peer logs its cluster", has_id)
         .await
         .unwrap_or_else(|cause| panic!("{cause}\n{}", peer.log()));
@@ -219,7 +332,15 @@ async fn raft_member_keeps_its_cluster_id_and_tokens() {
 async fn backup_file_is_imported() {
     let mut peer = unpack("65613ce1-crdt").await;
     std::fs::remove_dir_all(peer.path("lmdb")).unwrap();
-    run(&peer, &["state", "import", "--force", peer.path("pins.backup").to_str().unwrap()]);
+    run(
+        &peer,
+        &[
+            "state",
+            "import",
+            "--force",
+            peer.path("pins.backup").to_str().unwrap(),
+        ],
+    );
     open(&mut peer).await;
     write_and_stop(peer).await;
 }
@@ -230,17 +351,27 @@ async fn archive_is_restored_continued_and_pruned() {
         let mut peer = unpack("f7b2827a-archive").await;
         let target = crate::archive::Target::at(&peer.path("offsite"));
         if is_lost {
-            ["lmdb", "ipfs"].iter().for_each(|dir| std::fs::remove_dir_all(peer.path(dir)).unwrap());
+            ["lmdb", "ipfs"]
+                .iter()
+                .for_each(|dir| std::fs::remove_dir_all(peer.path(dir)).unwrap());
         }
         peer.start().await;
         if is_lost {
             assert_eq!(target.summary(&peer, "restore")["restored_pins"], 3);
         }
         assert_eq!(get(&peer, &format!("/content/{GREETING}")).await, "hello\n");
-        assert_eq!(peer.rest("DELETE", &format!("/pins/{GREETING}")).await.status, 200);
+        assert_eq!(
+            peer.rest("DELETE", &format!("/pins/{GREETING}"))
+                .await
+                .status,
+            200
+        );
         let run = target.summary(&peer, "create");
         let pruned = target.summary(&peer, "prune --keep-last 1");
-        assert_eq!((&run["line"], &pruned["kept_runs"]), (&json!("original"), &json!([run["id"]])));
+        assert_eq!(
+            (&run["line"], &pruned["kept_runs"]),
+            (&json!("original"), &json!([run["id"]]))
+        );
         assert_eq!(target.summary(&peer, "verify")["damaged_files"], 0);
     }
 }

@@ -24,7 +24,10 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 fn cpu(peer: &Peer) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
     let after_name = stat.rsplit_once(')').unwrap().1;
-    let fields: Vec<f64> = after_name.split_whitespace().map(|field| field.parse().unwrap_or(0.0)).collect();
+    let fields: Vec<f64> = after_name
+        .split_whitespace()
+        .map(|field| field.parse().unwrap_or(0.0))
+        .collect();
     (fields[11] + fields[12]) / 100.0
 }
 
@@ -32,7 +35,12 @@ fn cpu(peer: &Peer) -> f64 {
 async fn replica_histogram(peer: &Peer, lost: &str) -> BTreeMap<usize, usize> {
     let mut n_pins = BTreeMap::new();
     for pin in peer.rest("GET", "/allocations").await.documents() {
-        let n = pin["allocations"].as_array().unwrap().iter().filter(|peer| **peer != lost).count();
+        let n = pin["allocations"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|peer| **peer != lost)
+            .count();
         *n_pins.entry(n).or_default() += 1;
     }
     n_pins
@@ -52,11 +60,17 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
             None => Peer::init(daemon, change),
         }
     };
-    let Members { daemons, mut peers, ids } = Members::init(N_PEERS, make).await;
+    let Members {
+        daemons,
+        mut peers,
+        ids,
+    } = Members::init(N_PEERS, make).await;
     let mut file = tempfile::NamedTempFile::new().unwrap();
     for n in 0..n_pins {
         let holders: Vec<usize> = (0..3).map(|i| (n + i) % N_PEERS).collect();
-        holders.iter().for_each(|holder| daemons[*holder].set_pinned(&cid(n).to_string(), "recursive"));
+        holders
+            .iter()
+            .for_each(|holder| daemons[*holder].set_pinned(&cid(n).to_string(), "recursive"));
         let allocations: Vec<&String> = holders.iter().map(|holder| &ids[*holder]).collect();
         let pin = json!({
             "replication_factor_min": 2, "replication_factor_max": 3, "name": "", "mode": "recursive",
@@ -67,7 +81,11 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
         writeln!(file, "{pin}").unwrap();
     }
     let imported = peers[0].service(&["state", "import", "-f", file.path().to_str().unwrap()]);
-    assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
+    assert!(
+        imported.status.success(),
+        "{}",
+        String::from_utf8_lossy(&imported.stderr)
+    );
     peers[0].start().await;
     let (_, addr) = peers[0].id_and_addr().await;
     for peer in &mut peers[1..] {
@@ -77,7 +95,12 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
     while replica_histogram(&peers[N_PEERS - 2], "").await.get(&3) != Some(&n_pins) {
         sleep(Duration::from_secs(2)).await;
     }
-    let requests = |text: &str| daemons.iter().map(|daemon| daemon.n_requests(text)).sum::<usize>();
+    let requests = |text: &str| {
+        daemons
+            .iter()
+            .map(|daemon| daemon.n_requests(text))
+            .sum::<usize>()
+    };
     // Wait until the trackers have checked all pins and the daemons are nearly idle.
     loop {
         let n_before = requests("");
@@ -106,7 +129,10 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
     };
     let took = died_at.elapsed().as_secs();
     let cpu: f64 = peers[..N_PEERS - 1].iter().map(cpu).sum::<f64>() - cpu_before;
-    let (n_added, n_all) = (requests("/api/v0/pin/add") - n_before, requests("") - n_all_before);
+    let (n_added, n_all) = (
+        requests("/api/v0/pin/add") - n_before,
+        requests("") - n_all_before,
+    );
     println!(
         "{name}: pins by live copies {replica_histogram:?} after {took} s; CPU {cpu:.1} s; requests to daemons {n_all}, of them \
          pin/add {n_added}"
@@ -115,7 +141,10 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repair_after_losing_a_peer_with_many_pins() {
-    let Some(n_pins) = std::env::var("REPAIR_PINS").ok().and_then(|n| n.parse().ok()) else {
+    let Some(n_pins) = std::env::var("REPAIR_PINS")
+        .ok()
+        .and_then(|n| n.parse().ok())
+    else {
         return skip("REPAIR_PINS is not set");
     };
     measure("Rust", None, n_pins).await;

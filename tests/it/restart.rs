@@ -30,8 +30,12 @@ async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
         peer.start().await;
         let writers: Vec<_> = (0..N_WRITERS)
             .map(|_| {
-                let (client, acknowledged, next) = (peer.client("rest"), acknowledged.clone(), next.clone());
-                #[allow(clippy::disallowed_methods, reason = "the test joins these tasks itself")]
+                let (client, acknowledged, next) =
+                    (peer.client("rest"), acknowledged.clone(), next.clone());
+                #[allow(
+                    clippy::disallowed_methods,
+                    reason = "the test joins these tasks itself"
+                )]
                 tokio::spawn(async move {
                     loop {
                         let n = next.fetch_add(1, Ordering::Relaxed);
@@ -52,7 +56,11 @@ async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
             })
             .collect();
         if round <= N_KILLS {
-            eventually("pins stream in", async || next.load(Ordering::Relaxed) >= until).await.unwrap();
+            eventually("pins stream in", async || {
+                next.load(Ordering::Relaxed) >= until
+            })
+            .await
+            .unwrap();
             peer.kill();
         }
         for writer in writers {
@@ -60,14 +68,22 @@ async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
         }
     }
     let acknowledged = acknowledged.lock().await;
-    assert!(acknowledged.len() > n_pins / 2, "only {} pins were acknowledged", acknowledged.len());
+    assert!(
+        acknowledged.len() > n_pins / 2,
+        "only {} pins were acknowledged",
+        acknowledged.len()
+    );
     acknowledged.clone()
 }
 
 async fn pinned_cids(peer: &Peer) -> BTreeSet<String> {
     let reply = peer.rest("GET", "/allocations").await;
     assert!(matches!(reply.status, 200 | 204), "{}", reply.text());
-    reply.documents().iter().map(|pin| pin["cid"].as_str().unwrap().to_owned()).collect()
+    reply
+        .documents()
+        .iter()
+        .map(|pin| pin["cid"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,7 +93,10 @@ async fn every_pin_acknowledged_before_a_kill_is_listed_and_gets_pinned() {
     let acknowledged = stream_and_kill(&mut peer).await;
     peer.kill();
     peer.start().await;
-    let missing: Vec<_> = acknowledged.difference(&pinned_cids(&peer).await).cloned().collect();
+    let missing: Vec<_> = acknowledged
+        .difference(&pinned_cids(&peer).await)
+        .cloned()
+        .collect();
     assert!(
         missing.is_empty(),
         "{} of {} acknowledged pins are lost: {missing:?}",
@@ -95,7 +114,9 @@ async fn every_pin_acknowledged_before_a_kill_is_listed_and_gets_pinned() {
             unpinned.retain(|cid| !pins.contains_key(cid));
             unpinned.len() < n_before
         };
-        eventually("more of the acknowledged pins are pinned", has_progressed).await.unwrap();
+        eventually("more of the acknowledged pins are pinned", has_progressed)
+            .await
+            .unwrap();
     }
 }
 
@@ -125,13 +146,26 @@ async fn clean_stop_commits_the_batch_and_releases_the_directory() {
     });
     peer.start().await;
     for n in 0..10 {
-        assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
+        assert_eq!(
+            peer.rest("POST", &format!("/pins/{}", cid(n))).await.status,
+            200
+        );
     }
-    assert!(pinned_cids(&peer).await.is_empty(), "reads do not see a batch that is not committed");
+    assert!(
+        pinned_cids(&peer).await.is_empty(),
+        "reads do not see a batch that is not committed"
+    );
     let began = std::time::Instant::now();
     assert!(peer.stop().await.success());
-    assert!(began.elapsed().as_secs() < 10, "stopping took {:?}", began.elapsed());
-    assert!(!peer.path("cluster.lock").exists(), "the lock file is left behind");
+    assert!(
+        began.elapsed().as_secs() < 10,
+        "stopping took {:?}",
+        began.elapsed()
+    );
+    assert!(
+        !peer.path("cluster.lock").exists(),
+        "the lock file is left behind"
+    );
     let export = peer.service(&["state", "export"]);
     let lines = String::from_utf8_lossy(&export.stdout).lines().count();
     assert_eq!(lines, 10, "{}", String::from_utf8_lossy(&export.stderr));

@@ -15,7 +15,9 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
-use test_support::{Members, Peer, SECRET, cid, eventually_within, keep_requesting, send, set_member};
+use test_support::{
+    Members, Peer, SECRET, cid, eventually_within, keep_requesting, send, set_member,
+};
 use tokio::sync::{Mutex, RwLock};
 use tokio::time::Instant;
 
@@ -74,7 +76,10 @@ impl Load {
     }
 
     async fn run(&self) {
-        keep_requesting(N_CLIENTS, PAUSE, &self.is_over, async || self.request().await).await;
+        keep_requesting(N_CLIENTS, PAUSE, &self.is_over, async || {
+            self.request().await
+        })
+        .await;
     }
 
     /// Sends one request: a pin (alternately on all peers or on two) or, every fourth time, the unpin of an older pin.
@@ -92,8 +97,15 @@ impl Load {
             return;
         }
         let (cid, name) = (cid(n).to_string(), format!("n{n}"));
-        let factors = if n.is_multiple_of(2) { "" } else { "&replication-min=2&replication-max=2" };
-        if self.send_to_available_peer(n, "POST", &cid, &format!("?name={name}{factors}")).await {
+        let factors = if n.is_multiple_of(2) {
+            ""
+        } else {
+            "&replication-min=2&replication-max=2"
+        };
+        if self
+            .send_to_available_peer(n, "POST", &cid, &format!("?name={name}{factors}"))
+            .await
+        {
             let mut ledger = self.ledger.lock().await;
             if n % 4 == 2 || n % 8 == 1 {
                 ledger.temporary.push_back((cid, name));
@@ -108,7 +120,9 @@ impl Load {
     async fn send_to_available_peer(&self, n: usize, method: &str, cid: &str, query: &str) -> bool {
         for at in (n..n + N_PEERS).map(|n| n % N_PEERS) {
             // Skip a peer that is being replaced; its `in_rotation` flag is then write-locked or false.
-            let Ok(in_rotation) = self.in_rotation[at].try_read() else { continue };
+            let Ok(in_rotation) = self.in_rotation[at].try_read() else {
+                continue;
+            };
             if !*in_rotation {
                 continue;
             }
@@ -149,7 +163,11 @@ async fn start_go_peers(go: &OsString) -> Members {
 }
 
 /// Waits until `holds` succeeds and returns the time taken. On timeout, panics with the last error and the peer's log.
-async fn wait(what: &str, peer: &Peer, mut holds: impl AsyncFnMut() -> Result<(), String>) -> Duration {
+async fn wait(
+    what: &str,
+    peer: &Peer,
+    mut holds: impl AsyncFnMut() -> Result<(), String>,
+) -> Duration {
     let (started, mut missing) = (Instant::now(), String::new());
     let outcome = eventually_within(TIMEOUT, what, async || match holds().await {
         Ok(()) => true,
@@ -171,20 +189,44 @@ async fn has_all(
     unpinned: &BTreeSet<String>,
 ) -> Result<(), String> {
     let listed = peer.pins().await;
-    let n_missing = permanent.iter().filter(|(cid, name)| listed.get(*cid) != Some(*name)).count();
-    let n_stale = unpinned.iter().filter(|cid| listed.contains_key(*cid)).count();
-    let counts = format!("{n_missing} of {} pins missing, {n_stale} unpinned ones there", permanent.len());
-    if n_missing + n_stale == 0 { Ok(()) } else { Err(counts) }
+    let n_missing = permanent
+        .iter()
+        .filter(|(cid, name)| listed.get(*cid) != Some(*name))
+        .count();
+    let n_stale = unpinned
+        .iter()
+        .filter(|cid| listed.contains_key(*cid))
+        .count();
+    let counts = format!(
+        "{n_missing} of {} pins missing, {n_stale} unpinned ones there",
+        permanent.len()
+    );
+    if n_missing + n_stale == 0 {
+        Ok(())
+    } else {
+        Err(counts)
+    }
 }
 
 /// Waits until a peer has the `ping` and `freespace` metrics of every peer, which it needs to allocate pins.
 async fn wait_for_metrics(peer: &Peer, ids: &[String]) {
     for metric in ["ping", "freespace"] {
-        wait(&format!("the peer has the {metric} metric of every peer"), peer, async || {
-            let metrics = peer.rest("GET", &format!("/monitor/metrics/{metric}")).await.text();
-            let n_missing = ids.iter().filter(|id| !metrics.contains(*id)).count();
-            if n_missing == 0 { Ok(()) } else { Err(format!("{n_missing} missing")) }
-        })
+        wait(
+            &format!("the peer has the {metric} metric of every peer"),
+            peer,
+            async || {
+                let metrics = peer
+                    .rest("GET", &format!("/monitor/metrics/{metric}"))
+                    .await
+                    .text();
+                let n_missing = ids.iter().filter(|id| !metrics.contains(*id)).count();
+                if n_missing == 0 {
+                    Ok(())
+                } else {
+                    Err(format!("{n_missing} missing"))
+                }
+            },
+        )
         .await;
     }
 }
@@ -199,13 +241,19 @@ async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
     };
     for (other, peer) in peers.iter().enumerate().filter(|(other, _)| *other != at) {
         let what = format!("{other} has what {at} acknowledged");
-        let took = wait(&what, peer, async || has_all(peer, &permanent, &unpinned).await).await;
+        let took = wait(&what, peer, async || {
+            has_all(peer, &permanent, &unpinned).await
+        })
+        .await;
         eprintln!("{what}: after {took:.2?}");
     }
     let started = Instant::now();
     let peer = &mut peers[at];
     let status = peer.stop().await;
-    eprintln!("Go peer {at} stopped after {:.2?}: {status}", started.elapsed());
+    eprintln!(
+        "Go peer {at} stopped after {:.2?}: {status}",
+        started.elapsed()
+    );
 
     let (permanent, unpinned) = {
         let ledger = load.ledger.lock().await;
@@ -214,9 +262,19 @@ async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
     let started = Instant::now();
     peer.use_tested_program();
     peer.start().await;
-    eprintln!("the Rust peer {at} responds after {:.2?}", started.elapsed());
-    wait("the Rust peer has caught up", peer, async || has_all(peer, &permanent, &unpinned).await).await;
-    eprintln!("the Rust peer {at} has {} pins after {:.2?}", permanent.len(), started.elapsed());
+    eprintln!(
+        "the Rust peer {at} responds after {:.2?}",
+        started.elapsed()
+    );
+    wait("the Rust peer has caught up", peer, async || {
+        has_all(peer, &permanent, &unpinned).await
+    })
+    .await;
+    eprintln!(
+        "the Rust peer {at} has {} pins after {:.2?}",
+        permanent.len(),
+        started.elapsed()
+    );
     for peer in peers.iter() {
         wait_for_metrics(peer, ids).await;
     }
@@ -227,17 +285,27 @@ async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
 /// Waits until peer `at` has acknowledged [`N_BETWEEN`] more requests.
 async fn use_peer(load: &Load, peer: &Peer, at: usize) {
     let before = load.ledger.lock().await.n_by_peer[at];
-    wait(&format!("{at} acknowledges {N_BETWEEN} requests"), peer, async || {
-        let n = load.ledger.lock().await.n_by_peer[at] - before;
-        if n >= N_BETWEEN { Ok(()) } else { Err(format!("{n} of them")) }
-    })
+    wait(
+        &format!("{at} acknowledges {N_BETWEEN} requests"),
+        peer,
+        async || {
+            let n = load.ledger.lock().await.n_by_peer[at] - before;
+            if n >= N_BETWEEN {
+                Ok(())
+            } else {
+                Err(format!("{n} of them"))
+            }
+        },
+    )
     .await;
 }
 
 /// Returns the peer's pins with all their fields, by CID.
 async fn full_pinset(peer: &Peer) -> BTreeMap<String, Value> {
     let pins = peer.rest("GET", "/allocations").await.documents();
-    pins.into_iter().map(|pin| (pin["cid"].as_str().unwrap().to_owned(), pin)).collect()
+    pins.into_iter()
+        .map(|pin| (pin["cid"].as_str().unwrap().to_owned(), pin))
+        .collect()
 }
 
 /// Checks that all pinsets equal each other and the acknowledged writes, that each daemon has its allocated pins, and
@@ -254,46 +322,87 @@ async fn check_all(ledger: &Ledger, daemons: &[FakeKubo], peers: &[Peer], ids: &
                 let is_unsure = is_open(cid) && !listed.contains_key(*cid);
                 listed.get(*cid) != Some(*name) && !is_unsure
             });
-            let more = listed.keys().filter(|cid| !expected.contains_key(*cid) && !is_open(cid));
+            let more = listed
+                .keys()
+                .filter(|cid| !expected.contains_key(*cid) && !is_open(cid));
             let (n_missing, n_more) = (missing.count(), more.count());
-            let counts = format!("{n_missing} of {} missing, {n_more} too many", expected.len());
-            if n_missing + n_more == 0 { Ok(()) } else { Err(counts) }
+            let counts = format!(
+                "{n_missing} of {} missing, {n_more} too many",
+                expected.len()
+            );
+            if n_missing + n_more == 0 {
+                Ok(())
+            } else {
+                Err(counts)
+            }
         });
-        eprintln!("the set of {at} is what was acknowledged after {:.2?}", took.await);
+        eprintln!(
+            "the set of {at} is what was acknowledged after {:.2?}",
+            took.await
+        );
     }
     let first = full_pinset(&peers[0]).await;
     for peer in &peers[1..] {
         let set = full_pinset(peer).await;
         let differ = first.iter().find(|(cid, pin)| set.get(*cid) != Some(*pin));
-        assert_eq!((set.len(), differ.map(|(cid, pin)| (pin, set.get(cid)))), (first.len(), None));
+        assert_eq!(
+            (set.len(), differ.map(|(cid, pin)| (pin, set.get(cid)))),
+            (first.len(), None)
+        );
     }
     let mut n_on_two = 0;
     for (at, (daemon, id)) in daemons.iter().zip(ids).enumerate() {
         let is_for = |pin: &Value| {
-            let allocations = pin["allocations"].as_array().map(Vec::as_slice).unwrap_or_default();
+            let allocations = pin["allocations"]
+                .as_array()
+                .map(Vec::as_slice)
+                .unwrap_or_default();
             allocations.is_empty() || allocations.iter().any(|peer| peer == id.as_str())
         };
-        let due: Vec<&String> = first.iter().filter(|(_, pin)| is_for(pin)).map(|(cid, _)| cid).collect();
+        let due: Vec<&String> = first
+            .iter()
+            .filter(|(_, pin)| is_for(pin))
+            .map(|(cid, _)| cid)
+            .collect();
         n_on_two += first.len() - due.len();
         let what = format!("the daemon of {at}");
         let took = wait(&what, &peers[at], async || {
             let pinned = daemon.pins();
             let n_missing = due.iter().filter(|cid| !pinned.contains_key(**cid)).count();
             // A CID that was unpinned while the peer was being replaced must also be removed from its daemon.
-            let n_stale = pinned.keys().filter(|cid| !first.contains_key(*cid)).count();
-            let counts = format!("{n_missing} of {} missing, {n_stale} unpinned ones there", due.len());
-            if n_missing + n_stale == 0 { Ok(()) } else { Err(counts) }
+            let n_stale = pinned
+                .keys()
+                .filter(|cid| !first.contains_key(*cid))
+                .count();
+            let counts = format!(
+                "{n_missing} of {} missing, {n_stale} unpinned ones there",
+                due.len()
+            );
+            if n_missing + n_stale == 0 {
+                Ok(())
+            } else {
+                Err(counts)
+            }
         });
-        eprintln!("the daemon of {at} holds its {} after {:.2?}", due.len(), took.await);
+        eprintln!(
+            "the daemon of {at} holds its {} after {:.2?}",
+            due.len(),
+            took.await
+        );
     }
     assert!(n_on_two > 0, "no pin was on two peers only");
     for (at, peer) in peers.iter().enumerate() {
         wait(&format!("the states that {at} reports"), peer, async || {
             let rows = peer.rest("GET", "/pins").await.documents();
-            let is_healthy = |row: &Value| ["pinned", "remote"].iter().any(|state| row["status"] == *state);
+            let is_healthy = |row: &Value| {
+                ["pinned", "remote"]
+                    .iter()
+                    .any(|state| row["status"] == *state)
+            };
             let bad = rows.iter().find_map(|row| {
                 let states = row["peer_map"].as_object().unwrap();
-                (states.len() != N_PEERS || !states.values().all(is_healthy)).then(|| row.to_string())
+                (states.len() != N_PEERS || !states.values().all(is_healthy))
+                    .then(|| row.to_string())
             });
             match bad {
                 None if rows.len() == first.len() => Ok(()),
@@ -307,7 +416,11 @@ async fn check_all(ledger: &Ledger, daemons: &[FakeKubo], peers: &[Peer], ids: &
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_migration_under_load_loses_no_acknowledged_write() {
     let Some(go) = go_service() else { return };
-    let Members { daemons, mut peers, ids } = start_go_peers(&go).await;
+    let Members {
+        daemons,
+        mut peers,
+        ids,
+    } = start_go_peers(&go).await;
     for peer in &peers {
         wait_for_metrics(peer, &ids).await;
     }
@@ -337,6 +450,9 @@ async fn rolling_migration_under_load_loses_no_acknowledged_write() {
         assert!(peer.stop().await.success(), "{}", peer.log());
     }
     // On an overloaded machine, metrics expire and allocation fails. No other failure is acceptable.
-    let unexpected = ledger.refused.values().find(|why| !why.contains("not enough peers to allocate CID"));
+    let unexpected = ledger
+        .refused
+        .values()
+        .find(|why| !why.contains("not enough peers to allocate CID"));
     assert_eq!(unexpected, None);
 }

@@ -25,8 +25,10 @@ const NO_ARGUMENT: &[u8] = b"\x80";
 
 /// Starts a separate swarm and returns an RPC client that is connected to `peer`.
 async fn caller(addr: &Multiaddr, peer: PeerId, tasks: &Tasks) -> Client {
-    let config =
-        Cluster { listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()], ..Cluster::default() };
+    let config = Cluster {
+        listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
+        ..Cluster::default()
+    };
     let args = NetworkArgs {
         keypair: Keypair::generate_ed25519(),
         secret: Some(SECRET),
@@ -41,7 +43,10 @@ async fn caller(addr: &Multiaddr, peer: PeerId, tasks: &Tasks) -> Client {
 }
 
 async fn call(client: &Client, peer: PeerId, call: Call) {
-    client.call(peer, call, NO_ARGUMENT.to_vec(), None).await.unwrap();
+    client
+        .call(peer, call, NO_ARGUMENT.to_vec(), None)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,17 +60,25 @@ async fn rpc_flood_from_one_peer_does_not_delay_another() {
     let (id, addr) = peer.id_and_addr().await;
     let (id, addr): (PeerId, Multiaddr) = (id.parse().unwrap(), addr.parse().unwrap());
     let tasks = Tasks::new();
-    let (flooder, other) = (caller(&addr, id, &tasks).await, caller(&addr, id, &tasks).await);
+    let (flooder, other) = (
+        caller(&addr, id, &tasks).await,
+        caller(&addr, id, &tasks).await,
+    );
     // The daemon never responds to the first calls of the flood, so they use up the flooding peer's quota and the other
     // calls of the flood wait behind them.
     let n_before = daemon.wait_for("repo/stat", 1).await.len();
     daemon.set_rules(vec![Rule::new("repo/stat", vec![Part::Hang])]);
-    let mut flood: FuturesUnordered<_> = (0..N_CALLS).map(|_| call(&flooder, id, Call::RepoStat)).collect();
+    let mut flood: FuturesUnordered<_> = (0..N_CALLS)
+        .map(|_| call(&flooder, id, Call::RepoStat))
+        .collect();
     let other_calls = async {
         daemon.wait_for("repo/stat", n_before + N_RUNNING).await;
         daemon.set_rules(Vec::new());
         for _ in 0..10 {
-            tokio::join!(call(&other, id, Call::Version), call(&other, id, Call::RepoStat));
+            tokio::join!(
+                call(&other, id, Call::Version),
+                call(&other, id, Call::RepoStat)
+            );
         }
     };
     tokio::select! {

@@ -37,12 +37,23 @@ struct Probe<'a> {
 
 impl<'a> Probe<'a> {
     fn parse(line: &'a str) -> Self {
-        let (line, filter) =
-            line.split_once(" ~ ").map_or((line, None), |(line, filter)| (line, Some(filter)));
-        let (requests, options) = line.split_once(" : ").unwrap_or_else(|| panic!("no options in {line}"));
+        let (line, filter) = line
+            .split_once(" ~ ")
+            .map_or((line, None), |(line, filter)| (line, Some(filter)));
+        let (requests, options) = line
+            .split_once(" : ")
+            .unwrap_or_else(|| panic!("no options in {line}"));
         let mut before: Vec<&str> = requests.split("; ").collect();
-        let (request, filter) = (before.pop().unwrap(), filter.map(|text| Regex::new(text).unwrap()));
-        Self { before, request, options: options.split(' ').collect(), filter }
+        let (request, filter) = (
+            before.pop().unwrap(),
+            filter.map(|text| Regex::new(text).unwrap()),
+        );
+        Self {
+            before,
+            request,
+            options: options.split(' ').collect(),
+            filter,
+        }
     }
 
     fn command(&self) -> &'a str {
@@ -79,8 +90,17 @@ impl Server {
         peer.start().await;
         let (client, node) = (peer.client(socket), peer.client("node-socket"));
         let placeholders = vec![("$ABSENT", cid(1).to_string())];
-        let mut server = Self { peer, client, node, placeholders, initial_state: String::new() };
-        for (name, request) in [("$TREE", "add?pin=false <@tree"), ("$FILE", "add?pin=false <file")] {
+        let mut server = Self {
+            peer,
+            client,
+            node,
+            placeholders,
+            initial_state: String::new(),
+        };
+        for (name, request) in [
+            ("$TREE", "add?pin=false <@tree"),
+            ("$FILE", "add?pin=false <file"),
+        ] {
             let added = server.send(&server.node, request, b"").await.1;
             server.placeholders.push((name, last_cid(&added)));
         }
@@ -90,12 +110,19 @@ impl Server {
     }
 
     /// Sends a request of the table. Returns the status, and the body followed by the trailers.
-    async fn send(&self, client: &reqwest::Client, request: &str, previous: &[u8]) -> (u16, Vec<u8>) {
+    async fn send(
+        &self,
+        client: &reqwest::Client,
+        request: &str,
+        previous: &[u8],
+    ) -> (u16, Vec<u8>) {
         let mut text = request.replace("$LAST", &last_cid(previous));
         for (name, value) in &self.placeholders {
             text = text.replace(name, value);
         }
-        let (target, upload) = text.split_once(" <").map_or((&*text, None), |(a, b)| (a, Some(b)));
+        let (target, upload) = text
+            .split_once(" <")
+            .map_or((&*text, None), |(a, b)| (a, Some(b)));
         let mut request = client.post(format!("http://peer/api/v0/{target}"));
         if let Some(upload) = upload {
             request = request.header("Content-Type", "multipart/form-data; boundary=limit");
@@ -124,8 +151,13 @@ impl Server {
     }
 
     async fn pins(&self) -> String {
-        let recursive = self.text(&self.client, "pin/ls?stream=true&names=true&type=recursive").await;
-        recursive + &self.text(&self.client, "pin/ls?stream=true&names=true&type=direct").await
+        let recursive = self
+            .text(&self.client, "pin/ls?stream=true&names=true&type=recursive")
+            .await;
+        recursive
+            + &self
+                .text(&self.client, "pin/ls?stream=true&names=true&type=direct")
+                .await
     }
 
     /// Returns the pins and the root of MFS.
@@ -138,17 +170,24 @@ impl Server {
         let pins = self.pins().await;
         if !self.initial_state.starts_with(&format!("{pins}{{\"Hash\"")) {
             for pin in CID.find_iter(&pins) {
-                self.text(&self.client, &format!("pin/rm?arg={}", pin.as_str())).await;
+                self.text(&self.client, &format!("pin/rm?arg={}", pin.as_str()))
+                    .await;
             }
             self.text(&self.client, "pin/add?arg=$TREE&name=tree").await;
         }
         if self.initial_state.is_empty() {
-            self.text(&self.node, "files/cp?arg=/ipfs/$TREE&arg=/kept/tree&parents=true").await;
-            self.text(&self.node, "files/cp?arg=/ipfs/$FILE&arg=/kept/file").await;
+            self.text(
+                &self.node,
+                "files/cp?arg=/ipfs/$TREE&arg=/kept/tree&parents=true",
+            )
+            .await;
+            self.text(&self.node, "files/cp?arg=/ipfs/$FILE&arg=/kept/file")
+                .await;
         }
         if self.state().await != self.initial_state {
             self.text(&self.node, "files/rm?arg=/t&force=true").await;
-            self.text(&self.node, "files/cp?arg=/ipfs/$TREE&arg=/t").await;
+            self.text(&self.node, "files/cp?arg=/ipfs/$TREE&arg=/t")
+                .await;
         }
     }
 
@@ -158,53 +197,80 @@ impl Server {
         for request in &probe.before {
             previous = self.send(&self.client, request, &previous).await.1;
         }
-        let (target, upload) =
-            probe.request.split_at(probe.request.find(" <").unwrap_or(probe.request.len()));
+        let (target, upload) = probe
+            .request
+            .split_at(probe.request.find(" <").unwrap_or(probe.request.len()));
         let separator = if target.contains('?') { '&' } else { '?' };
         let request = format!("{target}{separator}{option}{upload}");
         let (status, body) = self.send(&self.client, &request, &previous).await;
         let mut response = String::from_utf8_lossy(&body).into_owned();
         if let Some(filter) = &probe.filter {
-            response = filter.find_iter(&response).map(|found| found.as_str()).collect::<Vec<_>>().join(" ");
+            response = filter
+                .find_iter(&response)
+                .map(|found| found.as_str())
+                .collect::<Vec<_>>()
+                .join(" ");
         }
         let state = self.state().await;
         if state != self.initial_state {
             self.reset().await;
         }
-        Outcome { has_failed: status != 200 && probe.filter.is_none(), response, state }
+        Outcome {
+            has_failed: status != 200 && probe.filter.is_none(),
+            response,
+            state,
+        }
     }
 
     /// Runs the probes of the given commands. `name` is the server's name in the table.
     async fn check(&self, name: &str, signatures: &[&Signature]) {
         let mut unprobed = BTreeSet::new();
         for signature in signatures {
-            let handled = signature.options.iter().filter(|option| option.treatment == Treatment::Handled);
+            let handled = signature
+                .options
+                .iter()
+                .filter(|option| option.treatment == Treatment::Handled);
             unprobed.extend(handled.map(|option| (signature.path, option.names[0])));
         }
         let table = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/kubo/option-probes.txt");
         let table = std::fs::read_to_string(table).unwrap();
         let mut failures = Vec::new();
-        for line in table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            if let Some((servers, exception)) =
-                line.strip_prefix("except ").and_then(|rest| rest.split_once(' '))
+        for line in table
+            .lines()
+            .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        {
+            if let Some((servers, exception)) = line
+                .strip_prefix("except ")
+                .and_then(|rest| rest.split_once(' '))
             {
                 let probe = Probe::parse(exception);
-                for option in probe.options.iter().filter(|_| servers.split(',').any(|server| server == name))
+                for option in probe
+                    .options
+                    .iter()
+                    .filter(|_| servers.split(',').any(|server| server == name))
                 {
-                    assert!(unprobed.remove(&(probe.command(), option)), "needless exception: {line}");
+                    assert!(
+                        unprobed.remove(&(probe.command(), option)),
+                        "needless exception: {line}"
+                    );
                 }
                 continue;
             }
             let mut probe = Probe::parse(line);
             let command = probe.command();
-            probe.options.retain(|option| unprobed.remove(&(command, option.split('=').next().unwrap())));
+            probe
+                .options
+                .retain(|option| unprobed.remove(&(command, option.split('=').next().unwrap())));
             if probe.options.is_empty() {
                 continue;
             }
             let plain = self.run(&probe, "").await;
             for option in &probe.options {
-                let option =
-                    if option.contains('=') { (*option).to_owned() } else { format!("{option}=true") };
+                let option = if option.contains('=') {
+                    (*option).to_owned()
+                } else {
+                    format!("{option}=true")
+                };
                 let changed = self.run(&probe, &option).await;
                 if changed == plain {
                     failures.push(format!("{line}\n  {option} has no effect: {plain:?}"));
@@ -217,7 +283,9 @@ impl Server {
             // A difference proves nothing if the outcome varies without the option too.
             let repeated = self.run(&probe, "").await;
             if repeated != plain {
-                failures.push(format!("{line}\n  the outcome varies: {plain:?}\n  {repeated:?}"));
+                failures.push(format!(
+                    "{line}\n  the outcome varies: {plain:?}\n  {repeated:?}"
+                ));
             }
         }
         assert!(failures.is_empty(), "\n{}", failures.join("\n\n"));
@@ -230,7 +298,9 @@ impl Server {
 
 fn last_cid(response: &[u8]) -> String {
     let text = String::from_utf8_lossy(&response[..response.len().min(1 << 16)]);
-    CID.find_iter(&text).last().map_or_else(String::new, |found| found.as_str().to_owned())
+    CID.find_iter(&text)
+        .last()
+        .map_or_else(String::new, |found| found.as_str().to_owned())
 }
 
 /// Encodes the upload that a request of the table names after `<`.
@@ -240,7 +310,9 @@ fn multipart(upload: &str, previous: &[u8]) -> Vec<u8> {
     let content = match upload {
         "@big" => vec![b'x'; (2 << 20) + 1],
         "@previous" => previous.to_vec(),
-        text => text.strip_prefix("0x").map_or_else(|| text.into(), |digits| hex::decode(digits).unwrap()),
+        text => text
+            .strip_prefix("0x")
+            .map_or_else(|| text.into(), |digits| hex::decode(digits).unwrap()),
     };
     let parts: &[(&str, &str, &[u8])] = match upload {
         "@tree" => &[
@@ -267,33 +339,69 @@ fn multipart(upload: &str, previous: &[u8]) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn options_of_the_embedded_node_have_an_effect() {
-    let (mut server, other) = (Server::start("node-socket", "").await, LocalNode::start().await);
-    server.text(&server.node, &format!("swarm/connect?arg={}", other.addr())).await;
+    let (mut server, other) = (
+        Server::start("node-socket", "").await,
+        LocalNode::start().await,
+    );
+    server
+        .text(&server.node, &format!("swarm/connect?arg={}", other.addr()))
+        .await;
     let own: Value = serde_json::from_str(&server.text(&server.node, "id").await).unwrap();
-    server.placeholders.push(("$SELF", own["ID"].as_str().unwrap().to_owned()));
-    server.placeholders.push(("$PEER", other.node.peer().to_string()));
+    server
+        .placeholders
+        .push(("$SELF", own["ID"].as_str().unwrap().to_owned()));
+    server
+        .placeholders
+        .push(("$PEER", other.node.peer().to_string()));
     server.placeholders.push(("$ADDR", other.addr()));
-    server.check("node", &Vec::from_iter(node::rpc_signatures())).await;
+    server
+        .check("node", &Vec::from_iter(node::rpc_signatures()))
+        .await;
     other.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn options_of_the_proxy_have_an_effect_in_the_default_mode() {
-    let intercepted = [&ADD, &PIN_ADD, &PIN_LS, &PIN_RM, &PIN_UPDATE, &REPO_GC, &REPO_STAT];
-    Server::start("proxy", "").await.check("default", &intercepted).await;
+    let intercepted = [
+        &ADD,
+        &PIN_ADD,
+        &PIN_LS,
+        &PIN_RM,
+        &PIN_UPDATE,
+        &REPO_GC,
+        &REPO_STAT,
+    ];
+    Server::start("proxy", "")
+        .await
+        .check("default", &intercepted)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn options_of_the_proxy_have_an_effect_in_kubo_mode() {
-    let intercepted = [&ADD, &PIN_ADD, &PIN_LS, &PIN_RM, &PIN_UPDATE, &PIN_VERIFY, &REPO_GC, &REPO_STAT];
-    Server::start("proxy", "kubo").await.check("kubo", &intercepted).await;
+    let intercepted = [
+        &ADD,
+        &PIN_ADD,
+        &PIN_LS,
+        &PIN_RM,
+        &PIN_UPDATE,
+        &PIN_VERIFY,
+        &REPO_GC,
+        &REPO_STAT,
+    ];
+    Server::start("proxy", "kubo")
+        .await
+        .check("kubo", &intercepted)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn proxy_announces_a_dag_before_it_responds_if_asked_to() {
     for mode in ["", "kubo"] {
         let daemon = FakeKubo::start().await.unwrap();
-        let mut peer = Peer::init(&daemon, |config| config["api"]["ipfsproxy"]["mode"] = mode.into());
+        let mut peer = Peer::init(&daemon, |config| {
+            config["api"]["ipfsproxy"]["mode"] = mode.into()
+        });
         peer.start().await;
         daemon.set_rules(vec![
             Rule::reply("block/stat", "200 OK", "{\"Size\":1}"),
@@ -307,8 +415,15 @@ async fn proxy_announces_a_dag_before_it_responds_if_asked_to() {
         for (request, file) in requests {
             let request = format!("{request}&fast-provide-dag=true&fast-provide-wait=true");
             let response = command(&peer, "proxy", &request, file).await;
-            let announcement = format!("routing/provide?arg={}&recursive=true", last_cid(&response.body));
-            assert_eq!(daemon.n_requests(&announcement), 1, "{mode:?} {request}: {response:?}");
+            let announcement = format!(
+                "routing/provide?arg={}&recursive=true",
+                last_cid(&response.body)
+            );
+            assert_eq!(
+                daemon.n_requests(&announcement),
+                1,
+                "{mode:?} {request}: {response:?}"
+            );
         }
     }
 }

@@ -14,7 +14,10 @@ use test_support::{SECRET, eventually};
 /// Returns the path of the Go peer's binary, or the reason why it is unavailable.
 fn program() -> Result<&'static Path, &'static str> {
     static PROGRAM: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    PROGRAM.get_or_init(find_program).as_deref().map_err(String::as_str)
+    PROGRAM
+        .get_or_init(find_program)
+        .as_deref()
+        .map_err(String::as_str)
 }
 
 fn find_program() -> Result<PathBuf, String> {
@@ -28,7 +31,12 @@ fn find_program() -> Result<PathBuf, String> {
         .arg(".")
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop"))
         // These settings make `go build` fail at once if a module is missing, and keep `go.mod` unchanged.
-        .envs([("GOPROXY", "off"), ("GOFLAGS", "-mod=readonly"), ("GOTOOLCHAIN", "local"), ("GOWORK", "off")])
+        .envs([
+            ("GOPROXY", "off"),
+            ("GOFLAGS", "-mod=readonly"),
+            ("GOTOOLCHAIN", "local"),
+            ("GOWORK", "off"),
+        ])
         .stdin(Stdio::null())
         .output()
         .map_err(|cause| format!("go cannot be run: {cause}"))?;
@@ -36,7 +44,10 @@ fn find_program() -> Result<PathBuf, String> {
         return Ok(path);
     }
     let stderr = String::from_utf8_lossy(&built.stderr);
-    Err(format!("go build fails: {}", stderr.lines().last().unwrap_or_default()))
+    Err(format!(
+        "go build fails: {}",
+        stderr.lines().last().unwrap_or_default()
+    ))
 }
 
 /// A scripted Go peer process. Dropping it kills the process.
@@ -66,7 +77,14 @@ impl ScriptedPeer {
     pub(crate) async fn start_on(listen: &str, secret: &str, flags: &[&str]) -> Option<Self> {
         let program = program().map_err(skip).ok()?;
         let mut child = Command::new(program)
-            .args(["--secret", secret, "--listen", listen, "--heartbeat", "500ms"])
+            .args([
+                "--secret",
+                secret,
+                "--listen",
+                listen,
+                "--heartbeat",
+                "500ms",
+            ])
             .args(flags)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -83,9 +101,17 @@ impl ScriptedPeer {
             }
         });
         let no_id = PeerId::random();
-        let mut peer =
-            Self { child, input, events, id: no_id, addr: Multiaddr::empty(), topic: String::new() };
-        let started = peer.event("the Go peer starts", |event| event["event"] == "started").await;
+        let mut peer = Self {
+            child,
+            input,
+            events,
+            id: no_id,
+            addr: Multiaddr::empty(),
+            topic: String::new(),
+        };
+        let started = peer
+            .event("the Go peer starts", |event| event["event"] == "started")
+            .await;
         peer.id = started["id"].as_str().unwrap().parse().unwrap();
         peer.addr = started["addresses"][0].as_str().unwrap().parse().unwrap();
         peer.topic = started["crdt_topic"].as_str().unwrap().to_owned();
@@ -99,7 +125,11 @@ impl ScriptedPeer {
 
     fn find(&self, from: usize, matches: impl Fn(&Value) -> bool) -> Option<Value> {
         let events = self.events.lock();
-        events.get(from..)?.iter().find(|event| matches(event)).cloned()
+        events
+            .get(from..)?
+            .iter()
+            .find(|event| matches(event))
+            .cloned()
     }
 
     /// Returns the first event that matches the predicate, waiting for it if necessary.
@@ -135,7 +165,9 @@ impl ScriptedPeer {
     /// other.
     pub(crate) async fn grafted(&self, peer: &str) {
         self.event(&format!("its mesh holds {peer}"), |event| {
-            event["event"] == "graft" && event["topic"] == self.topic.as_str() && event["peer"] == peer
+            event["event"] == "graft"
+                && event["topic"] == self.topic.as_str()
+                && event["peer"] == peer
         })
         .await;
     }
@@ -144,7 +176,8 @@ impl ScriptedPeer {
     pub(crate) async fn try_run(&mut self, line: &str) -> Value {
         let n_events = self.n_events();
         writeln!(self.input, "{line}").unwrap();
-        self.event_after(n_events, line, |event| event["event"] == "done").await
+        self.event_after(n_events, line, |event| event["event"] == "done")
+            .await
     }
 
     /// Runs a command, asserts that it succeeds, and returns its `done` event.
@@ -163,7 +196,9 @@ impl ScriptedPeer {
     pub(crate) async fn heads(&mut self) -> Vec<String> {
         let response = self.run("heads").await;
         let heads = response["heads"].as_array().unwrap().iter();
-        let mut heads: Vec<_> = heads.map(|head| head.as_str().unwrap().to_owned()).collect();
+        let mut heads: Vec<_> = heads
+            .map(|head| head.as_str().unwrap().to_owned())
+            .collect();
         heads.sort();
         heads
     }

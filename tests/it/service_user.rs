@@ -14,7 +14,10 @@ const USER: u32 = 4242;
 /// Runs the service on `peer`, and returns whether it succeeded and all that it printed.
 fn run(peer: &Path, args: &[&str]) -> (bool, String) {
     let output = service(peer, args).envs(ON_LOOPBACK).output().unwrap();
-    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    (
+        output.status.success(),
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+    )
 }
 
 /// Creates a peer in `dir/peer`, and imports one pin from the file `dir/pins`, which only the caller can read.
@@ -22,9 +25,10 @@ fn import_into_new_peer(dir: &Path, consensus: &str) -> (PathBuf, String) {
     let (peer, pins) = (dir.join("peer"), dir.join("pins").display().to_string());
     fs::write(&pins, serde_json::to_string(&Pin::new(cid(1))).unwrap()).unwrap();
     fs::set_permissions(&pins, fs::Permissions::from_mode(0o600)).unwrap();
-    for args in
-        [&["init", "--embedded", "--consensus", consensus][..], &["state", "import", "--force", &pins]]
-    {
+    for args in [
+        &["init", "--embedded", "--consensus", consensus][..],
+        &["state", "import", "--force", &pins],
+    ] {
         let (is_success, output) = run(&peer, args);
         assert!(is_success, "{output}");
     }
@@ -42,22 +46,39 @@ fn root_leaves_only_files_of_the_peers_user() {
         }
         let (peer, pins) = import_into_new_peer(dir.path(), consensus);
         let export = dir.path().join("export").display().to_string();
-        for args in [&["state", "export", "-f", &export][..], &["state", "import", "--force", &export]] {
+        for args in [
+            &["state", "export", "-f", &export][..],
+            &["state", "import", "--force", &export],
+        ] {
             let (is_success, output) = run(&peer, args);
             assert!(is_success, "{output}");
         }
         assert_eq!(fs::metadata(&export).unwrap().uid(), 0);
-        let foreign =
-            Command::new("find").arg(&peer).args(["!", "-uid", &USER.to_string()]).output().unwrap();
+        let foreign = Command::new("find")
+            .arg(&peer)
+            .args(["!", "-uid", &USER.to_string()])
+            .output()
+            .unwrap();
         assert_eq!(String::from_utf8_lossy(&foreign.stdout), "");
 
         // An earlier release left the database to root.
-        assert!(Command::new("chown").args(["-R", "0"]).arg(peer.join(database)).status().unwrap().success());
+        assert!(
+            Command::new("chown")
+                .args(["-R", "0"])
+                .arg(peer.join(database))
+                .status()
+                .unwrap()
+                .success()
+        );
         for args in [&["doctor"][..], &["state", "import", "--force", &pins]] {
             let (is_success, output) = run(&peer, args);
             assert!(!is_success && output.contains("chown -R"), "{output}");
         }
-        assert!(run(&peer, &["state", "export"]).1.contains(&cid(1).to_string()));
+        assert!(
+            run(&peer, &["state", "export"])
+                .1
+                .contains(&cid(1).to_string())
+        );
     }
 }
 
@@ -69,5 +90,8 @@ fn doctor_opens_the_database() {
     assert!(report.contains("ok    database:"), "{report}");
     fs::write(peer.join("lmdb/data.mdb"), vec![7; 1 << 16]).unwrap();
     let (is_success, report) = run(&peer, &["doctor"]);
-    assert!(!is_success && report.contains("FAIL  database:"), "{report}");
+    assert!(
+        !is_success && report.contains("FAIL  database:"),
+        "{report}"
+    );
 }

@@ -48,7 +48,11 @@ struct Sample {
 fn number_after(text: &str, name: &str) -> Option<usize> {
     let (_, rest) = text.rsplit_once(name)?;
     let rest = rest.trim_start();
-    rest[..rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len())].parse().ok()
+    rest[..rest
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(rest.len())]
+        .parse()
+        .ok()
 }
 
 fn sample(peer: &Peer) -> Option<Sample> {
@@ -79,7 +83,10 @@ struct Load {
 
 impl Load {
     async fn run(&self) {
-        keep_requesting(N_CLIENTS, PAUSE, &self.is_over, async || self.request().await).await;
+        keep_requesting(N_CLIENTS, PAUSE, &self.is_over, async || {
+            self.request().await
+        })
+        .await;
     }
 
     async fn request(&self) {
@@ -87,18 +94,28 @@ impl Load {
         let at = n % N_PEERS;
         let oldest = {
             let mut pins = self.pins.lock().await;
-            if pins.len() > N_PINS { pins.pop_front() } else { None }
+            if pins.len() > N_PINS {
+                pins.pop_front()
+            } else {
+                None
+            }
         };
         let (method, target, cid) = match &oldest {
             Some(cid) => ("DELETE", format!("/pins/{cid}"), cid.clone()),
             None => {
                 let cid = cid(n).to_string();
-                let factors = if n.is_multiple_of(2) { "" } else { "&replication=2" };
+                let factors = if n.is_multiple_of(2) {
+                    ""
+                } else {
+                    "&replication=2"
+                };
                 ("POST", format!("/pins/{cid}?name=n{n}{factors}"), cid)
             }
         };
         match send(&self.clients[at], method, &target).await {
-            Ok(reply) if reply.status == 200 && oldest.is_none() => self.pins.lock().await.push_back(cid),
+            Ok(reply) if reply.status == 200 && oldest.is_none() => {
+                self.pins.lock().await.push_back(cid)
+            }
             Ok(reply) if reply.status == 200 => {}
             // Tolerate failed requests to the peer that is restarted regularly: it may be offline, or may not yet have
             // the pin that is being unpinned.
@@ -110,7 +127,11 @@ impl Load {
                 }
             }
             Ok(reply) => {
-                eprintln!("peer {at}: {method} {target}: {} {}", reply.status, reply.text());
+                eprintln!(
+                    "peer {at}: {method} {target}: {} {}",
+                    reply.status,
+                    reply.text()
+                );
                 self.n_lost.fetch_add(1, Ordering::Relaxed);
             }
             Err(failure) => panic!("peer {at}: {method} {target}: {failure:?}"),
@@ -161,7 +182,10 @@ fn check(at: usize, samples: &[Sample]) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resource_usage_is_stable_while_a_peer_restarts_repeatedly() {
-    let Some(minutes) = std::env::var("SOAK_MINUTES").ok().and_then(|text| text.parse::<u64>().ok()) else {
+    let Some(minutes) = std::env::var("SOAK_MINUTES")
+        .ok()
+        .and_then(|text| text.parse::<u64>().ok())
+    else {
         skip("SOAK_MINUTES is not set");
         return;
     };
@@ -217,7 +241,10 @@ async fn resource_usage_is_stable_while_a_peer_restarts_repeatedly() {
         }
     };
     tokio::join!(load.run(), restarts, sampling);
-    let (n_requests, n_lost) = (load.next.load(Ordering::Relaxed), load.n_lost.load(Ordering::Relaxed));
+    let (n_requests, n_lost) = (
+        load.next.load(Ordering::Relaxed),
+        load.n_lost.load(Ordering::Relaxed),
+    );
     eprintln!("{n_requests} requests, {n_lost} not acknowledged, {n_restarts} restarts");
     peers.push(restarting);
     // Finally, all peers must converge on the same pinset.
@@ -227,7 +254,11 @@ async fn resource_usage_is_stable_while_a_peer_restarts_repeatedly() {
     })
     .await
     .unwrap();
-    let grown: Vec<String> = samples.iter().enumerate().flat_map(|(at, all)| check(at, all)).collect();
+    let grown: Vec<String> = samples
+        .iter()
+        .enumerate()
+        .flat_map(|(at, all)| check(at, all))
+        .collect();
     assert!(grown.is_empty(), "{grown:#?}");
     for peer in &mut peers {
         assert!(peer.stop().await.success(), "{}", peer.log());

@@ -56,21 +56,33 @@ impl ConfigDir {
 }
 
 fn succeeded(output: Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// Returns `n_pins` pins in the export format. The CIDs do not depend on `name`.
 fn lines(name: &str, n_pins: usize) -> String {
-    let line =
-        |n| format!("{{\"cid\":\"{}\",\"name\":\"{name} {n}\",\"max_depth\":-1,\"type\":\"pin\"}}\n", cid(n));
+    let line = |n| {
+        format!(
+            "{{\"cid\":\"{}\",\"name\":\"{name} {n}\",\"max_depth\":-1,\"type\":\"pin\"}}\n",
+            cid(n)
+        )
+    };
     (0..n_pins).map(line).collect()
 }
 
 /// Returns the sorted pin names in an export.
 fn names(export: &str) -> Vec<String> {
-    let name =
-        |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["name"].as_str().unwrap().to_owned();
+    let name = |line| {
+        serde_json::from_str::<serde_json::Value>(line).unwrap()["name"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
     let mut names: Vec<_> = export.lines().map(name).collect();
     names.sort();
     names
@@ -92,7 +104,12 @@ fn killed_import_leaves_the_old_or_the_new_state() {
     let before = dir.state();
     // Kill the import while it reads its input.
     let mut importing = dir.piped(&["state", "import", "-f"]);
-    importing.stdin.as_mut().unwrap().write_all(&new.as_bytes()[..new.len() / 2]).unwrap();
+    importing
+        .stdin
+        .as_mut()
+        .unwrap()
+        .write_all(&new.as_bytes()[..new.len() / 2])
+        .unwrap();
     importing.kill().unwrap();
     importing.wait().unwrap();
     assert_eq!(dir.state(), before);
@@ -101,7 +118,11 @@ fn killed_import_leaves_the_old_or_the_new_state() {
     let mut n_new = 0;
     for n in 0..12u64 {
         let mut importing = dir.command(&["state", "import", "-f", file.to_str().unwrap()]);
-        let mut importing = importing.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let mut importing = importing
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
         let wanted_bytes = 1 + n * 200_000;
         wait_for("the new state, or the end", || {
             let n_bytes = std::fs::metadata(dir.next()).map_or(0, |file| file.len());
@@ -129,7 +150,9 @@ fn killed_cleanup_leaves_the_old_or_an_empty_state() {
         dir.import(&old);
         let before = dir.state();
         let mut cleaning = dir.piped(&["state", "cleanup", "-f"]);
-        wait_for("a beginning, or the end", || dir.next().exists() || cleaning.try_wait().unwrap().is_some());
+        wait_for("a beginning, or the end", || {
+            dir.next().exists() || cleaning.try_wait().unwrap().is_some()
+        });
         cleaning.kill().unwrap();
         cleaning.wait().unwrap();
         let after = dir.state();
@@ -142,8 +165,14 @@ fn killed_cleanup_leaves_the_old_or_an_empty_state() {
 /// Runs a command with a file size limit of 1 MiB, which simulates a full disk.
 fn on_a_small_disk(dir: &ConfigDir, args: &[&str]) -> Output {
     let mut shell = Command::new("sh");
-    shell.arg0("sh").args(["-c", "trap '' XFSZ; ulimit -f 2048; exec \"$0\" \"$@\""]);
-    shell.arg(env!("CARGO_BIN_EXE_ipfs-cluster-service")).arg("-c").arg(dir.0.path()).args(args);
+    shell
+        .arg0("sh")
+        .args(["-c", "trap '' XFSZ; ulimit -f 2048; exec \"$0\" \"$@\""]);
+    shell
+        .arg(env!("CARGO_BIN_EXE_ipfs-cluster-service"))
+        .arg("-c")
+        .arg(dir.0.path())
+        .args(args);
     shell.output().unwrap()
 }
 
@@ -168,7 +197,10 @@ fn full_disk_fails_import_and_export_with_a_clear_error() {
     let refused = on_a_small_disk(&dir, &["state", "export", "-f", out.to_str().unwrap()]);
     assert_eq!(refused.status.code(), Some(1));
     let message = String::from_utf8(refused.stderr).unwrap();
-    assert!(message.contains("error exporting state: ") && message.contains("File too large"), "{message}");
+    assert!(
+        message.contains("error exporting state: ") && message.contains("File too large"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -177,21 +209,43 @@ fn malformed_import_changes_nothing() {
     dir.import(&lines("old", 3));
     let before = dir.state();
     let good = lines("new", 10);
-    for bad in ["{", "null", "{}", "{\"cid\":null}", "{\"cid\":\"QmBad\"}", "no JSON", "[]", "\u{0}"] {
+    for bad in [
+        "{",
+        "null",
+        "{}",
+        "{\"cid\":null}",
+        "{\"cid\":\"QmBad\"}",
+        "no JSON",
+        "[]",
+        "\u{0}",
+    ] {
         let text = format!("{good}{bad}\n");
         let file = dir.file(&text);
         let from_file = dir.run(&["state", "import", "-f", file.to_str().unwrap()]);
         assert_eq!(from_file.status.code(), Some(1), "{bad}");
         let mut importing = dir.piped(&["state", "import", "-f"]);
-        importing.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
+        importing
+            .stdin
+            .take()
+            .unwrap()
+            .write_all(text.as_bytes())
+            .unwrap();
         assert_eq!(importing.wait().unwrap().code(), Some(1), "{bad}");
         assert_eq!(dir.state(), before, "{bad}");
     }
     // Valid input must be imported. If a CID occurs on several lines, the last of those lines wins.
     let mut importing = dir.piped(&["state", "import", "-f"]);
     let text = format!("{good}{}", lines("newer", 2));
-    importing.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
+    importing
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(text.as_bytes())
+        .unwrap();
     assert_eq!(importing.wait().unwrap().code(), Some(0));
     let after = names(&dir.state());
-    assert_eq!((after.len(), &after[8..]), (10, &["newer 0".to_owned(), "newer 1".to_owned()][..]));
+    assert_eq!(
+        (after.len(), &after[8..]),
+        (10, &["newer 0".to_owned(), "newer 1".to_owned()][..])
+    );
 }

@@ -48,8 +48,14 @@ pub(crate) async fn try_start(
 ) -> Result<Peer, Error> {
     let tasks = Tasks::new();
     let keypair = Keypair::generate_ed25519();
-    let network =
-        Network::start(NetworkArgs { keypair, secret, config, peerstore, tasks: tasks.clone() }).await?;
+    let network = Network::start(NetworkArgs {
+        keypair,
+        secret,
+        config,
+        peerstore,
+        tasks: tasks.clone(),
+    })
+    .await?;
     Ok(Peer { network, tasks })
 }
 
@@ -58,7 +64,9 @@ async fn start() -> Peer {
 }
 
 fn full_addr(peer: &Peer) -> Multiaddr {
-    peer.network.listen_addrs()[0].clone().with(Protocol::P2p(peer.network.local_peer()))
+    peer.network.listen_addrs()[0]
+        .clone()
+        .with(Protocol::P2p(peer.network.local_peer()))
 }
 
 fn accept_all() -> Validator {
@@ -68,11 +76,17 @@ fn accept_all() -> Validator {
 async fn wait_for_subscribers(peer: &Peer, n_peers: usize) {
     let mut subscribers = peer.network.subscribers(TOPIC).unwrap();
     let all_there = subscribers.wait_for(|n| *n == n_peers);
-    tokio::time::timeout(TIMEOUT, all_there).await.expect("peers subscribe to the topic").unwrap();
+    tokio::time::timeout(TIMEOUT, all_there)
+        .await
+        .expect("peers subscribe to the topic")
+        .unwrap();
 }
 
 async fn next(messages: &mut mpsc::Receiver<Message>) -> Message {
-    tokio::time::timeout(TIMEOUT, messages.recv()).await.expect("a message arrives").unwrap()
+    tokio::time::timeout(TIMEOUT, messages.recv())
+        .await
+        .expect("a message arrives")
+        .unwrap()
 }
 
 #[tokio::test]
@@ -80,10 +94,16 @@ async fn gossip_flows_both_ways_between_peers_with_the_same_secret() {
     let (a, b) = (start().await, start().await);
     let mut to_a = a.network.subscribe(TOPIC, accept_all()).unwrap();
     let mut to_b = b.network.subscribe(TOPIC, accept_all()).unwrap();
-    assert!(matches!(a.network.subscribe(TOPIC, accept_all()), Err(Error::AlreadySubscribed { .. })));
+    assert!(matches!(
+        a.network.subscribe(TOPIC, accept_all()),
+        Err(Error::AlreadySubscribed { .. })
+    ));
     a.network.publish(TOPIC, b"nobody hears this".to_vec());
 
-    assert_eq!(a.network.add_addr(&full_addr(&b)).unwrap(), b.network.local_peer());
+    assert_eq!(
+        a.network.add_addr(&full_addr(&b)).unwrap(),
+        b.network.local_peer()
+    );
     a.network.dial(b.network.local_peer()).await.unwrap();
     assert_eq!(a.network.connected_peers(), [b.network.local_peer()]);
     wait_for_subscribers(&a, 1).await;
@@ -91,24 +111,42 @@ async fn gossip_flows_both_ways_between_peers_with_the_same_secret() {
 
     a.network.publish(TOPIC, b"from a".to_vec());
     let received = next(&mut to_b).await;
-    assert_eq!((received.source, &received.data[..]), (a.network.local_peer(), &b"from a"[..]));
+    assert_eq!(
+        (received.source, &received.data[..]),
+        (a.network.local_peer(), &b"from a"[..])
+    );
     b.network.publish(TOPIC, b"from b".to_vec());
     assert_eq!(next(&mut to_a).await.data, b"from b");
 
     // The dialled peer learns the dialler's address through identify, so both can save the other's address.
-    assert_eq!(a.network.addrs_of(&[b.network.local_peer(), a.network.local_peer()]), [full_addr(&b)]);
+    assert_eq!(
+        a.network
+            .addrs_of(&[b.network.local_peer(), a.network.local_peer()]),
+        [full_addr(&b)]
+    );
     assert_eq!(a.network.peerstore_lines(), [full_addr(&b).to_string()]);
-    let knows = async || b.network.addrs_of(&[a.network.local_peer()]).contains(&full_addr(&a));
+    let knows = async || {
+        b.network
+            .addrs_of(&[a.network.local_peer()])
+            .contains(&full_addr(&a))
+    };
     eventually("b learns where a listens", knows).await.unwrap();
 
     let bandwidth = a.network.bandwidth();
     for protocol in ["/meshsub/1.3.0", "/ipfs/id/1.0.0"] {
-        assert!(bandwidth[protocol].total_in > 0 && bandwidth[protocol].total_out > 0, "{bandwidth:?}");
+        assert!(
+            bandwidth[protocol].total_in > 0 && bandwidth[protocol].total_out > 0,
+            "{bandwidth:?}"
+        );
     }
 
     drop(a);
     wait_for_subscribers(&b, 0).await;
-    eventually("b sees the disconnect", async || b.network.connected_peers().is_empty()).await.unwrap();
+    eventually("b sees the disconnect", async || {
+        b.network.connected_peers().is_empty()
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
@@ -118,8 +156,13 @@ async fn message_from_an_untrusted_signer_is_not_delivered() {
     let _to_a = a.network.subscribe(TOPIC, accept_all()).unwrap();
     let mut to_b = b.network.subscribe(TOPIC, accept_all()).unwrap();
     let untrusted = a.network.local_peer();
-    let mut to_c =
-        c.network.subscribe(TOPIC, Arc::new(move |signer: &PeerId, _: &[u8]| *signer != untrusted)).unwrap();
+    let mut to_c = c
+        .network
+        .subscribe(
+            TOPIC,
+            Arc::new(move |signer: &PeerId, _: &[u8]| *signer != untrusted),
+        )
+        .unwrap();
     for peer in [&a, &c] {
         peer.network.add_addr(&full_addr(&b)).unwrap();
         peer.network.dial(b.network.local_peer()).await.unwrap();
@@ -147,7 +190,9 @@ async fn wrong_or_missing_secret_is_rejected() {
             .expect("the dial ends")
             .unwrap_err();
         assert!(
-            error.to_string().starts_with(&format!("failed to dial {}: ", rust.network.local_peer())),
+            error
+                .to_string()
+                .starts_with(&format!("failed to dial {}: ", rust.network.local_peer())),
             "{error}"
         );
         assert!(error.to_string().contains("secret"), "{error}");
@@ -159,12 +204,19 @@ async fn wrong_or_missing_secret_is_rejected() {
 async fn known_peers_are_dialled_at_the_start() {
     let (a, b) = (start().await, start().await);
     let offline = full_addr(&start().await);
-    let configured = Cluster { peer_addresses: vec![full_addr(&a)], ..config() };
-    let c = try_start(&configured, Some(SECRET), vec![offline, full_addr(&b)]).await.unwrap();
+    let configured = Cluster {
+        peer_addresses: vec![full_addr(&a)],
+        ..config()
+    };
+    let c = try_start(&configured, Some(SECRET), vec![offline, full_addr(&b)])
+        .await
+        .unwrap();
     let mut expected = vec![a.network.local_peer(), b.network.local_peer()];
     expected.sort();
     let has_both = async || c.network.connected_peers() == expected;
-    eventually("both living peers are connected", has_both).await.unwrap();
+    eventually("both living peers are connected", has_both)
+        .await
+        .unwrap();
     assert!(c.network.peerstore_lines()[0].ends_with(&a.network.local_peer().to_string()));
     assert_eq!(c.network.bootstrap(2).await.unwrap(), []);
 }
@@ -173,9 +225,18 @@ async fn known_peers_are_dialled_at_the_start() {
 async fn listen_error_names_the_address_in_use() {
     let first = start().await;
     let in_use = first.network.listen_addrs()[0].clone();
-    let config = Cluster { listen_multiaddress: vec![in_use.clone()], ..config() };
-    let error = try_start(&config, Some(SECRET), vec![]).await.err().unwrap();
-    assert_eq!(error.to_string(), format!("listen address {in_use} is already in use"));
+    let config = Cluster {
+        listen_multiaddress: vec![in_use.clone()],
+        ..config()
+    };
+    let error = try_start(&config, Some(SECRET), vec![])
+        .await
+        .err()
+        .unwrap();
+    assert_eq!(
+        error.to_string(),
+        format!("listen address {in_use} is already in use")
+    );
 }
 
 #[tokio::test]
@@ -185,13 +246,21 @@ async fn inert_addresses_are_skipped_and_unusable_ones_refused() {
         ..config()
     };
     let quic = "/ip4/127.0.0.1/udp/0/quic";
-    let peer = try_start(&listen(&["/ip4/127.0.0.1/tcp/0", quic]), Some(SECRET), vec![]).await.unwrap();
+    let peer = try_start(
+        &listen(&["/ip4/127.0.0.1/tcp/0", quic]),
+        Some(SECRET),
+        vec![],
+    )
+    .await
+    .unwrap();
     assert_eq!(peer.network.listen_addrs().len(), 1);
     assert!(matches!(
         try_start(&listen(&[quic]), None, vec![]).await.err(),
         Some(Error::NoListenAddress { .. })
     ));
-    let wss = try_start(&listen(&["/ip4/127.0.0.1/tcp/0/wss"]), None, vec![]).await.err();
+    let wss = try_start(&listen(&["/ip4/127.0.0.1/tcp/0/wss"]), None, vec![])
+        .await
+        .err();
     assert!(matches!(wss, Some(Error::UnsupportedListenAddress { .. })));
 }
 
@@ -204,9 +273,18 @@ async fn websocket_transport_works_with_and_without_a_secret() {
     };
     for secret in [Some(SECRET), None] {
         let listener = try_start(&config, secret, vec![]).await.unwrap();
-        let ws = listener.network.listen_addrs().into_iter().find(|addr| addr.to_string().ends_with("/ws"));
-        let named = ws.unwrap().to_string().replace("/ip4/127.0.0.1/", "/dns4/localhost/");
-        let full: Multiaddr = format!("{named}/p2p/{}", listener.network.local_peer()).parse().unwrap();
+        let ws = listener
+            .network
+            .listen_addrs()
+            .into_iter()
+            .find(|addr| addr.to_string().ends_with("/ws"));
+        let named = ws
+            .unwrap()
+            .to_string()
+            .replace("/ip4/127.0.0.1/", "/dns4/localhost/");
+        let full: Multiaddr = format!("{named}/p2p/{}", listener.network.local_peer())
+            .parse()
+            .unwrap();
         let dialer = try_start(&config, secret, vec![]).await.unwrap();
         let peer = dialer.network.add_addr(&full).unwrap();
         dialer.network.dial(peer).await.unwrap();
@@ -217,7 +295,10 @@ async fn websocket_transport_works_with_and_without_a_secret() {
 #[tokio::test]
 async fn announced_addresses_replace_the_detected_ones() {
     let announced: Multiaddr = "/dns4/cluster.example/tcp/9096".parse().unwrap();
-    let config = Cluster { announce_multiaddress: vec![announced.clone()], ..config() };
+    let config = Cluster {
+        announce_multiaddress: vec![announced.clone()],
+        ..config()
+    };
     let peer = try_start(&config, Some(SECRET), vec![]).await.unwrap();
     assert_eq!(peer.network.listen_addrs(), [announced]);
 }
@@ -226,7 +307,10 @@ async fn announced_addresses_replace_the_detected_ones() {
 async fn peer_without_known_address_is_found_through_the_dht() {
     // Listen on all interfaces, because loopback addresses are never added to the DHT routing table.
     let listen = ["/ip4/0.0.0.0/tcp/0", "/ip6/::/tcp/0"].map(|text| text.parse().unwrap());
-    let config = Cluster { listen_multiaddress: listen.to_vec(), ..config() };
+    let config = Cluster {
+        listen_multiaddress: listen.to_vec(),
+        ..config()
+    };
     let start = async || try_start(&config, Some(SECRET), vec![]).await.unwrap();
     let (hub, leaf, other) = (start().await, start().await, start().await);
     let is_private = |addr: &Multiaddr| {
@@ -248,9 +332,21 @@ async fn peer_without_known_address_is_found_through_the_dht() {
     // Retry the dial, because the hub peer can supply the target's address only after libp2p identify has completed
     // with both peers.
     let is_dialled = async || leaf.network.dial(other.network.local_peer()).await.is_ok();
-    eventually("the hub gives one the address of the other", is_dialled).await.unwrap();
-    let error = leaf.network.dial(PeerId::random()).await.unwrap_err().to_string();
+    eventually("the hub gives one the address of the other", is_dialled)
+        .await
+        .unwrap();
+    let error = leaf
+        .network
+        .dial(PeerId::random())
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("no addresses"), "{error}");
-    let error = leaf.network.dial(leaf.network.local_peer()).await.unwrap_err().to_string();
+    let error = leaf
+        .network
+        .dial(leaf.network.local_peer())
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.ends_with("it is this peer"), "{error}");
 }

@@ -17,9 +17,18 @@ use crate::go_cluster::go_service;
 type Pins = BTreeMap<String, String>;
 
 fn extract(peer: &Peer, fixture: &str, members: &[&str]) {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/go/{fixture}.tar.gz"));
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/go/{fixture}.tar.gz"));
     let mut tar = Command::new("tar");
-    succeeded(tar.arg("-xzf").arg(archive).arg("-C").arg(peer.path("")).args(members).output().unwrap());
+    succeeded(
+        tar.arg("-xzf")
+            .arg(archive)
+            .arg("-C")
+            .arg(peer.path(""))
+            .args(members)
+            .output()
+            .unwrap(),
+    );
 }
 
 /// Returns a stopped peer with the directory of a fixture, and the pins that the Go peer listed.
@@ -33,13 +42,20 @@ fn unpack(daemon: &FakeKubo, fixture: &str) -> (Peer, Pins) {
 
 fn parse(lines: &str) -> Pins {
     let text = |value: &Value| value.get("/").unwrap_or(value).as_str().unwrap().to_owned();
-    let pins = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-    pins.map(|pin| (text(&pin["cid"]), text(&pin["name"]))).collect()
+    let pins = lines
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(line).unwrap());
+    pins.map(|pin| (text(&pin["cid"]), text(&pin["name"])))
+        .collect()
 }
 
 fn stdout(peer: &Peer, args: &[&str]) -> String {
     let output = peer.service(args);
-    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{args:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -55,20 +71,30 @@ async fn change(peer: &Peer, method: &str, target: &str) {
 }
 
 async fn expect_pins(peer: &Peer, pins: &Pins) {
-    let has_them = eventually("the peer lists the pins", async || peer.pins().await == *pins).await;
+    let has_them = eventually("the peer lists the pins", async || {
+        peer.pins().await == *pins
+    })
+    .await;
     has_them.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_continues_with_the_pins_of_each_kind_of_go_directory() {
     let daemon = FakeKubo::start().await.unwrap();
-    let fixtures =
-        ["1.1.6-pebble-killed", "1.0.7-pebble-stopped", "0.14.0-badger-stopped", "1.1.6-raft-killed"];
+    let fixtures = [
+        "1.1.6-pebble-killed",
+        "1.0.7-pebble-stopped",
+        "0.14.0-badger-stopped",
+        "1.1.6-raft-killed",
+    ];
     for fixture in fixtures {
         let (mut peer, mut pins) = unpack(&daemon, fixture);
         assert_eq!(exported(&peer), pins, "{fixture}");
         let report = String::from_utf8(peer.service(&["doctor"]).stdout).unwrap();
-        assert!(report.contains(&format!("has {} pins", pins.len())), "{report}");
+        assert!(
+            report.contains(&format!("has {} pins", pins.len())),
+            "{report}"
+        );
         assert!(!peer.path("lmdb").exists() && !peer.path("raft/data.mdb").exists());
         peer.start().await;
         assert_eq!(peer.pins().await, pins, "{fixture}");
@@ -111,12 +137,29 @@ async fn stale_go_directory_brings_no_pins_back() {
     assert_eq!(exported(&peer), Pins::new());
 
     // An earlier release left no record, and a copy of the directory has new modification times.
-    let first_pin =
-        std::fs::read_to_string(peer.path("pins.json")).unwrap().lines().next().unwrap().to_owned();
+    let first_pin = std::fs::read_to_string(peer.path("pins.json"))
+        .unwrap()
+        .lines()
+        .next()
+        .unwrap()
+        .to_owned();
     std::fs::write(peer.path("one.json"), &first_pin).unwrap();
-    stdout(&peer, &["state", "import", "-f", peer.path("one.json").to_str().unwrap()]);
+    stdout(
+        &peer,
+        &[
+            "state",
+            "import",
+            "-f",
+            peer.path("one.json").to_str().unwrap(),
+        ],
+    );
     std::fs::remove_file(peer.path("go-datastore.json")).unwrap();
-    succeeded(Command::new("touch").arg(peer.path("leveldb/CURRENT")).output().unwrap());
+    succeeded(
+        Command::new("touch")
+            .arg(peer.path("leveldb/CURRENT"))
+            .output()
+            .unwrap(),
+    );
     assert_eq!(exported(&peer), parse(&first_pin));
 
     std::fs::remove_dir_all(peer.path("lmdb")).unwrap();
@@ -131,7 +174,11 @@ async fn damaged_go_directory_stops_the_start_and_leaves_no_database() {
     std::fs::write(peer.path("badger3/000007.vlog"), "").unwrap();
     peer.spawn(&[]);
     assert_eq!(peer.wait_for_exit().await.code(), Some(1));
-    assert!(!peer.logged("000007.vlog is damaged").is_empty(), "{}", peer.log());
+    assert!(
+        !peer.logged("000007.vlog is damaged").is_empty(),
+        "{}",
+        peer.log()
+    );
     assert!(!peer.path("lmdb").exists());
 }
 
@@ -143,7 +190,19 @@ async fn random_history_of_a_go_peer_gives_the_same_pinset_on_each_store() {
     for store in ["pebble", "leveldb", "badger", "badger3", "raft"] {
         let (daemon, mut chance) = (FakeKubo::start().await.unwrap(), Chance::new(seed));
         let mut peer = Peer::init_program(go.clone(), &daemon, |_| ());
-        stdout(&peer, &["init", "-f", if store == "raft" { "--consensus" } else { "--datastore" }, store]);
+        stdout(
+            &peer,
+            &[
+                "init",
+                "-f",
+                if store == "raft" {
+                    "--consensus"
+                } else {
+                    "--datastore"
+                },
+                store,
+            ],
+        );
         peer.configure(&daemon, |_| ());
         let mut pins = Pins::new();
         for run in 0..3 {
@@ -186,9 +245,16 @@ async fn raft_cluster_restarts_from_the_latest_log_of_a_majority() {
     assert!(lagging.stop().await.success());
     lagging.use_tested_program();
     lagging.spawn(&bootstrap);
-    eventually("it names the Go members", async || !lagging.logged("still run Go").is_empty()).await.unwrap();
+    eventually("it names the Go members", async || {
+        !lagging.logged("still run Go").is_empty()
+    })
+    .await
+    .unwrap();
     change(first, "POST", &format!("{}?name=late", cid(2))).await;
-    let pins = Pins::from([(cid(1).to_string(), "early".into()), (cid(2).to_string(), "late".into())]);
+    let pins = Pins::from([
+        (cid(1).to_string(), "early".into()),
+        (cid(2).to_string(), "late".into()),
+    ]);
     expect_pins(second, &pins).await;
     for peer in [&mut *first, &mut *second] {
         peer.kill();

@@ -19,7 +19,12 @@ pub(crate) struct Terminal {
 impl Terminal {
     /// Starts a program on a terminal of 30 rows and 400 columns.
     pub(crate) fn run(command: CommandBuilder) -> Self {
-        let size = PtySize { rows: 30, cols: 400, pixel_width: 0, pixel_height: 0 };
+        let size = PtySize {
+            rows: 30,
+            cols: 400,
+            pixel_width: 0,
+            pixel_height: 0,
+        };
         let terminal = native_pty_system().openpty(size).unwrap();
         let child = terminal.slave.spawn_command(command).unwrap();
         drop(terminal.slave);
@@ -33,7 +38,12 @@ impl Terminal {
             }
         });
         let keys = terminal.master.take_writer().unwrap();
-        Self { child, keys, seen, _master: terminal.master }
+        Self {
+            child,
+            keys,
+            seen,
+            _master: terminal.master,
+        }
     }
 
     /// Sends keystrokes to the program.

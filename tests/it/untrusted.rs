@@ -17,7 +17,9 @@ async fn cluster(change: impl FnOnce(&mut Value)) -> Members {
     })
     .await;
     for peer in &members.peers {
-        peer.reconfigure(|config| config["consensus"]["crdt"]["trusted_peers"] = json!(members.ids[..2]));
+        peer.reconfigure(|config| {
+            config["consensus"]["crdt"]["trusted_peers"] = json!(members.ids[..2])
+        });
     }
     members.peers[2].reconfigure(change);
     members.exchange_addresses();
@@ -26,9 +28,15 @@ async fn cluster(change: impl FnOnce(&mut Value)) -> Members {
 
 async fn sees_ping_of(members: &Members, other: usize) {
     let is_known = async || {
-        members.peers[0].rest("GET", "/monitor/metrics/ping").await.text().contains(&members.ids[other])
+        members.peers[0]
+            .rest("GET", "/monitor/metrics/ping")
+            .await
+            .text()
+            .contains(&members.ids[other])
     };
-    eventually("the member's ping arrives", is_known).await.unwrap();
+    eventually("the member's ping arrives", is_known)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,8 +44,15 @@ async fn untrusted_member_with_a_frozen_daemon_affects_only_its_own_rows() {
     let mut members = cluster(|_| {}).await;
     members.start_and_wait_for_metrics(&[0, 1, 2]).await;
     let (peer, frozen) = (&members.peers[0], members.ids[2].as_str());
-    assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
-    eventually("the pin arrives", async || !members.daemons[2].pins().is_empty()).await.unwrap();
+    assert_eq!(
+        peer.rest("POST", &format!("/pins/{}", cid(1))).await.status,
+        200
+    );
+    eventually("the pin arrives", async || {
+        !members.daemons[2].pins().is_empty()
+    })
+    .await
+    .unwrap();
     // Make the untrusted member's daemon hang on `pin/ls` and `repo/gc`. It still responds to `id`, so the member
     // continues to send pings.
     let rules = ["pin/ls", "repo/gc"].map(|path| Rule::new(path, vec![Part::Hang]));
@@ -49,7 +64,9 @@ async fn untrusted_member_with_a_frozen_daemon_affects_only_its_own_rows() {
             peer.rest("POST", "/ipfs/gc")
         )
     };
-    let (orphans, pins, collected) = tokio::time::timeout(Duration::from_secs(90), requests).await.unwrap();
+    let (orphans, pins, collected) = tokio::time::timeout(Duration::from_secs(90), requests)
+        .await
+        .unwrap();
     let orphans = orphans.documents();
     assert_eq!((orphans.len(), &orphans[0]["peer"]), (1, &json!(frozen)));
     assert_eq!(orphans[0]["error"], "context deadline exceeded");
@@ -65,7 +82,8 @@ async fn untrusted_member_cannot_flood_metrics_or_take_a_trusted_name() {
     let mut members = cluster(|config| {
         config["cluster"]["peername"] = "peer1".into();
         config["informer"]["tags"]["metric_ttl"] = "4s".into();
-        config["informer"]["tags"]["tags"] = (0..100).map(|n| (format!("t{n}"), json!("x"))).collect();
+        config["informer"]["tags"]["tags"] =
+            (0..100).map(|n| (format!("t{n}"), json!("x"))).collect();
     })
     .await;
     members.start_and_wait_for_metrics(&[0, 1]).await;
@@ -74,10 +92,19 @@ async fn untrusted_member_cannot_flood_metrics_or_take_a_trusted_name() {
     let is_refused = async || !peer.logged("an untrusted peer may keep").is_empty();
     eventually("metrics are dropped", is_refused).await.unwrap();
     sees_ping_of(&members, 2).await;
-    let names = peer.rest("GET", "/monitor/metrics").await.documents().remove(0);
+    let names = peer
+        .rest("GET", "/monitor/metrics")
+        .await
+        .documents()
+        .remove(0);
     assert!(names.as_array().unwrap().len() < 60, "{names}");
     let drained = peer.rest("POST", "/peers/peer1/drain").await;
-    assert_eq!(drained.documents()[0]["id"], members.ids[1], "{}", drained.text());
+    assert_eq!(
+        drained.documents()[0]["id"],
+        members.ids[1],
+        "{}",
+        drained.text()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,14 +118,35 @@ async fn follower_does_not_reveal_its_private_pins() {
         assert_eq!(peer.rest("POST", "/health/assume-synced").await.status, 204);
     }
     assert_eq!(operator.rest("GET", "/ipfs/orphans").await.text(), "");
-    assert_eq!(operator.rest("DELETE", &format!("/ipfs/orphans/{private}")).await.text(), "");
+    assert_eq!(
+        operator
+            .rest("DELETE", &format!("/ipfs/orphans/{private}"))
+            .await
+            .text(),
+        ""
+    );
     let held = async |peer: &Peer| {
-        let why = peer.rest("GET", &format!("/pins/{private}/why")).await.documents().remove(0);
-        why["peers"].as_array().unwrap().iter().find(|row| row["peer"] == members.ids[2]).unwrap()["held"]
+        let why = peer
+            .rest("GET", &format!("/pins/{private}/why"))
+            .await
+            .documents()
+            .remove(0);
+        why["peers"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|row| row["peer"] == members.ids[2])
+            .unwrap()["held"]
             .clone()
     };
     assert_eq!(held(operator).await, Value::Null);
     // The follower's own API still shows its private pins.
     assert_eq!(held(follower).await, true);
-    assert!(follower.rest("GET", "/ipfs/orphans").await.text().contains(&private));
+    assert!(
+        follower
+            .rest("GET", "/ipfs/orphans")
+            .await
+            .text()
+            .contains(&private)
+    );
 }

@@ -30,15 +30,26 @@ const NOTES: &str = "Harbour archive, spring edition\n\n- 214 new photos of the 
                      - Both lectures now have subtitles\n- The map shows the eastern pier\n";
 
 pub(crate) fn url(addr: &Multiaddr) -> String {
-    format!("http://127.0.0.1:{}", addr.to_string().rsplit('/').next().unwrap())
+    format!(
+        "http://127.0.0.1:{}",
+        addr.to_string().rsplit('/').next().unwrap()
+    )
 }
 
 /// Creates sample files with realistic names in `dir`.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let file = |(name, n_bytes): (&str, usize)| {
         let path = dir.join(name);
-        std::fs::write(&path, name.as_bytes().iter().copied().cycle().take(n_bytes).collect::<Vec<_>>())
-            .unwrap();
+        std::fs::write(
+            &path,
+            name.as_bytes()
+                .iter()
+                .copied()
+                .cycle()
+                .take(n_bytes)
+                .collect::<Vec<_>>(),
+        )
+        .unwrap();
         path
     };
     let mut paths = [
@@ -60,15 +71,25 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 fn save_screenshot(browser: &mut Browser, name: &str) {
     if std::env::var_os("BLESS").is_some() {
         // Notifications and the focus ring are removed from the screenshot.
-        browser.eval("document.getElementById('notes').replaceChildren(); document.activeElement?.blur()");
-        browser.screenshot(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/pictures").join(name));
+        browser.eval(
+            "document.getElementById('notes').replaceChildren(); document.activeElement?.blur()",
+        );
+        browser.screenshot(
+            &Path::new(env!("CARGO_MANIFEST_DIR"))
+                .join("docs/pictures")
+                .join(name),
+        );
     }
 }
 
 /// Asserts that the page needs no horizontal scrolling.
 pub(crate) fn check_width(browser: &mut Browser, page: &str) {
     let is_within = "document.documentElement.scrollWidth <= innerWidth";
-    assert_eq!(browser.eval(is_within), true, "{page} is wider than the screen");
+    assert_eq!(
+        browser.eval(is_within),
+        true,
+        "{page} is wider than the screen"
+    );
 }
 
 /// Asserts that every control has an accessible name for screen readers.
@@ -89,25 +110,48 @@ pub(crate) fn check_accessible_names(browser: &mut Browser, page: &str) {
         let role = node["role"]["value"].as_str().unwrap_or_default();
         if node["ignored"] == false && wanted.contains(&role) {
             let name = node["name"]["value"].as_str().unwrap_or_default();
-            assert!(!name.trim().is_empty(), "{page}: a {role} has no name: {node}");
+            assert!(
+                !name.trim().is_empty(),
+                "{page}: a {role} has no name: {node}"
+            );
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn user_can_view_peers_upload_search_and_unpin() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let demo = Demo::start(dir.path().join("demo"), 3).await.unwrap();
     let peer = &demo.peers()[0];
-    let client =
-        RestClient::new(Options { hosts: vec![peer.rest.clone()], ..Options::default() }).await.unwrap();
+    let client = RestClient::new(Options {
+        hosts: vec![peer.rest.clone()],
+        ..Options::default()
+    })
+    .await
+    .unwrap();
     let see_each_other = async || {
-        let free = client.metrics("freespace").await.unwrap().unwrap_or_default();
-        let tags = client.metrics("tag:group").await.unwrap().unwrap_or_default();
+        let free = client
+            .metrics("freespace")
+            .await
+            .unwrap()
+            .unwrap_or_default();
+        let tags = client
+            .metrics("tag:group")
+            .await
+            .unwrap()
+            .unwrap_or_default();
         free.len() == 3
             && tags.len() == 3
-            && client.metrics("ping").await.unwrap().unwrap_or_default().len() == 3
+            && client
+                .metrics("ping")
+                .await
+                .unwrap()
+                .unwrap_or_default()
+                .len()
+                == 3
     };
     eventually("three members", see_each_other).await.unwrap();
 
@@ -122,19 +166,38 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");
     check_accessible_names(&mut browser, "add");
-    browser.choose("input[type=file]:not([webkitdirectory])", &files(dir.path()));
+    browser.choose(
+        "input[type=file]:not([webkitdirectory])",
+        &files(dir.path()),
+    );
     browser.wait_for("6 added and pinned.");
-    let first = client.allocation(cid_of(&mut browser, "annual report.pdf")).await.unwrap();
-    assert_eq!(first.allocations.as_deref(), Some(&[][..]), "the pin is allocated to all peers");
+    let first = client
+        .allocation(cid_of(&mut browser, "annual report.pdf"))
+        .await
+        .unwrap();
+    assert_eq!(
+        first.allocations.as_deref(),
+        Some(&[][..]),
+        "the pin is allocated to all peers"
+    );
 
     // A peer that is still fetching a file would stay allocated when the replication factor is lowered below.
     for pin in client.allocations("all").collect::<Vec<_>>().await {
         let cid = pin.unwrap().cid;
         let is_pinned_everywhere = async || {
-            let statuses = ClusterApi::status(&client, cid, false).await.unwrap().peer_map;
-            statuses.iter().filter(|(_, info)| info.status == TrackerStatus::PINNED).count() == 3
+            let statuses = ClusterApi::status(&client, cid, false)
+                .await
+                .unwrap()
+                .peer_map;
+            statuses
+                .iter()
+                .filter(|(_, info)| info.status == TrackerStatus::PINNED)
+                .count()
+                == 3
         };
-        eventually("every peer has the file", is_pinned_everywhere).await.unwrap();
+        eventually("every peer has the file", is_pinned_everywhere)
+            .await
+            .unwrap();
     }
     let lecture = cid_of(&mut browser, "lecture 1.webm");
     let options = PinOptions {
@@ -143,15 +206,29 @@ async fn user_can_view_peers_upload_search_and_unpin() {
         replication_factor_max: 2,
         ..PinOptions::default()
     };
-    assert_eq!(client.pin(lecture, &options).await.unwrap().allocations.map(|peers| peers.len()), Some(2));
+    assert_eq!(
+        client
+            .pin(lecture, &options)
+            .await
+            .unwrap()
+            .allocations
+            .map(|peers| peers.len()),
+        Some(2)
+    );
 
     // A pin name that looks like markup must be shown as text.
-    let options = PinOptions { name: MARKUP.into(), ..PinOptions::default() };
+    let options = PinOptions {
+        name: MARKUP.into(),
+        ..PinOptions::default()
+    };
     let raw = cid(1);
     client.pin(raw, &options).await.unwrap();
     browser.go("#/files");
     browser.wait_for("onerror=");
-    assert_eq!(browser.eval("document.querySelectorAll('main img').length"), 0);
+    assert_eq!(
+        browser.eval("document.querySelectorAll('main img').length"),
+        0
+    );
     client.unpin(raw).await.unwrap();
     browser.wait("!document.body.innerText.includes('onerror=')");
     browser.wait("document.querySelectorAll('tbody tr').length === 6 && document.body.innerText.match(/[23] pinned/g)?.length === 6");
@@ -194,14 +271,20 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     assert_eq!(client.allocations("all").count().await, 5);
 
     browser.go("#/peers");
-    browser.wait("document.querySelectorAll('tbody tr').length === 3 && document.querySelector('svg line')");
+    browser.wait(
+        "document.querySelectorAll('tbody tr').length === 3 && document.querySelector('svg line')",
+    );
     check_accessible_names(&mut browser, "peers");
     save_screenshot(&mut browser, "peers.png");
     for (width, is_dark) in [(360, true), (2560, false)] {
         browser.set_screen(width, 800, is_dark);
-        for page in ["overview", "peers", "files", "errors", "replicas", "tokens", "add", "activity"] {
+        for page in [
+            "overview", "peers", "files", "errors", "replicas", "tokens", "add", "activity",
+        ] {
             browser.go(&format!("#/{page}"));
-            browser.wait(&format!("document.querySelector('h1').innerText.toLowerCase() === '{page}'"));
+            browser.wait(&format!(
+                "document.querySelector('h1').innerText.toLowerCase() === '{page}'"
+            ));
             check_width(&mut browser, page);
         }
     }
@@ -209,8 +292,11 @@ async fn user_can_view_peers_upload_search_and_unpin() {
 
     assert_eq!(browser.errors, Vec::<String>::new());
     let here = url(&peer.rest);
-    let elsewhere: Vec<_> =
-        browser.requests.iter().filter(|url| !url.starts_with(&here) && *url != "about:blank").collect();
+    let elsewhere: Vec<_> = browser
+        .requests
+        .iter()
+        .filter(|url| !url.starts_with(&here) && *url != "about:blank")
+        .collect();
     assert!(elsewhere.is_empty(), "{elsewhere:?}");
     drop(browser);
     demo.stop().await;
@@ -247,10 +333,15 @@ pub(crate) async fn served_behind(
     config: HttpApi,
     layer: Layer,
 ) -> (String, JoinSet<()>) {
-    let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
+    let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap())
+        .await
+        .unwrap();
     let address = url(&listener.local_addr());
     let api: Arc<dyn ClusterApi> = Arc::new(fake.clone());
-    let rest = Rest::new(&config, Path::new("."), api).unwrap().layered(layer).layered(files_as_pins);
+    let rest = Rest::new(&config, Path::new("."), api)
+        .unwrap()
+        .layered(layer)
+        .layered(files_as_pins);
     let mut serving = JoinSet::new();
     serving.spawn(rest.serve(vec![listener], CancellationToken::new()));
     (address, serving)
@@ -258,7 +349,9 @@ pub(crate) async fn served_behind(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_are_grouped_and_retried_after_sign_in() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let fake = FakeCluster::new();
     for n in 0..5 {
         fake.pin(Pin::new(cid(n))).await.unwrap();
@@ -273,14 +366,23 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
         fake.insert_info(info);
     }
     let users = BTreeMap::from([("me".to_owned(), "sécret".to_owned())]);
-    let config = HttpApi { basic_auth_credentials: Some(users), ..HttpApi::rest() };
+    let config = HttpApi {
+        basic_auth_credentials: Some(users),
+        ..HttpApi::rest()
+    };
     let (address, _serving) = served(&fake, config).await;
     browser.open(&format!("{address}/ui/#/errors"));
     browser.wait_for("Sign in");
     // `/about` cannot be answered before the sign-in. A view that appeared meanwhile would be replaced when it arrives.
     browser.eval("new Promise((resolve) => setTimeout(resolve, 1000))");
-    assert_eq!(browser.eval("document.querySelector('main h1') === null"), true);
-    for (password, reason) in [("wrong", "Enter your user name"), ("sécret", "password is wrong")] {
+    assert_eq!(
+        browser.eval("document.querySelector('main h1') === null"),
+        true
+    );
+    for (password, reason) in [
+        ("wrong", "Enter your user name"),
+        ("sécret", "password is wrong"),
+    ] {
         browser.wait_for(reason);
         browser.fill("input[name=user]", "me");
         browser.fill("input[name=password]", password);
@@ -295,8 +397,17 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
     browser.wait_for("Start a node that has it, or add the files again");
     browser.eval("document.querySelector('section button').click()");
     browser.wait_for("Retrying 4 pins.");
-    assert_eq!(fake.calls().iter().filter(|call| *call == "recover").count(), 4);
-    assert_eq!(browser.eval("Object.values(sessionStorage).join().includes('Bearer ')"), true);
+    assert_eq!(
+        fake.calls()
+            .iter()
+            .filter(|call| *call == "recover")
+            .count(),
+        4
+    );
+    assert_eq!(
+        browser.eval("Object.values(sessionStorage).join().includes('Bearer ')"),
+        true
+    );
 
     // The UI must also send the user's credentials with file uploads.
     let dir = tempfile::tempdir().unwrap();
@@ -306,10 +417,17 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
     browser.wait_for("Drop files or folders here");
     browser.choose("input[type=file]:not([webkitdirectory])", &[file]);
     browser.wait_for("Added and pinned.");
-    assert!(fake.pins().iter().any(|pin| pin.options.name == "letter.txt"));
+    assert!(
+        fake.pins()
+            .iter()
+            .any(|pin| pin.options.name == "letter.txt")
+    );
 
     browser.press("Sign out");
     browser.wait_after_reload("document.getElementById('login').open");
-    assert_eq!(browser.eval("Object.values(sessionStorage).join().includes('Bearer ')"), false);
+    assert_eq!(
+        browser.eval("Object.values(sessionStorage).join().includes('Bearer ')"),
+        false
+    );
     assert_eq!(browser.errors, Vec::<String>::new());
 }

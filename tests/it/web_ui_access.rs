@@ -17,12 +17,20 @@ fn silence() -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sign_in_asks_for_a_token_if_there_are_no_passwords() {
-    let Some(mut browser) = Browser::start() else { return };
-    let config = HttpApi { require_token: true, ..HttpApi::rest() };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let config = HttpApi {
+        require_token: true,
+        ..HttpApi::rest()
+    };
     let (address, _serving) = served(&FakeCluster::new(), config).await;
     browser.open(&format!("{address}/ui/"));
     browser.wait_for("Enter your token.");
-    assert_eq!(browser.eval("document.querySelector('[name=user]').checkVisibility()"), false);
+    assert_eq!(
+        browser.eval("document.querySelector('[name=user]').checkVisibility()"),
+        false
+    );
     browser.fill("input[name=password]", "a password");
     browser.press("Sign in");
     browser.wait_for("This is not a token.");
@@ -30,7 +38,9 @@ async fn sign_in_asks_for_a_token_if_there_are_no_passwords() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
     let ctl = |args: &[&str]| stdout(ctl_at(&demo.peers()[0].rest.to_string(), dir.path(), args));
@@ -39,8 +49,11 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
         ctl(&["publish", "docs", "index.html"]);
     }
     std::fs::write(dir.path().join("quiet.wav"), silence()).unwrap();
-    std::fs::write(dir.path().join("fake.pdf"), "%PDF-<script>top.document.title = 'taken'</script>")
-        .unwrap();
+    std::fs::write(
+        dir.path().join("fake.pdf"),
+        "%PDF-<script>top.document.title = 'taken'</script>",
+    )
+    .unwrap();
     let [sound, pdf] =
         ["quiet.wav", "fake.pdf"].map(|name| ctl(&["add", "-Q", "--wait", name]).trim().to_owned());
 
@@ -62,12 +75,22 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
     browser.wait("document.querySelector('audio')?.duration === 1");
     assert!(!browser.text().contains("Unpin"));
     browser.go(&format!("#/pin/{pdf}"));
-    browser.wait("document.querySelector('iframe') || document.body.innerText.includes('cannot show PDF')");
+    browser.wait(
+        "document.querySelector('iframe') || document.body.innerText.includes('cannot show PDF')",
+    );
     assert_ne!(browser.eval("document.title"), "taken");
 
     browser.go("#/name/docs");
     browser.wait_for("Open the site");
     assert!(!browser.text().contains("Roll back"));
     let site = browser.eval("document.querySelector('main a[target]').href");
-    assert_eq!(reqwest::get(site.as_str().unwrap()).await.unwrap().text().await.unwrap(), "second");
+    assert_eq!(
+        reqwest::get(site.as_str().unwrap())
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap(),
+        "second"
+    );
 }

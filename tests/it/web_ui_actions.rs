@@ -29,14 +29,19 @@ fn submit(browser: &mut Browser, button: &str, fields: &[(&str, &str)]) {
 fn confirm(browser: &mut Browser, fields: &[(&str, &str)]) {
     browser.wait("document.getElementById('question').open");
     for (name, value) in fields {
-        browser.eval(&format!("document.querySelector('#question [name={name}]').value = {}", json!(value)));
+        browser.eval(&format!(
+            "document.querySelector('#question [name={name}]').value = {}",
+            json!(value)
+        ));
     }
     browser.eval("document.getElementById('question-yes').click()");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pins_peers_and_tokens_can_be_managed() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let port = free_port();
     let mut members = node_cluster::start_with(|at, config| {
         config["cluster"]["peername"] = ["attic", "cellar", "garden"][at].into();
@@ -77,15 +82,27 @@ fn correct_refused_edit(browser: &mut Browser) {
     browser.press("Edit");
     confirm(browser, &[("name", "second draft"), ("expire-in", "30x")]);
     browser.wait("document.getElementById('question-error').textContent.includes('30x')");
-    assert_eq!(browser.eval("document.getElementById('question').open"), true);
+    assert_eq!(
+        browser.eval("document.getElementById('question').open"),
+        true
+    );
     confirm(browser, &[("expire-in", "30d")]);
     browser.wait_for("The pin was saved.");
     browser.wait("document.querySelector('h1').innerText === 'second draft'");
-    assert!(browser.requests.iter().any(|url| url.contains("expire-in=2592000s")));
+    assert!(
+        browser
+            .requests
+            .iter()
+            .any(|url| url.contains("expire-in=2592000s"))
+    );
 }
 
 fn edit_pin(browser: &mut Browser) {
-    submit(browser, "Edit", &[("name", "final"), ("added", "year=2026")]);
+    submit(
+        browser,
+        "Edit",
+        &[("name", "final"), ("added", "year=2026")],
+    );
     browser.wait("document.querySelector('h1').innerText === 'final'");
     browser.wait("/owner\\s+ann\\s+year\\s+2026/.test(document.querySelector('.facts').innerText)");
 }
@@ -109,7 +126,11 @@ fn decline_to_overwrite_pin(browser: &mut Browser) {
 fn set_copies_of_selection(browser: &mut Browser) {
     browser.go("#/files");
     browser.wait("document.querySelector('tbody input').click() === undefined");
-    submit(browser, "Set replicas", &[("replication-min", "1"), ("replication-max", "2")]);
+    submit(
+        browser,
+        "Set replicas",
+        &[("replication-min", "1"), ("replication-max", "2")],
+    );
     browser.wait_for("Changed 1 of 1 pins.");
     browser.wait("/final[^]*1 to 2/.test(document.querySelector('tbody').innerText)");
 }
@@ -149,7 +170,11 @@ fn remove_offline_peer(browser: &mut Browser) {
 
 fn create_and_revoke_token(browser: &mut Browser) {
     browser.go("#/tokens");
-    submit(browser, "Create token", &[("name", "backup"), ("lifetime", "30d")]);
+    submit(
+        browser,
+        "Create token",
+        &[("name", "backup"), ("lifetime", "30d")],
+    );
     browser.wait_for("ipfsc_");
     submit(browser, "Revoke", &[]);
     browser.wait("/backup[^]*revoked/.test(document.querySelector('tbody').innerText)");
@@ -183,21 +208,36 @@ fn unbalanced(handler: Handler) -> Handler {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rebalance_is_previewed_and_orphans_are_removed() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let (address, _serving) = served_behind(&FakeCluster::new(), HttpApi::rest(), unbalanced).await;
     browser.open(&format!("{address}/ui/#/replicas"));
     browser.wait_for("unavailable");
     browser.press("Preview rebalance");
     browser.wait_for("2.0 KiB");
-    assert!(!browser.requests.iter().any(|url| url.ends_with("/peers/rebalance")));
+    assert!(
+        !browser
+            .requests
+            .iter()
+            .any(|url| url.ends_with("/peers/rebalance"))
+    );
     submit(&mut browser, "Start rebalance", &[]);
     browser.wait_for("The rebalance has started.");
-    assert!(browser.requests.iter().any(|url| url.ends_with("/peers/rebalance")));
+    assert!(
+        browser
+            .requests
+            .iter()
+            .any(|url| url.ends_with("/peers/rebalance"))
+    );
     submit(&mut browser, "Cancel moves", &[]);
     browser.wait_for("The moves were cancelled.");
     browser.press("Find orphans");
     browser.wait_for("left by the cluster");
-    assert_eq!(browser.eval("document.body.innerText.includes('pinned outside the cluster')"), false);
+    assert_eq!(
+        browser.eval("document.body.innerText.includes('pinned outside the cluster')"),
+        false
+    );
     browser.eval("document.querySelector('input[name=all-orphans]').click()");
     browser.wait_for("pinned outside the cluster");
     submit(&mut browser, "Remove orphans", &[]);
@@ -207,7 +247,9 @@ async fn rebalance_is_previewed_and_orphans_are_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn claims_are_listed_and_their_metadata_is_hidden() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let fake = FakeCluster::new();
     let mut pin = Pin::new(cid(1));
     pin.options.name = "handbook".into();
@@ -215,17 +257,28 @@ async fn claims_are_listed_and_their_metadata_is_hidden() {
     let metadata = [
         ("owner", "ann"),
         ("pinned-for:user", r#"{"min":1,"max":1}"#),
-        ("pinned-for:token/ci", r#"{"min":2,"max":3,"name":"<b>site</b>","expires":4102444800}"#),
+        (
+            "pinned-for:token/ci",
+            r#"{"min":2,"max":3,"name":"<b>site</b>","expires":4102444800}"#,
+        ),
         ("pinned-review", "expiry"),
     ];
-    pin.options.metadata = Some(metadata.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
+    pin.options.metadata = Some(
+        metadata
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into(),
+    );
     fake.insert_pin(pin);
     let (address, _serving) = served(&fake, HttpApi::rest()).await;
     browser.open(&format!("{address}/ui/#/pin/{}", cid(1)));
     browser.wait_for("Needed by");
-    let claims = browser.eval("[...document.querySelectorAll('.claims li')].map((one) => one.textContent)");
+    let claims =
+        browser.eval("[...document.querySelectorAll('.claims li')].map((one) => one.textContent)");
     let [users, token] = [0, 1].map(|n| claims[n].as_str().unwrap());
-    assert!(users.contains("users as handbook") && users.contains("1 replica; no expiry"), "{users}");
+    assert!(
+        users.contains("users as handbook") && users.contains("1 replica; no expiry"),
+        "{users}"
+    );
     assert!(
         token.contains(r#""ci" as <b>site</b>"#) && token.contains("2 to 3 replicas; expires"),
         "{token}"
@@ -236,11 +289,19 @@ async fn claims_are_listed_and_their_metadata_is_hidden() {
     browser.press("Edit");
     browser.wait_for("the highest number of replicas and the latest expiry of all claims");
     let inputs = "[...document.querySelectorAll('#question input')].map((one) => one.value)";
-    assert_eq!(browser.eval(inputs), json!(["handbook", "1", "1", "", "ann", ""]));
+    assert_eq!(
+        browser.eval(inputs),
+        json!(["handbook", "1", "1", "", "ann", ""])
+    );
     confirm(&mut browser, &[("added", "pinned-for:user=true")]);
     browser.wait_for("is reserved for the cluster");
     browser.press("Cancel");
-    assert!(!browser.requests.iter().any(|url| url.contains("pinned-for")));
+    assert!(
+        !browser
+            .requests
+            .iter()
+            .any(|url| url.contains("pinned-for"))
+    );
 
     browser.press("Unpin");
     browser.wait_for(r#"This pin is needed by the token "ci"."#);
@@ -272,14 +333,20 @@ fn with_removed_pins(handler: Handler) -> Handler {
             path if path.starts_with("/removed/") => vec![json!({ "pin": pin("new"), "content": "present" })],
             _ => return handler(request, peer),
         };
-        let text = lines.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+        let text = lines
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join("\n");
         Box::pin(async move { respond::document(StatusCode::OK, text) })
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_pins_are_restored_and_forgotten() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let fake = FakeCluster::new();
     fake.insert_pin(Pin::new(cid(1)));
     let (address, _serving) = served_behind(&fake, HttpApi::rest(), with_removed_pins).await;
@@ -287,16 +354,29 @@ async fn removed_pins_are_restored_and_forgotten() {
     submit(&mut browser, "Unpin", &[]);
     browser.press("Undo");
     browser.wait_for("Restored 1 pin. All content is still there.");
-    assert!(browser.requests.iter().any(|url| url.ends_with(&format!("/removed/{}/restore", cid(1)))));
+    assert!(
+        browser
+            .requests
+            .iter()
+            .any(|url| url.ends_with(&format!("/removed/{}/restore", cid(1))))
+    );
 
     browser.wait_for("Only the 300 most recent removals are shown.");
-    assert_eq!(browser.eval("document.querySelectorAll('tbody tr').length"), 300);
+    assert_eq!(
+        browser.eval("document.querySelectorAll('tbody tr').length"),
+        300
+    );
     browser.press("Restore");
     browser.wait_for("stay incomplete unless another IPFS node provides the content");
 
     submit(&mut browser, "Restore the last day", &[]);
     browser.wait_for("Restored 3 pins. The content of 1 is still there.");
-    assert!(browser.requests.iter().any(|url| url.ends_with("/removed/restore?since=24h")));
+    assert!(
+        browser
+            .requests
+            .iter()
+            .any(|url| url.ends_with("/removed/restore?since=24h"))
+    );
     let groups = "[...document.querySelectorAll('.results section')]\
                   .map((one) => [...one.querySelectorAll('h2, a, .reason')].map((part) => part.textContent))";
     let expected = json!([
@@ -310,7 +390,12 @@ async fn removed_pins_are_restored_and_forgotten() {
 
     submit(&mut browser, "Forget", &[]);
     browser.wait_for("The pin was forgotten.");
-    assert!(browser.requests.iter().any(|url| url.ends_with("/removed/old0")));
+    assert!(
+        browser
+            .requests
+            .iter()
+            .any(|url| url.ends_with("/removed/old0"))
+    );
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
@@ -318,9 +403,17 @@ async fn removed_pins_are_restored_and_forgotten() {
 fn upload(browser: &mut Browser, file: &Path, name: &str, nth: usize) -> Value {
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");
-    browser.eval(&format!("document.querySelector('input[name=name]').value = {}", json!(name)));
-    browser.choose("input[type=file]:not([webkitdirectory])", &[file.to_owned()]);
-    browser.wait(&format!("document.querySelectorAll('main li a.cid').length === {nth}"));
+    browser.eval(&format!(
+        "document.querySelector('input[name=name]').value = {}",
+        json!(name)
+    ));
+    browser.choose(
+        "input[type=file]:not([webkitdirectory])",
+        &[file.to_owned()],
+    );
+    browser.wait(&format!(
+        "document.querySelectorAll('main li a.cid').length === {nth}"
+    ));
     browser.eval(
         "fetch('../allocations/' + document.querySelector('main li a.cid').title).then((r) => r.json())\
          .then((pin) => [pin.name, pin.metadata?.owner ?? '', pin.replication_factor_max])",
@@ -329,7 +422,9 @@ fn upload(browser: &mut Browser, file: &Path, name: &str, nth: usize) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uploading_again_keeps_name_metadata_and_replicas() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let port = free_port();
     let _members = node_cluster::start_with(|at, config| {
         if at == 0 {
@@ -345,12 +440,22 @@ async fn uploading_again_keeps_name_metadata_and_replicas() {
     assert_eq!(upload(&mut browser, &file, "", 1)[0], "letter.txt");
 
     browser.eval("document.querySelector('main li a.cid').click()");
-    let fields =
-        [("name", "invitation"), ("replication-min", "1"), ("replication-max", "1"), ("added", "owner=ann")];
+    let fields = [
+        ("name", "invitation"),
+        ("replication-min", "1"),
+        ("replication-max", "1"),
+        ("added", "owner=ann"),
+    ];
     submit(&mut browser, "Edit", &fields);
     browser.wait("document.querySelector('h1').innerText === 'invitation'");
 
-    assert_eq!(upload(&mut browser, &file, "", 2), json!(["invitation", "ann", 1]));
-    assert_eq!(upload(&mut browser, &file, "reminder", 3), json!(["reminder", "ann", 1]));
+    assert_eq!(
+        upload(&mut browser, &file, "", 2),
+        json!(["invitation", "ann", 1])
+    );
+    assert_eq!(
+        upload(&mut browser, &file, "reminder", 3),
+        json!(["reminder", "ann", 1])
+    );
     assert_eq!(browser.errors, Vec::<String>::new());
 }

@@ -32,7 +32,11 @@ const NAMES: [&str; 7] = [
 fn info(n: usize, name: &str, status: TrackerStatus, error: String) -> (Pin, GlobalPinInfo) {
     let mut pin = Pin::new(cid(n));
     pin.options.name = name.into();
-    let mut info = GlobalPinInfo { cid: Some(pin.cid), name: name.into(), ..GlobalPinInfo::default() };
+    let mut info = GlobalPinInfo {
+        cid: Some(pin.cid),
+        name: name.into(),
+        ..GlobalPinInfo::default()
+    };
     let short = cluster_compat::types::PinInfoShort {
         peername: "peer0".into(),
         ipfs_peer_id: None,
@@ -50,7 +54,9 @@ fn info(n: usize, name: &str, status: TrackerStatus, error: String) -> (Pin, Glo
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_errors_are_counted_grouped_and_retried() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let fake = FakeCluster::new();
     for n in 0..N_ERRORS {
         let error = match n % 100 {
@@ -66,8 +72,15 @@ async fn ten_thousand_errors_are_counted_grouped_and_retried() {
     let began = Instant::now();
     browser.open(&format!("{address}/ui/#/errors"));
     browser.wait_for("10,000 pins have failed.");
-    eprintln!("{N_ERRORS} errors are shown after {:.1?}, {:.1} MB", began.elapsed(), browser.heap() / 1e6);
-    assert_eq!(browser.eval("document.querySelector('section h2').innerText"), "… was not found");
+    eprintln!(
+        "{N_ERRORS} errors are shown after {:.1?}, {:.1} MB",
+        began.elapsed(),
+        browser.heap() / 1e6
+    );
+    assert_eq!(
+        browser.eval("document.querySelector('section h2').innerText"),
+        "… was not found"
+    );
     browser.wait_for("9,900 pins on peer0");
     browser.wait_for("and 51 other causes");
     check_width(&mut browser, "errors");
@@ -89,39 +102,73 @@ async fn ten_thousand_errors_are_counted_grouped_and_retried() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unusual_names_and_errors_render_safely_on_a_small_screen() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let fake = FakeCluster::new();
     let long = ["x".repeat(5000), "word ".repeat(1000)];
-    let names: Vec<&str> = NAMES.into_iter().chain(long.iter().map(String::as_str)).collect();
+    let names: Vec<&str> = NAMES
+        .into_iter()
+        .chain(long.iter().map(String::as_str))
+        .collect();
     for (n, name) in names.iter().enumerate() {
-        let (pin, info) = info(n, name, TrackerStatus::PIN_ERROR, format!("{name}: no such thing"));
+        let (pin, info) = info(
+            n,
+            name,
+            TrackerStatus::PIN_ERROR,
+            format!("{name}: no such thing"),
+        );
         fake.insert_pin(pin);
         fake.insert_info(info);
     }
     let mut member = cluster_compat::api::ClusterApi::id(&fake).await.unwrap();
-    member.id = Some("12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M".parse().unwrap());
+    member.id = Some(
+        "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M"
+            .parse()
+            .unwrap(),
+    );
     member.peername = format!("{}{}", NAMES[0], long[0]);
     member.error = long[0].clone();
     fake.insert_member(member);
     let (address, _serving) = served(&fake, HttpApi::rest()).await;
     browser.set_screen(360, 740, true);
     browser.open(&format!("{address}/ui/#/files"));
-    browser.wait(&format!("document.querySelectorAll('tbody tr').length === {}", names.len()));
+    browser.wait(&format!(
+        "document.querySelectorAll('tbody tr').length === {}",
+        names.len()
+    ));
     for name in NAMES {
         let shown = serde_json::json!(name.replace('\u{202e}', r"\u{202e}"));
-        let has_name =
-            format!("[...document.querySelectorAll('tbody th')].some((one) => one.textContent === {shown})");
+        let has_name = format!(
+            "[...document.querySelectorAll('tbody th')].some((one) => one.textContent === {shown})"
+        );
         assert_eq!(browser.eval(&has_name), true, "{name:?}");
     }
-    for page in ["files", "peers", "errors", "add", "activity", &format!("pin/{}", cid(7))] {
+    for page in [
+        "files",
+        "peers",
+        "errors",
+        "add",
+        "activity",
+        &format!("pin/{}", cid(7)),
+    ] {
         browser.go(&format!("#/{page}"));
         browser.wait("document.querySelector('h1') && !document.querySelector('main').innerText.includes('Asking the peers')");
         browser.wait("!/Looking|…$/.test(document.querySelector('.status')?.innerText ?? '')");
         check_width(&mut browser, page);
         check_accessible_names(&mut browser, page);
-        assert_eq!(browser.eval("document.querySelectorAll('main script, main img, main b').length"), 0);
+        assert_eq!(
+            browser.eval("document.querySelectorAll('main script, main img, main b').length"),
+            0
+        );
     }
-    assert!(browser.eval("document.title").as_str().unwrap().ends_with("IPFS Cluster"));
+    assert!(
+        browser
+            .eval("document.title")
+            .as_str()
+            .unwrap()
+            .ends_with("IPFS Cluster")
+    );
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
@@ -143,10 +190,19 @@ fn garble(handler: Handler) -> Handler {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_responses_are_reported_and_the_ui_keeps_working() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let (address, _serving) = served_behind(&FakeCluster::new(), HttpApi::rest(), garble).await;
     browser.open(&format!("{address}/ui/"));
-    for page in ["peers", "files", "errors", "activity", &format!("pin/{}", cid(1)), "add"] {
+    for page in [
+        "peers",
+        "files",
+        "errors",
+        "activity",
+        &format!("pin/{}", cid(1)),
+        "add",
+    ] {
         browser.wait("document.querySelector('h1')");
         browser.eval("document.getElementById('notes').replaceChildren()");
         browser.go(&format!("#/{page}"));
@@ -161,7 +217,9 @@ async fn malformed_responses_are_reported_and_the_ui_keeps_working() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn search_and_unpin_work_with_the_keyboard_only() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let fake = FakeCluster::new();
     for (n, name) in ["harbour", "lighthouse", "lantern"].into_iter().enumerate() {
         let mut pin = Pin::new(cid(n));
@@ -187,7 +245,11 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
     browser.wait("document.getElementById('question').open");
     browser.key("Escape");
     browser.wait("!document.getElementById('question').open");
-    assert_eq!(browser.eval("document.activeElement.innerText"), "Unpin", "the focus is where it was");
+    assert_eq!(
+        browser.eval("document.activeElement.innerText"),
+        "Unpin",
+        "the focus is where it was"
+    );
     assert_eq!(fake.pins().len(), 3);
     browser.key("Enter");
     browser.wait("document.getElementById('question').open");

@@ -25,7 +25,11 @@ fn check_view(browser: &mut Browser, view: &str) {
     for (width, height, is_dark) in [(360, 640, true), (1280, 800, false)] {
         browser.set_screen(width, height, is_dark);
         check_width(browser, view);
-        assert_eq!(browser.accessibility_violations(), Vec::<String>::new(), "{view} at {width} px");
+        assert_eq!(
+            browser.accessibility_violations(),
+            Vec::<String>::new(),
+            "{view} at {width} px"
+        );
     }
     check_accessible_names(browser, view);
 }
@@ -33,9 +37,20 @@ fn check_view(browser: &mut Browser, view: &str) {
 /// Runs ctl against the demo's first peer, and returns its output.
 fn ctl(demo: &Demo, args: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
-    command.args(["--host", &demo.peers()[0].rest.to_string()]).args(args).stdin(Stdio::null());
-    let output = command.env_remove("CLUSTER_CREDENTIALS").env_remove("CLUSTER_TOKEN").output().unwrap();
-    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    command
+        .args(["--host", &demo.peers()[0].rest.to_string()])
+        .args(args)
+        .stdin(Stdio::null());
+    let output = command
+        .env_remove("CLUSTER_CREDENTIALS")
+        .env_remove("CLUSTER_TOKEN")
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{args:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
@@ -49,7 +64,10 @@ fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
 /// Makes the page send `token` from now on, as after a sign-in.
 fn use_token(browser: &mut Browser, token: &str) {
     let key = "`ipfs-cluster authorization ${location.origin}/`";
-    browser.eval(&format!("sessionStorage.setItem({key}, {})", json!(format!("Bearer {token}"))));
+    browser.eval(&format!(
+        "sessionStorage.setItem({key}, {})",
+        json!(format!("Bearer {token}"))
+    ));
 }
 
 /// Creates a token in the Tokens view, and returns its secret.
@@ -63,23 +81,34 @@ fn create_token(browser: &mut Browser, scope: &str, published: &str) -> String {
     ));
     browser.press("Create");
     browser.wait_for("ipfsc_");
-    browser.eval("document.querySelector('main code').innerText").as_str().unwrap().to_owned()
+    browser
+        .eval("document.querySelector('main code').innerText")
+        .as_str()
+        .unwrap()
+        .to_owned()
 }
 
 /// Presses a download button, and returns the content of the file that the browser saves.
 async fn download(browser: &mut Browser, button: &str, name: &str) -> Vec<u8> {
     let dir = tempfile::tempdir().unwrap();
-    browser.call("Page.setDownloadBehavior", json!({ "behavior": "allow", "downloadPath": dir.path() }));
+    browser.call(
+        "Page.setDownloadBehavior",
+        json!({ "behavior": "allow", "downloadPath": dir.path() }),
+    );
     browser.press(button);
     let path = dir.path().join(name);
     let is_saved = async || path.metadata().is_ok_and(|file| file.len() > 0);
-    eventually("the browser saves the file", is_saved).await.unwrap();
+    eventually("the browser saves the file", is_saved)
+        .await
+        .unwrap();
     std::fs::read(path).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_are_listed_browsed_previewed_and_downloaded() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
     let binary = crate::node_cluster::content(600_000);
@@ -89,22 +118,36 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     // The preview ends in the middle of a character.
     write(dir.path(), "site/long.txt", "€".repeat(30_000));
     let site = dir.path().join("site");
-    let root = ctl(&demo, &["add", "-r", "-Q", "--wait", site.to_str().unwrap()]);
+    let root = ctl(
+        &demo,
+        &["add", "-r", "-Q", "--wait", site.to_str().unwrap()],
+    );
 
     // The URL is that of an earlier release.
     browser.set_screen(360, 640, false);
-    browser.open(&format!("{}/ui/#/pins?text=site", url(&demo.peers()[0].rest)));
-    browser.wait("/^site\\s+\\d+ KiB[^]*1 pinned/.test(document.querySelector('tbody tr').innerText)");
+    browser.open(&format!(
+        "{}/ui/#/pins?text=site",
+        url(&demo.peers()[0].rest)
+    ));
+    browser
+        .wait("/^site\\s+\\d+ KiB[^]*1 pinned/.test(document.querySelector('tbody tr').innerText)");
     assert_eq!(browser.eval("location.hash"), "#/files?text=site");
-    assert_eq!(browser.eval("document.querySelector('tbody svg').ariaLabel"), "Folder");
-    let is_visible = "document.querySelector('tbody tr').getBoundingClientRect().bottom < innerHeight";
+    assert_eq!(
+        browser.eval("document.querySelector('tbody svg').ariaLabel"),
+        "Folder"
+    );
+    let is_visible =
+        "document.querySelector('tbody tr').getBoundingClientRect().bottom < innerHeight";
     assert_eq!(browser.eval(is_visible), true);
     check_view(&mut browser, "files");
 
     browser.press("site");
     browser.wait("document.querySelector('.entries')");
     let entries = "[...document.querySelectorAll('.entries tbody th')].map((one) => one.innerText)";
-    assert_eq!(browser.eval(entries), json!(["café #1", "100%.bin", "index.html", "long.txt"]));
+    assert_eq!(
+        browser.eval(entries),
+        json!(["café #1", "100%.bin", "index.html", "long.txt"])
+    );
     check_view(&mut browser, "directory");
     let tar = download(&mut browser, "Download as tar", "site.tar").await;
     assert!(tar.windows(PAGE.len()).any(|part| part == PAGE.as_bytes()));
@@ -114,7 +157,10 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     use_token(&mut browser, &token);
     browser.go(&format!("#/pin/{root}"));
     browser.press("index.html");
-    browser.wait(&format!("document.querySelector('pre').textContent === {}", json!(PAGE)));
+    browser.wait(&format!(
+        "document.querySelector('pre').textContent === {}",
+        json!(PAGE)
+    ));
     check_view(&mut browser, "text");
     browser.press("site");
     browser.press("café #1");
@@ -125,11 +171,22 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     browser.eval("navigator.clipboard.writeText = async (text) => { window.copied = text; }");
     browser.press("Copy link");
     let link = browser.eval("window.copied");
-    assert_eq!(reqwest::get(link.as_str().unwrap()).await.unwrap().text().await.unwrap(), DRAWING);
+    assert_eq!(
+        reqwest::get(link.as_str().unwrap())
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap(),
+        DRAWING
+    );
     browser.press("site");
     browser.press("long.txt");
     browser.wait_for("Only the first 64 KiB are shown.");
-    assert_eq!(browser.eval("document.querySelector('pre').textContent.length"), 65_536 / 3);
+    assert_eq!(
+        browser.eval("document.querySelector('pre').textContent.length"),
+        65_536 / 3
+    );
     browser.press("site");
     browser.press("100%.bin");
     browser.wait_for("Only text, images, audio, video and PDF files have a preview.");
@@ -140,7 +197,10 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     browser.go(&format!("#/browse/{root}/..%2F..%2Fid"));
     browser.wait_for("This is not a valid path.");
     browser.go("#/files");
-    browser.choose("input[type=file]:not([webkitdirectory])", &[site.join("index.html")]);
+    browser.choose(
+        "input[type=file]:not([webkitdirectory])",
+        &[site.join("index.html")],
+    );
     browser.wait_for("1 failed.");
 
     browser.eval("sessionStorage.clear()");
@@ -152,23 +212,40 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
     // The name has the length and the first letter of a CID.
     let name = "backup-of-the-production-database-2025-12-28";
     browser.open(&format!("{}/ui/#/activity", url(&demo.peers()[0].rest)));
     browser.wait("document.getElementById('live').textContent === 'Live'");
-    let cid = ctl(&demo, &["add", "-Q", "--wait", write(dir.path(), name, "rows").to_str().unwrap()]);
-    browser.wait(&format!("/{name}.* was pinned/.test(document.querySelector('main').textContent)"));
+    let cid = ctl(
+        &demo,
+        &[
+            "add",
+            "-Q",
+            "--wait",
+            write(dir.path(), name, "rows").to_str().unwrap(),
+        ],
+    );
+    browser.wait(&format!(
+        "/{name}.* was pinned/.test(document.querySelector('main').textContent)"
+    ));
     browser.go(&format!("#/files?text={name}"));
-    browser.wait(&format!("document.querySelector('tbody td a.cid').title === '{cid}'"));
+    browser.wait(&format!(
+        "document.querySelector('tbody td a.cid').title === '{cid}'"
+    ));
     ctl(&demo, &["pin", "rm", &cid]);
     browser.go("#/removed");
-    browser.wait(&format!("document.querySelector('tbody th').textContent === '{name}'"));
+    browser.wait(&format!(
+        "document.querySelector('tbody th').textContent === '{name}'"
+    ));
     browser.go("#/overview");
-    browser
-        .wait(&format!("/{name}[^/]{{1,20}} was unpinned/.test(document.querySelector('main').textContent)"));
+    browser.wait(&format!(
+        "/{name}[^/]{{1,20}} was unpinned/.test(document.querySelector('main').textContent)"
+    ));
     assert_eq!(browser.errors, Vec::<String>::new());
     drop(browser);
     demo.stop().await;
@@ -178,13 +255,24 @@ async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
 fn upload_with_both_import_options(browser: &mut Browser, demo: &Demo, file: &Path) {
     for (version, flags) in [(1, &["--cid-version", "1"][..]), (0, &[])] {
         browser.go("#/add");
-        browser.eval(&format!("document.querySelector('[name=cid-version][value=\"{version}\"]').click()"));
+        browser.eval(&format!(
+            "document.querySelector('[name=cid-version][value=\"{version}\"]').click()"
+        ));
         browser.press("Dismiss");
         browser.go("#/files");
-        browser.drop_on(".files", &[file.to_owned()], "!document.querySelector('.uploads').hidden");
+        browser.drop_on(
+            ".files",
+            &[file.to_owned()],
+            "!document.querySelector('.uploads').hidden",
+        );
         browser.wait_for("Added and pinned.");
-        let cid = ctl(demo, &[&["add", "-Q", "--no-pin"], flags, &[file.to_str().unwrap()]].concat());
-        browser.wait(&format!("document.querySelector('tbody tr td a.cid').title === '{cid}'"));
+        let cid = ctl(
+            demo,
+            &[&["add", "-Q", "--no-pin"], flags, &[file.to_str().unwrap()]].concat(),
+        );
+        browser.wait(&format!(
+            "document.querySelector('tbody tr td a.cid').title === '{cid}'"
+        ));
     }
     browser.wait_for("Uploads get the same CIDs as with");
     browser.go("#/add");
@@ -193,14 +281,20 @@ fn upload_with_both_import_options(browser: &mut Browser, demo: &Demo, file: &Pa
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uploads_and_searches_say_what_they_leave_out() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
     let empty = dir.path().join("empty");
     std::fs::create_dir(&empty).unwrap();
     browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
     let paths = [write(dir.path(), "a=b.txt", "one"), empty.clone()];
-    browser.drop_on(".files", &paths, "!document.querySelector('.uploads').hidden");
+    browser.drop_on(
+        ".files",
+        &paths,
+        "!document.querySelector('.uploads').hidden",
+    );
     browser.wait_for("Folders without files were left out: “empty”.");
     browser.wait_for("Added and pinned.");
     assert!(!browser.text().contains("may be incomplete"));
@@ -208,8 +302,21 @@ async fn uploads_and_searches_say_what_they_leave_out() {
     write(&empty, "back\\slash", "two");
     browser.choose("input[webkitdirectory]", std::slice::from_ref(&empty));
     browser.wait_for("An uploaded folder may be incomplete.");
-    let cid = ctl(&demo, &["add", "-r", "-Q", "--no-pin", "--cid-version", "1", empty.to_str().unwrap()]);
-    browser.wait(&format!("document.querySelector('tbody a.cid[title={cid}]')"));
+    let cid = ctl(
+        &demo,
+        &[
+            "add",
+            "-r",
+            "-Q",
+            "--no-pin",
+            "--cid-version",
+            "1",
+            empty.to_str().unwrap(),
+        ],
+    );
+    browser.wait(&format!(
+        "document.querySelector('tbody a.cid[title={cid}]')"
+    ));
 
     browser.fill("input[name=text]", "a=b.txt");
     browser.press("Search");
@@ -220,11 +327,20 @@ async fn uploads_and_searches_say_what_they_leave_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn published_name_is_rolled_back_with_a_token_for_publishing() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
     for text in ["one", "second"] {
-        ctl(&demo, &["publish", "docs", write(dir.path(), "index.html", text).to_str().unwrap()]);
+        ctl(
+            &demo,
+            &[
+                "publish",
+                "docs",
+                write(dir.path(), "index.html", text).to_str().unwrap(),
+            ],
+        );
     }
     browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
     browser.press("Published names");
@@ -239,17 +355,30 @@ async fn published_name_is_rolled_back_with_a_token_for_publishing() {
     browser.press("Unpin");
     browser.wait_for("A published version stays pinned");
     // The unpin ends the users' claim, but not that of the version.
-    ctl(&demo, &["add", dir.path().join("index.html").to_str().unwrap()]);
+    ctl(
+        &demo,
+        &["add", dir.path().join("index.html").to_str().unwrap()],
+    );
     browser.eval("document.getElementById('question-yes').click()");
     browser.wait_for("stays pinned, because a published name");
 
-    ctl(&demo, &["publish", "other", write(dir.path(), "index.html", "third").to_str().unwrap()]);
+    ctl(
+        &demo,
+        &[
+            "publish",
+            "other",
+            write(dir.path(), "index.html", "third").to_str().unwrap(),
+        ],
+    );
     let token = create_token(&mut browser, "publish", "docs");
     browser.wait_for("publish: docs");
     use_token(&mut browser, &token);
     browser.call("Page.reload", json!({}));
     browser.wait_after_reload(r"/^docs\s/.test(document.querySelector('tbody').innerText)");
-    assert_eq!(browser.eval("document.querySelectorAll('tbody tr').length"), 1);
+    assert_eq!(
+        browser.eval("document.querySelectorAll('tbody tr').length"),
+        1
+    );
     browser.press("docs");
     browser.press("Roll back");
     browser.wait_for("Roll back to version 1?");
@@ -265,14 +394,14 @@ async fn published_name_is_rolled_back_with_a_token_for_publishing() {
 /// Middleware that reports two problems, and a file of 1 GiB that a peer is fetching.
 fn with_large_file(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
-        let problem =
-            |command: &str| json!({ "severity": "warning", "examples": ["big"], "command": command });
+        let problem = |command: &str| json!({ "severity": "warning", "examples": ["big"], "command": command });
         let problems = ["ipfs-cluster-ctl why big", "ipfs-cluster-service doctor"].map(problem);
         let pin = json!({
             "cid": "big", "name": "", "replication_factor_max": -1, "expire_at": "0001-01-01T00:00:00Z",
             "file": { "name": "film.mkv", "other_names": [], "kind": "file", "size": 1 << 30 },
         });
-        let fetching = json!({ "peer": "x", "peername": "attic", "member": true, "status": "pinning" });
+        let fetching =
+            json!({ "peer": "x", "peername": "attic", "member": true, "status": "pinning" });
         let is_stat = request.uri().query() == Some("format=stat");
         let text = match request.uri().path() {
             "/health/summary" => {
@@ -296,16 +425,21 @@ fn with_large_file(handler: Handler) -> Handler {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn problem_leads_to_a_large_file_which_is_streamed_to_disk() {
-    let Some(mut browser) = Browser::start() else { return };
-    let (address, _serving) = served_behind(&FakeCluster::new(), HttpApi::rest(), with_large_file).await;
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let (address, _serving) =
+        served_behind(&FakeCluster::new(), HttpApi::rest(), with_large_file).await;
     browser.open(&format!("{address}/ui/#/files"));
     browser.wait_for("1 pinning 42%");
     browser.press("Overview");
     browser.wait_for("1.0 KiB of 4.0 KiB (25%), with 2 replicas of each file");
     let problems = "[...document.querySelectorAll('.examples')]\
                     .map((one) => [...one.parentNode.querySelectorAll('a, code')].map((part) => part.textContent))";
-    let expected =
-        json!([["film.mkv", "big", "See why"], ["film.mkv", "big", "ipfs-cluster-service doctor"]]);
+    let expected = json!([
+        ["film.mkv", "big", "See why"],
+        ["film.mkv", "big", "ipfs-cluster-service doctor"]
+    ]);
     assert_eq!(browser.eval(problems), expected);
     check_view(&mut browser, "overview");
     browser.press("See why");
@@ -318,7 +452,12 @@ async fn problem_leads_to_a_large_file_which_is_streamed_to_disk() {
     use_token(&mut browser, "any");
     browser.press("Download");
     browser.wait_for("film.mkv was downloaded.");
-    assert_eq!(browser.eval(&format!("(async () => (await (await {file}).getFile()).text())()")), "123");
+    assert_eq!(
+        browser.eval(&format!(
+            "(async () => (await (await {file}).getFile()).text())()"
+        )),
+        "123"
+    );
     browser.eval("window.showSaveFilePicker = undefined");
     browser.press("Download");
     browser.wait_for("This browser downloads at most 512 MiB");
@@ -327,7 +466,9 @@ async fn problem_leads_to_a_large_file_which_is_streamed_to_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sizes_and_durations_match_those_of_ctl() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let (address, _serving) = served(&FakeCluster::new(), HttpApi::rest()).await;
     browser.open(&format!("{address}/ui/"));
     browser.wait("document.querySelector('h1')");
@@ -335,9 +476,14 @@ async fn sizes_and_durations_match_those_of_ctl() {
     for (table, function) in [("format_size", "size"), ("parse_duration", "parseDuration")] {
         for example in examples[table].as_array().unwrap() {
             let (input, expected) = (&example[0], &example[1]);
-            let found =
-                browser.eval(&format!("import('./values.js').then((one) => one.{function}({input}))"));
-            assert_eq!((found.as_str(), found.as_f64()), (expected.as_str(), expected.as_f64()), "{input}");
+            let found = browser.eval(&format!(
+                "import('./values.js').then((one) => one.{function}({input}))"
+            ));
+            assert_eq!(
+                (found.as_str(), found.as_f64()),
+                (expected.as_str(), expected.as_f64()),
+                "{input}"
+            );
         }
     }
 }

@@ -39,18 +39,27 @@ fn import(peer: &Peer, n_pins: usize) {
     for n in 0..n_pins {
         let mut pin = Pin::new(cid(n));
         pin.options.name = format!("pin {n}");
-        (pin.options.replication_factor_min, pin.options.replication_factor_max) = (1, 1);
+        (
+            pin.options.replication_factor_min,
+            pin.options.replication_factor_max,
+        ) = (1, 1);
         pin.allocations = Some(vec![FOREIGN_PEER_ID.parse().unwrap()]);
         writeln!(file, "{}", json::to_string(&pin)).unwrap();
     }
     file.flush().unwrap();
     let imported = peer.service(&["state", "import", "-f", path.to_str().unwrap()]);
-    assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
+    assert!(
+        imported.status.success(),
+        "{}",
+        String::from_utf8_lossy(&imported.stderr)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let port = free_port();
     let mut members = node_cluster::start_with(|at, config| {
         config["cluster"]["peername"] = ["attic", "cellar", "garden"][at].into();
@@ -86,11 +95,21 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.wait_for("garden is offline");
     browser.go("#/add");
     browser.wait_for("2 added and pinned.");
-    eventually("the pins arrive", async || members.peers[1].pins().await.len() == 2).await.unwrap();
+    eventually("the pins arrive", async || {
+        members.peers[1].pins().await.len() == 2
+    })
+    .await
+    .unwrap();
     let pins = members.peers[1].pins().await;
-    let root =
-        pins.iter().find(|(_, name)| *name == "photos").expect("the directory is pinned under its name").0;
-    assert!(pins.values().any(|name| name == "alone.bin") && pins.len() == 2, "{pins:?}");
+    let root = pins
+        .iter()
+        .find(|(_, name)| *name == "photos")
+        .expect("the directory is pinned under its name")
+        .0;
+    assert!(
+        pins.values().any(|name| name == "alone.bin") && pins.len() == 2,
+        "{pins:?}"
+    );
 
     // The gateway that the UI links to serves the directory's files under their original paths.
     browser.go(&format!("#/pin/{root}"));
@@ -98,7 +117,12 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     let file = browser.eval(
         "[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open at the gateway').href",
     );
-    let menu = reqwest::get(format!("{}/caf%C3%A9/menu%20%231.txt", file.as_str().unwrap())).await.unwrap();
+    let menu = reqwest::get(format!(
+        "{}/caf%C3%A9/menu%20%231.txt",
+        file.as_str().unwrap()
+    ))
+    .await
+    .unwrap();
     assert_eq!(menu.text().await.unwrap(), "soup");
 
     // The UI rejects input that is not a CID or a path, and pins valid input.
@@ -110,13 +134,18 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.fill("input[name=path]", &format!("ipfs://{root}/list.txt"));
     browser.press("Pin");
     browser.wait_for("The pin was added");
-    eventually("the pin arrives", async || members.peers[1].pins().await.len() == 3).await.unwrap();
+    eventually("the pin arrives", async || {
+        members.peers[1].pins().await.len() == 3
+    })
+    .await
+    .unwrap();
 
     browser.go(&format!("#/pin/{root}"));
     browser.press("Unpin");
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
-    browser.wait("location.hash === '#/files' && document.querySelectorAll('tbody tr').length === 2");
+    browser
+        .wait("location.hash === '#/files' && document.querySelectorAll('tbody tr').length === 2");
 
     // The UI recovers without a reload when a peer returns, including the peer that serves the UI.
     members.peers[2].start().await;
@@ -131,7 +160,9 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_ui_is_read_only() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let daemon = FakeKubo::start().await.unwrap();
     let port = free_port();
     let mut peer = Peer::init(&daemon, |config| {
@@ -144,16 +175,24 @@ async fn follower_ui_is_read_only() {
     browser.wait("document.querySelectorAll('tbody tr').length === 3");
     browser.go(&format!("#/pin/{}", cid(1)));
     browser.wait("document.querySelector('h1').innerText === 'pin 1'");
-    assert_eq!(browser.eval("document.querySelector('button.danger:not(dialog *)')"), Value::Null);
+    assert_eq!(
+        browser.eval("document.querySelector('button.danger:not(dialog *)')"),
+        Value::Null
+    );
     browser.go("#/add");
     browser.wait_for("This peer follows a cluster");
-    assert_eq!(browser.eval("document.querySelectorAll('main input, main button').length"), 0);
+    assert_eq!(
+        browser.eval("document.querySelectorAll('main input, main button').length"),
+        0
+    );
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_pinset_is_paged_and_searched_on_the_server() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let daemon = FakeKubo::start().await.unwrap();
     let port = free_port();
     let mut peer = Peer::init(&daemon, |config| listen_on(config, port));
@@ -172,12 +211,20 @@ async fn large_pinset_is_paged_and_searched_on_the_server() {
     };
     let began = Instant::now();
     browser.go("#/files");
-    until(&mut browser, "open", began, "document.querySelectorAll('tbody tr').length === 50");
+    until(
+        &mut browser,
+        "open",
+        began,
+        "document.querySelectorAll('tbody tr').length === 50",
+    );
     browser.wait_for("50,000 pins");
     let first = browser.eval("document.querySelector('tbody th').innerText");
-    for (what, place) in
-        [("Next", "51 to 100"), ("Next", "101 to 150"), ("Previous", "51 to 100"), ("Previous", "1 to 50")]
-    {
+    for (what, place) in [
+        ("Next", "51 to 100"),
+        ("Next", "101 to 150"),
+        ("Previous", "51 to 100"),
+        ("Previous", "1 to 50"),
+    ] {
         let began = Instant::now();
         browser.press(what);
         until(
@@ -187,17 +234,41 @@ async fn large_pinset_is_paged_and_searched_on_the_server() {
             &format!("document.querySelector('nav.actions').innerText.includes('{place}')"),
         );
     }
-    assert_eq!(browser.eval("document.querySelector('tbody th').innerText"), first);
+    assert_eq!(
+        browser.eval("document.querySelector('tbody th').innerText"),
+        first
+    );
     let began = Instant::now();
     browser.fill("input[type=search]", "IN 49999");
     browser.press("Search");
-    until(&mut browser, "search", began, "document.querySelector('tbody th').innerText === 'pin 49999'");
-    assert_eq!(browser.eval("document.querySelectorAll('tbody tr').length"), 1);
+    until(
+        &mut browser,
+        "search",
+        began,
+        "document.querySelector('tbody th').innerText === 'pin 49999'",
+    );
+    assert_eq!(
+        browser.eval("document.querySelectorAll('tbody tr').length"),
+        1
+    );
     let heap = browser.heap();
-    eprintln!("{N_PINS} pins, imported in {imported:.1?}: {}; {:.1} MB", times.join(", "), heap / 1e6);
+    eprintln!(
+        "{N_PINS} pins, imported in {imported:.1?}: {}; {:.1} MB",
+        times.join(", "),
+        heap / 1e6
+    );
     assert!(heap < MAX_HEAP, "{heap}");
-    let n_pages = browser.requests.iter().filter(|url| url.contains("/files?filter=")).count();
-    assert!(browser.requests.iter().all(|url| !url.contains("/files?filter=") || url.contains("limit=50")));
+    let n_pages = browser
+        .requests
+        .iter()
+        .filter(|url| url.contains("/files?filter="))
+        .count();
+    assert!(
+        browser
+            .requests
+            .iter()
+            .all(|url| !url.contains("/files?filter=") || url.contains("limit=50"))
+    );
     assert!(n_pages >= 6, "{n_pages}");
     assert_eq!(browser.errors, Vec::<String>::new());
 }

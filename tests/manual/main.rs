@@ -40,13 +40,20 @@ impl Reader {
     /// Returns `None`, and records the test as skipped, if this system cannot simulate machines.
     fn new(timeout: Duration) -> Option<Self> {
         let needs = "the examples of the manual need namespaces, util-linux, ip, curl and jq";
-        let lab = Lab::new().inspect_err(|cause| skip(format_args!("{needs} ({cause})"))).ok()?;
+        let lab = Lab::new()
+            .inspect_err(|cause| skip(format_args!("{needs} ({cause})")))
+            .ok()?;
         for program in PROGRAMS.map(Path::new) {
             let name = program.file_name().unwrap().to_str().unwrap();
             let other = env::var_os("MANUAL_BIN_DIR").map(|dir| Path::new(&dir).join(name));
             lab.install(name, other.as_deref().unwrap_or(program));
         }
-        Some(Self { lab, machine: "node1".to_owned(), values: Values::default(), timeout })
+        Some(Self {
+            lab,
+            machine: "node1".to_owned(),
+            values: Values::default(),
+            timeout,
+        })
     }
 
     /// Follows a page up to its first failure. The error begins with a line number.
@@ -59,20 +66,35 @@ impl Reader {
                     self.export_go_programs(go_programs.as_deref())
                 }
                 Action::Needs(Program::Kubo) => {
-                    let Some(kubo) = program_in("KUBO_BIN") else { break };
+                    let Some(kubo) = program_in("KUBO_BIN") else {
+                        break;
+                    };
                     self.lab.install("ipfs", &kubo);
                     Ok(())
                 }
                 Action::Needs(Program::Go) => {
-                    let Some(path) = program_in("IPFS_CLUSTER_GO") else { break };
-                    go_programs = Some(if path.is_dir() { path } else { path.parent().unwrap().to_owned() });
+                    let Some(path) = program_in("IPFS_CLUSTER_GO") else {
+                        break;
+                    };
+                    go_programs = Some(if path.is_dir() {
+                        path
+                    } else {
+                        path.parent().unwrap().to_owned()
+                    });
                     self.export_go_programs(go_programs.as_deref())
                 }
                 Action::Setup(script) => self.hidden(&script).map(drop),
-                Action::Let { placeholder, command } => {
-                    self.hidden(&command).map(|value| self.values.insert(&placeholder, value.trim()))
-                }
-                Action::Run { command, shown, mode } => self
+                Action::Let {
+                    placeholder,
+                    command,
+                } => self
+                    .hidden(&command)
+                    .map(|value| self.values.insert(&placeholder, value.trim())),
+                Action::Run {
+                    command,
+                    shown,
+                    mode,
+                } => self
                     .check(step.line, &command, &shown, mode)
                     .map_err(|cause| format!("$ {command}\n{cause}")),
             };
@@ -82,7 +104,10 @@ impl Reader {
     }
 
     fn export_go_programs(&mut self, dir: Option<&Path>) -> Result<(), String> {
-        dir.map_or(Ok(()), |dir| self.hidden(&format!("export GO_BIN='{}'", dir.display())).map(drop))
+        dir.map_or(Ok(()), |dir| {
+            self.hidden(&format!("export GO_BIN='{}'", dir.display()))
+                .map(drop)
+        })
     }
 
     /// Runs hidden commands up to the first that fails, and returns their output.
@@ -92,16 +117,31 @@ impl Reader {
             "hidden() {{ trap 'echo \"failed: $BASH_COMMAND\"; return 1' ERR\n{script}\n}}\n\
              hidden; hidden_status=$?; trap - ERR; return $hidden_status"
         );
-        let finished = self.lab.run(&self.machine, &format!("unset -f hidden\n{function}"))?;
+        let finished = self
+            .lab
+            .run(&self.machine, &format!("unset -f hidden\n{function}"))?;
         let output = self.lab.read(&finished.output);
-        if finished.succeeded { Ok(output) } else { Err(format!("the hidden commands failed:\n{output}")) }
+        if finished.succeeded {
+            Ok(output)
+        } else {
+            Err(format!("the hidden commands failed:\n{output}"))
+        }
     }
 
     /// Runs a command and compares its output. If the page shows none, the command must succeed.
-    fn check(&mut self, line: usize, command: &str, shown: &[String], mode: Mode) -> Result<(), String> {
+    fn check(
+        &mut self,
+        line: usize,
+        command: &str,
+        shown: &[String],
+        mode: Mode,
+    ) -> Result<(), String> {
         let mut command = self.values.substitute(command);
         let margin = mode.background.then_some(ELLIPSIS);
-        let lines = margin.into_iter().chain(shown.iter().map(String::as_str)).chain(margin);
+        let lines = margin
+            .into_iter()
+            .chain(shown.iter().map(String::as_str))
+            .chain(margin);
         let expected = Expected::new(lines, mode.unordered);
         if mode.background && !command.ends_with('&') {
             command += " &";
@@ -120,13 +160,20 @@ impl Reader {
             };
             if passed {
                 if env::var_os("MANUAL_VERBOSE").is_some() {
-                    eprintln!("[line {line}, {:.1?}] {}$ {command}\n{output}", start.elapsed(), self.machine);
+                    eprintln!(
+                        "[line {line}, {:.1?}] {}$ {command}\n{output}",
+                        start.elapsed(),
+                        self.machine
+                    );
                 }
                 return Ok(());
             }
             if !(mode.retry || mode.background) || start.elapsed() > self.timeout {
-                let shown =
-                    if expected.is_anything() { "(exit code 0)".to_owned() } else { shown.join("\n") };
+                let shown = if expected.is_anything() {
+                    "(exit code 0)".to_owned()
+                } else {
+                    shown.join("\n")
+                };
                 return Err(format!("--- expected\n{shown}\n--- actual\n{output}"));
             }
             thread::sleep(Duration::from_millis(300));
@@ -146,9 +193,13 @@ fn program_in(variable: &str) -> Option<PathBuf> {
 fn pages(root: &Path) -> Vec<String> {
     let mut pages = vec!["README.md".to_owned(), "docs/troubleshooting.md".to_owned()];
     for dir in ["docs/getting-started", "docs/how-to"] {
-        let names = fs::read_dir(root.join(dir)).unwrap().map(|entry| entry.unwrap().file_name());
+        let names = fs::read_dir(root.join(dir))
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name());
         pages.extend(
-            names.map(|name| format!("{dir}/{}", name.display())).filter(|page| page.ends_with(".md")),
+            names
+                .map(|name| format!("{dir}/{}", name.display()))
+                .filter(|page| page.ends_with(".md")),
         );
     }
     pages.sort();
@@ -159,15 +210,17 @@ fn pages(root: &Path) -> Vec<String> {
 fn examples_print_what_the_manual_shows() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let filter = env::var("MANUAL_PAGE").unwrap_or_default();
-    let timeout =
-        env::var("MANUAL_TIMEOUT").map_or(TIMEOUT, |text| Duration::from_secs(text.parse().unwrap()));
+    let timeout = env::var("MANUAL_TIMEOUT")
+        .map_or(TIMEOUT, |text| Duration::from_secs(text.parse().unwrap()));
     let mut pages = pages(root);
     pages.retain(|page| page.contains(&filter));
     assert!(!pages.is_empty(), "MANUAL_PAGE={filter} matches no page");
 
     let follow = |page: &str| {
         let (mut reader, start) = (Reader::new(timeout)?, Instant::now());
-        let failure = reader.follow(&fs::read_to_string(root.join(page)).unwrap()).err();
+        let failure = reader
+            .follow(&fs::read_to_string(root.join(page)).unwrap())
+            .err();
         eprintln!("{page}: {:.0?}", start.elapsed());
         failure.map(|failure| format!("{}=== {page}:{failure}", reader.lab.logs()))
     };
@@ -179,7 +232,11 @@ fn examples_print_what_the_manual_shows() {
                 while let Some(page) = next_page() {
                     // A skipped test is recorded under the name of its thread.
                     let named = thread::Builder::new().name(page.clone());
-                    let failure = named.spawn_scoped(scope, || follow(page)).unwrap().join().unwrap();
+                    let failure = named
+                        .spawn_scoped(scope, || follow(page))
+                        .unwrap()
+                        .join()
+                        .unwrap();
                     failures.lock().unwrap().extend(failure);
                 }
             });
@@ -191,17 +248,34 @@ fn examples_print_what_the_manual_shows() {
 
 #[test]
 fn a_wrong_example_fails_with_its_line() {
-    let Some(mut reader) = Reader::new(Duration::ZERO) else { return };
+    let Some(mut reader) = Reader::new(Duration::ZERO) else {
+        return;
+    };
     let machines = "```console\n$ name=$(hostname); touch file\n$ echo $name ~\nnode1 /home/ann\n```\n\
         <!-- test: on node2 -->\n```console\n$ echo \"[$name]\" $(hostname) $(ls)\n[] node2\n```";
     assert_eq!(reader.follow(machines), Ok(()));
     for (page, error) in [
-        ("```console\n$ echo a\nb\n```", "2: on node2: $ echo a\n--- expected\nb\n--- actual\na\n"),
-        ("```console\n$ false | cat\n```", "2: on node2: $ false | cat\n--- expected\n(exit code 0)\n"),
+        (
+            "```console\n$ echo a\nb\n```",
+            "2: on node2: $ echo a\n--- expected\nb\n--- actual\na\n",
+        ),
+        (
+            "```console\n$ false | cat\n```",
+            "2: on node2: $ false | cat\n--- expected\n(exit code 0)\n",
+        ),
         ("```console\n$ false\n...\n```", "2: on node2: $ false\n"),
-        ("<!-- test: retry -->\n```console\n$ echo a\nb\n```", "3: on node2: $ echo a\n"),
-        ("<!-- test: background -->\n```console\n$ echo a\nb\n```", "3: on node2: $ echo a\n"),
-        ("<!-- test: setup\nfalse\ntrue\n-->", "1: on node2: the hidden commands failed"),
+        (
+            "<!-- test: retry -->\n```console\n$ echo a\nb\n```",
+            "3: on node2: $ echo a\n",
+        ),
+        (
+            "<!-- test: background -->\n```console\n$ echo a\nb\n```",
+            "3: on node2: $ echo a\n",
+        ),
+        (
+            "<!-- test: setup\nfalse\ntrue\n-->",
+            "1: on node2: the hidden commands failed",
+        ),
     ] {
         let failure = reader.follow(page).unwrap_err();
         assert!(failure.starts_with(error), "{failure}");

@@ -32,7 +32,8 @@ const VARIABLE: [&str; 7] = [
     r"/home/\w+",
 ];
 
-static PATTERNS: LazyLock<Vec<&str>> = LazyLock::new(|| COPIED.into_iter().chain(VARIABLE).collect());
+static PATTERNS: LazyLock<Vec<&str>> =
+    LazyLock::new(|| COPIED.into_iter().chain(VARIABLE).collect());
 
 /// Has one group for each of [`PATTERNS`].
 static ANY_PATTERN: LazyLock<Regex> =
@@ -51,16 +52,20 @@ impl Values {
     pub(crate) fn substitute(&self, command: &str) -> String {
         let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '$';
         // In reverse order, a text comes before its prefixes.
-        self.0.iter().rev().fold(command.to_owned(), |command, (shown, actual)| {
-            let mut result = command.clone();
-            for (start, _) in command.rmatch_indices(shown) {
-                let end = start + shown.len();
-                if !command[..start].ends_with(is_word) && !command[end..].starts_with(is_word) {
-                    result.replace_range(start..end, actual);
+        self.0
+            .iter()
+            .rev()
+            .fold(command.to_owned(), |command, (shown, actual)| {
+                let mut result = command.clone();
+                for (start, _) in command.rmatch_indices(shown) {
+                    let end = start + shown.len();
+                    if !command[..start].ends_with(is_word) && !command[end..].starts_with(is_word)
+                    {
+                        result.replace_range(start..end, actual);
+                    }
                 }
-            }
-            result
-        })
+                result
+            })
     }
 }
 
@@ -74,15 +79,28 @@ struct Line {
 impl Line {
     fn new(shown: &str) -> Self {
         let shown = normalize(shown);
-        let literal = |text: &str| text.split(ELLIPSIS).map(regex::escape).collect::<Vec<_>>().join(".*");
+        let literal = |text: &str| {
+            text.split(ELLIPSIS)
+                .map(regex::escape)
+                .collect::<Vec<_>>()
+                .join(".*")
+        };
         let (mut pattern, mut copied, mut end) = (String::new(), Vec::new(), 0);
         for groups in ANY_PATTERN.captures_iter(&shown) {
-            let kind = groups.iter().skip(1).position(|group| group.is_some()).unwrap();
+            let kind = groups
+                .iter()
+                .skip(1)
+                .position(|group| group.is_some())
+                .unwrap();
             let value = groups.get(0).unwrap();
             pattern += &literal(&shown[end..value.start()]);
             end = value.end();
             if kind < COPIED.len() {
-                let ellipsis = if shown[end..].starts_with(ELLIPSIS) { ELLIPSIS } else { "" };
+                let ellipsis = if shown[end..].starts_with(ELLIPSIS) {
+                    ELLIPSIS
+                } else {
+                    ""
+                };
                 copied.push(format!("{}{ellipsis}", value.as_str()));
                 pattern += &format!("({})", PATTERNS[kind]);
             } else {
@@ -90,7 +108,10 @@ impl Line {
             }
         }
         pattern += &literal(&shown[end..]);
-        Self { regex: Regex::new(&format!("^{pattern}$")).unwrap(), copied }
+        Self {
+            regex: Regex::new(&format!("^{pattern}$")).unwrap(),
+            copied,
+        }
     }
 }
 
@@ -107,8 +128,13 @@ pub(crate) struct Expected {
 
 impl Expected {
     pub(crate) fn new<'a>(shown: impl IntoIterator<Item = &'a str>, unordered: bool) -> Self {
-        let lines = shown.into_iter().map(|line| (line.trim() != ELLIPSIS).then(|| Line::new(line)));
-        Self { lines: lines.collect(), unordered }
+        let lines = shown
+            .into_iter()
+            .map(|line| (line.trim() != ELLIPSIS).then(|| Line::new(line)));
+        Self {
+            lines: lines.collect(),
+            unordered,
+        }
     }
 
     /// Returns whether every output matches.
@@ -118,7 +144,11 @@ impl Expected {
 
     /// Returns whether `output` matches. If so, records the values that later commands may use.
     pub(crate) fn matches(&self, output: &str, values: &mut Values) -> bool {
-        let actual: Vec<String> = output.lines().map(normalize).filter(|line| !line.is_empty()).collect();
+        let actual: Vec<String> = output
+            .lines()
+            .map(normalize)
+            .filter(|line| !line.is_empty())
+            .collect();
         let lines: Vec<&Line> = self.lines.iter().flatten().collect();
         let positions = if self.is_anything() {
             Some(Vec::new())
@@ -129,7 +159,9 @@ impl Expected {
         } else {
             None
         };
-        let Some(positions) = positions else { return false };
+        let Some(positions) = positions else {
+            return false;
+        };
         for (line, position) in lines.iter().zip(positions) {
             let groups = line.regex.captures(&actual[position]).unwrap();
             for (shown, value) in line.copied.iter().zip(groups.iter().skip(1).flatten()) {
@@ -150,7 +182,11 @@ fn in_order(shown: &[Option<Line>], actual: &[String]) -> Option<Vec<usize>> {
     while next < shown.len() || position < actual.len() {
         match shown.get(next) {
             Some(None) => last_ellipsis = Some((next, position + 1, positions.len())),
-            Some(Some(line)) if actual.get(position).is_some_and(|text| line.regex.is_match(text)) => {
+            Some(Some(line))
+                if actual
+                    .get(position)
+                    .is_some_and(|text| line.regex.is_match(text)) =>
+            {
                 positions.push(position);
                 position += 1;
             }
@@ -169,7 +205,12 @@ fn in_order(shown: &[Option<Line>], actual: &[String]) -> Option<Vec<usize>> {
 
 /// Returns a different position in `actual` for each shown line, as a bipartite matching.
 fn in_any_order(shown: &[&Line], actual: &[String]) -> Option<Vec<usize>> {
-    fn assign(line: usize, fits: &[Vec<usize>], owners: &mut [Option<usize>], tried: &mut [bool]) -> bool {
+    fn assign(
+        line: usize,
+        fits: &[Vec<usize>],
+        owners: &mut [Option<usize>],
+        tried: &mut [bool],
+    ) -> bool {
         fits[line].iter().any(|&position| {
             let is_free = !std::mem::replace(&mut tried[position], true)
                 && owners[position].is_none_or(|owner| assign(owner, fits, owners, tried));
@@ -179,13 +220,19 @@ fn in_any_order(shown: &[&Line], actual: &[String]) -> Option<Vec<usize>> {
             is_free
         })
     }
-    let fitting = |line: &&Line| (0..actual.len()).filter(|at| line.regex.is_match(&actual[*at])).collect();
+    let fitting = |line: &&Line| {
+        (0..actual.len())
+            .filter(|at| line.regex.is_match(&actual[*at]))
+            .collect()
+    };
     let fits: Vec<Vec<usize>> = shown.iter().map(fitting).collect();
     let mut owners = vec![None; actual.len()];
     for line in 0..shown.len() {
         assign(line, &fits, &mut owners, &mut vec![false; actual.len()]).then_some(())?;
     }
-    (0..shown.len()).map(|line| owners.iter().position(|owner| *owner == Some(line))).collect()
+    (0..shown.len())
+        .map(|line| owners.iter().position(|owner| *owner == Some(line)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -201,14 +248,20 @@ mod tests {
         for (shown, output) in [
             ("a   b", "\n a b \n\n"),
             ("12D3KooWAbc | node1", "12D3KooWXyz9 | node1"),
-            ("at 2026-01-02T03:04:05Z in 1.5s", "at 2027-11-12T13:14:15.123+01:00 in 20ms"),
+            (
+                "at 2026-01-02T03:04:05Z in 1.5s",
+                "at 2027-11-12T13:14:15.123+01:00 in 20ms",
+            ),
             ("10 GB, 24 seconds ago", "9.9 GB, 1 second ago"),
             ("/home/ann/.ipfs-cluster", "/home/node1/.ipfs-cluster"),
             ("a ... d", "a b c d"),
             ("...\nb\nc\n...", "b\nx\nb\nc"),
             ("a\n...\nz", "a\nz\ny\nz"),
         ] {
-            assert!(matches(shown, output, false), "{shown:?} must match {output:?}");
+            assert!(
+                matches(shown, output, false),
+                "{shown:?} must match {output:?}"
+            );
         }
     }
 
@@ -224,14 +277,20 @@ mod tests {
             ("a.c (d)", "abc d"),
             ("3 peers", "2 peers"),
             ("12 B", "13 B"),
-            ("added QmZLRFWaz9Kypt2ACNMDzA5", "added QmZLRFWaz9Kypt2ACNMDzA6"),
+            (
+                "added QmZLRFWaz9Kypt2ACNMDzA5",
+                "added QmZLRFWaz9Kypt2ACNMDzA6",
+            ),
             ("12D3KooWAbc | node1", "error | node1"),
             ("12D3KooWAbc | node1", "12D3KooWAbc | node2"),
             ("a ... d", "a b\nc d"),
             ("...\nb\nc\n...", "b\nx\nc"),
             ("a\n...\nz", "a\nz\ny"),
         ] {
-            assert!(!matches(shown, output, false), "{shown:?} must not match {output:?}");
+            assert!(
+                !matches(shown, output, false),
+                "{shown:?} must not match {output:?}"
+            );
         }
     }
 

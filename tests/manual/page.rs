@@ -17,11 +17,18 @@ pub(crate) struct Mode {
 #[derive(Debug, PartialEq)]
 pub(crate) enum Action {
     /// Runs a command that the reader sees, and compares its output with the lines shown.
-    Run { command: String, shown: Vec<String>, mode: Mode },
+    Run {
+        command: String,
+        shown: Vec<String>,
+        mode: Mode,
+    },
     /// Runs hidden commands.
     Setup(String),
     /// Replaces a placeholder in later commands with the output of a hidden command.
-    Let { placeholder: String, command: String },
+    Let {
+        placeholder: String,
+        command: String,
+    },
     /// Runs the following steps on this machine.
     On(String),
     /// Skips the rest of the page unless this program is available.
@@ -49,20 +56,26 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Step>, String> {
         let trimmed = content.trim();
         if let Some(language) = trimmed.strip_prefix("```") {
             let indent = &content[..content.len() - content.trim_start().len()];
-            let block = lines.by_ref().take_while(|(_, content)| content.trim() != "```");
+            let block = lines
+                .by_ref()
+                .take_while(|(_, content)| content.trim() != "```");
             let block: Vec<_> = block
                 .map(|(line, content)| (line, content.strip_prefix(indent).unwrap_or(content)))
                 .collect();
             if language == "console" && !skip {
                 steps.extend(commands(&block, mode)?);
             } else if !skip && (UNTESTED_LANGUAGES.contains(&language) || mode != Mode::default()) {
-                return Err(format!("{line}: make this a console block, or skip it with a reason"));
+                return Err(format!(
+                    "{line}: make this a console block, or skip it with a reason"
+                ));
             }
             (mode, skip) = (Mode::default(), false);
         } else if let Some(start) = trimmed.strip_prefix("<!-- test:") {
             let mut directive = start.to_owned();
             while !directive.ends_with("-->") {
-                let (_, next) = lines.next().ok_or(format!("{line}: the comment does not end"))?;
+                let (_, next) = lines
+                    .next()
+                    .ok_or(format!("{line}: the comment does not end"))?;
                 directive = format!("{directive}\n{}", next.trim_end());
             }
             let directive = directive.trim_end_matches("-->").trim();
@@ -70,9 +83,14 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Step>, String> {
                 ("setup", script) => Action::Setup(script.to_owned()),
                 ("let", rest) if !first_word(rest).1.is_empty() => {
                     let (placeholder, command) = first_word(rest);
-                    Action::Let { placeholder: placeholder.to_owned(), command: command.to_owned() }
+                    Action::Let {
+                        placeholder: placeholder.to_owned(),
+                        command: command.to_owned(),
+                    }
                 }
-                ("on", name) if !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric()) => {
+                ("on", name)
+                    if !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric()) =>
+                {
                     Action::On(name.to_owned())
                 }
                 ("needs", "kubo") => Action::Needs(Program::Kubo),
@@ -95,14 +113,17 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Step>, String> {
             };
             steps.push(Step { line, action });
         } else if content.contains("<!-- test") {
-            return Err(format!("{line}: a directive must begin its line with \"<!-- test:\""));
+            return Err(format!(
+                "{line}: a directive must begin its line with \"<!-- test:\""
+            ));
         }
     }
     Ok(steps)
 }
 
 fn first_word(text: &str) -> (&str, &str) {
-    text.split_once(char::is_whitespace).map_or((text, ""), |(word, rest)| (word, rest.trim()))
+    text.split_once(char::is_whitespace)
+        .map_or((text, ""), |(word, rest)| (word, rest.trim()))
 }
 
 /// Splits a `console` block into commands and their output. Only the last command of a block can be in the background
@@ -111,11 +132,14 @@ fn commands(block: &[(usize, &str)], mode: Mode) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     let mut lines = block.iter().peekable();
     while let Some(&(line, first)) = lines.next() {
-        let first =
-            first.strip_prefix("$ ").ok_or(format!("{line}: a console block must begin with \"$ \""))?;
+        let first = first
+            .strip_prefix("$ ")
+            .ok_or(format!("{line}: a console block must begin with \"$ \""))?;
         let mut command = first.to_owned();
         while command.ends_with('\\') {
-            let (_, next) = lines.next().ok_or(format!("{line}: the command does not end"))?;
+            let (_, next) = lines
+                .next()
+                .ok_or(format!("{line}: the command does not end"))?;
             command = format!("{command}\n{next}");
         }
         if let Some(end) = here_document_end(&command) {
@@ -130,16 +154,28 @@ fn commands(block: &[(usize, &str)], mode: Mode) -> Result<Vec<Step>, String> {
             command = code.trim_end().to_owned();
         }
         let output = std::iter::from_fn(|| lines.next_if(|(_, next)| !next.starts_with("$ ")));
-        let shown = output.map(|(_, next)| next.to_string()).filter(|next| !next.trim().is_empty()).collect();
+        let shown = output
+            .map(|(_, next)| next.to_string())
+            .filter(|next| !next.trim().is_empty())
+            .collect();
         let background = command.ends_with('&') || (mode.background && lines.peek().is_none());
-        steps.push(Step { line, action: Action::Run { command, shown, mode: Mode { background, ..mode } } });
+        steps.push(Step {
+            line,
+            action: Action::Run {
+                command,
+                shown,
+                mode: Mode { background, ..mode },
+            },
+        });
     }
     Ok(steps)
 }
 
 /// Returns the word that ends the command's here-document, if it has one.
 fn here_document_end(command: &str) -> Option<String> {
-    let word = first_word(command.split_once("<<")?.1.trim_start()).0.trim_matches(['\'', '"']);
+    let word = first_word(command.split_once("<<")?.1.trim_start())
+        .0
+        .trim_matches(['\'', '"']);
     (!word.is_empty() && word.chars().all(|c| c.is_ascii_uppercase())).then(|| word.to_owned())
 }
 
@@ -149,17 +185,35 @@ mod tests {
 
     fn run(line: usize, command: &str, shown: &[&str], mode: Mode) -> Step {
         let shown = shown.iter().map(|line| line.to_string()).collect();
-        Step { line, action: Action::Run { command: command.to_owned(), shown, mode } }
+        Step {
+            line,
+            action: Action::Run {
+                command: command.to_owned(),
+                shown,
+                mode,
+            },
+        }
     }
 
     #[test]
     fn a_directive_applies_to_the_next_block_only() {
         let page = "<!-- test: retry -->\n```console\n$ a \\\n  b\nout\n$ c &  # why\n```\n\
             <!-- test: skip Docker -->\n```sh\nd\n```\n```console\n$ cat <<'EOF'\n$ e\nEOF\n$ f\n```\n";
-        let retry = Mode { retry: true, ..Mode::default() };
+        let retry = Mode {
+            retry: true,
+            ..Mode::default()
+        };
         let expected = [
             run(3, "a \\\n  b", &["out"], retry),
-            run(6, "c &", &[], Mode { background: true, ..retry }),
+            run(
+                6,
+                "c &",
+                &[],
+                Mode {
+                    background: true,
+                    ..retry
+                },
+            ),
             run(13, "cat <<'EOF'\n$ e\nEOF", &[], Mode::default()),
             run(16, "f", &[], Mode::default()),
         ];

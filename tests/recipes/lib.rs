@@ -1,7 +1,11 @@
 //! Generates deterministic test uploads. Each line of `fixtures/add/*.jsonl` is a test case that describes one upload.
 //!
 //! This is a crate of its own because it is optimised in debug builds, which would be slow for all of `test_support`.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failure in a helper should fail the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failure in a helper should fail the test"
+)]
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -56,8 +60,17 @@ const SHORT: usize = 334;
 impl GoRand {
     pub fn new(seed: u64) -> Self {
         let mut words = expand_seed(seed, 40, 20);
-        words.iter_mut().zip(cooked()).for_each(|(word, cooked)| *word ^= cooked);
-        Self { words, tap: 0, feed: SHORT, value: 0, n_left: 0 }
+        words
+            .iter_mut()
+            .zip(cooked())
+            .for_each(|(word, cooked)| *word ^= cooked);
+        Self {
+            words,
+            tap: 0,
+            feed: SHORT,
+            value: 0,
+            n_left: 0,
+        }
     }
 
     /// Returns the next pseudo-random 63-bit number, like Go's `Int63`.
@@ -104,7 +117,9 @@ fn expand_seed(seed: u64, high: u32, middle: u32) -> Vec<u64> {
     for _ in 0..20 {
         step();
     }
-    (0..N_WORDS).map(|_| (step() << high) ^ (step() << middle) ^ step()).collect()
+    (0..N_WORDS)
+        .map(|_| (step() << high) ^ (step() << middle) ^ step())
+        .collect()
 }
 
 /// Computes Go's `rngCooked` table, which is XORed into every seeded state: the generator's state after 7.8e12 draws.
@@ -115,7 +130,8 @@ fn cooked() -> &'static [u64] {
         const N_DRAWS: u64 = 7_800_000_000_000;
         // Maps the sequence number of a generated value to its index in the generator's state. The initial state holds
         // the values that precede the first generated one.
-        let place = |draw: u64| (SHORT as u64 - 1 + N_DRAWS * N_WORDS as u64 - draw) as usize % N_WORDS;
+        let place =
+            |draw: u64| (SHORT as u64 - 1 + N_DRAWS * N_WORDS as u64 - draw) as usize % N_WORDS;
         let words = expand_seed(1, 20, 10);
         let mut draws: Vec<u64> = (0..N_WORDS as u64).map(|n| words[place(n)]).collect();
         for n in N_WORDS..2 * N_WORDS {
@@ -124,8 +140,10 @@ fn cooked() -> &'static [u64] {
         let far = power_of_x(N_DRAWS);
         let mut cooked = vec![0; N_WORDS];
         for n in 0..N_WORDS {
-            let sum =
-                far.iter().zip(&draws[n..]).fold(0u64, |sum, (a, b)| sum.wrapping_add(a.wrapping_mul(*b)));
+            let sum = far
+                .iter()
+                .zip(&draws[n..])
+                .fold(0u64, |sum, (a, b)| sum.wrapping_add(a.wrapping_mul(*b)));
             cooked[place(N_DRAWS + n as u64)] = sum;
         }
         cooked
@@ -171,21 +189,31 @@ impl Data {
     fn chacha(&mut self, len: usize, seed: &str) -> Bytes {
         if self.chacha.get(seed).is_none_or(|bytes| bytes.len() < len) {
             // Generate one extra byte, because test cases often need the same content at lengths n and n + 1.
-            self.chacha.insert(seed.to_owned(), ChaCha::new(seed).take(len + 1).into());
+            self.chacha
+                .insert(seed.to_owned(), ChaCha::new(seed).take(len + 1).into());
         }
         self.chacha[seed].slice(..len)
     }
 
     fn gorand(&mut self, seed: u64, at: usize, len: usize) -> Bytes {
-        if self.gorand.get(&seed).is_none_or(|bytes| bytes.len() < at + len) {
-            self.gorand.insert(seed, GoRand::new(seed).take(at + len).into());
+        if self
+            .gorand
+            .get(&seed)
+            .is_none_or(|bytes| bytes.len() < at + len)
+        {
+            self.gorand
+                .insert(seed, GoRand::new(seed).take(at + len).into());
         }
         self.gorand[&seed].slice(at..at + len)
     }
 }
 
 pub fn entry(path: &[u8], kind: EntryKind) -> Entry {
-    Entry { path: path.to_vec(), kind, abspath: None }
+    Entry {
+        path: path.to_vec(),
+        kind,
+        abspath: None,
+    }
 }
 
 /// Generates `count` pseudo-random file names of length `len`; the last name has length `last_len`.
@@ -194,18 +222,25 @@ pub fn names(count: usize, len: usize, last_len: usize, seed: &str) -> Vec<Strin
     let bytes = ChaCha::new(seed).take(1 << 20);
     let mut at = 0;
     let mut name = |len: usize| {
-        let name = bytes[at..at + len].iter().map(|b| alphabet[usize::from(b % 39)] as char).collect();
+        let name = bytes[at..at + len]
+            .iter()
+            .map(|b| alphabet[usize::from(b % 39)] as char)
+            .collect();
         at += len;
         name
     };
-    (1..=count).map(|n| name(if n == count { last_len } else { len })).collect()
+    (1..=count)
+        .map(|n| name(if n == count { last_len } else { len }))
+        .collect()
 }
 
 /// Reads a file from the directory named by `JS_UNIXFS_FIXTURES` and verifies its checksum. If the variable is unset,
 /// records the test as skipped and returns `None`.
 fn read_external_file(name: &str, sha256: &str) -> Option<Bytes> {
     let Some(dir) = std::env::var_os("JS_UNIXFS_FIXTURES") else {
-        skip(format_args!("{name}: JS_UNIXFS_FIXTURES does not name a js-ipfs-unixfs directory"));
+        skip(format_args!(
+            "{name}: JS_UNIXFS_FIXTURES does not name a js-ipfs-unixfs directory"
+        ));
         return None;
     };
     let bytes = std::fs::read(Path::new(&dir).join(name)).unwrap();
@@ -232,19 +267,29 @@ fn content(kind: &str, value: &Value, data: &mut Data) -> Option<Bytes> {
 /// Generates the files, directories or symbolic links that a test case describes for one path of its upload.
 fn entries(path: &str, recipe: &Value, data: &mut Data) -> Option<Vec<(Entry, Bytes)>> {
     let number = |value: &Value, key: &str| value[key].as_u64().unwrap() as usize;
-    let file =
-        |name: String, content: Bytes| (entry(format!("{path}/{name}").as_bytes(), EntryKind::File), content);
+    let file = |name: String, content: Bytes| {
+        (
+            entry(format!("{path}/{name}").as_bytes(), EntryKind::File),
+            content,
+        )
+    };
     let (kind, value) = recipe.as_object().unwrap().iter().next().unwrap();
     Some(match kind.as_str() {
         "link" => {
             let target = value.as_str().unwrap().as_bytes().to_vec();
-            vec![(entry(path.as_bytes(), EntryKind::Symlink(target)), Bytes::new())]
+            vec![(
+                entry(path.as_bytes(), EntryKind::Symlink(target)),
+                Bytes::new(),
+            )]
         }
         "dir" => vec![(entry(path.as_bytes(), EntryKind::Directory), Bytes::new())],
         "numbered" => (number(value, "from")..=number(value, "to"))
             .map(|n| {
-                let name =
-                    format!("{}{n:0width$}", value["name"].as_str().unwrap(), width = number(value, "width"));
+                let name = format!(
+                    "{}{n:0width$}",
+                    value["name"].as_str().unwrap(),
+                    width = number(value, "width")
+                );
                 file(name, format!("{n}\n").into())
             })
             .collect(),
@@ -256,10 +301,21 @@ fn entries(path: &str, recipe: &Value, data: &mut Data) -> Option<Vec<(Entry, By
             .collect(),
         "names" => {
             let seed = value["seed"].as_str().unwrap();
-            let names = names(number(value, "count"), number(value, "len"), number(value, "last_len"), seed);
-            names.into_iter().map(|name| file(name, "x".into())).collect()
+            let names = names(
+                number(value, "count"),
+                number(value, "len"),
+                number(value, "last_len"),
+                seed,
+            );
+            names
+                .into_iter()
+                .map(|name| file(name, "x".into()))
+                .collect()
         }
-        kind => vec![(entry(path.as_bytes(), EntryKind::File), content(kind, value, data)?)],
+        kind => vec![(
+            entry(path.as_bytes(), EntryKind::File),
+            content(kind, value, data)?,
+        )],
     })
 }
 
@@ -267,7 +323,10 @@ fn entries(path: &str, recipe: &Value, data: &mut Data) -> Option<Vec<(Entry, By
 /// an external file that is unavailable.
 pub fn read(line: &Value, data: &mut Data) -> Option<Recipe> {
     let given = &line["params"];
-    let mut params = AddParams { options: PinOptions::default(), ..AddParams::default() };
+    let mut params = AddParams {
+        options: PinOptions::default(),
+        ..AddParams::default()
+    };
     params.wrap_with_directory = given["wrap"].as_bool().unwrap_or(false);
     params.cid_version = given["version"].as_i64().unwrap_or(0);
     params.raw_leaves = given["raw"].as_bool().unwrap_or(false);
@@ -278,13 +337,24 @@ pub fn read(line: &Value, data: &mut Data) -> Option<Recipe> {
     }
     let mut all = Vec::new();
     for described in line["entries"].as_array().unwrap() {
-        all.extend(entries(described[0].as_str().unwrap(), &described[1], data)?);
+        all.extend(entries(
+            described[0].as_str().unwrap(),
+            &described[1],
+            data,
+        )?);
     }
-    Some(Recipe { params, entries: all })
+    Some(Recipe {
+        params,
+        entries: all,
+    })
 }
 
 /// Returns the content of the first file in the upload that the JSON test case `line` describes.
 pub fn first_file(line: &Value, data: &mut Data) -> Option<Bytes> {
     let recipe = read(line, data)?;
-    recipe.entries.into_iter().find(|(entry, _)| entry.kind == EntryKind::File).map(|(_, bytes)| bytes)
+    recipe
+        .entries
+        .into_iter()
+        .find(|(entry, _)| entry.kind == EntryKind::File)
+        .map(|(_, bytes)| bytes)
 }

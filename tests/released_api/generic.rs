@@ -1,5 +1,9 @@
 //! Generic methods, which can only be named by calling them. These functions are compiled but never run.
-#![allow(unused_must_use, clippy::let_underscore_future, reason = "nothing here runs")]
+#![allow(
+    unused_must_use,
+    clippy::let_underscore_future,
+    reason = "nothing here runs"
+)]
 
 use std::io::{empty, sink};
 

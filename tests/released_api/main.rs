@@ -6,7 +6,12 @@
 //! Five error variants of 5df4f1c are missing: `daemon::Error::Unserved`, and `CidVersion`, `UnknownHash`,
 //! `UnregisteredHash` and `HamtTooDeep` of `adder::Error`. c789ec4 removed them, and adding them again would break
 //! exhaustive matches that were written against c789ec4.
-#![allow(deprecated, unused_imports, dead_code, reason = "the paths are named, not used")]
+#![allow(
+    deprecated,
+    unused_imports,
+    dead_code,
+    reason = "the paths are named, not used"
+)]
 
 /// Names the items of a module.
 macro_rules! items {

@@ -1,8 +1,8 @@
 //! The released paths of `ipfs_cluster`.
 
 use ipfs_cluster::{
-    adder, allocator, cli, cluster, consensus, daemon, informer, ipfs, memory, monitor, net, node, observe,
-    rpc, state, store, task, tracker, wire,
+    adder, allocator, cli, cluster, consensus, daemon, informer, ipfs, memory, monitor, net, node,
+    observe, rpc, state, store, task, tracker, wire,
 };
 
 items!(ipfs_cluster => adder, allocator, cli, cluster, consensus, daemon, informer, ipfs, memory, monitor, net, node,

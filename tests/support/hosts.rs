@@ -34,11 +34,24 @@ impl Namespace {
             .spawn();
         let mut namespace = Self(holder.map_err(|cause| format!("cannot run unshare: {cause}"))?);
         // Until the holder has printed its line, its process id may still stand for the machine's own namespace.
-        if namespace.0.stdout.take().unwrap().read_exact(&mut [0]).is_ok() {
+        if namespace
+            .0
+            .stdout
+            .take()
+            .unwrap()
+            .read_exact(&mut [0])
+            .is_ok()
+        {
             return Ok(namespace);
         }
         let mut message = String::new();
-        namespace.0.stderr.take().unwrap().read_to_string(&mut message).unwrap();
+        namespace
+            .0
+            .stderr
+            .take()
+            .unwrap()
+            .read_to_string(&mut message)
+            .unwrap();
         Err(message)
     }
 
@@ -70,7 +83,11 @@ impl Lab {
     pub fn new() -> Option<Self> {
         let lab = Namespace::new().and_then(|switch| {
             let dir = tempfile::tempdir().unwrap();
-            let lab = Self(Arc::new(Resources { dir, switch, hosts: Mutex::default() }));
+            let lab = Self(Arc::new(Resources {
+                dir,
+                switch,
+                hosts: Mutex::default(),
+            }));
             lab.set_names(&[]);
             lab.set_resolv_conf("nameserver 127.0.0.1\n");
             // The probe needs a namespace of its own, because its NAT rule would apply to bridged packets too.
@@ -80,7 +97,9 @@ impl Lab {
         });
         if let Err(cause) = &lab {
             let cause = cause.lines().next().unwrap_or_default();
-            skip(format_args!("network namespaces need root, util-linux, ip and nft ({cause})"));
+            skip(format_args!(
+                "network namespaces need root, util-linux, ip and nft ({cause})"
+            ));
         }
         lab.ok()
     }
@@ -92,7 +111,10 @@ impl Lab {
 
     /// Creates a network. Its name has at most 15 characters.
     pub fn bridge(&self, name: &str) {
-        self.run(self.0.switch.pid(), &format!("ip link add name {name} up type bridge"));
+        self.run(
+            self.0.switch.pid(),
+            &format!("ip link add name {name} up type bridge"),
+        );
     }
 
     /// Creates a host on a bridge, with an address such as `10.1.0.1/24` and no default route.
@@ -101,7 +123,12 @@ impl Lab {
         let pid = namespace.pid();
         self.0.hosts.lock().unwrap().push(namespace);
         self.plug(pid, "eth0", bridge, address);
-        Host { lab: self.clone(), pid, router_pid: None, ip: address.split('/').next().unwrap().to_owned() }
+        Host {
+            lab: self.clone(),
+            pid,
+            router_pid: None,
+            ip: address.split('/').next().unwrap().to_owned(),
+        }
     }
 
     /// Creates a host behind a NAT router of its own, which has the address `outer` on `bridge`.
@@ -127,17 +154,30 @@ impl Lab {
                 );
             }
         }
-        self.run(router.pid, &format!("echo 1 > /proc/sys/net/ipv4/ip_forward && nft '{rules}'"));
+        self.run(
+            router.pid,
+            &format!("echo 1 > /proc/sys/net/ipv4/ip_forward && nft '{rules}'"),
+        );
         let host = self.host(&inner_bridge, "172.17.0.2/24");
         self.run(host.pid, "ip route add default via 172.17.0.1");
-        Host { router_pid: Some(router.pid), ..host }
+        Host {
+            router_pid: Some(router.pid),
+            ..host
+        }
     }
 
     /// Replaces the `/etc/hosts` of all hosts with pairs of a name and an IP address. Running programs see the change.
     pub fn set_names(&self, names: &[(&str, &str)]) {
-        let lines: Vec<String> = names.iter().map(|(name, ip)| format!("{ip} {name}\n")).collect();
+        let lines: Vec<String> = names
+            .iter()
+            .map(|(name, ip)| format!("{ip} {name}\n"))
+            .collect();
         // The file is written in place, because a bind mount would keep showing a file that was renamed over.
-        std::fs::write(self.dir().join("hosts"), format!("127.0.0.1 localhost\n{}", lines.concat())).unwrap();
+        std::fs::write(
+            self.dir().join("hosts"),
+            format!("127.0.0.1 localhost\n{}", lines.concat()),
+        )
+        .unwrap();
     }
 
     /// Replaces the `/etc/resolv.conf` of all hosts. At first it names a server on loopback that does not exist.
@@ -153,14 +193,25 @@ impl Lab {
              ip link set {port} master {bridge} up"
         );
         self.run(self.0.switch.pid(), &connect);
-        self.run(pid, &format!("ip address add {address} dev {interface} && ip link set {interface} up"));
+        self.run(
+            pid,
+            &format!("ip address add {address} dev {interface} && ip link set {interface} up"),
+        );
     }
 
     /// Builds a command that runs in the network namespace of the process `pid`.
     fn command(&self, pid: u32, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/proc/{pid}/ns/net"));
-        command.args(["unshare", "--mount", "--propagation", "private", "/bin/sh", "-c", MOUNT_AND_EXEC]);
+        command.args([
+            "unshare",
+            "--mount",
+            "--propagation",
+            "private",
+            "/bin/sh",
+            "-c",
+            MOUNT_AND_EXEC,
+        ]);
         command.arg(self.dir()).arg(program);
         command
     }
@@ -176,7 +227,8 @@ impl Lab {
     }
 
     fn run(&self, pid: u32, script: &str) {
-        self.try_run(pid, script).unwrap_or_else(|cause| panic!("{script}: {cause}"));
+        self.try_run(pid, script)
+            .unwrap_or_else(|cause| panic!("{script}: {cause}"));
     }
 }
 
@@ -206,7 +258,8 @@ impl Host {
 
     /// Gives the host another address, such as `10.1.0.2/24`.
     pub fn add_address(&self, address: &str) {
-        self.lab.run(self.pid, &format!("ip address add {address} dev eth0"));
+        self.lab
+            .run(self.pid, &format!("ip address add {address} dev eth0"));
     }
 
     /// Replaces the public address of the host's NAT router, as an internet provider may do at any time.

@@ -66,16 +66,27 @@ pub fn isolate(config: &mut Value, ip: &str) {
     config["Addresses"]["API"] = json!("/ip4/127.0.0.1/tcp/0");
     config["Addresses"]["Gateway"] = json!([]);
     let family = if ip.contains(':') { "ip6" } else { "ip4" };
-    config["Addresses"]["Swarm"] =
-        json!([format!("/{family}/{ip}/tcp/0"), format!("/{family}/{ip}/udp/0/quic-v1")]);
+    config["Addresses"]["Swarm"] = json!([
+        format!("/{family}/{ip}/tcp/0"),
+        format!("/{family}/{ip}/udp/0/quic-v1")
+    ]);
 }
 
 impl Kubo {
     /// Starts a daemon that listens on `ip` with TCP and QUIC. `change` edits its configuration before the start.
     pub async fn start(program: &Path, ip: &str, change: impl FnOnce(&mut Value)) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let init = Command::new(program).arg("init").env("IPFS_PATH", dir.path()).output().await.unwrap();
-        assert!(init.status.success(), "{}", String::from_utf8_lossy(&init.stderr));
+        let init = Command::new(program)
+            .arg("init")
+            .env("IPFS_PATH", dir.path())
+            .output()
+            .await
+            .unwrap();
+        assert!(
+            init.status.success(),
+            "{}",
+            String::from_utf8_lossy(&init.stderr)
+        );
         let path = dir.path().join("config");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         isolate(&mut config, ip);
@@ -84,11 +95,20 @@ impl Kubo {
         let child = Self::run(program, dir.path()).await;
         let api = std::fs::read_to_string(dir.path().join("api")).unwrap();
         let rpc = Rpc::new(&api.trim().parse().unwrap());
-        let mut kubo = Self { child, dir, rpc, peer: PeerId::random(), addrs: Vec::new() };
+        let mut kubo = Self {
+            child,
+            dir,
+            rpc,
+            peer: PeerId::random(),
+            addrs: Vec::new(),
+        };
         let id: Value = kubo.rpc.call("id", &[]).await;
         kubo.peer = id["ID"].as_str().unwrap().parse().unwrap();
         let addrs = id["Addresses"].as_array().unwrap();
-        kubo.addrs = addrs.iter().map(|addr| addr.as_str().unwrap().parse().unwrap()).collect();
+        kubo.addrs = addrs
+            .iter()
+            .map(|addr| addr.as_str().unwrap().parse().unwrap())
+            .collect();
         kubo
     }
 
@@ -111,7 +131,9 @@ impl Kubo {
                 }
             }
         };
-        tokio::time::timeout(START_TIMEOUT, ready).await.expect("a daemon that is ready");
+        tokio::time::timeout(START_TIMEOUT, ready)
+            .await
+            .expect("a daemon that is ready");
         // Keep the pipe for Kubo's standard output open, because Kubo dies if it prints to a closed pipe.
         child.stdout = Some(lines.into_inner().into_inner());
         child
@@ -143,7 +165,11 @@ impl Kubo {
 
     /// Returns the first swarm address that contains `transport`.
     pub fn addr(&self, transport: &str) -> Multiaddr {
-        self.addrs.iter().find(|addr| addr.to_string().contains(transport)).cloned().unwrap()
+        self.addrs
+            .iter()
+            .find(|addr| addr.to_string().contains(transport))
+            .cloned()
+            .unwrap()
     }
 }
 
@@ -151,12 +177,18 @@ impl Rpc {
     /// Creates a client for the RPC API on the loopback TCP port of `addr`.
     pub fn new(addr: &Multiaddr) -> Self {
         let port = addr.to_string().rsplit('/').next().unwrap().to_owned();
-        Self { client: reqwest::Client::new(), api: format!("http://127.0.0.1:{port}/api/v0") }
+        Self {
+            client: reqwest::Client::new(),
+            api: format!("http://127.0.0.1:{port}/api/v0"),
+        }
     }
 
     /// Wraps an HTTP client that is bound to one server, for example through a Unix socket.
     pub fn with_client(client: reqwest::Client) -> Self {
-        Self { client, api: "http://node/api/v0".into() }
+        Self {
+            client,
+            api: "http://node/api/v0".into(),
+        }
     }
 
     /// Returns the multiaddress of the RPC API.
@@ -174,13 +206,23 @@ impl Rpc {
     /// Calls an endpoint and parses the response as one JSON value (`Null` if it is not JSON). Panics if the call
     /// fails.
     pub async fn call(&self, endpoint: &str, args: &[(&str, &str)]) -> Value {
-        let body = self.call_raw(endpoint, args).await.unwrap_or_else(|e| panic!("{endpoint}: {e}"));
+        let body = self
+            .call_raw(endpoint, args)
+            .await
+            .unwrap_or_else(|e| panic!("{endpoint}: {e}"));
         serde_json::from_slice(&body).unwrap_or(Value::Null)
     }
 
     /// Uploads files in one multipart request and returns the JSON values of the response. Panics if the call fails.
-    pub async fn send(&self, endpoint: &str, args: &[(&str, &str)], files: Vec<Vec<u8>>) -> Vec<Value> {
-        self.try_send(endpoint, args, files).await.unwrap_or_else(|e| panic!("{endpoint}: {e}"))
+    pub async fn send(
+        &self,
+        endpoint: &str,
+        args: &[(&str, &str)],
+        files: Vec<Vec<u8>>,
+    ) -> Vec<Value> {
+        self.try_send(endpoint, args, files)
+            .await
+            .unwrap_or_else(|e| panic!("{endpoint}: {e}"))
     }
 
     /// Like [`Rpc::send`], but returns the error body if the call fails.
@@ -202,9 +244,15 @@ impl Rpc {
         }
         body.extend_from_slice(format!("--{boundary}--\r\n").as_bytes());
         let request = self.client.post(self.url(endpoint, args));
-        let request = request.header("content-type", format!("multipart/form-data; boundary={boundary}"));
+        let request = request.header(
+            "content-type",
+            format!("multipart/form-data; boundary={boundary}"),
+        );
         let body = Self::body(request.body(body).send().await.unwrap()).await?;
-        Ok(serde_json::Deserializer::from_slice(&body).into_iter().map(Result::unwrap).collect())
+        Ok(serde_json::Deserializer::from_slice(&body)
+            .into_iter()
+            .map(Result::unwrap)
+            .collect())
     }
 
     fn url(&self, endpoint: &str, args: &[(&str, &str)]) -> String {
@@ -218,6 +266,10 @@ impl Rpc {
     async fn body(response: reqwest::Response) -> Result<Vec<u8>, String> {
         let is_ok = response.status().is_success();
         let body = response.bytes().await.map_err(|e| e.to_string())?.to_vec();
-        if is_ok { Ok(body) } else { Err(String::from_utf8_lossy(&body).into_owned()) }
+        if is_ok {
+            Ok(body)
+        } else {
+            Err(String::from_utf8_lossy(&body).into_owned())
+        }
     }
 }

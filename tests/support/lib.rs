@@ -2,7 +2,11 @@
 //!
 //! This crate must not depend on the root package or on a crate under `src/`: those crates use it in their own tests.
 //! Fakes that need no child process are in `cluster_compat::testing`.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failure in a helper should fail the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failure in a helper should fail the test"
+)]
 
 pub mod bench;
 pub mod hosts;
@@ -16,6 +20,6 @@ pub use test_recipes as recipes;
 
 pub use self::members::Members;
 pub use self::peer::{
-    ON_LOOPBACK, Peer, Reply, SECRET, cid, free_port, keep_requesting, program, send, service, set_member,
-    spawn_quiet, tolerate_stalls, with_file, write_script,
+    ON_LOOPBACK, Peer, Reply, SECRET, cid, free_port, keep_requesting, program, send, service,
+    set_member, spawn_quiet, tolerate_stalls, with_file, write_script,
 };

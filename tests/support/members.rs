@@ -30,7 +30,11 @@ impl Members {
             daemons.push(daemon);
         }
         let ids = peers.iter().map(Peer::id).collect();
-        Self { daemons, peers, ids }
+        Self {
+            daemons,
+            peers,
+            ids,
+        }
     }
 
     /// Sets each peer's `peer_addresses` to the addresses of all other peers.
@@ -61,7 +65,11 @@ impl Members {
     pub async fn join(&mut self, which: &[usize]) {
         let addr = self.peers[which[0]].addr();
         for n in which {
-            let args = if *n == which[0] { vec![] } else { vec!["--bootstrap", addr.as_str()] };
+            let args = if *n == which[0] {
+                vec![]
+            } else {
+                vec!["--bootstrap", addr.as_str()]
+            };
             self.peers[*n].start_with(&args).await;
         }
     }
@@ -71,7 +79,10 @@ impl Members {
     pub async fn wait_for_metrics(&self, at: usize, of: &[usize]) {
         for name in ["ping", "freespace", "tag:group"] {
             eventually("the peer has all metrics of the given peers", async || {
-                let metrics = self.peers[at].rest("GET", &format!("/monitor/metrics/{name}")).await.text();
+                let metrics = self.peers[at]
+                    .rest("GET", &format!("/monitor/metrics/{name}"))
+                    .await
+                    .text();
                 of.iter().all(|other| metrics.contains(&self.ids[*other]))
             })
             .await
@@ -121,6 +132,10 @@ impl Members {
     }
 
     pub fn logs(&self) -> String {
-        self.peers.iter().map(Peer::log).collect::<Vec<_>>().join("\n---\n")
+        self.peers
+            .iter()
+            .map(Peer::log)
+            .collect::<Vec<_>>()
+            .join("\n---\n")
     }
 }

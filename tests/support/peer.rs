@@ -20,9 +20,18 @@ use crate::hosts::Host;
 /// Environment variables that restrict a peer with an embedded IPFS node to loopback ports chosen by the system.
 pub const ON_LOOPBACK: [(&str, &str); 7] = [
     ("CLUSTER_LISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
-    ("CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
-    ("CLUSTER_IPFSPROXY_LISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
-    ("CLUSTER_PINSVCAPI_HTTPLISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
+    (
+        "CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS",
+        "/ip4/127.0.0.1/tcp/0",
+    ),
+    (
+        "CLUSTER_IPFSPROXY_LISTENMULTIADDRESS",
+        "/ip4/127.0.0.1/tcp/0",
+    ),
+    (
+        "CLUSTER_PINSVCAPI_HTTPLISTENMULTIADDRESS",
+        "/ip4/127.0.0.1/tcp/0",
+    ),
     ("CLUSTER_EMBEDDED_SWARMLISTENMULTIADDRESS", ""),
     ("CLUSTER_EMBEDDED_BOOTSTRAP", ""),
     ("CLUSTER_EMBEDDED_MDNS", "false"),
@@ -33,8 +42,13 @@ pub const ON_LOOPBACK: [(&str, &str); 7] = [
 /// `CARGO_BIN_EXE_*` is not an option here, because Cargo sets it only when compiling the root package's own tests.
 fn built_service() -> PathBuf {
     let executable = std::env::current_exe().unwrap();
-    let mut candidates = executable.ancestors().skip(1).map(|dir| dir.join("ipfs-cluster-service"));
-    candidates.find(|path| path.is_file()).expect("ipfs-cluster-service is not built; run `cargo build`")
+    let mut candidates = executable
+        .ancestors()
+        .skip(1)
+        .map(|dir| dir.join("ipfs-cluster-service"));
+    candidates
+        .find(|path| path.is_file())
+        .expect("ipfs-cluster-service is not built; run `cargo build`")
 }
 
 /// Returns the service binary under test. Set `IPFS_CLUSTER_SERVICE` to run the tests against another binary, such as
@@ -44,7 +58,11 @@ pub fn program() -> OsString {
 }
 
 fn in_config_dir(mut command: Command, dir: &Path, args: &[&str]) -> Command {
-    command.arg("--config").arg(dir).args(args).stdin(Stdio::null());
+    command
+        .arg("--config")
+        .arg(dir)
+        .args(args)
+        .stdin(Stdio::null());
     command
 }
 
@@ -55,7 +73,11 @@ pub fn service(dir: &Path, args: &[&str]) -> Command {
 
 /// Spawns a command and discards its output.
 pub fn spawn_quiet(command: &mut Command) -> Child {
-    command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
+    command
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap()
 }
 
 /// The cluster secret used by the tests.
@@ -93,7 +115,15 @@ pub fn tolerate_stalls(config: &mut Value) {
 /// the open file, and running the script would fail with `ETXTBSY`.
 pub fn write_script(path: &Path, commands: &str) {
     let write = r#"printf '#!/bin/sh\n%s\n' "$1" > "$0" && chmod 700 "$0""#;
-    assert!(Command::new("sh").args(["-c", write]).arg(path).arg(commands).status().unwrap().success());
+    assert!(
+        Command::new("sh")
+            .args(["-c", write])
+            .arg(path)
+            .arg(commands)
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 /// A cluster peer with its own temporary configuration directory. Dropping it kills the process.
@@ -150,14 +180,24 @@ impl Peer {
     }
 
     /// Like [`Peer::init`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
-    pub fn init_program(program: OsString, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Self {
+    pub fn init_program(
+        program: OsString,
+        daemon: &FakeKubo,
+        change: impl FnOnce(&mut Value),
+    ) -> Self {
         let peer = Self::init_with(program, &[]);
         peer.configure(daemon, change);
         peer
     }
 
     fn new(program: OsString) -> Self {
-        Self { program, loglevel: None, dir: tempfile::tempdir().unwrap(), child: None, host: None }
+        Self {
+            program,
+            loglevel: None,
+            dir: tempfile::tempdir().unwrap(),
+            child: None,
+            host: None,
+        }
     }
 
     /// Creates a peer on a simulated machine, with an empty configuration directory.
@@ -195,7 +235,11 @@ impl Peer {
     fn init_with(program: OsString, args: &[&str]) -> Self {
         let peer = Self::new(program);
         let output = peer.service(&[&["init"], args].concat());
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         peer
     }
 
@@ -214,7 +258,8 @@ impl Peer {
         let peer = Self::init_with(program, &["--consensus", "raft"]);
         peer.configure(daemon, |config| {
             set_member(config, secret);
-            config["cluster"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
+            config["cluster"]["listen_multiaddress"] =
+                format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
             change(config);
         });
         peer
@@ -289,27 +334,42 @@ impl Peer {
     pub fn addr(&self) -> String {
         let config: Value =
             serde_json::from_slice(&std::fs::read(self.path("service.json")).unwrap()).unwrap();
-        format!("{}/p2p/{}", config["cluster"]["listen_multiaddress"].as_str().unwrap(), self.id())
+        format!(
+            "{}/p2p/{}",
+            config["cluster"]["listen_multiaddress"].as_str().unwrap(),
+            self.id()
+        )
     }
 
     /// Queries the running peer for its id and its loopback TCP address.
     pub async fn id_and_addr(&self) -> (String, String) {
         let id = self.rest("GET", "/id").await.documents().remove(0);
         let addrs = id["addresses"].as_array().unwrap().iter();
-        let addr = addrs.filter_map(Value::as_str).find(|addr| addr.starts_with("/ip4/127.0.0.1/tcp/"));
-        (id["id"].as_str().unwrap().to_owned(), addr.expect("it listens on loopback").to_owned())
+        let addr = addrs
+            .filter_map(Value::as_str)
+            .find(|addr| addr.starts_with("/ip4/127.0.0.1/tcp/"));
+        (
+            id["id"].as_str().unwrap().to_owned(),
+            addr.expect("it listens on loopback").to_owned(),
+        )
     }
 
     /// Returns the pinset as a map from CID to pin name.
     pub async fn pins(&self) -> BTreeMap<String, String> {
         let text = |pin: &Value, key: &str| pin[key].as_str().unwrap().to_owned();
         let pins = self.rest("GET", "/allocations").await.documents();
-        pins.iter().map(|pin| (text(pin, "cid"), text(pin, "name"))).collect()
+        pins.iter()
+            .map(|pin| (text(pin, "cid"), text(pin, "name")))
+            .collect()
     }
 
     /// Returns the lines of the peer's log that contain `text`.
     pub fn logged(&self, text: &str) -> Vec<String> {
-        self.log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
+        self.log()
+            .lines()
+            .filter(|line| line.contains(text))
+            .map(str::to_owned)
+            .collect()
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -365,9 +425,16 @@ impl Peer {
 
     /// Spawns a command from [`Peer::command`] as the peer's process.
     pub fn spawn_command(&mut self, mut command: Command) {
-        let log = std::fs::File::options().create(true).append(true).open(self.path("log")).unwrap();
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.path("log"))
+            .unwrap();
         let child = command
-            .envs(self.loglevel.map(|levels| ("IPFS_CLUSTER_LOG_LEVEL", levels)))
+            .envs(
+                self.loglevel
+                    .map(|levels| ("IPFS_CLUSTER_LOG_LEVEL", levels)),
+            )
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
@@ -382,7 +449,11 @@ impl Peer {
     /// Returns an HTTP client that sends every request to the named Unix socket of the peer, ignoring the URL's host.
     pub fn client(&self, socket: &str) -> reqwest::Client {
         // Use no root certificates, because loading the system's for every request would take most of a test's time.
-        reqwest::Client::builder().tls_certs_only([]).unix_socket(self.path(socket)).build().unwrap()
+        reqwest::Client::builder()
+            .tls_certs_only([])
+            .unix_socket(self.path(socket))
+            .build()
+            .unwrap()
     }
 
     /// Sends one request to the REST API.
@@ -397,7 +468,9 @@ impl Peer {
 
     /// Returns whether the process was started and has not exited.
     pub fn is_running(&mut self) -> bool {
-        self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_none())
+        self.child
+            .as_mut()
+            .is_some_and(|child| child.try_wait().unwrap().is_none())
     }
 
     /// Kills the process with SIGKILL.
@@ -441,10 +514,20 @@ impl Drop for Peer {
 }
 
 /// Sends one request with a client from [`Peer::client`].
-pub async fn send(client: &reqwest::Client, method: &str, target: &str) -> Result<Reply, reqwest::Error> {
+pub async fn send(
+    client: &reqwest::Client,
+    method: &str,
+    target: &str,
+) -> Result<Reply, reqwest::Error> {
     let method: reqwest::Method = method.parse().unwrap();
-    let response = client.request(method, format!("http://peer{target}")).send().await?;
-    Ok(Reply { status: response.status().as_u16(), body: response.bytes().await? })
+    let response = client
+        .request(method, format!("http://peer{target}"))
+        .send()
+        .await?;
+    Ok(Reply {
+        status: response.status().as_u16(),
+        body: response.bytes().await?,
+    })
 }
 
 /// Attaches a multipart body with a single file to the request.
@@ -452,7 +535,9 @@ pub fn with_file(request: reqwest::RequestBuilder, file: &[u8]) -> reqwest::Requ
     let head = "--limit\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\
                 Content-Type: application/octet-stream\r\n\r\n";
     let body = [head.as_bytes(), file, b"\r\n--limit--\r\n"].concat();
-    request.header("Content-Type", "multipart/form-data; boundary=limit").body(body)
+    request
+        .header("Content-Type", "multipart/form-data; boundary=limit")
+        .body(body)
 }
 
 /// Returns a deterministic raw CID that is distinct for each `n`.

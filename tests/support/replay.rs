@@ -22,8 +22,15 @@ pub struct Head {
 impl Head {
     /// Parses the lines before the first input line.
     pub fn of(transcript: &str) -> Self {
-        let mut head = Self { cluster: "three".into(), columns: Some(80), yes: false };
-        for line in transcript.lines().take_while(|line| !line.starts_with("> ")) {
+        let mut head = Self {
+            cluster: "three".into(),
+            columns: Some(80),
+            yes: false,
+        };
+        for line in transcript
+            .lines()
+            .take_while(|line| !line.starts_with("> "))
+        {
             match line.split_once(": ") {
                 _ if line.starts_with('#') || line.is_empty() => {}
                 Some(("cluster", name)) => head.cluster = name.into(),
@@ -40,29 +47,48 @@ impl Head {
 static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let masks = [
         (r"\b\d{1,2} s ago", "now"),
-        (r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?", "{time}"),
+        (
+            r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?",
+            "{time}",
+        ),
         (r"\d{4}-\d\d-\d\dT\d\d%3A\d\d%3A[^&\s]*", "{time}"),
         (r"\b1[78]\d{17}\b", "{nanos}"),
         (r"took [\d.]+ m?s", "took {span}"),
     ];
-    masks.map(|(pattern, with)| (Regex::new(pattern).unwrap(), with)).into()
+    masks
+        .map(|(pattern, with)| (Regex::new(pattern).unwrap(), with))
+        .into()
 });
 
 fn masked(text: &str, dir: &Path) -> String {
     let text = text.replace(dir.to_str().unwrap(), "{folder}");
-    MASKS.iter().fold(text, |text, (pattern, with)| pattern.replace_all(&text, *with).into_owned())
+    MASKS.iter().fold(text, |text, (pattern, with)| {
+        pattern.replace_all(&text, *with).into_owned()
+    })
 }
 
 /// Runs the input lines of a transcript and returns a new transcript with the actual output.
-pub async fn replay(transcript: &str, head: &Head, client: RestClient, connector: Connector) -> String {
+pub async fn replay(
+    transcript: &str,
+    head: &Head,
+    client: RestClient,
+    connector: Connector,
+) -> String {
     let mut out = String::new();
-    for line in transcript.lines().take_while(|line| !line.starts_with("> ")) {
+    for line in transcript
+        .lines()
+        .take_while(|line| !line.starts_with("> "))
+    {
         out.push_str(line);
         out.push('\n');
     }
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("hello.txt"), "hello\n").unwrap();
-    std::fs::write(dir.path().join("two.script"), "# two lines\nstatus $1 | count\nset seen $1\n").unwrap();
+    std::fs::write(
+        dir.path().join("two.script"),
+        "# two lines\nstatus $1 | count\nset seen $1\n",
+    )
+    .unwrap();
     std::fs::write(dir.path().join("bad.script"), "version\npins 'open\n").unwrap();
     let (screen, memory) = Screen::memory(head.columns);
     let mut session = Session::new(SessionArgs {
@@ -73,12 +99,20 @@ pub async fn replay(transcript: &str, head: &Head, client: RestClient, connector
         asks: Some(head.yes),
         clock: Time::now,
     });
-    for line in transcript.lines().filter_map(|line| line.strip_prefix("> ")) {
+    for line in transcript
+        .lines()
+        .filter_map(|line| line.strip_prefix("> "))
+    {
         memory.lock().clear();
-        let code = session.run(&line.replace("{folder}", dir.path().to_str().unwrap())).await;
+        let code = session
+            .run(&line.replace("{folder}", dir.path().to_str().unwrap()))
+            .await;
         writeln!(out, "> {line}").unwrap();
         let shown = contents(&memory);
-        assert!(!shown.contains('\x1b') && !shown.contains('\u{202e}'), "{line}: {shown:?}");
+        assert!(
+            !shown.contains('\x1b') && !shown.contains('\u{202e}'),
+            "{line}: {shown:?}"
+        );
         out.push_str(&masked(&shown.replace("\r\n", "\n"), dir.path()));
         match code {
             None => out.push_str("(left)\n"),
@@ -91,7 +125,10 @@ pub async fn replay(transcript: &str, head: &Head, client: RestClient, connector
 
 /// Formats the first line at which two transcripts differ, with six lines of each from that point.
 pub fn difference(expected: &str, actual: &str) -> String {
-    let first = expected.lines().zip(actual.lines()).position(|(old, new)| old != new);
+    let first = expected
+        .lines()
+        .zip(actual.lines())
+        .position(|(old, new)| old != new);
     let at = first.unwrap_or_else(|| expected.lines().count().min(actual.lines().count()));
     let of = |text: &str| text.lines().skip(at).take(6).collect::<Vec<_>>().join("\n");
     format!(":{}\nwas:\n{}\nis:\n{}", at + 1, of(expected), of(actual))

@@ -49,12 +49,18 @@ pub struct Error {
 impl Error {
     /// Creates an error for an invalid request.
     pub fn bad_request(message: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::BadRequest, message: message.into() }
+        Self {
+            kind: ErrorKind::BadRequest,
+            message: message.into(),
+        }
     }
 
     /// Creates an error for an authenticated caller that lacks the required permission.
     pub fn forbidden(reason: impl std::fmt::Display) -> Self {
-        Self { kind: ErrorKind::Unauthorized, message: format!("{FORBIDDEN}{reason}") }
+        Self {
+            kind: ErrorKind::Unauthorized,
+            message: format!("{FORBIDDEN}{reason}"),
+        }
     }
 
     /// Returns the HTTP status: 403 for [`Error::forbidden`], otherwise [`ErrorKind::status`].
@@ -67,25 +73,38 @@ impl Error {
 
     /// Creates the error for a CID that is not in the pinset.
     pub fn not_found() -> Self {
-        Self { kind: ErrorKind::NotFound, message: PIN_NOT_FOUND.into() }
+        Self {
+            kind: ErrorKind::NotFound,
+            message: PIN_NOT_FOUND.into(),
+        }
     }
 
     /// Creates the error for a Raft request to a cluster that does not use Raft.
     pub fn not_raft() -> Self {
         let message = "this cluster has no raft log: its consensus is another one";
-        Self { kind: ErrorKind::NotFound, message: message.into() }
+        Self {
+            kind: ErrorKind::NotFound,
+            message: message.into(),
+        }
     }
 
     /// Creates the error for a peer that does not compute a health summary, such as a Go peer.
     pub fn no_health_summary() -> Self {
         let message = "this peer does not report the health of its cluster; ask a peer that runs a current ipfs-cluster-rs";
-        Self { kind: ErrorKind::NotFound, message: message.into() }
+        Self {
+            kind: ErrorKind::NotFound,
+            message: message.into(),
+        }
     }
 
     /// Creates an internal error. As in Go, the message [`PIN_NOT_FOUND`] gets the kind [`ErrorKind::NotFound`].
     pub fn internal(message: impl Into<String>) -> Self {
         let message = message.into();
-        let kind = if message == PIN_NOT_FOUND { ErrorKind::NotFound } else { ErrorKind::Internal };
+        let kind = if message == PIN_NOT_FOUND {
+            ErrorKind::NotFound
+        } else {
+            ErrorKind::Internal
+        };
         Self { kind, message }
     }
 
@@ -93,7 +112,10 @@ impl Error {
     /// ([`PARTLY_APPLIED`]). Used if earlier writes of the same request succeeded.
     #[must_use]
     pub(crate) fn after_other_writes(self) -> Self {
-        Self { message: self.message.replace(NOT_APPLIED, PARTLY_APPLIED), ..self }
+        Self {
+            message: self.message.replace(NOT_APPLIED, PARTLY_APPLIED),
+            ..self
+        }
     }
 }
 
@@ -116,12 +138,18 @@ pub const PREFERS_REASONS: &str = "reasons";
 
 /// Appends `reason`, unless it is empty, to an error message of the Go implementation.
 pub fn with_reason(text: &str, reason: &str) -> String {
-    if reason.is_empty() { text.to_owned() } else { format!("{text}: {reason}") }
+    if reason.is_empty() {
+        text.to_owned()
+    } else {
+        format!("{text}: {reason}")
+    }
 }
 
 /// Splits an error message built by [`with_reason`] into the Go implementation's message and the appended cause. The
 /// cause is empty unless the message is [`NO_DESTINATION`].
 pub fn split_reason(message: &str) -> (&str, &str) {
-    let reason = message.strip_prefix(NO_DESTINATION).and_then(|rest| rest.strip_prefix(": "));
+    let reason = message
+        .strip_prefix(NO_DESTINATION)
+        .and_then(|rest| rest.strip_prefix(": "));
     reason.map_or((message, ""), |reason| (NO_DESTINATION, reason))
 }

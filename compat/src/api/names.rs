@@ -5,7 +5,8 @@ use async_trait::async_trait;
 use super::{Error, ErrorKind, Result, Upload};
 use crate::go::time::Duration;
 use crate::types::{
-    AddParams, Cid, CreatedToken, ImportOptions, NameVersion, Pin, PublishedName, check_published_name,
+    AddParams, Cid, CreatedToken, ImportOptions, NameVersion, Pin, PublishedName,
+    check_published_name,
 };
 
 /// The content of a new version.
@@ -32,7 +33,10 @@ pub trait NameApi: Send + Sync {
             return Ok(None);
         }
         match self.get(name).await {
-            Ok(PublishedName { current: Some(version), .. }) => Ok(Some(version.cid)),
+            Ok(PublishedName {
+                current: Some(version),
+                ..
+            }) => Ok(Some(version.cid)),
             Ok(_) => Err(Error::internal(format!(
                 "no version of {name} has its replicas yet; `names ls {name}` lists the versions"
             ))),
@@ -43,7 +47,12 @@ pub trait NameApi: Send + Sync {
 
     /// Adds a version, which becomes current once it has its minimum of replicas. Without `keep`, the name keeps as many
     /// versions as before.
-    async fn publish(&self, name: &str, keep: Option<u32>, content: Publication) -> Result<NameVersion>;
+    async fn publish(
+        &self,
+        name: &str,
+        keep: Option<u32>,
+        content: Publication,
+    ) -> Result<NameVersion>;
 
     /// Makes a version current again once it has its minimum of replicas. `version` is a number, an ID or a CID, and
     /// defaults to [`PublishedName::previous`].

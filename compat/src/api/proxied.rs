@@ -33,7 +33,11 @@ pub struct PinRequest {
 impl PinRequest {
     /// Creates a request for content that may be anywhere in IPFS.
     pub const fn new(pin: Pin, requester: Requester) -> Self {
-        Self { pin, requester, is_stored: false }
+        Self {
+            pin,
+            requester,
+            is_stored: false,
+        }
     }
 }
 

@@ -50,7 +50,11 @@ impl SpaceRemedy {
     /// Returns the remedy for `peer`, which is one of `peers`, or `None` if it is not even nearly full.
     pub fn of(peer: &HealthPeer, peers: &[HealthPeer]) -> Option<Self> {
         let can_take = |other: &HealthPeer| {
-            has_room(other) && other.pins.zip(peer.pins).is_some_and(|(its, own)| its < own)
+            has_room(other)
+                && other
+                    .pins
+                    .zip(peer.pins)
+                    .is_some_and(|(its, own)| its < own)
         };
         is_nearly_full(peer).then(|| match peer.pins {
             Some(0) if peer.used_bytes != Some(0) => Self::Collect,
@@ -62,7 +66,9 @@ impl SpaceRemedy {
     /// Returns the advice as complete sentences.
     pub const fn advice(self) -> &'static str {
         match self {
-            Self::Collect => "No pin needs the space. Run \"ipfs gc\" to delete the content of removed pins.",
+            Self::Collect => {
+                "No pin needs the space. Run \"ipfs gc\" to delete the content of removed pins."
+            }
             Self::Rebalance => {
                 "Another peer has room. Run \"rebalance\" to move replicas there, and then \"ipfs gc\"."
             }
@@ -95,13 +101,24 @@ fn has_room(peer: &HealthPeer) -> bool {
 /// Says whether the cluster or only a peer lacks space, with the advice for the cluster that `health` describes.
 pub fn no_space_message(health: Option<&HealthSummary>) -> String {
     let peers = health.map_or(&[][..], |health| &health.peers[..]);
-    let full = peers.iter().find_map(|peer| Some((peer, SpaceRemedy::of(peer, peers)?)));
-    let advice = full.map_or(SpaceRemedy::Grow, |(_, remedy)| remedy).advice();
-    let is_everywhere = peers.len() == 1 || peers.iter().all(|peer| peer.drained || is_nearly_full(peer));
+    let full = peers
+        .iter()
+        .find_map(|peer| Some((peer, SpaceRemedy::of(peer, peers)?)));
+    let advice = full
+        .map_or(SpaceRemedy::Grow, |(_, remedy)| remedy)
+        .advice();
+    let is_everywhere = peers.len() == 1
+        || peers
+            .iter()
+            .all(|peer| peer.drained || is_nearly_full(peer));
     match full {
         _ if is_everywhere && !peers.is_empty() => format!("{NO_SPACE}. {advice}"),
         Some((peer, _)) => {
-            let name = if peer.name.is_empty() { peer.id.to_string() } else { peer.name.clone() };
+            let name = if peer.name.is_empty() {
+                peer.id.to_string()
+            } else {
+                peer.name.clone()
+            };
             format!("{NO_SPACE_ON_PEER}: {name:?} is full or nearly full. {advice}")
         }
         None => format!("{NO_SPACE_ON_PEER}. {advice}"),
@@ -110,10 +127,23 @@ pub fn no_space_message(health: Option<&HealthSummary>) -> String {
 
 /// Returns whether the full peers would have been enough for an allocation that has failed with `message`.
 fn lacks_only_space(message: &str, peers: &[HealthPeer]) -> bool {
-    let number = |label: &str| message.split_once(label)?.1.split('.').next()?.parse::<usize>().ok();
-    let n_full = peers.iter().filter(|peer| !peer.drained && is_nearly_full(peer)).count();
+    let number = |label: &str| {
+        message
+            .split_once(label)?
+            .1
+            .split('.')
+            .next()?
+            .parse::<usize>()
+            .ok()
+    };
+    let n_full = peers
+        .iter()
+        .filter(|peer| !peer.drained && is_nearly_full(peer))
+        .count();
     let counts = number("Needed at least: ").zip(number("Available candidates: "));
-    counts.is_some_and(|(n_needed, n_available)| n_full > 0 && n_available.saturating_add(n_full) >= n_needed)
+    counts.is_some_and(|(n_needed, n_available)| {
+        n_full > 0 && n_available.saturating_add(n_full) >= n_needed
+    })
 }
 
 /// Replaces the message of a failed write with [`no_space_message`] if space is the reason.
@@ -123,14 +153,21 @@ pub(crate) async fn explain(api: &dyn ClusterApi, message: &mut String) {
         return;
     }
     let health = api.health_summary().await.ok();
-    if is_certain || health.as_ref().is_some_and(|health| lacks_only_space(message, &health.peers)) {
+    if is_certain
+        || health
+            .as_ref()
+            .is_some_and(|health| lacks_only_space(message, &health.peers))
+    {
         tracing::warn!(target: "cluster", "a write has failed for lack of space: {message}");
         *message = no_space_message(health.as_ref());
     }
 }
 
 /// Applies [`explain`] to an error.
-pub(crate) async fn explained<T>(api: &dyn ClusterApi, mut result: Result<T, Error>) -> Result<T, Error> {
+pub(crate) async fn explained<T>(
+    api: &dyn ClusterApi,
+    mut result: Result<T, Error>,
+) -> Result<T, Error> {
     if let Err(error) = &mut result {
         explain(api, &mut error.message).await;
     }
@@ -138,7 +175,10 @@ pub(crate) async fn explained<T>(api: &dyn ClusterApi, mut result: Result<T, Err
 }
 
 /// Applies [`explain`] to the errors of a stream.
-pub(crate) fn explained_items<T: Send + 'static>(api: Arc<dyn ClusterApi>, items: Items<T>) -> Items<T> {
+pub(crate) fn explained_items<T: Send + 'static>(
+    api: Arc<dyn ClusterApi>,
+    items: Items<T>,
+) -> Items<T> {
     let explain = move |item| {
         let api = Arc::clone(&api);
         async move { explained(&*api, item).await }
@@ -169,18 +209,48 @@ mod tests {
     fn rebalance_is_advised_only_if_a_pin_can_move() {
         let remedy = |peers: &[HealthPeer]| SpaceRemedy::of(&peers[0], peers);
         assert_eq!(remedy(&[peer(50, 3)]), None);
-        assert_eq!(remedy(&[peer(100, 0), peer(0, 0)]), Some(SpaceRemedy::Collect));
-        assert_eq!(remedy(&[HealthPeer { total_bytes: Some(0), ..peer(0, 0) }]), Some(SpaceRemedy::Grow));
-        assert_eq!(remedy(&[peer(100, 3), peer(10, 1)]), Some(SpaceRemedy::Rebalance));
-        for other in [peer(95, 1), peer(10, 3), HealthPeer { drained: true, ..peer(0, 0) }] {
+        assert_eq!(
+            remedy(&[peer(100, 0), peer(0, 0)]),
+            Some(SpaceRemedy::Collect)
+        );
+        assert_eq!(
+            remedy(&[HealthPeer {
+                total_bytes: Some(0),
+                ..peer(0, 0)
+            }]),
+            Some(SpaceRemedy::Grow)
+        );
+        assert_eq!(
+            remedy(&[peer(100, 3), peer(10, 1)]),
+            Some(SpaceRemedy::Rebalance)
+        );
+        for other in [
+            peer(95, 1),
+            peer(10, 3),
+            HealthPeer {
+                drained: true,
+                ..peer(0, 0)
+            },
+        ] {
             assert_eq!(remedy(&[peer(100, 3), other]), Some(SpaceRemedy::Grow));
         }
     }
 
     #[test]
     fn one_full_peer_is_not_a_full_cluster() {
-        let message = |peers| no_space_message(Some(&HealthSummary { peers, ..HealthSummary::default() }));
-        let one_full = message(vec![peer(0, 1), HealthPeer { name: "b".into(), ..peer(100, 1) }]);
+        let message = |peers| {
+            no_space_message(Some(&HealthSummary {
+                peers,
+                ..HealthSummary::default()
+            }))
+        };
+        let one_full = message(vec![
+            peer(0, 1),
+            HealthPeer {
+                name: "b".into(),
+                ..peer(100, 1)
+            },
+        ]);
         assert!(
             one_full.starts_with("a peer has no space left: \"b\"") && is_no_space(&one_full),
             "{one_full}"

@@ -31,24 +31,34 @@ impl RestClient {
         let pins = !params.no_pin && query.get("only-hash") != "true";
         let (is_sharded, is_wrapped) = (params.shard, params.wrap_with_directory);
         let outputs = async move {
-            let documents = client.documents(Method::POST, &target, Payload::Files(upload)).await?;
+            let documents = client
+                .documents(Method::POST, &target, Payload::Files(upload))
+                .await?;
             // The state holds the last result with a CID, and whether that can be a root.
             let start = (client, documents, None::<(Cid, bool)>);
-            Ok::<_, Error>(stream::try_unfold(start, move |(client, mut documents, last)| async move {
-                if let Some(output) = documents.next::<AddedOutput>().await? {
-                    let is_root =
-                        is_sharded || output.name.is_empty() || !(is_wrapped || output.name.contains('/'));
-                    let last = output.cid.map(|cid| (cid, is_root)).or(last);
-                    return Ok::<_, Error>(Some((output, (client, documents, last))));
-                }
-                match last {
-                    Some(_) if !documents.may_hide_error() => {}
-                    Some((root, true)) if pins => client.confirm_pin(root).await?,
-                    Some((_, true)) => {}
-                    _ => return Err(failure(format!("the upload ended without a root. {LOST_ERROR}"))),
-                }
-                Ok(None)
-            }))
+            Ok::<_, Error>(stream::try_unfold(
+                start,
+                move |(client, mut documents, last)| async move {
+                    if let Some(output) = documents.next::<AddedOutput>().await? {
+                        let is_root = is_sharded
+                            || output.name.is_empty()
+                            || !(is_wrapped || output.name.contains('/'));
+                        let last = output.cid.map(|cid| (cid, is_root)).or(last);
+                        return Ok::<_, Error>(Some((output, (client, documents, last))));
+                    }
+                    match last {
+                        Some(_) if !documents.may_hide_error() => {}
+                        Some((root, true)) if pins => client.confirm_pin(root).await?,
+                        Some((_, true)) => {}
+                        _ => {
+                            return Err(failure(format!(
+                                "the upload ended without a root. {LOST_ERROR}"
+                            )));
+                        }
+                    }
+                    Ok(None)
+                },
+            ))
         };
         stream::once(outputs).try_flatten().boxed()
     }
@@ -61,10 +71,17 @@ impl RestClient {
                 Ok(_) => return Ok(()),
                 Err(error) if error.code != 404 => {
                     let message = format!("cannot confirm that the upload is pinned: {error}");
-                    return Err(Error { message: message.replace(&root.to_string(), "CID"), ..error });
+                    return Err(Error {
+                        message: message.replace(&root.to_string(), "CID"),
+                        ..error
+                    });
                 }
                 Err(_) if Instant::now() < deadline => tokio::time::sleep(CONFIRM_INTERVAL).await,
-                Err(_) => return Err(failure(format!("the upload is not in the pinset. {LOST_ERROR}"))),
+                Err(_) => {
+                    return Err(failure(format!(
+                        "the upload is not in the pinset. {LOST_ERROR}"
+                    )));
+                }
             }
         }
     }

@@ -35,7 +35,10 @@ impl Rehearsal {
         if requests.len() < MAX_RECORDED {
             requests.push(format!("{method} {target}{body}"));
         }
-        Error { code: 0, message: "the request was not sent".into() }
+        Error {
+            code: 0,
+            message: "the request was not sent".into(),
+        }
     }
 }
 
@@ -44,6 +47,12 @@ impl RestClient {
     /// request is recorded in the log and fails without being sent.
     pub fn rehearsing(&self) -> (Self, Rehearsal) {
         let rehearsal = Rehearsal::default();
-        (Self { rehearsal: Some(rehearsal.clone()), ..self.clone() }, rehearsal)
+        (
+            Self {
+                rehearsal: Some(rehearsal.clone()),
+                ..self.clone()
+            },
+            rehearsal,
+        )
     }
 }

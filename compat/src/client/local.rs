@@ -32,7 +32,11 @@ struct InProcessStream {
 }
 
 impl AsyncRead for InProcessStream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.get_mut().client_end).poll_read(cx, buf)
     }
 }
@@ -43,21 +47,37 @@ impl RestClient {
     /// Creates a client for a peer in this process. Each request uses its own in-memory connection and server task, and
     /// exchanges the same bytes as over a socket. No credentials are needed, because no other process can connect.
     pub fn over(api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
-        let config = HttpApi { max_header_bytes: MAX_HEADER_BYTES, ..HttpApi::rest() };
-        let rest = Rest::new(&config, Path::new("/"), api)
-            .map_err(|error| Error { code: 0, message: error.to_string() })?;
+        let config = HttpApi {
+            max_header_bytes: MAX_HEADER_BYTES,
+            ..HttpApi::rest()
+        };
+        let rest = Rest::new(&config, Path::new("/"), api).map_err(|error| Error {
+            code: 0,
+            message: error.to_string(),
+        })?;
         let dialer = Dialer::new(move |_| {
             let rest = rest.clone();
             Box::pin(async move {
                 let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
                 let mut serving = JoinSet::new();
                 serving.spawn(async move {
-                    rest.server().serve_stream(server_end, PeerAddr::Unix, CancellationToken::new()).await;
+                    rest.server()
+                        .serve_stream(server_end, PeerAddr::Unix, CancellationToken::new())
+                        .await;
                 });
-                Ok(Box::new(InProcessStream { client_end, _serving: serving }) as _)
+                Ok(Box::new(InProcessStream {
+                    client_end,
+                    _serving: serving,
+                }) as _)
             })
         });
         let endpoints = vec![Endpoint::in_process(dialer)];
-        Ok(Self { endpoints, authorization: None, timeout: None, rehearsal: None, is_console: false })
+        Ok(Self {
+            endpoints,
+            authorization: None,
+            timeout: None,
+            rehearsal: None,
+            is_console: false,
+        })
     }
 }

@@ -9,12 +9,12 @@ use super::{RestClient, parse_path};
 use crate::api::{self, ClusterApi, Error, EventFeed, Items, Result, Upload};
 use crate::go::time::Duration;
 use crate::types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, ContentEntry,
-    ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, EventFilter, Fetching, GlobalPinInfo,
-    GlobalRepoGc, HealthSummary, Id, IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer,
-    MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes,
-    RaftHealth, RemovedPin, RestoredPin, Revocation, Summary, Token, TokenRequest, TrackerStatus, Version,
-    Why,
+    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph,
+    ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, EventFilter,
+    Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, IpfsRepoStat, ListedToken,
+    Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit,
+    PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation,
+    Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Converts the errors in a stream from client errors to [`api::Error`].
@@ -24,7 +24,9 @@ fn items<T: Send + 'static>(items: super::Items<T>) -> Items<T> {
 
 /// Returns the error for an operation that has no REST route.
 fn no_route<T>(what: &str) -> Result<T> {
-    Err(Error::internal(format!("{what} is not offered by the REST API")))
+    Err(Error::internal(format!(
+        "{what} is not offered by the REST API"
+    )))
 }
 
 #[async_trait]
@@ -275,7 +277,11 @@ impl ClusterApi for RestClient {
         Ok(items(RestClient::content_list(self, path).await?))
     }
 
-    async fn content_read(&self, path: &ContentPath, format: ContentFormat) -> Result<Items<bytes::Bytes>> {
+    async fn content_read(
+        &self,
+        path: &ContentPath,
+        format: ContentFormat,
+    ) -> Result<Items<bytes::Bytes>> {
         Ok(items(RestClient::content_read(self, path, format).await?))
     }
 
@@ -306,9 +312,17 @@ impl ClusterApi for RestClient {
         // The first event only carries the ID after which the stream starts.
         let first = first.ok_or_else(|| Error::internal("the peer has sent no events"))??;
         let batches = events.filter_map(|event| {
-            future::ready(event.ok().map(|event| Arc::new(EventBatch::new(vec![event]))))
+            future::ready(
+                event
+                    .ok()
+                    .map(|event| Arc::new(EventBatch::new(vec![event]))),
+            )
         });
-        Ok(EventFeed { after: first.id, is_gone, batches: batches.boxed() })
+        Ok(EventFeed {
+            after: first.id,
+            is_gone,
+            batches: batches.boxed(),
+        })
     }
 
     async fn about(&self) -> Result<About> {

@@ -67,7 +67,10 @@ impl From<Error> for api::Error {
             404 => ErrorKind::NotFound,
             _ => ErrorKind::Internal,
         };
-        Self { kind, message: error.message }
+        Self {
+            kind,
+            message: error.message,
+        }
     }
 }
 
@@ -127,14 +130,22 @@ impl RestClient {
     }
 
     /// Like [`RestClient::new`], with further `hosts` that are tried after those of `options`.
-    pub async fn with_hosts(options: Options, hosts: Vec<Host>) -> std::result::Result<Self, String> {
-        let transports = Transports { tls: options.tls, dialer: options.dialer };
+    pub async fn with_hosts(
+        options: Options,
+        hosts: Vec<Host>,
+    ) -> std::result::Result<Self, String> {
+        let transports = Transports {
+            tls: options.tls,
+            dialer: options.dialer,
+        };
         let mut all: Vec<Host> = options.hosts.into_iter().map(Host::Multiaddr).collect();
         all.extend(hosts);
         let mut endpoints = Vec::new();
         for host in all {
             match host {
-                Host::Multiaddr(address) => endpoints.extend(Endpoint::resolve(&address, &transports).await?),
+                Host::Multiaddr(address) => {
+                    endpoints.extend(Endpoint::resolve(&address, &transports).await?)
+                }
                 Host::Url(url, tls) => endpoints.push(Endpoint::of_url(&url, tls)?),
             }
         }
@@ -142,7 +153,13 @@ impl RestClient {
             "" => None,
             name => Some(basic_authorization(name, &options.password)?),
         };
-        Ok(Self { endpoints, authorization, timeout: options.timeout, rehearsal: None, is_console: false })
+        Ok(Self {
+            endpoints,
+            authorization,
+            timeout: options.timeout,
+            rehearsal: None,
+            is_console: false,
+        })
     }
 
     /// Makes the client authenticate with a bearer token instead of a user name and password.

@@ -13,12 +13,16 @@ use crate::types::{CreatedToken, ImportOptions, NameVersion, PublishedName, chec
 impl RestClient {
     /// Lists the published names (`GET /names`).
     pub async fn published_names(&self) -> Result<Vec<PublishedName>> {
-        self.document(Method::GET, "/names").await.map_err(explain_unknown_route)
+        self.document(Method::GET, "/names")
+            .await
+            .map_err(explain_unknown_route)
     }
 
     /// Returns a published name with its versions (`GET /names/{name}`).
     pub async fn published_name(&self, name: &str) -> Result<PublishedName> {
-        self.document(Method::GET, &path(name)?).await.map_err(explain_unknown_route)
+        self.document(Method::GET, &path(name)?)
+            .await
+            .map_err(explain_unknown_route)
     }
 
     /// Adds a version to a name (`POST /names/{name}`). `query` has the parameters of an add and optionally `keep`.
@@ -30,22 +34,34 @@ impl RestClient {
         upload: Option<Box<dyn Upload>>,
     ) -> Result<NameVersion> {
         let target = format!("{}?{}", path(name)?, query.encode());
-        let version =
-            self.optional(Method::POST, &target, upload.map_or(Payload::None, Payload::Files)).await;
-        let missing = || Error { code: 204, message: "the response has no JSON document".into() };
+        let version = self
+            .optional(
+                Method::POST,
+                &target,
+                upload.map_or(Payload::None, Payload::Files),
+            )
+            .await;
+        let missing = || Error {
+            code: 204,
+            message: "the response has no JSON document".into(),
+        };
         version.map_err(explain_unknown_route)?.ok_or_else(missing)
     }
 
     /// Makes an earlier version current (`POST /names/{name}/rollback`).
     pub async fn rollback_name(&self, name: &str, version: Option<&str>) -> Result<NameVersion> {
         let target = format!("{}/rollback{}", path(name)?, version_query(version));
-        self.document(Method::POST, &target).await.map_err(explain_unknown_route)
+        self.document(Method::POST, &target)
+            .await
+            .map_err(explain_unknown_route)
     }
 
     /// Releases all versions of a name, or one (`DELETE /names/{name}`).
     pub async fn remove_name(&self, name: &str, version: Option<&str>) -> Result<Vec<NameVersion>> {
         let target = format!("{}{}", path(name)?, version_query(version));
-        self.document(Method::DELETE, &target).await.map_err(explain_unknown_route)
+        self.document(Method::DELETE, &target)
+            .await
+            .map_err(explain_unknown_route)
     }
 
     /// Creates a token that is limited to publishing the given names (`POST /tokens`).
@@ -55,7 +71,8 @@ impl RestClient {
         names: &[String],
         expire_in: Option<Duration>,
     ) -> Result<CreatedToken> {
-        self.create_limited_token(token_name, ("publish", names.join(",")), expire_in).await
+        self.create_limited_token(token_name, ("publish", names.join(",")), expire_in)
+            .await
     }
 
     /// Creates a token with the scope `own` (`POST /tokens`).
@@ -64,7 +81,12 @@ impl RestClient {
         token_name: &str,
         expire_in: Option<Duration>,
     ) -> Result<CreatedToken> {
-        self.create_limited_token(token_name, ("scope", crate::types::OWN_SCOPE.into()), expire_in).await
+        self.create_limited_token(
+            token_name,
+            ("scope", crate::types::OWN_SCOPE.into()),
+            expire_in,
+        )
+        .await
     }
 
     async fn create_limited_token(
@@ -79,7 +101,8 @@ impl RestClient {
         if let Some(span) = expire_in {
             query.set("expire-in", span.to_string());
         }
-        self.document(Method::POST, &format!("/tokens?{}", query.encode())).await
+        self.document(Method::POST, &format!("/tokens?{}", query.encode()))
+            .await
     }
 }
 
@@ -93,7 +116,12 @@ impl NameApi for RestClient {
         Ok(self.published_name(name).await?)
     }
 
-    async fn publish(&self, name: &str, keep: Option<u32>, content: Publication) -> api::Result<NameVersion> {
+    async fn publish(
+        &self,
+        name: &str,
+        keep: Option<u32>,
+        content: Publication,
+    ) -> api::Result<NameVersion> {
         let (mut query, upload) = match content {
             Publication::Cid(pin) => {
                 let mut query = pin.options.to_query();
@@ -101,7 +129,9 @@ impl NameApi for RestClient {
                 (query, None)
             }
             Publication::Upload(_, options, _) if options != ImportOptions::default() => {
-                return Err(api::Error::bad_request("this client supports only the default import options"));
+                return Err(api::Error::bad_request(
+                    "this client supports only the default import options",
+                ));
             }
             Publication::Upload(params, _, upload) => (params.to_query(), Some(upload)),
         };
@@ -126,7 +156,9 @@ impl NameApi for RestClient {
         expire_in: Option<Duration>,
         _creator: &str,
     ) -> api::Result<CreatedToken> {
-        Ok(self.create_token_for_names(token_name, names, expire_in).await?)
+        Ok(self
+            .create_token_for_names(token_name, names, expire_in)
+            .await?)
     }
 }
 
@@ -137,7 +169,9 @@ fn path(name: &str) -> Result<String> {
 }
 
 fn version_query(version: Option<&str>) -> String {
-    version.map(|version| format!("?version={}", escape(version))).unwrap_or_default()
+    version
+        .map(|version| format!("?version={}", escape(version)))
+        .unwrap_or_default()
 }
 
 /// Replaces the router's response to an unknown route, which Go peers and older Rust peers send.

@@ -11,14 +11,16 @@ use crate::go::time::Duration;
 use crate::types::{Cid, RemovedPin, RestoredPin};
 
 /// The error message for a peer that lacks the routes below `/removed`.
-const UNSUPPORTED: &str =
-    "this peer does not remember removed pins; contact a peer that runs a recent release of ipfs-cluster-rs";
+const UNSUPPORTED: &str = "this peer does not remember removed pins; contact a peer that runs a recent release of ipfs-cluster-rs";
 
 impl RestClient {
     /// Lists the removed and expired pins that the peer remembers, the most recent first (`GET /removed`). With `since`,
     /// lists only those that were removed within that time.
     pub fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
-        self.list_removed(format!("/removed{}", since.map(since_query).unwrap_or_default()))
+        self.list_removed(format!(
+            "/removed{}",
+            since.map(since_query).unwrap_or_default()
+        ))
     }
 
     /// Like [`Self::removed_pins`], but with the sizes, kinds and file names, unless the peer is too old to know them.
@@ -28,24 +30,32 @@ impl RestClient {
     }
 
     fn list_removed(&self, target: String) -> Items<RemovedPin> {
-        self.stream::<RemovedPin>(Method::GET, target, Payload::None).map_err(explain_unknown_route).boxed()
+        self.stream::<RemovedPin>(Method::GET, target, Payload::None)
+            .map_err(explain_unknown_route)
+            .boxed()
     }
 
     /// Restores a removed pin with its options and claims (`POST /removed/{cid}/restore`).
     pub async fn restore_pin(&self, cid: Cid) -> Result<RestoredPin> {
-        self.document(Method::POST, &format!("/removed/{cid}/restore")).await.map_err(explain_unknown_route)
+        self.document(Method::POST, &format!("/removed/{cid}/restore"))
+            .await
+            .map_err(explain_unknown_route)
     }
 
     /// Restores the pins of users, tokens and secrets that were removed within the given time (`POST /removed/restore`).
     pub fn restore_pins(&self, since: Duration) -> Items<RestoredPin> {
         let target = format!("/removed/restore{}", since_query(since));
-        self.stream::<RestoredPin>(Method::POST, target, Payload::None).map_err(explain_unknown_route).boxed()
+        self.stream::<RestoredPin>(Method::POST, target, Payload::None)
+            .map_err(explain_unknown_route)
+            .boxed()
     }
 
     /// Makes all members forget a removed pin (`DELETE /removed/{cid}`).
     pub async fn forget_pin(&self, cid: Cid) -> Result<()> {
         let target = format!("/removed/{cid}");
-        let response = self.optional::<IgnoredAny>(Method::DELETE, &target, Payload::None).await;
+        let response = self
+            .optional::<IgnoredAny>(Method::DELETE, &target, Payload::None)
+            .await;
         response.map(drop).map_err(explain_unknown_route)
     }
 }
@@ -65,9 +75,10 @@ fn since_query(since: Duration) -> String {
 /// route but does not remember a CID also responds with 404, and its message is kept.
 fn explain_unknown_route(error: Error) -> Error {
     match (error.code, error.message.trim()) {
-        (404, "not found" | "404 page not found") | (405, _) => {
-            Error { code: 404, message: UNSUPPORTED.into() }
-        }
+        (404, "not found" | "404 page not found") | (405, _) => Error {
+            code: 404,
+            message: UNSUPPORTED.into(),
+        },
         _ => error,
     }
 }
@@ -78,12 +89,21 @@ mod tests {
 
     #[test]
     fn only_an_unknown_route_means_that_undo_is_unsupported() {
-        let error = |code: u16, message: &str| Error { code, message: message.to_owned() };
+        let error = |code: u16, message: &str| Error {
+            code,
+            message: message.to_owned(),
+        };
         for (code, message) in [(404, "not found"), (404, "404 page not found\n"), (405, "")] {
-            assert!(explain_unknown_route(error(code, message)).is_undo_unsupported(), "{code} {message}");
+            assert!(
+                explain_unknown_route(error(code, message)).is_undo_unsupported(),
+                "{code} {message}"
+            );
         }
         for (code, message) in [(404, "no removed pin has this CID"), (500, "not found")] {
-            assert_eq!(explain_unknown_route(error(code, message)), error(code, message));
+            assert_eq!(
+                explain_unknown_route(error(code, message)),
+                error(code, message)
+            );
         }
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{self, StreamExt};
 use http::header::{
-    AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER, SERVER, TRAILER, TRANSFER_ENCODING, USER_AGENT, VIA,
+    AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER, SERVER, TRAILER, TRANSFER_ENCODING, USER_AGENT,
+    VIA,
 };
 use http::{HeaderValue, Method, Request, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -90,7 +91,10 @@ impl ErrorContext {
     /// instead of `cause`, because it is the root cause.
     fn failed(&self, cause: &str) -> Error {
         let cause = self.failure.get().unwrap_or_else(|| cause.to_owned());
-        Error { code: 0, message: format!("{}: {cause}", self.name) }
+        Error {
+            code: 0,
+            message: format!("{}: {cause}", self.name),
+        }
     }
 }
 
@@ -121,10 +125,17 @@ impl RestClient {
     }
 
     /// Sends a request without a body and decodes one JSON document.
-    pub(super) async fn document<T: DeserializeOwned>(&self, method: Method, target: &str) -> Result<T> {
+    pub(super) async fn document<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        target: &str,
+    ) -> Result<T> {
         match self.optional(method, target, Payload::None).await? {
             Some(value) => Ok(value),
-            None => Err(Error { code: 204, message: "the response has no JSON document".into() }),
+            None => Err(Error {
+                code: 204,
+                message: "the response has no JSON document".into(),
+            }),
         }
     }
 
@@ -153,7 +164,8 @@ impl RestClient {
             .flat_map(move |opened| match opened {
                 Err(error) => stream::once(async { Err(error) }).boxed(),
                 Ok(documents) => {
-                    let (is_filtered, is_match) = (documents.response.is_filtered, is_match.clone());
+                    let (is_filtered, is_match) =
+                        (documents.response.is_filtered, is_match.clone());
                     let items = stream::unfold(Some(documents), |documents| async move {
                         let mut documents = documents?;
                         match documents.next().await {
@@ -162,9 +174,12 @@ impl RestClient {
                             Err(error) => Some((Err(error), None)),
                         }
                     });
-                    let is_wanted =
-                        move |item: &Result<T>| is_filtered || item.as_ref().map_or(true, &is_match);
-                    items.filter(move |item| std::future::ready(is_wanted(item))).boxed()
+                    let is_wanted = move |item: &Result<T>| {
+                        is_filtered || item.as_ref().map_or(true, &is_match)
+                    };
+                    items
+                        .filter(move |item| std::future::ready(is_wanted(item)))
+                        .boxed()
                 }
             })
             .boxed()
@@ -195,7 +210,12 @@ impl RestClient {
         Box::pin(self.open_documents(method, target, payload))
     }
 
-    async fn open_documents(&self, method: Method, target: &str, payload: Payload) -> Result<Documents> {
+    async fn open_documents(
+        &self,
+        method: Method,
+        target: &str,
+        payload: Payload,
+    ) -> Result<Documents> {
         let response = self.open(method, target, payload).await?;
         let status = response.status;
         if status != StatusCode::OK && status != StatusCode::NO_CONTENT {
@@ -203,15 +223,27 @@ impl RestClient {
                 check_status(status, &response.collect().await?)?;
             }
             let message = "expected streaming response with code 200/204".into();
-            return Err(Error { code: status.as_u16(), message });
+            return Err(Error {
+                code: status.as_u16(),
+                message,
+            });
         }
-        Ok(Documents { response, buffer: BytesMut::new(), searched: 0, end: None, is_at_end: false })
+        Ok(Documents {
+            response,
+            buffer: BytesMut::new(),
+            searched: 0,
+            end: None,
+            is_at_end: false,
+        })
     }
 
     /// Streams the bytes of a response.
     pub(super) async fn download(&self, target: &str, payload: Payload) -> Result<Items<Bytes>> {
-        let expected =
-            if matches!(payload, Payload::Range(_)) { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+        let expected = if matches!(payload, Payload::Range(_)) {
+            StatusCode::PARTIAL_CONTENT
+        } else {
+            StatusCode::OK
+        };
         let response = self.open(Method::GET, target, payload).await?;
         let status = response.status;
         if status != expected {
@@ -235,9 +267,13 @@ impl RestClient {
         if let Some(rehearsal) = self.rehearsal.as_ref().filter(|_| method != Method::GET) {
             return Err(rehearsal.record(&method, target, &payload));
         }
-        let deadline =
-            self.timeout.filter(|limit| *limit > Duration::ZERO).map(|limit| Instant::now() + limit);
-        let last_retry_at = deadline.into_iter().fold(Instant::now() + RETRY_FOR, Instant::min);
+        let deadline = self
+            .timeout
+            .filter(|limit| *limit > Duration::ZERO)
+            .map(|limit| Instant::now() + limit);
+        let last_retry_at = deadline
+            .into_iter()
+            .fold(Instant::now() + RETRY_FOR, Instant::min);
         while let Some(copy) = payload.copy() {
             let response = self.send(&method, target, copy, deadline).await?;
             match response.retry_after {
@@ -271,7 +307,10 @@ impl RestClient {
         deadline: Option<Instant>,
     ) -> Result<OpenResponse> {
         let mut payload = Some(payload);
-        let mut last = Error { code: 0, message: "no API endpoint is configured".into() };
+        let mut last = Error {
+            code: 0,
+            message: "no API endpoint is configured".into(),
+        };
         for endpoint in &self.endpoints {
             let failure = UploadError::default();
             let context = ErrorContext {
@@ -288,7 +327,11 @@ impl RestClient {
                 }
                 Err(timeout_message) => return Err(context.failed(timeout_message)),
             };
-            let Some(body) = payload.as_ref().and_then(Payload::copy).or_else(|| payload.take()) else {
+            let Some(body) = payload
+                .as_ref()
+                .and_then(Payload::copy)
+                .or_else(|| payload.take())
+            else {
                 break;
             };
             let request = self.request(endpoint, method, target, body, &context.failure);
@@ -298,12 +341,17 @@ impl RestClient {
                 Ok(Ok(response)) => {
                     let (head, body) = response.into_parts();
                     debug!(target: LOG, "{}", head.status);
-                    let next = head.headers.get(X_NEXT_CURSOR).and_then(|next| next.to_str().ok());
+                    let next = head
+                        .headers
+                        .get(X_NEXT_CURSOR)
+                        .and_then(|next| next.to_str().ok());
                     let (status, next) = (head.status, next.map(str::to_owned));
                     let has = |name| head.headers.contains_key(name);
                     let is_proxied = has(SERVER) || has(VIA) || !has(TRAILER);
-                    let has_end_line =
-                        head.headers.get(PREFERENCE_APPLIED).is_some_and(|one| one == STREAM_END);
+                    let has_end_line = head
+                        .headers
+                        .get(PREFERENCE_APPLIED)
+                        .is_some_and(|one| one == STREAM_END);
                     let retry_after = (head.headers.get(RETRY_AFTER))
                         .filter(|_| status == StatusCode::TOO_MANY_REQUESTS)
                         .and_then(|seconds| seconds.to_str().ok()?.parse().ok())
@@ -344,7 +392,11 @@ impl RestClient {
         if self.is_console {
             request = request.header(CONSOLE_HEADER, "1");
         }
-        if let Some(value) = endpoint.authorization.as_ref().or(self.authorization.as_ref()) {
+        if let Some(value) = endpoint
+            .authorization
+            .as_ref()
+            .or(self.authorization.as_ref())
+        {
             request = request.header(AUTHORIZATION, value);
         }
         if let Payload::Range(range) = &payload {
@@ -354,13 +406,18 @@ impl RestClient {
             Payload::None | Payload::Range(_) => {
                 request.body(Empty::new().map_err(|never| match never {}).boxed_unsync())
             }
-            Payload::Document(bytes) => {
-                request.body(Full::from(bytes).map_err(|never| match never {}).boxed_unsync())
-            }
+            Payload::Document(bytes) => request.body(
+                Full::from(bytes)
+                    .map_err(|never| match never {})
+                    .boxed_unsync(),
+            ),
             Payload::Files(upload) => {
                 let boundary = boundary();
                 request
-                    .header(CONTENT_TYPE, format!("multipart/form-data; boundary={boundary}"))
+                    .header(
+                        CONTENT_TYPE,
+                        format!("multipart/form-data; boundary={boundary}"),
+                    )
                     .header(TRANSFER_ENCODING, "chunked")
                     .header("Prefer", format!("{PREFERS_REASONS}, {HALF_DUPLEX}"))
                     .body(StreamBody::new(frames(upload, boundary, failure.clone())).boxed_unsync())
@@ -372,7 +429,10 @@ impl RestClient {
 /// Capitalises an HTTP method as in Go's error messages: `GET` becomes `Get`.
 fn go_method_name(method: &Method) -> String {
     let name = method.as_str();
-    name.chars().take(1).chain(name.chars().skip(1).map(|c| c.to_ascii_lowercase())).collect()
+    name.chars()
+        .take(1)
+        .chain(name.chars().skip(1).map(|c| c.to_ascii_lowercase()))
+        .collect()
 }
 
 /// Awaits `work`, or fails with Go's timeout message at `deadline`.
@@ -382,9 +442,9 @@ async fn with_deadline<T>(
 ) -> std::result::Result<T, &'static str> {
     match deadline {
         None => Ok(work.await),
-        Some(deadline) => tokio::time::timeout_at(deadline, work)
-            .await
-            .map_err(|_| "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"),
+        Some(deadline) => tokio::time::timeout_at(deadline, work).await.map_err(
+            |_| "context deadline exceeded (Client.Timeout exceeded while awaiting headers)",
+        ),
     }
 }
 
@@ -394,8 +454,14 @@ fn check_status(status: StatusCode, body: &[u8]) -> Result<()> {
         return Ok(());
     }
     Err(match serde_json::from_slice::<ErrorBody>(body) {
-        Ok(error) => Error { code: error.code, message: error.message },
-        Err(_) => Error { code: status.as_u16(), message: String::from_utf8_lossy(body).into_owned() },
+        Ok(error) => Error {
+            code: error.code,
+            message: error.message,
+        },
+        Err(_) => Error {
+            code: status.as_u16(),
+            message: String::from_utf8_lossy(body).into_owned(),
+        },
     })
 }
 
@@ -416,9 +482,15 @@ impl OpenResponse {
             Ok(Some(Ok(frame))) => Ok(Some(frame)),
             Ok(Some(Err(error))) => match self.context.failure.get() {
                 Some(_) => Err(self.context.failed("")),
-                None => Err(Error { code: self.status.as_u16(), message: error.to_string() }),
+                None => Err(Error {
+                    code: self.status.as_u16(),
+                    message: error.to_string(),
+                }),
             },
-            Err(_) => Err(Error { code: self.status.as_u16(), message: timeout_message.into() }),
+            Err(_) => Err(Error {
+                code: self.status.as_u16(),
+                message: timeout_message.into(),
+            }),
         }
     }
 
@@ -460,7 +532,10 @@ impl Documents {
         // Yield regularly, or a fast server would starve the caller's other work, such as handling Ctrl-C.
         tokio::task::coop::consume_budget().await;
         loop {
-            if let Some(at) = self.buffer[self.searched..].iter().position(|&byte| byte == b'\n') {
+            if let Some(at) = self.buffer[self.searched..]
+                .iter()
+                .position(|&byte| byte == b'\n')
+            {
                 let line = self.buffer.split_to(self.searched + at);
                 self.buffer.advance(1);
                 self.searched = 0;
@@ -511,7 +586,9 @@ impl Documents {
         }
         let message = match &self.end {
             Some(end) if !end.errors.is_empty() => end.errors.join("; "),
-            None if self.response.has_end_line => "the response is incomplete; try again".to_owned(),
+            None if self.response.has_end_line => {
+                "the response is incomplete; try again".to_owned()
+            }
             _ => return Ok(()),
         };
         Err(Error { code: 500, message })

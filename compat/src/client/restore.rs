@@ -24,18 +24,31 @@ impl RestClient {
     /// See [`ArchiveApi::record_run`](api::ArchiveApi::record_run) (`PUT /archive/runs/{run}`).
     pub async fn record_archive_run(&self, id: &str, is_good: bool) -> Result<()> {
         let target = format!("/archive/runs/{}?good={is_good}", path_escape(id));
-        self.optional::<serde::de::IgnoredAny>(Method::PUT, &target, Payload::None).await.map(drop)
+        self.optional::<serde::de::IgnoredAny>(Method::PUT, &target, Payload::None)
+            .await
+            .map(drop)
     }
 
     /// Adds the claims of an archived pin that the pinset lacks (`POST /restore`). `car` is a CAR file with its content,
     /// children first, or is empty. Returns the pin of the pinset.
     pub async fn restore_archived(&self, pin: &Pin, car: api::Items<Bytes>) -> Result<Pin> {
         let (first, rest) = car.into_future().await;
-        let mut files = vec![("pin.json", stream::iter([Ok(Bytes::from(json::to_string(pin)))]).boxed())];
+        let mut files = vec![(
+            "pin.json",
+            stream::iter([Ok(Bytes::from(json::to_string(pin)))]).boxed(),
+        )];
         files.extend(first.map(|first| ("content.car", stream::iter([first]).chain(rest).boxed())));
-        let files = Files { rest: files.into_iter(), current: stream::empty().boxed() };
-        let written = self.optional(Method::POST, "/restore", Payload::Files(Box::new(files))).await?;
-        written.ok_or_else(|| Error { code: 204, message: "the response has no JSON document".into() })
+        let files = Files {
+            rest: files.into_iter(),
+            current: stream::empty().boxed(),
+        };
+        let written = self
+            .optional(Method::POST, "/restore", Payload::Files(Box::new(files)))
+            .await?;
+        written.ok_or_else(|| Error {
+            code: 204,
+            message: "the response has no JSON document".into(),
+        })
     }
 }
 
@@ -48,9 +61,15 @@ struct Files {
 #[async_trait]
 impl Upload for Files {
     async fn next_entry(&mut self) -> api::Result<Option<Entry>> {
-        let Some((name, content)) = self.rest.next() else { return Ok(None) };
+        let Some((name, content)) = self.rest.next() else {
+            return Ok(None);
+        };
         self.current = content;
-        Ok(Some(Entry { path: name.into(), kind: EntryKind::File, abspath: None }))
+        Ok(Some(Entry {
+            path: name.into(),
+            kind: EntryKind::File,
+            abspath: None,
+        }))
     }
 
     async fn read(&mut self) -> api::Result<Option<Bytes>> {

@@ -24,7 +24,10 @@ impl Dialer {
     /// Creates a dialer from a function. The function's error text appears after the URL in the request's error
     /// message.
     pub fn new(
-        dial: impl Fn(Multiaddr) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>> + Send + Sync + 'static,
+        dial: impl Fn(Multiaddr) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>>
+        + Send
+        + Sync
+        + 'static,
     ) -> Self {
         Self(Arc::new(dial))
     }
@@ -68,13 +71,23 @@ enum Target {
 
 impl Endpoint {
     fn new(scheme: &'static str, authority: String, target: Target) -> Self {
-        Self { scheme, authority, prefix: String::new(), authorization: None, target }
+        Self {
+            scheme,
+            authority,
+            prefix: String::new(),
+            authorization: None,
+            target,
+        }
     }
 
     /// Returns the endpoint of a URL. Its name is resolved for each connection, and is sent in the `Host` header because
     /// a reverse proxy chooses the site by it.
     pub(super) fn of_url(url: &ApiUrl, tls: Option<tls::Client>) -> Result<Self, String> {
-        let (scheme, default_port) = if tls.is_some() { ("https", 443) } else { ("http", 80) };
+        let (scheme, default_port) = if tls.is_some() {
+            ("https", 443)
+        } else {
+            ("http", 80)
+        };
         let mut socket = dial::Endpoint::of_authority(&url.authority);
         if let dial::Endpoint::Ip(_, port) | dial::Endpoint::Name(_, port, _) = &mut socket {
             *port = url.authority.port_u16().unwrap_or(default_port);
@@ -98,16 +111,27 @@ impl Endpoint {
     }
 
     /// Resolves a multiaddress to endpoints.
-    pub(super) async fn resolve(address: &Multiaddr, transports: &Transports) -> Result<Vec<Self>, String> {
+    pub(super) async fn resolve(
+        address: &Multiaddr,
+        transports: &Transports,
+    ) -> Result<Vec<Self>, String> {
         if let (Some(peer), Some(dialer)) = (multiaddr_peer(address), &transports.dialer) {
             let target = Target::Given(address.clone(), dialer.clone());
             return Ok(vec![Self::new("libp2p", peer.to_base58(), target)]);
         }
-        let (scheme, port) = if transports.tls.is_some() { ("https", 443) } else { ("http", 80) };
+        let (scheme, port) = if transports.tls.is_some() {
+            ("https", 443)
+        } else {
+            ("http", 80)
+        };
         let has_port = address.iter().nth(1).is_some();
-        let with_port = if has_port { address.clone() } else { address.clone().with(Protocol::Tcp(port)) };
-        let socket =
-            endpoint(&with_port).map_err(|_| format!("{address} is not a valid address for HTTP"))?;
+        let with_port = if has_port {
+            address.clone()
+        } else {
+            address.clone().with(Protocol::Tcp(port))
+        };
+        let socket = endpoint(&with_port)
+            .map_err(|_| format!("{address} is not a valid address for HTTP"))?;
         let as_written = |authority: String| match has_port {
             true => authority,
             false => authority.trim_end_matches(&format!(":{port}")).to_owned(),
@@ -134,7 +158,11 @@ impl Endpoint {
 
     /// Returns the endpoint of an in-process peer that is reached through `dialer`.
     pub(super) fn in_process(dialer: Dialer) -> Self {
-        Self::new("cluster", "self".into(), Target::Given(Multiaddr::empty(), dialer))
+        Self::new(
+            "cluster",
+            "self".into(),
+            Target::Given(Multiaddr::empty(), dialer),
+        )
     }
 
     /// Returns the value of the `Host` header.
@@ -149,7 +177,10 @@ impl Endpoint {
 
     /// Returns the full URL of a path and query, for use in messages.
     pub(super) fn url(&self, target: &str) -> String {
-        format!("{}://{}{}{target}", self.scheme, self.authority, self.prefix)
+        format!(
+            "{}://{}{}{target}",
+            self.scheme, self.authority, self.prefix
+        )
     }
 
     /// Opens a connection. Error messages match Go's.
@@ -158,7 +189,9 @@ impl Endpoint {
             Target::Socket(endpoint) => dial::connect(endpoint).await,
             Target::Ips(addresses) => dial::any(addresses).await.map(Stream::Tcp),
             Target::Given(address, Dialer(dial)) => {
-                return dial(address.clone()).await.map(|stream| Stream::Given(Given(stream)));
+                return dial(address.clone())
+                    .await
+                    .map(|stream| Stream::Given(Given(stream)));
             }
         };
         connected.map_err(|failure| failure.to_string())
@@ -173,20 +206,43 @@ mod tests {
     async fn url(address: &str, https: bool) -> String {
         let tls = https.then(|| tls::Client::checking().unwrap());
         let dialer = Dialer::new(|_| Box::pin(async { Err("nobody".into()) }));
-        let transports = Transports { tls, dialer: Some(dialer) };
-        let found = Endpoint::resolve(&parse_multiaddr(address).unwrap(), &transports).await.unwrap();
+        let transports = Transports {
+            tls,
+            dialer: Some(dialer),
+        };
+        let found = Endpoint::resolve(&parse_multiaddr(address).unwrap(), &transports)
+            .await
+            .unwrap();
         found[0].url("/id")
     }
 
     #[tokio::test]
     async fn urls_match_go() {
-        assert_eq!(url("/ip4/127.0.0.1/tcp/9094", false).await, "http://127.0.0.1:9094/id");
+        assert_eq!(
+            url("/ip4/127.0.0.1/tcp/9094", false).await,
+            "http://127.0.0.1:9094/id"
+        );
         assert_eq!(url("/ip4/127.0.0.1", false).await, "http://127.0.0.1/id");
-        assert_eq!(url("/ip6/::1/tcp/9094/http", false).await, "http://[::1]:9094/id");
-        assert_eq!(url("/dns4/localhost/tcp/9094", false).await, "http://127.0.0.1:9094/id");
-        assert_eq!(url("/dns4/example.org/tcp/443", true).await, "https://example.org:443/id");
-        assert_eq!(url("/ip4/127.0.0.1/tcp/9094", true).await, "https://127.0.0.1:9094/id");
-        assert_eq!(url("/unix/tmp/api.sock", false).await, "http+unix://restapi/id");
+        assert_eq!(
+            url("/ip6/::1/tcp/9094/http", false).await,
+            "http://[::1]:9094/id"
+        );
+        assert_eq!(
+            url("/dns4/localhost/tcp/9094", false).await,
+            "http://127.0.0.1:9094/id"
+        );
+        assert_eq!(
+            url("/dns4/example.org/tcp/443", true).await,
+            "https://example.org:443/id"
+        );
+        assert_eq!(
+            url("/ip4/127.0.0.1/tcp/9094", true).await,
+            "https://127.0.0.1:9094/id"
+        );
+        assert_eq!(
+            url("/unix/tmp/api.sock", false).await,
+            "http+unix://restapi/id"
+        );
         let peer = "12D3KooWPAmxfHiW2QAwYnRdJAEKLbXm6Re1mDcfdKsdZYCXj12r";
         let over_libp2p = format!("/ip4/127.0.0.1/tcp/9096/p2p/{peer}");
         assert_eq!(url(&over_libp2p, true).await, format!("libp2p://{peer}/id"));
@@ -194,10 +250,20 @@ mod tests {
 
     #[tokio::test]
     async fn closed_port_error_matches_go() {
-        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = std::net::TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap()
+            .port();
         let address = parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{port}")).unwrap();
-        let endpoint = Endpoint::resolve(&address, &Transports::default()).await.unwrap().remove(0);
+        let endpoint = Endpoint::resolve(&address, &Transports::default())
+            .await
+            .unwrap()
+            .remove(0);
         let text = endpoint.connect().await.unwrap_err();
-        assert_eq!(text, format!("dial tcp 127.0.0.1:{port}: connect: connection refused"));
+        assert_eq!(
+            text,
+            format!("dial tcp 127.0.0.1:{port}: connect: connection refused")
+        );
     }
 }

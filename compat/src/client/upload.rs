@@ -47,8 +47,14 @@ pub(super) fn frames(
     boundary: String,
     failure: UploadError,
 ) -> BoxStream<'static, api::Result<Frame<Bytes>>> {
-    let state =
-        MultipartEncoder { upload, boundary, failure, in_file: false, is_first: true, is_done: false };
+    let state = MultipartEncoder {
+        upload,
+        boundary,
+        failure,
+        in_file: false,
+        is_first: true,
+        is_done: false,
+    };
     stream::unfold(state, |mut state| async move {
         if state.is_done {
             return None;
@@ -72,7 +78,11 @@ impl MultipartEncoder {
             self.in_file = false;
         }
         let mut out = BytesMut::new();
-        let line = if std::mem::take(&mut self.is_first) { "--" } else { "\r\n--" };
+        let line = if std::mem::take(&mut self.is_first) {
+            "--"
+        } else {
+            "\r\n--"
+        };
         out.extend_from_slice(line.as_bytes());
         out.extend_from_slice(self.boundary.as_bytes());
         let Some(entry) = self.upload.next_entry().await? else {

@@ -25,8 +25,13 @@ impl ApiUrl {
         let failed = |cause: &str| {
             let shown = quote(&without_credentials(text));
             let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
-            if rest.rsplit_once('@').is_some_and(|(user_info, _)| user_info.contains('/')) {
-                return format!("{shown} is invalid; percent-encode the password, for example / as %2F");
+            if rest
+                .rsplit_once('@')
+                .is_some_and(|(user_info, _)| user_info.contains('/'))
+            {
+                return format!(
+                    "{shown} is invalid; percent-encode the password, for example / as %2F"
+                );
             }
             format!("{shown} {cause}; write host:port or http[s]://host[:port][/prefix]")
         };
@@ -38,7 +43,10 @@ impl ApiUrl {
         };
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let (user_info, authority) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let authority = authority.parse::<Authority>().ok().filter(|authority| !authority.host().is_empty());
+        let authority = authority
+            .parse::<Authority>()
+            .ok()
+            .filter(|authority| !authority.host().is_empty());
         let authority = authority.ok_or_else(|| failed("has no valid host"))?;
         let needs_port = https.is_none() || authority.as_str() != authority.host();
         if needs_port && authority.port_u16().is_none() {
@@ -51,7 +59,12 @@ impl ApiUrl {
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
         let credentials = (!user_info.is_empty()).then(|| (decoded(user), decoded(password)));
-        Ok(Self { https, authority, prefix: prefix.to_owned(), credentials })
+        Ok(Self {
+            https,
+            authority,
+            prefix: prefix.to_owned(),
+            credentials,
+        })
     }
 
     /// Returns whether the scheme is `https`, or `None` if the URL has no scheme.
@@ -92,14 +105,25 @@ mod tests {
             ("peer:9094", None, "peer:9094", ""),
             ("[::1]:9094", None, "[::1]:9094", ""),
             ("http://[::1]/", Some(false), "[::1]", ""),
-            ("HTTPS://example.org:8443/a/@b/", Some(true), "example.org:8443", "/a/@b"),
+            (
+                "HTTPS://example.org:8443/a/@b/",
+                Some(true),
+                "example.org:8443",
+                "/a/@b",
+            ),
         ] {
             let url = ApiUrl::parse(text).unwrap();
-            assert_eq!((url.https, url.authority.as_str(), url.prefix.as_str()), (https, authority, prefix));
+            assert_eq!(
+                (url.https, url.authority.as_str(), url.prefix.as_str()),
+                (https, authority, prefix)
+            );
             assert!(!url.has_credentials(), "{text}");
         }
         let url = ApiUrl::parse("https://me:p%2C:@ss@peer").unwrap();
-        assert_eq!(url.credentials, Some(("me".to_owned(), "p,:@ss".to_owned())));
+        assert_eq!(
+            url.credentials,
+            Some(("me".to_owned(), "p,:@ss".to_owned()))
+        );
     }
 
     #[test]
@@ -107,11 +131,17 @@ mod tests {
         for (text, expected) in [
             ("ftp://me:secret@x", "\"ftp://x\" has an unknown scheme"),
             ("me:secret@x", "\"x\" has no valid port"),
-            ("http://me:hun/ter2@x:1/a", "\"http://x:1/a\" is invalid; percent-encode the password"),
+            (
+                "http://me:hun/ter2@x:1/a",
+                "\"http://x:1/a\" is invalid; percent-encode the password",
+            ),
             ("http://x:99999", "\"http://x:99999\" has no valid"),
             ("http://", "\"http://\" has no valid host"),
             (":9094", "\":9094\" has no valid host"),
-            ("http://x/a?b", "\"http://x/a?b\" has an invalid path prefix"),
+            (
+                "http://x/a?b",
+                "\"http://x/a?b\" has an invalid path prefix",
+            ),
         ] {
             let error = ApiUrl::parse(text).unwrap_err();
             assert!(error.starts_with(expected), "{error}");

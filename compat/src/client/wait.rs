@@ -49,15 +49,25 @@ impl RestClient {
                 let status = match self.status(wait.cid, false).await {
                     // A token with the scope `own` no longer sees a pin that it has removed.
                     Err(error) if error.code == 404 && wait.target == TrackerStatus::UNPINNED => {
-                        return Ok(GlobalPinInfo { cid: Some(wait.cid), ..GlobalPinInfo::default() });
+                        return Ok(GlobalPinInfo {
+                            cid: Some(wait.cid),
+                            ..GlobalPinInfo::default()
+                        });
                     }
                     status => status?,
                 };
                 let verdict = is_reached(&wait, &status);
                 // The statuses of a sharded pin's root say nothing about its shards.
-                let is_sharded = status.peer_map.values().any(|row| row.status == TrackerStatus::SHARDED);
+                let is_sharded = status
+                    .peer_map
+                    .values()
+                    .any(|row| row.status == TrackerStatus::SHARDED);
                 if counts_replicas && (is_sharded || verdict != Ok(false)) {
-                    match self.replica_counts(&[wait.cid], Purpose::Report).await?.as_deref() {
+                    match self
+                        .replica_counts(&[wait.cid], Purpose::Report)
+                        .await?
+                        .as_deref()
+                    {
                         Some([count]) if is_stored(&wait, count)? => return Ok(status),
                         Some(_) => continue,
                         None => counts_replicas = false,
@@ -71,7 +81,9 @@ impl RestClient {
         if wait.timeout.is_zero() {
             return polling.await;
         }
-        tokio::time::timeout(wait.timeout, polling).await.map_err(|_| WaitError::DeadlineExceeded)?
+        tokio::time::timeout(wait.timeout, polling)
+            .await
+            .map_err(|_| WaitError::DeadlineExceeded)?
     }
 }
 
@@ -93,9 +105,11 @@ fn is_stored(wait: &Wait, count: &ReplicaCount) -> Result<bool, WaitError> {
         return Ok(false);
     }
     Err(match has_untrusted || !count.error.is_empty() {
-        true => {
-            Error { code: 500, message: format!("{} is not stored; {}", count.cid, count.reason()) }.into()
+        true => Error {
+            code: 500,
+            message: format!("{} is not stored; {}", count.cid, count.reason()),
         }
+        .into(),
         false => WaitError::Failed(wait.target),
     })
 }
@@ -112,12 +126,15 @@ fn is_reached(wait: &Wait, status: &GlobalPinInfo) -> Result<bool, WaitError> {
     if statuses().any(|status| errors.contains(&status)) {
         return Err(WaitError::Failed(wait.target));
     }
-    let limit = usize::try_from(wait.limit).unwrap_or(0).min(status.peer_map.len());
+    let limit = usize::try_from(wait.limit)
+        .unwrap_or(0)
+        .min(status.peer_map.len());
     if limit > 0 {
         return Ok(statuses().filter(|status| *status == wait.target).count() >= limit);
     }
     let is_pinning = wait.target == TrackerStatus::PINNED;
-    Ok(statuses().all(|status| status == wait.target || (is_pinning && status == TrackerStatus::REMOTE)))
+    Ok(statuses()
+        .all(|status| status == wait.target || (is_pinning && status == TrackerStatus::REMOTE)))
 }
 
 #[cfg(test)]
@@ -126,9 +143,18 @@ mod tests {
     use crate::go::time::Time;
     use crate::types::PinInfoShort;
 
-    fn reached(statuses: &[TrackerStatus], target: TrackerStatus, limit: i64) -> Result<bool, WaitError> {
-        let wait =
-            Wait { cid: Cid::default(), target, limit, every: Duration::ZERO, timeout: Duration::ZERO };
+    fn reached(
+        statuses: &[TrackerStatus],
+        target: TrackerStatus,
+        limit: i64,
+    ) -> Result<bool, WaitError> {
+        let wait = Wait {
+            cid: Cid::default(),
+            target,
+            limit,
+            every: Duration::ZERO,
+            timeout: Duration::ZERO,
+        };
         let mut status = GlobalPinInfo::default();
         for (n, one) in statuses.iter().enumerate() {
             let info = PinInfoShort {
@@ -154,8 +180,14 @@ mod tests {
         assert_eq!(reached(&[S::PINNED, S::PINNING], S::PINNED, 0), Ok(false));
         assert_eq!(reached(&[S::PINNED, S::PINNING], S::PINNED, 1), Ok(true));
         assert_eq!(reached(&[S::PINNED], S::PINNED, 5), Ok(true));
-        assert_eq!(reached(&[S::UNPINNED, S::REMOTE], S::UNPINNED, 0), Ok(false));
-        assert_eq!(reached(&[S::PINNED, S::PIN_ERROR], S::PINNED, 1), Err(WaitError::Failed(S::PINNED)));
+        assert_eq!(
+            reached(&[S::UNPINNED, S::REMOTE], S::UNPINNED, 0),
+            Ok(false)
+        );
+        assert_eq!(
+            reached(&[S::PINNED, S::PIN_ERROR], S::PINNED, 1),
+            Err(WaitError::Failed(S::PINNED))
+        );
         assert_eq!(reached(&[], S::PINNED, 1), Ok(true));
     }
 }

@@ -16,7 +16,9 @@ section! {
 impl Balanced {
     /// Returns the settings for a file without this section, which predates allocation by tags.
     pub(super) fn when_absent() -> Self {
-        Self { allocate_by: vec!["freespace".to_owned()] }
+        Self {
+            allocate_by: vec!["freespace".to_owned()],
+        }
     }
 }
 
@@ -26,6 +28,9 @@ impl Component for Balanced {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(!self.allocate_by.is_empty(), "metricalloc.allocate_by is invalid")
+        require(
+            !self.allocate_by.is_empty(),
+            "metricalloc.allocate_by is invalid",
+        )
     }
 }

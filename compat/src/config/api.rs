@@ -141,33 +141,51 @@ impl HttpApi {
     }
 
     fn check_libp2p(&self) -> Result<(), String> {
-        let n_set =
-            [self.id.is_some(), self.private_key.is_some(), !self.libp2p_listen_multiaddress.is_empty()];
+        let n_set = [
+            self.id.is_some(),
+            self.private_key.is_some(),
+            !self.libp2p_listen_multiaddress.is_empty(),
+        ];
         if !n_set.contains(&true) {
             return Ok(());
         }
         let (Some(id), Some(key), true) = (&self.id, &self.private_key, n_set[2]) else {
-            return Err("all ID, private_key and libp2p_listen_multiaddress should be set".to_owned());
+            return Err(
+                "all ID, private_key and libp2p_listen_multiaddress should be set".to_owned(),
+            );
         };
-        require(key.public().to_peer_id() == *id, &format!("{}.ID does not match private_key", self.key))
+        require(
+            key.public().to_peer_id() == *id,
+            &format!("{}.ID does not match private_key", self.key),
+        )
     }
 }
 
 /// Returns the paths of a certificate and its private key below `config_dir`, if either name is set.
-pub(super) fn tls_paths(config_dir: &Path, certificate: &str, key: &str) -> Option<(PathBuf, PathBuf)> {
+pub(super) fn tls_paths(
+    config_dir: &Path,
+    certificate: &str,
+    key: &str,
+) -> Option<(PathBuf, PathBuf)> {
     (!certificate.is_empty() || !key.is_empty())
         .then(|| (join(config_dir, certificate), join(config_dir, key)))
 }
 
 /// Joins paths as Go does: an empty `name` gives `config_dir` without a trailing slash.
 fn join(config_dir: &Path, name: &str) -> PathBuf {
-    if name.is_empty() { config_dir.to_owned() } else { config_dir.join(name) }
+    if name.is_empty() {
+        config_dir.to_owned()
+    } else {
+        config_dir.join(name)
+    }
 }
 
 /// Checks that a certificate and its private key can be loaded.
 fn check_keys(certificate: &Path, key: &Path) -> Result<(), String> {
-    let pair = read_file(certificate).and_then(|certificate| pem::key_pair(&certificate, &read_file(key)?));
-    pair.map(|_| ()).map_err(|reason| format!("{}: {reason}", pem::LOAD_ERROR))
+    let pair = read_file(certificate)
+        .and_then(|certificate| pem::key_pair(&certificate, &read_file(key)?));
+    pair.map(|_| ())
+        .map_err(|reason| format!("{}: {reason}", pem::LOAD_ERROR))
 }
 
 table! {
@@ -202,7 +220,10 @@ impl TableMapping for HttpApi {
     type Table = HttpApiTable;
 
     fn to_table(&self, _include_defaults: bool) -> HttpApiTable {
-        let private_key = self.private_key.as_ref().and_then(|key| key.to_protobuf_encoding().ok());
+        let private_key = self
+            .private_key
+            .as_ref()
+            .and_then(|key| key.to_protobuf_encoding().ok());
         HttpApiTable {
             http_listen_multiaddress: StringOrList(addr_texts(&self.http_listen_multiaddress)),
             ssl_cert_file: self.ssl_cert_file.clone(),
@@ -214,7 +235,9 @@ impl TableMapping for HttpApi {
             max_header_bytes: self.max_header_bytes,
             libp2p_listen_multiaddress: StringOrList(addr_texts(&self.libp2p_listen_multiaddress)),
             id: self.id.map(|id| id.to_base58()).unwrap_or_default(),
-            private_key: private_key.map(|bytes| STANDARD.encode(bytes)).unwrap_or_default(),
+            private_key: private_key
+                .map(|bytes| STANDARD.encode(bytes))
+                .unwrap_or_default(),
             basic_auth_credentials: self.basic_auth_credentials.clone(),
             http_log_file: self.http_log_file.clone(),
             headers: Some(self.headers.clone()),
@@ -234,7 +257,8 @@ impl TableMapping for HttpApi {
         let key = self.key;
         if !table.http_listen_multiaddress.0.is_empty() {
             let context = format!("error parsing {key}.http_listen_multiaddress");
-            self.http_listen_multiaddress = parse_addrs(&context, &table.http_listen_multiaddress.0)?;
+            self.http_listen_multiaddress =
+                parse_addrs(&context, &table.http_listen_multiaddress.0)?;
         }
         if !table.ssl_cert_file.is_empty() || !table.ssl_key_file.is_empty() {
             self.ssl_cert_file = table.ssl_cert_file;
@@ -252,11 +276,27 @@ impl TableMapping for HttpApi {
         self.cors_allowed_headers = table.cors_allowed_headers;
         self.cors_exposed_headers = table.cors_exposed_headers;
         self.cors_allow_credentials = table.cors_allow_credentials;
-        let cors_max_age = if table.cors_max_age.is_empty() { "0s" } else { &table.cors_max_age };
+        let cors_max_age = if table.cors_max_age.is_empty() {
+            "0s"
+        } else {
+            &table.cors_max_age
+        };
         for (name, text, slot) in [
-            ("read_timeout", table.read_timeout.as_str(), &mut self.read_timeout),
-            ("read_header_timeout", &table.read_header_timeout, &mut self.read_header_timeout),
-            ("write_timeout", &table.write_timeout, &mut self.write_timeout),
+            (
+                "read_timeout",
+                table.read_timeout.as_str(),
+                &mut self.read_timeout,
+            ),
+            (
+                "read_header_timeout",
+                &table.read_header_timeout,
+                &mut self.read_header_timeout,
+            ),
+            (
+                "write_timeout",
+                &table.write_timeout,
+                &mut self.write_timeout,
+            ),
             ("idle_timeout", &table.idle_timeout, &mut self.idle_timeout),
             ("cors_max_age", cors_max_age, &mut self.cors_max_age),
         ] {
@@ -264,7 +304,8 @@ impl TableMapping for HttpApi {
         }
         if !table.libp2p_listen_multiaddress.0.is_empty() {
             let context = format!("error parsing {key}.libp2p_listen_multiaddress");
-            self.libp2p_listen_multiaddress = parse_addrs(&context, &table.libp2p_listen_multiaddress.0)?;
+            self.libp2p_listen_multiaddress =
+                parse_addrs(&context, &table.libp2p_listen_multiaddress.0)?;
         }
         if !table.private_key.is_empty() {
             let bytes = decode_base64(&table.private_key)
@@ -274,8 +315,8 @@ impl TableMapping for HttpApi {
             self.private_key = Some(pair);
         }
         if !table.id.is_empty() {
-            let id =
-                parse_peer_id(&table.id).map_err(|reason| format!("error parsing {key}.ID: {reason}"))?;
+            let id = parse_peer_id(&table.id)
+                .map_err(|reason| format!("error parsing {key}.ID: {reason}"))?;
             self.id = Some(id);
         }
         self.basic_auth_credentials = table.basic_auth_credentials;
@@ -304,10 +345,22 @@ impl Component for HttpApi {
         }
         let key = self.key;
         let enough = self.max_header_bytes >= MIN_MAX_HEADER_BYTES;
-        require(enough, &format!("{key}.max_header_bytes must be not less then {MIN_MAX_HEADER_BYTES}"))?;
-        let no_users = self.basic_auth_credentials.as_ref().is_some_and(BTreeMap::is_empty);
-        require(!no_users, &format!("{key}.basic_auth_creds should be null or have at least one entry"))?;
-        require(self.cors_max_age >= Duration::ZERO, &format!("{key}.cors_max_age is invalid"))?;
+        require(
+            enough,
+            &format!("{key}.max_header_bytes must be not less then {MIN_MAX_HEADER_BYTES}"),
+        )?;
+        let no_users = self
+            .basic_auth_credentials
+            .as_ref()
+            .is_some_and(BTreeMap::is_empty);
+        require(
+            !no_users,
+            &format!("{key}.basic_auth_creds should be null or have at least one entry"),
+        )?;
+        require(
+            self.cors_max_age >= Duration::ZERO,
+            &format!("{key}.cors_max_age is invalid"),
+        )?;
         check_allowed_hosts(key, &self.allowed_hosts)?;
         self.check_libp2p()
     }

@@ -27,7 +27,11 @@ impl Authorizations {
     /// Returns the name, `Authorization` header value and allowed path prefixes of each entry.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, String, &[String])> {
         self.0.iter().filter_map(|(name, entry)| {
-            Some((name.as_str(), entry.secret.header()?, entry.allowed_paths.as_slice()))
+            Some((
+                name.as_str(),
+                entry.secret.header()?,
+                entry.allowed_paths.as_slice(),
+            ))
         })
     }
 
@@ -35,9 +39,11 @@ impl Authorizations {
     pub(super) fn check(&self) -> Result<(), String> {
         let mut names_by_header = BTreeMap::new();
         for (name, entry) in &self.0 {
-            let invalid = |reason: String| Err(format!("ipfsproxy.authorizations.{name}: {reason}"));
+            let invalid =
+                |reason: String| Err(format!("ipfsproxy.authorizations.{name}: {reason}"));
             let header = entry.secret.header().unwrap_or_default();
-            if !matches!(header.split_once(' '), Some(("Bearer" | "Basic", secret)) if !secret.is_empty()) {
+            if !matches!(header.split_once(' '), Some(("Bearer" | "Basic", secret)) if !secret.is_empty())
+            {
                 return invalid(
                     "AuthSecret must be bearer:TOKEN, basic:USER:PASSWORD or a token without a colon".into(),
                 );
@@ -45,8 +51,14 @@ impl Authorizations {
             if let Some(other) = names_by_header.insert(header, name) {
                 return invalid(format!("it has the same AuthSecret as {other}"));
             }
-            if let Some(path) = entry.allowed_paths.iter().find(|path| !path.starts_with('/')) {
-                return invalid(format!("the path {path:?} must begin with a slash, as in /api/v0/add"));
+            if let Some(path) = entry
+                .allowed_paths
+                .iter()
+                .find(|path| !path.starts_with('/'))
+            {
+                return invalid(format!(
+                    "the path {path:?} must begin with a slash, as in /api/v0/add"
+                ));
             }
         }
         Ok(())
@@ -68,7 +80,8 @@ impl Value for Authorizations {
             };
             let mut entry = Entry::default();
             for (key, value) in keys {
-                let slot: &mut dyn Value = match key.replace('_', "").to_ascii_lowercase().as_str() {
+                let slot: &mut dyn Value = match key.replace('_', "").to_ascii_lowercase().as_str()
+                {
                     "authsecret" => &mut entry.secret.0,
                     "allowedpaths" => &mut entry.allowed_paths,
                     _ => {
@@ -85,9 +98,12 @@ impl Value for Authorizations {
     }
 
     fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
-        let Some(text) = env.get(name) else { return Ok(()) };
+        let Some(text) = env.get(name) else {
+            return Ok(());
+        };
         let text = if text.trim().is_empty() { "null" } else { text };
-        let json = json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
+        let json =
+            json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
         self.read(&json, "", name)
     }
 
@@ -124,7 +140,8 @@ mod tests {
     #[test]
     fn entries_are_written_as_they_were_read_and_never_printed() {
         let mut parsed =
-            parse(r#"{"ci": {"AuthSecret": "basic:u:hunter2", "allowed_paths": ["/api/v0/add"]}}"#).unwrap();
+            parse(r#"{"ci": {"AuthSecret": "basic:u:hunter2", "allowed_paths": ["/api/v0/add"]}}"#)
+                .unwrap();
         assert!(!format!("{parsed:?}").contains("hunter2"));
         let mut out = Writer::new("");
         parsed.write(&mut out, false);

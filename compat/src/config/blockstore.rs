@@ -45,16 +45,34 @@ impl Component for Blockstore {
     fn validate(&self) -> Result<(), String> {
         let mut seen = BTreeSet::new();
         for BlockDirectory { path, .. } in &self.directories {
-            require(!path.as_os_str().is_empty(), "blockstore.directories has an entry without a path")?;
-            let parts: Vec<_> = path.components().filter(|part| *part != path::Component::CurDir).collect();
-            require(seen.insert(parts), &format!("blockstore.directories lists {path:?} more than once"))?;
+            require(
+                !path.as_os_str().is_empty(),
+                "blockstore.directories has an entry without a path",
+            )?;
+            let parts: Vec<_> = path
+                .components()
+                .filter(|part| *part != path::Component::CurDir)
+                .collect();
+            require(
+                seen.insert(parts),
+                &format!("blockstore.directories lists {path:?} more than once"),
+            )?;
         }
         require(
             (1..=100).contains(&self.gc_watermark),
-            &format!("blockstore.gc_watermark {} is not a percentage from 1 to 100", self.gc_watermark),
+            &format!(
+                "blockstore.gc_watermark {} is not a percentage from 1 to 100",
+                self.gc_watermark
+            ),
         )?;
-        for (key, value) in [("gc_grace", self.gc_grace), ("scrub_interval", self.scrub_interval)] {
-            require(value >= Duration::ZERO, &format!("blockstore.{key} {value} is negative"))?;
+        for (key, value) in [
+            ("gc_grace", self.gc_grace),
+            ("scrub_interval", self.scrub_interval),
+        ] {
+            require(
+                value >= Duration::ZERO,
+                &format!("blockstore.{key} {value} is negative"),
+            )?;
         }
         Ok(())
     }
@@ -92,12 +110,15 @@ impl Value for Vec<BlockDirectory> {
     }
 
     fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
-        let Some(text) = env.get(name) else { return Ok(()) };
+        let Some(text) = env.get(name) else {
+            return Ok(());
+        };
         if text.trim().is_empty() {
             self.clear();
             return Ok(());
         }
-        let json = json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
+        let json =
+            json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
         Value::read(self, &json, "", name)
     }
 
@@ -124,7 +145,10 @@ impl Value for Vec<BlockDirectory> {
 fn read_directory(json: &Json<'_>) -> Result<BlockDirectory, String> {
     const KEY: &str = "blockstore.directories";
     let Kind::Object(entries) = &json.kind else {
-        return Err(format!("{KEY}: {} is not an object with a path and max_bytes", json.raw));
+        return Err(format!(
+            "{KEY}: {} is not an object with a path and max_bytes",
+            json.raw
+        ));
     };
     let (mut path, mut max_bytes) = (String::new(), None::<Size>);
     for (name, value) in entries {
@@ -134,12 +158,20 @@ fn read_directory(json: &Json<'_>) -> Result<BlockDirectory, String> {
             ("max_bytes", Kind::Null) => {}
             ("max_bytes", Kind::String(text)) if text.is_empty() => {}
             ("max_bytes", _) => max_bytes.get_or_insert_default().read(value, "", &key)?,
-            _ => return Err(format!("{KEY}: there is no key {name:?}; the keys are path and max_bytes")),
+            _ => {
+                return Err(format!(
+                    "{KEY}: there is no key {name:?}; the keys are path and max_bytes"
+                ));
+            }
         }
     }
-    let Size(max_bytes) = max_bytes
-        .ok_or_else(|| format!("{KEY}: {path:?} has no max_bytes; give its limit, such as \"4TB\""))?;
-    Ok(BlockDirectory { path: path.into(), max_bytes })
+    let Size(max_bytes) = max_bytes.ok_or_else(|| {
+        format!("{KEY}: {path:?} has no max_bytes; give its limit, such as \"4TB\"")
+    })?;
+    Ok(BlockDirectory {
+        path: path.into(),
+        max_bytes,
+    })
 }
 
 #[cfg(test)]
@@ -150,10 +182,17 @@ mod tests {
     use super::*;
 
     fn parse(section: &str, variables: &[(&str, &str)]) -> Result<Config, String> {
-        let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x")).to_json();
+        let mut config =
+            Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x")).to_json();
         assert!(!config.contains("blockstore"));
-        config = config.replace("\"ipfshttp\":", &format!("\"blockstore\": {section}, \"ipfshttp\":"));
-        let env = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        config = config.replace(
+            "\"ipfshttp\":",
+            &format!("\"blockstore\": {section}, \"ipfshttp\":"),
+        );
+        let env = variables
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
         Config::parse(&config, Path::new("/x"), &env).map_err(|cause| cause.to_string())
     }
 
@@ -169,7 +208,12 @@ mod tests {
         let section = r#"{"directories": [{"path": "/a", "max_bytes": "4TB"}, {"path": "b", "max_bytes": 0}],
             "auto_gc": true, "gc_watermark": 100, "gc_grace": "0s", "scrub_interval": "0s"}"#;
         let config = parse(section, &[]).unwrap();
-        let limits: Vec<_> = config.blockstore.directories.iter().map(|dir| dir.max_bytes).collect();
+        let limits: Vec<_> = config
+            .blockstore
+            .directories
+            .iter()
+            .map(|dir| dir.max_bytes)
+            .collect();
         assert_eq!(limits, [4_000_000_000_000, 0]);
         assert_eq!(config.blockstore.scrub_interval, Duration::ZERO);
         let again = Config::parse(&config.to_json(), Path::new("/x"), &Env::default()).unwrap();
@@ -180,21 +224,42 @@ mod tests {
     fn environment_overrides_the_file() {
         let variables = [
             ("CLUSTER_BLOCKSTORE_AUTOGC", "false"),
-            ("CLUSTER_BLOCKSTORE_DIRECTORIES", r#"[{"path": "/a", "max_bytes": 5}]"#),
+            (
+                "CLUSTER_BLOCKSTORE_DIRECTORIES",
+                r#"[{"path": "/a", "max_bytes": 5}]"#,
+            ),
         ];
         let config = parse(r#"{"auto_gc": true}"#, &variables).unwrap();
         assert!(!config.blockstore.auto_gc);
-        assert_eq!(config.blockstore.directories, [BlockDirectory { path: "/a".into(), max_bytes: 5 }]);
+        assert_eq!(
+            config.blockstore.directories,
+            [BlockDirectory {
+                path: "/a".into(),
+                max_bytes: 5
+            }]
+        );
     }
 
     #[test]
     fn invalid_values_are_rejected() {
         for (section, expected) in [
-            (r#"{"directories": [{"path": "a"}]}"#, "\"a\" has no max_bytes"),
-            (r#"{"directories": [{"path": "a", "max_bytes": ""}]}"#, "\"a\" has no max_bytes"),
-            (r#"{"directories": [{"path": "a", "max_bytes": "much"}]}"#, "\"much\""),
+            (
+                r#"{"directories": [{"path": "a"}]}"#,
+                "\"a\" has no max_bytes",
+            ),
+            (
+                r#"{"directories": [{"path": "a", "max_bytes": ""}]}"#,
+                "\"a\" has no max_bytes",
+            ),
+            (
+                r#"{"directories": [{"path": "a", "max_bytes": "much"}]}"#,
+                "\"much\"",
+            ),
             (r#"{"directories": [{"max_bytes": 1}]}"#, "without a path"),
-            (r#"{"directories": [{"path": "a", "max": 1}]}"#, "no key \"max\""),
+            (
+                r#"{"directories": [{"path": "a", "max": 1}]}"#,
+                "no key \"max\"",
+            ),
             (r#"{"directories": ["a"]}"#, "\"a\" is not an object"),
             (
                 r#"{"directories": [{"path": "a", "max_bytes": 1}, {"path": "./a/", "max_bytes": 1}]}"#,

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::declare::{AddrList, Addrs, Bytes, Codec, KeyLocation, NonEmpty, Plain, Subsection, section};
+use super::declare::{
+    AddrList, Addrs, Bytes, Codec, KeyLocation, NonEmpty, Plain, Subsection, section,
+};
 use super::section::{Component, default_addr, require};
 use crate::go::quote::quote_char;
 use crate::go::size::exact_bytes;
@@ -146,17 +148,27 @@ section! {
 impl Cluster {
     /// Returns the defaults with a new random secret, as `init` writes them.
     pub fn with_new_secret() -> Self {
-        Self { secret: Some(rand::random()), ..Self::default() }
+        Self {
+            secret: Some(rand::random()),
+            ..Self::default()
+        }
     }
 
     /// Returns the value for a file without a `cluster` section. It has no listen address, so validation rejects it.
     pub(super) fn undefined() -> Self {
-        Self { listen_multiaddress: Vec::new(), ..Self::default() }
+        Self {
+            listen_multiaddress: Vec::new(),
+            ..Self::default()
+        }
     }
 
     /// Returns the path of the peerstore file. `config_dir` is the configuration directory.
     pub fn peerstore_path(&self, config_dir: &Path) -> PathBuf {
-        let name = if self.peerstore_file.is_empty() { "peerstore" } else { &self.peerstore_file };
+        let name = if self.peerstore_file.is_empty() {
+            "peerstore"
+        } else {
+            &self.peerstore_file
+        };
         // Go's `filepath.Join` puts even an absolute name below the directory.
         config_dir.join(name.trim_start_matches('/'))
     }
@@ -175,13 +187,18 @@ pub fn parse_secret(text: &str) -> Result<Option<[u8; 32]>, String> {
     }
     let n_bytes = secret.len();
     let secret = secret.try_into();
-    secret.map(Some).map_err(|_| format!("input secret is {n_bytes} bytes, cluster secret should be 32"))
+    secret
+        .map(Some)
+        .map_err(|_| format!("input secret is {n_bytes} bytes, cluster secret should be 32"))
 }
 
 /// Returns Go's error for invalid hexadecimal text. Go reports an invalid byte before an odd length.
 fn bad_hex(text: &str) -> String {
     match text.bytes().find(|byte| !byte.is_ascii_hexdigit()) {
-        Some(byte) => format!("encoding/hex: invalid byte: U+{byte:04X} {}", quote_char(char::from(byte))),
+        Some(byte) => format!(
+            "encoding/hex: invalid byte: U+{byte:04X} {}",
+            quote_char(char::from(byte))
+        ),
         None => "encoding/hex: odd length hex string".to_owned(),
     }
 }
@@ -203,7 +220,8 @@ impl Codec<Option<[u8; 32]>> for Secret {
         _at: KeyLocation<'_>,
     ) -> Result<(), String> {
         let secret = parse_secret(&stored);
-        *value = secret.map_err(|reason| format!("error loading cluster secret from config: {reason}"))?;
+        *value = secret
+            .map_err(|reason| format!("error loading cluster secret from config: {reason}"))?;
         Ok(())
     }
 }
@@ -219,19 +237,40 @@ impl Component for Cluster {
 
     fn validate(&self) -> Result<(), String> {
         let manager = &self.connection_manager;
-        require(!self.listen_multiaddress.is_empty(), "cluster.listen_multiaddress is undefined")?;
-        require(manager.low_water > 0, "cluster.connection_manager.low_water is invalid")?;
-        require(manager.high_water > 0, "cluster.connection_manager.high_water is invalid")?;
+        require(
+            !self.listen_multiaddress.is_empty(),
+            "cluster.listen_multiaddress is undefined",
+        )?;
+        require(
+            manager.low_water > 0,
+            "cluster.connection_manager.low_water is invalid",
+        )?;
+        require(
+            manager.high_water > 0,
+            "cluster.connection_manager.high_water is invalid",
+        )?;
         let in_order = manager.low_water <= manager.high_water;
-        require(in_order, "cluster.connection_manager.low_water is greater than high_water")?;
+        require(
+            in_order,
+            "cluster.connection_manager.low_water is greater than high_water",
+        )?;
         let grace_period = manager.grace_period;
-        require(grace_period != Duration::ZERO, "cluster.connection_manager.grace_period is invalid")?;
+        require(
+            grace_period != Duration::ZERO,
+            "cluster.connection_manager.grace_period is invalid",
+        )?;
         for (name, span) in [
             ("pubsub.seen_message_ttl", self.pubsub.seen_messages_ttl),
             ("pubsub.heartbeat_interval", self.pubsub.heartbeat_interval),
             ("pubsub.d_factor", Duration(self.pubsub.d_factor)),
-            ("pubsub.history_gossip", Duration(self.pubsub.history_gossip)),
-            ("pubsub.history_length", Duration(self.pubsub.history_length)),
+            (
+                "pubsub.history_gossip",
+                Duration(self.pubsub.history_gossip),
+            ),
+            (
+                "pubsub.history_length",
+                Duration(self.pubsub.history_length),
+            ),
             ("dial_peer_timeout", self.dial_peer_timeout),
             ("state_sync_interval", self.state_sync_interval),
             ("pin_recover_interval", self.pin_recover_interval),
@@ -242,15 +281,27 @@ impl Component for Cluster {
         }
         let is_limit_valid = self.memory_limit == 0 || self.memory_limit >= MIN_MEMORY_LIMIT;
         let least = exact_bytes(MIN_MEMORY_LIMIT);
-        require(is_limit_valid, &format!("cluster.memory_limit is invalid: it is 0 or at least {least}"))?;
-        require(self.repair.grace_period >= Duration::ZERO, "cluster.repair.grace_period is invalid")?;
+        require(
+            is_limit_valid,
+            &format!("cluster.memory_limit is invalid: it is 0 or at least {least}"),
+        )?;
+        require(
+            self.repair.grace_period >= Duration::ZERO,
+            "cluster.repair.grace_period is invalid",
+        )?;
         require(
             !(self.pin_only_on_trusted_peers && self.pin_only_on_untrusted_peers),
             "cluster.pin_only_on_trusted_peers and pin_only_on_untrusted_peers cannot both be true",
         )?;
         let (min, max) = (self.replication_factor_min, self.replication_factor_max);
-        require(min != 0 && max != 0, "cluster.replication_factor_min and max must be set")?;
-        require(min <= max, "cluster.replication_factor_min is larger than max")?;
+        require(
+            min != 0 && max != 0,
+            "cluster.replication_factor_min and max must be set",
+        )?;
+        require(
+            min <= max,
+            "cluster.replication_factor_min is larger than max",
+        )?;
         require(min >= -1, "cluster.replication_factor_min is wrong")?;
         require(
             (min == -1) == (max == -1),

@@ -119,10 +119,17 @@ impl TableMapping for Crdt {
         let trusted_peers = if self.trust_all {
             vec!["*".to_owned()]
         } else {
-            self.trusted_peers.iter().map(|peer| peer.to_base58()).collect()
+            self.trusted_peers
+                .iter()
+                .map(|peer| peer.to_base58())
+                .collect()
         };
         let unless = |text: String, default: &str| {
-            if text == default && !include_defaults { String::new() } else { text }
+            if text == default && !include_defaults {
+                String::new()
+            } else {
+                text
+            }
         };
         let max_queue_size = self.batching.max_queue_size;
         let is_queue_left_out = max_queue_size == MAX_QUEUE_SIZE && !include_defaults;
@@ -150,7 +157,11 @@ impl TableMapping for Crdt {
         Subsection.apply(
             table.compaction,
             &mut self.compaction,
-            KeyLocation { path, key: "compaction", config_dir },
+            KeyLocation {
+                path,
+                key: "compaction",
+                config_dir,
+            },
         )?;
         set_text(table.cluster_name, &mut self.cluster_name);
         self.trust_all = false;
@@ -161,20 +172,35 @@ impl TableMapping for Crdt {
                 self.trusted_peers.clear();
                 break;
             }
-            let peer =
-                parse_peer_id(peer).map_err(|reason| format!("error parsing trusted peers: {reason}"))?;
+            let peer = parse_peer_id(peer)
+                .map_err(|reason| format!("error parsing trusted peers: {reason}"))?;
             self.trusted_peers.push(peer);
         }
         self.batching.max_batch_size = table.batching.0.max_batch_size;
-        set_number(table.batching.0.max_queue_size, &mut self.batching.max_queue_size);
+        set_number(
+            table.batching.0.max_queue_size,
+            &mut self.batching.max_queue_size,
+        );
         set_text(table.peerset_metric, &mut self.peerset_metric);
         set_text(table.datastore_namespace, &mut self.datastore_namespace);
         // As in the Go implementation, an invalid duration is not an error: that key and the duration keys after it
         // keep their defaults.
         for (key, text, slot) in [
-            ("rebroadcast_interval", &table.rebroadcast_interval, &mut self.rebroadcast_interval),
-            ("max_batch_age", &table.batching.0.max_batch_age, &mut self.batching.max_batch_age),
-            ("repair_interval", &table.repair_interval, &mut self.repair_interval),
+            (
+                "rebroadcast_interval",
+                &table.rebroadcast_interval,
+                &mut self.rebroadcast_interval,
+            ),
+            (
+                "max_batch_age",
+                &table.batching.0.max_batch_age,
+                &mut self.batching.max_batch_age,
+            ),
+            (
+                "repair_interval",
+                &table.repair_interval,
+                &mut self.repair_interval,
+            ),
         ] {
             if let Err(reason) = set_duration(&format_args!("crdt.{key}"), text, slot) {
                 tracing::warn!(target: "config", "{reason}. It is ignored");
@@ -195,14 +221,37 @@ impl Component for Crdt {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(!self.cluster_name.is_empty(), "crdt.cluster_name cannot be empty")?;
-        require(!self.peerset_metric.is_empty(), "crdt.peerset_metric needs a name")?;
-        require(self.rebroadcast_interval > Duration::ZERO, "crdt.rebroadcast_interval is invalid")?;
-        require(self.batching.max_queue_size > 0, "crdt.batching.max_queue_size is invalid")?;
-        let Compaction { check_interval, delay, .. } = self.compaction;
-        let message = format!("crdt.compaction.check_interval must be above 0s, not {check_interval}");
+        require(
+            !self.cluster_name.is_empty(),
+            "crdt.cluster_name cannot be empty",
+        )?;
+        require(
+            !self.peerset_metric.is_empty(),
+            "crdt.peerset_metric needs a name",
+        )?;
+        require(
+            self.rebroadcast_interval > Duration::ZERO,
+            "crdt.rebroadcast_interval is invalid",
+        )?;
+        require(
+            self.batching.max_queue_size > 0,
+            "crdt.batching.max_queue_size is invalid",
+        )?;
+        let Compaction {
+            check_interval,
+            delay,
+            ..
+        } = self.compaction;
+        let message =
+            format!("crdt.compaction.check_interval must be above 0s, not {check_interval}");
         require(check_interval > Duration::ZERO, &message)?;
-        require(delay >= Duration::ZERO, &format!("crdt.compaction.delay must be 0s or more, not {delay}"))?;
-        require(self.repair_interval >= Duration::ZERO, "crdt.repair_interval is invalid")
+        require(
+            delay >= Duration::ZERO,
+            &format!("crdt.compaction.delay must be 0s or more, not {delay}"),
+        )?;
+        require(
+            self.repair_interval >= Duration::ZERO,
+            "crdt.repair_interval is invalid",
+        )
     }
 }

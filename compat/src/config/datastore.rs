@@ -38,7 +38,10 @@ impl Datastore {
     /// Returns the name of the one Go engine whose section is present, or `lmdb` if only that section is. If the choice
     /// is missing or ambiguous, the error starts with Go's message and explains which sections were found.
     pub fn chosen(&self) -> Result<&'static str, String> {
-        let folders = self.folders().into_iter().filter(|(name, present, _)| *present && *name != "lmdb");
+        let folders = self
+            .folders()
+            .into_iter()
+            .filter(|(name, present, _)| *present && *name != "lmdb");
         let names: Vec<&'static str> = folders.map(|(name, _, _)| name).collect();
         match &names[..] {
             [] if self.lmdb.present => Ok("lmdb"),
@@ -61,7 +64,10 @@ impl Datastore {
     /// from a Go peer.
     pub fn reference_folders(&self, config_dir: &Path) -> Vec<(&'static str, PathBuf)> {
         let lmdb_path = self.lmdb.path(config_dir);
-        let folders = self.folders().into_iter().filter(|(name, _, _)| *name != "lmdb");
+        let folders = self
+            .folders()
+            .into_iter()
+            .filter(|(name, _, _)| *name != "lmdb");
         folders
             .map(|(name, _, own)| (name, config_dir.join(own)))
             .filter(|(_, path)| !config_dir.starts_with(path) && !lmdb_path.starts_with(path))
@@ -112,7 +118,10 @@ impl Component for Lmdb {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(self.map_size_bytes >= MIN_MAP_SIZE_BYTES, "lmdb.map_size_bytes is invalid")
+        require(
+            self.map_size_bytes >= MIN_MAP_SIZE_BYTES,
+            "lmdb.map_size_bytes is invalid",
+        )
     }
 }
 
@@ -191,10 +200,14 @@ impl Component for Pebble {
     fn validate(&self) -> Result<(), String> {
         let options = &self.pebble_options;
         let mut lines = String::new();
-        let (stop, compaction) = (options.l0_stop_writes_threshold, options.l0_compaction_threshold);
+        let (stop, compaction) = (
+            options.l0_stop_writes_threshold,
+            options.l0_compaction_threshold,
+        );
         if stop != 0 && stop < compaction {
-            lines +=
-                &format!("L0StopWritesThreshold ({stop}) must be >= L0CompactionThreshold ({compaction})\n");
+            lines += &format!(
+                "L0StopWritesThreshold ({stop}) must be >= L0CompactionThreshold ({compaction})\n"
+            );
         }
         let size = options.mem_table_size;
         if size >= u64::from(u32::MAX) {

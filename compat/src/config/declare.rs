@@ -61,7 +61,8 @@ pub(super) trait Codec<T> {
 
     fn store(&self, value: &T, include_defaults: bool) -> Self::Stored;
 
-    fn apply(&self, stored: Self::Stored, value: &mut T, at: KeyLocation<'_>) -> Result<(), String>;
+    fn apply(&self, stored: Self::Stored, value: &mut T, at: KeyLocation<'_>)
+    -> Result<(), String>;
 }
 
 /// A codec that always uses the file's value, so a missing key gives an empty, zero or false value.
@@ -80,7 +81,12 @@ impl<T: Value + Default + Clone + fmt::Debug + PartialEq> Codec<T> for IfPresent
         Optional(Some(value.clone()))
     }
 
-    fn apply(&self, stored: Optional<T>, value: &mut T, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: Optional<T>,
+        value: &mut T,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         if let Some(stored) = stored.0 {
             *value = stored;
         }
@@ -122,7 +128,16 @@ macro_rules! identity_codecs {
     };
 }
 
-identity_codecs!(String, i64, u64, f64, bool, Vec<String>, Authorizations, TokenLimits);
+identity_codecs!(
+    String,
+    i64,
+    u64,
+    f64,
+    bool,
+    Vec<String>,
+    Authorizations,
+    TokenLimits
+);
 
 impl Codec<BTreeMap<String, String>> for Plain {
     type Stored = Map<String>;
@@ -149,7 +164,12 @@ impl Codec<PathBuf> for NonEmpty {
         value.to_string_lossy().into_owned()
     }
 
-    fn apply(&self, stored: String, value: &mut PathBuf, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: String,
+        value: &mut PathBuf,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         if !stored.is_empty() {
             *value = stored.into();
         }
@@ -169,7 +189,12 @@ impl<S: DurationCodec> Codec<Duration> for S {
         value.to_string()
     }
 
-    fn apply(&self, stored: String, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: String,
+        value: &mut Duration,
+        at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         self.set(&stored, value, at)
     }
 }
@@ -280,7 +305,11 @@ impl Codec<Vec<Multiaddr>> for NonEmptyAddrs {
         value: &mut Vec<Multiaddr>,
         at: KeyLocation<'_>,
     ) -> Result<(), String> {
-        if stored.0.is_empty() { Ok(()) } else { Addrs(self.0).apply(stored, value, at) }
+        if stored.0.is_empty() {
+            Ok(())
+        } else {
+            Addrs(self.0).apply(stored, value, at)
+        }
     }
 }
 
@@ -308,7 +337,12 @@ impl Codec<Multiaddr> for Addrs {
         value.to_string()
     }
 
-    fn apply(&self, stored: String, value: &mut Multiaddr, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: String,
+        value: &mut Multiaddr,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         *value = parse_addr(self.0, &stored)?;
         Ok(())
     }
@@ -321,8 +355,17 @@ impl Codec<Multiaddr> for NonEmptyAddrs {
         value.to_string()
     }
 
-    fn apply(&self, stored: String, value: &mut Multiaddr, at: KeyLocation<'_>) -> Result<(), String> {
-        if stored.is_empty() { Ok(()) } else { Addrs(self.0).apply(stored, value, at) }
+    fn apply(
+        &self,
+        stored: String,
+        value: &mut Multiaddr,
+        at: KeyLocation<'_>,
+    ) -> Result<(), String> {
+        if stored.is_empty() {
+            Ok(())
+        } else {
+            Addrs(self.0).apply(stored, value, at)
+        }
     }
 }
 
@@ -352,7 +395,12 @@ impl<T: TableMapping> Codec<T> for Subsection {
         Some(Nested(value.to_table(include_defaults)))
     }
 
-    fn apply(&self, stored: Self::Stored, value: &mut T, at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: Self::Stored,
+        value: &mut T,
+        at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         match stored {
             Some(Nested(table)) => value.apply(table, &at.to_string(), at.config_dir),
             None => Ok(()),

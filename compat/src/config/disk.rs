@@ -26,7 +26,9 @@ pub fn make_folder(dir: &Path) -> Result<(), String> {
     match std::fs::DirBuilder::new().mode(0o700).create(dir) {
         // Another process has created the directory in the meantime.
         Err(reason) if reason.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(()),
-        made => made.and_then(|()| sync_parent(dir)).map_err(|reason| go_error("mkdir", dir, &reason)),
+        made => made
+            .and_then(|()| sync_parent(dir))
+            .map_err(|reason| go_error("mkdir", dir, &reason)),
     }
 }
 
@@ -40,8 +42,14 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut temp_path = target.clone().into_os_string();
     temp_path.push(".new");
-    let open =
-        |path: &Path| std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    let open = |path: &Path| {
+        std::fs::File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(path)
+    };
     let fill = |mut file: std::fs::File| {
         file.write_all(text.as_bytes())?;
         file.sync_all()
@@ -49,13 +57,25 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
     let failed = |reason: std::io::Error| go_error("open", path, &reason);
     let filled = open(Path::new(&temp_path)).map(fill);
     let has_write_failed = matches!(filled, Ok(Err(_)));
-    let replaced = filled.and_then(|written| written).and_then(|()| std::fs::rename(&temp_path, &target));
-    let Err(reason) = replaced else { return sync_parent(&target).map_err(failed) };
+    let replaced = filled
+        .and_then(|written| written)
+        .and_then(|()| std::fs::rename(&temp_path, &target));
+    let Err(reason) = replaced else {
+        return sync_parent(&target).map_err(failed);
+    };
     // Removing the temporary file is best effort, because it may never have been created.
     let _ = std::fs::remove_file(&temp_path);
     // If the disk is full or failing, overwriting in place would destroy the old content.
-    if has_write_failed || matches!(reason.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
+    if has_write_failed
+        || matches!(
+            reason.kind(),
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+        )
+    {
         return Err(failed(reason));
     }
-    open(&target).and_then(fill).and_then(|()| sync_parent(&target)).map_err(failed)
+    open(&target)
+        .and_then(fill)
+        .and_then(|()| sync_parent(&target))
+        .map_err(failed)
 }

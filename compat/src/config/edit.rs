@@ -21,7 +21,9 @@ pub fn with_storage_limit(text: &str, bytes: u64) -> Option<String> {
 /// missing component is added. Returns `None` if the configuration comes from a `source` URL.
 pub fn with_connector_value(text: &str, component: &str, key: &str, value: &str) -> Option<String> {
     let json = json::parse(text).ok()?;
-    Document::new(&json).ok().filter(|document| document.source.is_empty())?;
+    Document::new(&json)
+        .ok()
+        .filter(|document| document.source.is_empty())?;
     let (old, new) = replacement(&json, &[CONNECTOR, component, key], value)?;
     // `old` is a slice of `text`.
     let start = old.as_ptr().addr().checked_sub(text.as_ptr().addr())?;
@@ -31,17 +33,26 @@ pub fn with_connector_value(text: &str, component: &str, key: &str, value: &str)
 /// Returns the piece of `json` that must be replaced to set the value at `path`, and its replacement.
 fn replacement<'a>(json: &'a Json<'a>, path: &[&str], value: &str) -> Option<(&'a str, String)> {
     let nested = |path: &[&str]| {
-        path.iter().rev().fold(value.to_owned(), |inner, key| format!("{{\"{key}\": {inner}}}"))
+        path.iter().rev().fold(value.to_owned(), |inner, key| {
+            format!("{{\"{key}\": {inner}}}")
+        })
     };
     let (Some((key, rest)), Kind::Object(entries)) = (path.split_first(), &json.kind) else {
         return Some((json.raw, nested(path)));
     };
     // Of duplicate keys, the last one counts.
-    match entries.iter().rev().find(|(name, _)| name.eq_ignore_ascii_case(key)) {
+    match entries
+        .iter()
+        .rev()
+        .find(|(name, _)| name.eq_ignore_ascii_case(key))
+    {
         Some((_, inner)) => replacement(inner, rest, value),
         None => {
             let comma = if entries.is_empty() { "" } else { "," };
-            Some((json.raw.get(..1)?, format!("{{\"{key}\": {}{comma}", nested(rest))))
+            Some((
+                json.raw.get(..1)?,
+                format!("{{\"{key}\": {}{comma}", nested(rest)),
+            ))
         }
     }
 }
@@ -63,21 +74,35 @@ mod tests {
                 r#"{"ipfs_connector": {"embedded": {"mdns": true}, "a": {}}}"#,
             ),
         ] {
-            assert_eq!(with_connector_value(old, "embedded", "mdns", "true").as_deref(), Some(new));
+            assert_eq!(
+                with_connector_value(old, "embedded", "mdns", "true").as_deref(),
+                Some(new)
+            );
         }
     }
 
     #[test]
     fn only_the_storage_limit_changes() {
-        let file = |section: &str| format!(r#" {{"//": "é", "ipfs_connector": {{"embedded": {section}}}}}"#);
+        let file = |section: &str| {
+            format!(r#" {{"//": "é", "ipfs_connector": {{"embedded": {section}}}}}"#)
+        };
         for (old, new) in [
-            (r#"{"storage_max_bytes" : 10 , "x": 10}"#, r#"{"storage_max_bytes" : 7 , "x": 10}"#),
-            (r#"{ "mdns": true }"#, r#"{"storage_max_bytes": 7, "mdns": true }"#),
+            (
+                r#"{"storage_max_bytes" : 10 , "x": 10}"#,
+                r#"{"storage_max_bytes" : 7 , "x": 10}"#,
+            ),
+            (
+                r#"{ "mdns": true }"#,
+                r#"{"storage_max_bytes": 7, "mdns": true }"#,
+            ),
             ("{}", r#"{"storage_max_bytes": 7}"#),
         ] {
             assert_eq!(with_storage_limit(&file(old), 7), Some(file(new)));
         }
         assert_eq!(with_storage_limit(&file("null"), 7), None);
-        assert_eq!(with_storage_limit(r#"{"source": "http://localhost/a"}"#, 7), None);
+        assert_eq!(
+            with_storage_limit(r#"{"source": "http://localhost/a"}"#, 7),
+            None
+        );
     }
 }

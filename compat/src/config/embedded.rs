@@ -103,7 +103,10 @@ impl Embedded {
     /// are public, and a node that was kept off the public network must not reveal the CIDs that it looks for.
     pub fn router_urls(&self) -> Result<Vec<Url>, String> {
         let is_public = self.bootstrap.iter().any(is_default_bootstrap_node);
-        let texts = self.delegated_routers.iter().filter(|text| is_public || *text != AUTO);
+        let texts = self
+            .delegated_routers
+            .iter()
+            .filter(|text| is_public || *text != AUTO);
         let parse = |text: &String| {
             let url = Url::parse(if text == AUTO { PUBLIC_ROUTER } else { text }).ok();
             url.filter(|url| matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none())
@@ -122,9 +125,13 @@ impl Embedded {
 /// Whether an address has the peer ID of a default bootstrap node, or is the name that stands for all of them.
 fn is_default_bootstrap_node(addr: &Multiaddr) -> bool {
     let text = addr.to_string();
-    let mut ids = BOOTSTRAP.iter().filter_map(|known| known.rsplit('/').next());
-    matches!(&*text, "/dnsaddr/bootstrap.libp2p.io" | "/dnsaddr/bootstrap.ipni.io")
-        || ids.any(|id| text.ends_with(id))
+    let mut ids = BOOTSTRAP
+        .iter()
+        .filter_map(|known| known.rsplit('/').next());
+    matches!(
+        &*text,
+        "/dnsaddr/bootstrap.libp2p.io" | "/dnsaddr/bootstrap.ipni.io"
+    ) || ids.any(|id| text.ends_with(id))
 }
 
 /// The codec of `provide_strategy`: words joined by `+`.
@@ -137,8 +144,15 @@ impl Codec<ProvideStrategy> for Strategy {
         value.to_string()
     }
 
-    fn apply(&self, stored: String, value: &mut ProvideStrategy, at: KeyLocation<'_>) -> Result<(), String> {
-        *value = stored.parse::<ProvideStrategy>().map_err(|cause| format!("{at}: {cause}"))?;
+    fn apply(
+        &self,
+        stored: String,
+        value: &mut ProvideStrategy,
+        at: KeyLocation<'_>,
+    ) -> Result<(), String> {
+        *value = stored
+            .parse::<ProvideStrategy>()
+            .map_err(|cause| format!("{at}: {cause}"))?;
         Ok(())
     }
 }
@@ -175,12 +189,21 @@ impl Component for Embedded {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(!self.folder.as_os_str().is_empty(), "embedded.folder not set")?;
-        require(self.storage_max_bytes > 0, "embedded.storage_max_bytes is invalid")?;
+        require(
+            !self.folder.as_os_str().is_empty(),
+            "embedded.folder not set",
+        )?;
+        require(
+            self.storage_max_bytes > 0,
+            "embedded.storage_max_bytes is invalid",
+        )?;
         self.router_urls()?;
         gateways::check(&self.public_gateways)?;
         gateways::check_links(&self.dnslinks)?;
-        let open = self.api_listen_multiaddress.iter().find(|addr| !is_local(addr));
+        let open = self
+            .api_listen_multiaddress
+            .iter()
+            .find(|addr| !is_local(addr));
         match open {
             Some(addr) if self.api_token.is_empty() => Err(format!(
                 "embedded.api_listen_multiaddress {addr} can be reached by others: it needs embedded.api_token"
@@ -199,8 +222,15 @@ mod tests {
     fn parse(section: &str, env: &[(&str, &str)]) -> Result<Embedded, String> {
         let config_dir = Path::new("/x");
         let text = Config::defaults(Consensus::Crdt, Engine::Lmdb, config_dir).to_json();
-        let text = text.replacen("\"ipfshttp\": {", &format!("\"embedded\": {section}, \"ipfshttp\": {{"), 1);
-        let env: Env = env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let text = text.replacen(
+            "\"ipfshttp\": {",
+            &format!("\"embedded\": {section}, \"ipfshttp\": {{"),
+            1,
+        );
+        let env: Env = env
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect();
         let config = Config::parse(&text, config_dir, &env).map_err(|error| error.to_string())?;
         assert!(config.embedded.present);
         Ok(config.embedded.value)
@@ -210,7 +240,12 @@ mod tests {
     fn missing_keys_get_defaults_and_empty_lists_stay_empty() {
         assert_eq!(parse("{}", &[]).unwrap(), Embedded::default());
         assert_eq!(Embedded::default().bootstrap.len(), BOOTSTRAP.len());
-        assert!(!Embedded::default().bootstrap.iter().any(Multiaddr::is_empty));
+        assert!(
+            !Embedded::default()
+                .bootstrap
+                .iter()
+                .any(Multiaddr::is_empty)
+        );
         let own = parse(r#"{"bootstrap": [], "mdns": false, "folder": "here"}"#, &[]).unwrap();
         assert!(own.bootstrap.is_empty() && !own.mdns);
         assert_eq!(own.path(Path::new("/x")), Path::new("/x/here"));
@@ -223,49 +258,97 @@ mod tests {
             "{}",
             &[
                 ("CLUSTER_EMBEDDED_STORAGEMAXBYTES", "5"),
-                ("CLUSTER_EMBEDDED_SWARMLISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
+                (
+                    "CLUSTER_EMBEDDED_SWARMLISTENMULTIADDRESS",
+                    "/ip4/127.0.0.1/tcp/0",
+                ),
                 ("CLUSTER_EMBEDDED_BOOTSTRAP", ""),
                 ("CLUSTER_EMBEDDED_MDNS", "false"),
             ],
         );
         let own = own.unwrap();
-        assert_eq!((own.storage_max_bytes, own.mdns, own.bootstrap.len()), (5, false, 0));
-        assert_eq!(addr_texts(&own.swarm_listen_multiaddress), ["/ip4/127.0.0.1/tcp/0"]);
+        assert_eq!(
+            (own.storage_max_bytes, own.mdns, own.bootstrap.len()),
+            (5, false, 0)
+        );
+        assert_eq!(
+            addr_texts(&own.swarm_listen_multiaddress),
+            ["/ip4/127.0.0.1/tcp/0"]
+        );
     }
 
     #[test]
     fn the_public_router_is_used_only_on_the_public_network() {
         let routers = |section: &str, env: &[(&str, &str)]| -> Vec<String> {
-            parse(section, env).unwrap().router_urls().unwrap().into_iter().map(String::from).collect()
+            parse(section, env)
+                .unwrap()
+                .router_urls()
+                .unwrap()
+                .into_iter()
+                .map(String::from)
+                .collect()
         };
         assert_eq!(routers("{}", &[]), ["https://cid.contact/"]);
         assert!(routers(r#"{"bootstrap": []}"#, &[]).is_empty());
         let quic = "/ip4/104.131.131.82/udp/4001/quic-v1/p2p/QmaCpDMGvV2BGHeYERUEnRQAwe3N8SzbUtfsmvsqQLuvuJ";
-        let other = "/ip4/11.1.0.1/tcp/4001/p2p/12D3KooWQYhTNQdmr3ArTeUHRYzFg94BKyTkoWBDWez9kSCVe2Xo";
+        let other =
+            "/ip4/11.1.0.1/tcp/4001/p2p/12D3KooWQYhTNQdmr3ArTeUHRYzFg94BKyTkoWBDWez9kSCVe2Xo";
         for (addr, n_routers) in [(quic, 1), ("/dnsaddr/bootstrap.libp2p.io", 1), (other, 0)] {
-            assert_eq!(routers("{}", &[("CLUSTER_EMBEDDED_BOOTSTRAP", addr)]).len(), n_routers, "{addr}");
+            assert_eq!(
+                routers("{}", &[("CLUSTER_EMBEDDED_BOOTSTRAP", addr)]).len(),
+                n_routers,
+                "{addr}"
+            );
         }
         assert!(routers(r#"{"delegated_routers": []}"#, &[]).is_empty());
         assert!(routers("{}", &[("CLUSTER_EMBEDDED_DELEGATEDROUTERS", "")]).is_empty());
         let own = r#"{"bootstrap": [], "delegated_routers": ["auto", "http://10.0.0.1:8190"]}"#;
         assert_eq!(routers(own, &[]), ["http://10.0.0.1:8190/"]);
         let refused = parse(r#"{"delegated_routers": ["cid.contact"]}"#, &[]).unwrap_err();
-        assert!(refused.contains(r#"embedded.delegated_routers: "cid.contact" is neither"#), "{refused}");
-        assert!(!parse(r#"{"http_retrieval": false}"#, &[]).unwrap().http_retrieval);
+        assert!(
+            refused.contains(r#"embedded.delegated_routers: "cid.contact" is neither"#),
+            "{refused}"
+        );
+        assert!(
+            !parse(r#"{"http_retrieval": false}"#, &[])
+                .unwrap()
+                .http_retrieval
+        );
     }
 
     #[test]
     fn remotely_reachable_rpc_requires_token() {
-        let refused = parse(r#"{"api_listen_multiaddress": "/ip4/0.0.0.0/tcp/5001"}"#, &[]).unwrap_err();
+        let refused = parse(
+            r#"{"api_listen_multiaddress": "/ip4/0.0.0.0/tcp/5001"}"#,
+            &[],
+        )
+        .unwrap_err();
         assert!(refused.contains("it needs embedded.api_token"), "{refused}");
         let open = r#"{"api_listen_multiaddress": "/ip4/0.0.0.0/tcp/5001", "api_token": "x"}"#;
         assert_eq!(parse(open, &[]).unwrap().api_token, "x");
-        assert!(parse(r#"{"api_listen_multiaddress": "/ip4/127.0.0.1/tcp/5001"}"#, &[]).is_ok());
-        assert!(parse(r#"{"provide_strategy": "roots"}"#, &[]).unwrap().provide_strategy.has_roots);
+        assert!(
+            parse(
+                r#"{"api_listen_multiaddress": "/ip4/127.0.0.1/tcp/5001"}"#,
+                &[]
+            )
+            .is_ok()
+        );
+        assert!(
+            parse(r#"{"provide_strategy": "roots"}"#, &[])
+                .unwrap()
+                .provide_strategy
+                .has_roots
+        );
         let refused = parse(r#"{"provide_strategy": "some"}"#, &[]).unwrap_err();
-        assert!(refused.contains("embedded.provide_strategy: unknown"), "{refused}");
+        assert!(
+            refused.contains("embedded.provide_strategy: unknown"),
+            "{refused}"
+        );
         let refused = parse(r#"{"api_listen_multiaddress": "nope"}"#, &[]).unwrap_err();
-        assert!(refused.contains("embedded.api_listen_multiaddress"), "{refused}");
+        assert!(
+            refused.contains("embedded.api_listen_multiaddress"),
+            "{refused}"
+        );
     }
 
     #[test]
@@ -276,33 +359,69 @@ mod tests {
             "Example.net": {"UseSubdomains": false, "NoDNSLink": true, "DeserializedResponses": false},
             "localhost": null}}"#;
         let own = parse(section, &[]).unwrap();
-        assert_eq!((own.no_fetch, own.dnslinks["docs.example.org"].as_str()), (true, "/ipfs/bafkqaaa/x"));
+        assert_eq!(
+            (own.no_fetch, own.dnslinks["docs.example.org"].as_str()),
+            (true, "/ipfs/bafkqaaa/x")
+        );
         let known = own.known_gateways();
-        assert_eq!(known.keys().collect::<Vec<_>>(), ["example.com", "example.net"]);
-        assert_eq!((known["example.com"].use_subdomains, known["example.com"].paths.len()), (true, 1));
+        assert_eq!(
+            known.keys().collect::<Vec<_>>(),
+            ["example.com", "example.net"]
+        );
+        assert_eq!(
+            (
+                known["example.com"].use_subdomains,
+                known["example.com"].paths.len()
+            ),
+            (true, 1)
+        );
         assert!(known["example.net"].no_dnslink && !known["example.net"].deserialized_responses);
         let variables = [
-            ("CLUSTER_EMBEDDED_PUBLICGATEWAYS", r#"{"a.example": {"use_subdomains": true}}"#),
-            ("CLUSTER_EMBEDDED_DNSLINKS", "one.example:/ipfs/bafkqaaa,two.example:/ipns/one.example"),
+            (
+                "CLUSTER_EMBEDDED_PUBLICGATEWAYS",
+                r#"{"a.example": {"use_subdomains": true}}"#,
+            ),
+            (
+                "CLUSTER_EMBEDDED_DNSLINKS",
+                "one.example:/ipfs/bafkqaaa,two.example:/ipns/one.example",
+            ),
             ("CLUSTER_EMBEDDED_NOFETCH", "false"),
         ];
         let own = parse(section, &variables).unwrap();
-        assert_eq!(own.known_gateways().keys().collect::<Vec<_>>(), ["a.example", "localhost"]);
+        assert_eq!(
+            own.known_gateways().keys().collect::<Vec<_>>(),
+            ["a.example", "localhost"]
+        );
         assert_eq!((own.dnslinks.len(), own.no_fetch), (2, false));
         for (section, expected) in [
-            (r#"{"public_gateways": {"a": {"subdomains": true}}}"#, "there is no key \"subdomains\""),
-            (r#"{"public_gateways": {"a": {"use_subdomains": "yes"}}}"#, "a.use_subdomains of type bool"),
+            (
+                r#"{"public_gateways": {"a": {"subdomains": true}}}"#,
+                "there is no key \"subdomains\"",
+            ),
+            (
+                r#"{"public_gateways": {"a": {"use_subdomains": "yes"}}}"#,
+                "a.use_subdomains of type bool",
+            ),
             (
                 r#"{"public_gateways": {"127.0.0.1": {"use_subdomains": true}}}"#,
                 "use_subdomains needs a name",
             ),
-            (r#"{"public_gateways": {"http://a": {}}}"#, "is no name of a host"),
+            (
+                r#"{"public_gateways": {"http://a": {}}}"#,
+                "is no name of a host",
+            ),
             (
                 r#"{"public_gateways": {"a": {"paths": ["ipfs"]}}}"#,
                 "\"ipfs\", which does not begin with a slash",
             ),
-            (r#"{"dnslinks": {"a.example": "/ipfs/x"}}"#, "which begins with no CID"),
-            (r#"{"dnslinks": {"a.example": "bafkqaaa"}}"#, "which is no path of content"),
+            (
+                r#"{"dnslinks": {"a.example": "/ipfs/x"}}"#,
+                "which begins with no CID",
+            ),
+            (
+                r#"{"dnslinks": {"a.example": "bafkqaaa"}}"#,
+                "which is no path of content",
+            ),
         ] {
             let refused = parse(section, &[]).unwrap_err();
             assert!(refused.contains(expected), "{refused}");
@@ -318,12 +437,21 @@ mod tests {
         config.embedded.no_fetch = true;
         config.embedded.http_retrieval = false;
         config.embedded.delegated_routers.clear();
-        let gateway = PublicGateway { use_subdomains: true, ..PublicGateway::default() };
-        config.embedded.public_gateways =
-            [("a.example".into(), Some(gateway)), ("localhost".into(), None)].into();
+        let gateway = PublicGateway {
+            use_subdomains: true,
+            ..PublicGateway::default()
+        };
+        config.embedded.public_gateways = [
+            ("a.example".into(), Some(gateway)),
+            ("localhost".into(), None),
+        ]
+        .into();
         config.embedded.dnslinks = [("b.example".into(), "/ipfs/bafkqaaa".into())].into();
         let text = config.to_json();
-        assert!(text.contains("\"storage_max_bytes\": 10000000000"), "{text}");
+        assert!(
+            text.contains("\"storage_max_bytes\": 10000000000"),
+            "{text}"
+        );
         let again = Config::parse(&text, Path::new("/x"), &Env::default()).unwrap();
         assert_eq!(again.embedded, config.embedded);
     }

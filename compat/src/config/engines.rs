@@ -176,7 +176,9 @@ impl Value for Nanos {
     }
 
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
-        let Some(value) = env.get(name) else { return Ok(()) };
+        let Some(value) = env.get(name) else {
+            return Ok(());
+        };
         let span = Duration::parse(value).map_err(|details| {
             format!(
                 "envconfig.Process: assigning {name} to {}: converting '{value}' to type time.Duration. \
@@ -220,7 +222,9 @@ impl Value for Option<Vec<f64>> {
     }
 
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
-        let Some(value) = env.get(name) else { return Ok(()) };
+        let Some(value) = env.get(name) else {
+            return Ok(());
+        };
         let items = value.split(',').filter(|_| !value.trim().is_empty());
         let numbers: Result<Vec<f64>, _> = items.map(str::parse).collect();
         let numbers = numbers.map_err(|_| {
@@ -236,7 +240,9 @@ impl Value for Option<Vec<f64>> {
     }
 
     fn write(&mut self, out: &mut Writer, display: bool) {
-        let Some(numbers) = self else { return out.plain("null") };
+        let Some(numbers) = self else {
+            return out.plain("null");
+        };
         out.open('[');
         for number in numbers {
             out.item();

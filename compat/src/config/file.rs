@@ -50,7 +50,11 @@ impl<'a> Document<'a> {
                     other => return Err(mismatch(other, &name, "string")),
                 }
             } else if name == "cluster" {
-                document.cluster = if matches!(value.kind, Kind::Null) { None } else { Some(value) };
+                document.cluster = if matches!(value.kind, Kind::Null) {
+                    None
+                } else {
+                    Some(value)
+                };
             } else if let Some(at) = SECTIONS.iter().position(|section| *section == name) {
                 match &value.kind {
                     Kind::Object(components) => {
@@ -67,8 +71,13 @@ impl<'a> Document<'a> {
 
     /// Returns the JSON of a component. The last duplicate wins, and `null` counts as absent.
     pub(super) fn component(&self, section: usize, name: &str) -> Option<&'a Json<'a>> {
-        let found = self.sections[section].iter().rev().find(|(key, _)| *key == name);
-        found.map(|(_, json)| *json).filter(|json| !matches!(json.kind, Kind::Null))
+        let found = self.sections[section]
+            .iter()
+            .rev()
+            .find(|(key, _)| *key == name);
+        found
+            .map(|(_, json)| *json)
+            .filter(|json| !matches!(json.kind, Kind::Null))
     }
 
     /// Returns all components of a section in file order, including duplicates.
@@ -78,13 +87,21 @@ impl<'a> Document<'a> {
 }
 
 /// Keys of the flat files of versions 0.0.x, which had no sections.
-const FLAT_KEYS: [&str; 4] =
-    ["cluster_peers", "cluster_multiaddress", "api_listen_multiaddress", "ipfs_api_multiaddress"];
+const FLAT_KEYS: [&str; 4] = [
+    "cluster_peers",
+    "cluster_multiaddress",
+    "api_listen_multiaddress",
+    "ipfs_api_multiaddress",
+];
 
 /// Returns a key that identifies the file as a flat file of version 0.0.x, if it has one.
 pub(super) fn flat_key(json: &Json<'_>) -> Option<&'static str> {
-    let Kind::Object(entries) = &json.kind else { return None };
-    FLAT_KEYS.into_iter().find(|key| entries.iter().any(|(name, _)| name == key))
+    let Kind::Object(entries) = &json.kind else {
+        return None;
+    };
+    FLAT_KEYS
+        .into_iter()
+        .find(|key| entries.iter().any(|(name, _)| name == key))
 }
 
 fn mismatch(kind: &Kind<'_>, section: &str, go_type: &str) -> String {
@@ -96,5 +113,7 @@ fn mismatch(kind: &Kind<'_>, section: &str, go_type: &str) -> String {
 
 /// The `cluster` section of a parsed file, if it has one.
 pub(super) fn cluster_section<'a>(json: &'a Json<'a>) -> Option<&'a Json<'a>> {
-    Document::new(json).ok().and_then(|document| document.cluster)
+    Document::new(json)
+        .ok()
+        .and_then(|document| document.cluster)
 }

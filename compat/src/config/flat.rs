@@ -73,8 +73,12 @@ pub fn is_flat(text: &str) -> bool {
 }
 
 fn has_cluster(json: &Json<'_>) -> bool {
-    let Kind::Object(entries) = &json.kind else { return false };
-    entries.iter().any(|(name, _)| name.eq_ignore_ascii_case("cluster"))
+    let Kind::Object(entries) = &json.kind else {
+        return false;
+    };
+    entries
+        .iter()
+        .any(|(name, _)| name.eq_ignore_ascii_case("cluster"))
 }
 
 /// Converts a flat 0.0.x file to a configuration for `consensus` and `engine` in `config_dir`. Errors name the invalid
@@ -101,13 +105,19 @@ pub fn convert(
     if let Some(period) = seconds("state_sync_seconds", table.state_sync_seconds)? {
         cluster.state_sync_interval = period;
     }
-    if let Some(period) = seconds("monitoring_interval_seconds", table.monitoring_interval_seconds)? {
+    if let Some(period) = seconds(
+        "monitoring_interval_seconds",
+        table.monitoring_interval_seconds,
+    )? {
         config.pubsubmon.check_interval = period;
     }
     if let Some(addr) = addr("api_listen_multiaddress", &table.api_listen_multiaddress)? {
         config.restapi.http_listen_multiaddress = vec![addr];
     }
-    if let Some(addr) = addr("ipfs_proxy_listen_multiaddress", &table.ipfs_proxy_listen_multiaddress)? {
+    if let Some(addr) = addr(
+        "ipfs_proxy_listen_multiaddress",
+        &table.ipfs_proxy_listen_multiaddress,
+    )? {
         config.ipfsproxy.listen_multiaddress = vec![addr];
     }
     if let Some(addr) = addr("ipfs_node_multiaddress", &table.ipfs_node_multiaddress)? {
@@ -129,9 +139,14 @@ pub fn convert(
     };
     let own = identity.as_ref().map(|identity| identity.id);
     let mut peers = Vec::new();
-    for (key, texts) in [("cluster_peers", &table.cluster_peers), ("bootstrap", &table.bootstrap)] {
+    for (key, texts) in [
+        ("cluster_peers", &table.cluster_peers),
+        ("bootstrap", &table.bootstrap),
+    ] {
         for text in &texts.0 {
-            let Some(addr) = addr(key, text)? else { continue };
+            let Some(addr) = addr(key, text)? else {
+                continue;
+            };
             let Some(peer) = multiaddr_peer(&addr) else {
                 return Err(Error::Value(format!("{key}: {text} names no peer")));
             };
@@ -147,7 +162,12 @@ pub fn convert(
             }
         }
     }
-    Ok(Converted { config, identity, peers, dropped })
+    Ok(Converted {
+        config,
+        identity,
+        peers,
+        dropped,
+    })
 }
 
 fn at(key: &str) -> impl Fn(String) -> Error {
@@ -167,20 +187,26 @@ fn seconds(key: &str, seconds: i64) -> Result<Option<Duration>, Error> {
     match seconds {
         0 => Ok(None),
         1..=MAX_SECONDS => Ok(Some(Duration::from_secs(seconds))),
-        _ => Err(Error::Value(format!("{key}: {seconds} is not between 0 and {MAX_SECONDS}"))),
+        _ => Err(Error::Value(format!(
+            "{key}: {seconds} is not between 0 and {MAX_SECONDS}"
+        ))),
     }
 }
 
 /// Returns the keys of a flat file that have a value but are not converted.
 fn dropped(json: &Json<'_>) -> Vec<String> {
-    let Kind::Object(entries) = &json.kind else { return Vec::new() };
+    let Kind::Object(entries) = &json.kind else {
+        return Vec::new();
+    };
     let is_known = |name: &str| KEYS.iter().any(|key| key.eq_ignore_ascii_case(name));
     let is_empty = |json: &Json<'_>| match &json.kind {
         Kind::Null => true,
         Kind::String(text) => text.is_empty(),
         _ => false,
     };
-    let left = entries.iter().filter(|(name, json)| !is_known(name) && !is_empty(json));
+    let left = entries
+        .iter()
+        .filter(|(name, json)| !is_known(name) && !is_empty(json));
     left.map(|(name, _)| name.to_string()).collect()
 }
 
@@ -207,13 +233,21 @@ mod tests {
     }"#;
 
     fn converted(text: &str, consensus: Consensus) -> Result<Converted, String> {
-        convert(text, (consensus, Engine::Lmdb), Path::new("/nowhere")).map_err(|reason| reason.to_string())
+        convert(text, (consensus, Engine::Lmdb), Path::new("/nowhere"))
+            .map_err(|reason| reason.to_string())
     }
 
     #[test]
     fn flat_file_is_converted() {
-        assert!(is_flat(FLAT) && !is_flat("{}") && !is_flat("{\"cluster\":{}}") && !is_flat("nonsense"));
-        let Converted { mut config, identity, peers, dropped } = converted(FLAT, Consensus::Raft).unwrap();
+        assert!(
+            is_flat(FLAT) && !is_flat("{}") && !is_flat("{\"cluster\":{}}") && !is_flat("nonsense")
+        );
+        let Converted {
+            mut config,
+            identity,
+            peers,
+            dropped,
+        } = converted(FLAT, Consensus::Raft).unwrap();
         config.validate().unwrap();
         let text = config.to_json();
         for part in [
@@ -231,7 +265,10 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is not in {text}");
         }
-        assert_eq!(identity.unwrap().id.to_base58(), "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt");
+        assert_eq!(
+            identity.unwrap().id.to_base58(),
+            "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt"
+        );
         assert_eq!(peers.len(), 1, "the peer's own address is left out");
         assert_eq!(dropped, ["consensus_data_folder"]);
     }
@@ -239,12 +276,32 @@ mod tests {
     #[test]
     fn conversion_errors_name_the_key() {
         for (key, value, expected) in [
-            ("cluster_multiaddress", "\"x\"", "cluster_multiaddress: failed to parse multiaddr \"x\""),
-            ("cluster_secret", "\"ab\"", "cluster_secret: input secret is 1 bytes"),
-            ("cluster_peers", "[\"/ip4/1.1.1.1/tcp/1\"]", "cluster_peers: /ip4/1.1.1.1/tcp/1 names no peer"),
-            ("state_sync_seconds", "-1", "state_sync_seconds: -1 is not between"),
+            (
+                "cluster_multiaddress",
+                "\"x\"",
+                "cluster_multiaddress: failed to parse multiaddr \"x\"",
+            ),
+            (
+                "cluster_secret",
+                "\"ab\"",
+                "cluster_secret: input secret is 1 bytes",
+            ),
+            (
+                "cluster_peers",
+                "[\"/ip4/1.1.1.1/tcp/1\"]",
+                "cluster_peers: /ip4/1.1.1.1/tcp/1 names no peer",
+            ),
+            (
+                "state_sync_seconds",
+                "-1",
+                "state_sync_seconds: -1 is not between",
+            ),
             ("private_key", "\"x\"", "error decoding cluster ID"),
-            ("replication_factor", "\"all\"", "json: cannot unmarshal string"),
+            (
+                "replication_factor",
+                "\"all\"",
+                "json: cannot unmarshal string",
+            ),
         ] {
             let error = converted(&format!("{{\"{key}\": {value}}}"), Consensus::Crdt).unwrap_err();
             assert!(error.starts_with(expected), "{error}");
@@ -253,7 +310,12 @@ mod tests {
 
     #[test]
     fn loading_rejects_flat_file() {
-        let error = Config::parse(FLAT, Path::new("/nowhere"), &Env::default()).unwrap_err().to_string();
-        assert!(error.contains("\"cluster_peers\" belongs to the flat layout"), "{error}");
+        let error = Config::parse(FLAT, Path::new("/nowhere"), &Env::default())
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("\"cluster_peers\" belongs to the flat layout"),
+            "{error}"
+        );
     }
 }

@@ -110,10 +110,13 @@ impl Value for Gateways {
     }
 
     fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
-        let Some(text) = env.get(name) else { return Ok(()) };
+        let Some(text) = env.get(name) else {
+            return Ok(());
+        };
         let mut read = Self::default();
         if !text.trim().is_empty() {
-            let json = json::parse(text).map_err(|error| format!("{name} is no JSON: {}", error.reason))?;
+            let json = json::parse(text)
+                .map_err(|error| format!("{name} is no JSON: {}", error.reason))?;
             read.read(&json, "", name)?;
         }
         *self = read;
@@ -139,7 +142,10 @@ impl Value for Gateways {
 
 /// Merges the configured gateways with the built-in entry for `localhost`.
 pub(super) fn known(configured: &PublicGateways) -> BTreeMap<String, PublicGateway> {
-    let local = PublicGateway { use_subdomains: true, ..PublicGateway::default() };
+    let local = PublicGateway {
+        use_subdomains: true,
+        ..PublicGateway::default()
+    };
     let mut known = BTreeMap::from([("localhost".to_owned(), local)]);
     for (host, gateway) in configured {
         let host = host.to_ascii_lowercase();
@@ -159,12 +165,18 @@ pub(super) fn check(gateways: &PublicGateways) -> Result<(), String> {
             return wrong("is no name of a host");
         }
         let Some(gateway) = gateway else { continue };
-        let name = host.rsplit_once(':').map_or(host.as_str(), |(name, _)| name);
-        if gateway.use_subdomains && (name.parse::<IpAddr>().is_ok() || host.parse::<IpAddr>().is_ok()) {
+        let name = host
+            .rsplit_once(':')
+            .map_or(host.as_str(), |(name, _)| name);
+        if gateway.use_subdomains
+            && (name.parse::<IpAddr>().is_ok() || host.parse::<IpAddr>().is_ok())
+        {
             return wrong("is an address: use_subdomains needs a name");
         }
         if let Some(path) = gateway.paths.iter().find(|path| !path.starts_with('/')) {
-            return wrong(&format!("has the path {path:?}, which does not begin with a slash"));
+            return wrong(&format!(
+                "has the path {path:?}, which does not begin with a slash"
+            ));
         }
     }
     Ok(())
@@ -173,7 +185,11 @@ pub(super) fn check(gateways: &PublicGateways) -> Result<(), String> {
 /// Validates that every entry of `dnslinks` points to an `/ipfs/` or `/ipns/` path.
 pub(super) fn check_links(links: &BTreeMap<String, String>) -> Result<(), String> {
     for (domain, path) in links {
-        let wrong = |why: &str| Err(format!("embedded.dnslinks: {domain:?} leads to {path:?}, {why}"));
+        let wrong = |why: &str| {
+            Err(format!(
+                "embedded.dnslinks: {domain:?} leads to {path:?}, {why}"
+            ))
+        };
         let root = |rest: &str| rest.split('/').next().unwrap_or_default().to_owned();
         match (path.strip_prefix("/ipfs/"), path.strip_prefix("/ipns/")) {
             (Some(rest), _) => match parse_cid(&root(rest)) {

@@ -16,7 +16,8 @@ pub(crate) fn check_allowed_hosts(section: &str, hosts: &[String]) -> Result<(),
 pub(super) fn check_hosts(key: &str, hosts: &[String]) -> Result<(), String> {
     let is_valid = |host: &str| {
         let name = host.strip_prefix("*.").unwrap_or(host);
-        name.parse::<IpAddr>().is_ok() || (name.parse::<Authority>().is_ok() && !name.contains(['*', '@']))
+        name.parse::<IpAddr>().is_ok()
+            || (name.parse::<Authority>().is_ok() && !name.contains(['*', '@']))
     };
     match hosts.iter().find(|host| !is_valid(host)) {
         Some(host) => Err(format!(
@@ -32,7 +33,9 @@ pub fn is_local(addr: &Multiaddr) -> bool {
     match addr.iter().next() {
         Some(Protocol::Ip4(ip)) => ip.is_loopback(),
         Some(Protocol::Ip6(ip)) => ip.is_loopback(),
-        Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => name == "localhost",
+        Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => {
+            name == "localhost"
+        }
         Some(Protocol::Unix(_)) => true,
         _ => false,
     }

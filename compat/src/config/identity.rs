@@ -37,8 +37,14 @@ impl Identity {
 
     /// Creates an identity from a key pair. Fails for RSA keys, which cannot be encoded.
     pub fn new(keypair: Keypair) -> Result<Self, Error> {
-        let bytes = keypair.to_protobuf_encoding().map_err(|reason| Error::Value(reason.to_string()))?;
-        Ok(Self { id: keypair.public().to_peer_id(), keypair, private_key: STANDARD.encode(bytes) })
+        let bytes = keypair
+            .to_protobuf_encoding()
+            .map_err(|reason| Error::Value(reason.to_string()))?;
+        Ok(Self {
+            id: keypair.public().to_peer_id(),
+            keypair,
+            private_key: STANDARD.encode(bytes),
+        })
     }
 
     /// Parses the content of `identity.json`. Errors are the Go implementation's messages.
@@ -54,19 +60,27 @@ impl Identity {
     }
 
     fn from_table(table: &IdentityTable) -> Result<Self, String> {
-        let id = parse_peer_id(&table.id).map_err(|reason| format!("error decoding cluster ID: {reason}"))?;
+        let id = parse_peer_id(&table.id)
+            .map_err(|reason| format!("error decoding cluster ID: {reason}"))?;
         let bytes = decode_base64(&table.private_key)
             .map_err(|reason| format!("error decoding private_key: {reason}"))?;
-        let keypair =
-            decode_key(&bytes).map_err(|reason| format!("error parsing private_key ID: {reason}"))?;
+        let keypair = decode_key(&bytes)
+            .map_err(|reason| format!("error parsing private_key ID: {reason}"))?;
         if keypair.public().to_peer_id() != id {
             return Err("identity ID does not match the private_key".to_owned());
         }
-        Ok(Self { id, keypair, private_key: table.private_key.clone() })
+        Ok(Self {
+            id,
+            keypair,
+            private_key: table.private_key.clone(),
+        })
     }
 
     fn to_table(&self) -> IdentityTable {
-        IdentityTable { id: self.id.to_base58(), private_key: self.private_key.clone() }
+        IdentityTable {
+            id: self.id.to_base58(),
+            private_key: self.private_key.clone(),
+        }
     }
 
     /// Applies the environment variables `CLUSTER_ID` and `CLUSTER_PRIVATEKEY`. Fails if the ID does not match the key.
@@ -94,19 +108,29 @@ impl Identity {
     ///
     /// The returned flag is true if the identity was taken from `service_json`.
     pub fn load(path: &Path, service_json: &Path, env: &Env) -> Result<(Self, bool), Error> {
-        let is_missing = std::fs::metadata(path).is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound);
+        let is_missing =
+            std::fs::metadata(path).is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound);
         let identity = if is_missing {
             let identity = Self::extract(service_json)
                 .map_err(|reason| Error::Value(format!("error loading identity: {reason}")))?;
-            identity.save(path).map_err(|reason| Error::Value(format!("error saving identity: {reason}")))?;
+            identity
+                .save(path)
+                .map_err(|reason| Error::Value(format!("error saving identity: {reason}")))?;
             identity
         } else {
-            super::read_text(path).and_then(|text| Self::parse(&text)).map_err(|reason| {
-                Error::Value(format!("error loading identity from {}: {reason}", path.display()))
-            })?
+            super::read_text(path)
+                .and_then(|text| Self::parse(&text))
+                .map_err(|reason| {
+                    Error::Value(format!(
+                        "error loading identity from {}: {reason}",
+                        path.display()
+                    ))
+                })?
         };
         let identity = identity.with_env(env).map_err(|reason| {
-            Error::Value(format!("error applying environment variables to the identity: {reason}"))
+            Error::Value(format!(
+                "error applying environment variables to the identity: {reason}"
+            ))
         })?;
         Ok((identity, is_missing))
     }
@@ -114,7 +138,8 @@ impl Identity {
     /// Reads the identity from the `cluster` section of an old `service.json`.
     fn extract(service_json: &Path) -> Result<Self, String> {
         let text = super::read_text(service_json)?;
-        let json = parse(&text).map_err(|cause| cause.in_file(&service_json.display().to_string()))?;
+        let json =
+            parse(&text).map_err(|cause| cause.in_file(&service_json.display().to_string()))?;
         match super::file::cluster_section(&json) {
             Some(section) => Self::from_json(section),
             None => Self::from_table(&IdentityTable::default()),
@@ -127,7 +152,8 @@ pub(super) fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
     let compact: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     STANDARD.decode(&compact).map_err(|reason| {
         let at = match reason {
-            base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => at,
+            base64::DecodeError::InvalidByte(at, _)
+            | base64::DecodeError::InvalidLastSymbol(at, _) => at,
             base64::DecodeError::InvalidLength(length) => length,
             base64::DecodeError::InvalidPadding => compact.len(),
         };

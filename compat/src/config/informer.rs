@@ -48,7 +48,12 @@ impl Codec<DiskMetric> for Name {
         value.name().to_owned()
     }
 
-    fn apply(&self, stored: String, value: &mut DiskMetric, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: String,
+        value: &mut DiskMetric,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         *value = match stored.as_str() {
             "freespace" => DiskMetric::Freespace,
             "reposize" => DiskMetric::Reposize,
@@ -86,7 +91,10 @@ impl Component for Disk {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(self.metric_ttl > Duration::ZERO, "disk.metric_ttl is invalid")
+        require(
+            self.metric_ttl > Duration::ZERO,
+            "disk.metric_ttl is invalid",
+        )
     }
 }
 
@@ -96,7 +104,10 @@ impl Component for Tags {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(self.metric_ttl > Duration::ZERO, "tags.metric_ttl is invalid")
+        require(
+            self.metric_ttl > Duration::ZERO,
+            "tags.metric_ttl is invalid",
+        )
     }
 }
 
@@ -106,7 +117,13 @@ impl Component for PinQueue {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(self.metric_ttl > Duration::ZERO, "pinqueue.metric_ttl is invalid")?;
-        require(self.weight_bucket_size >= 0, "pinqueue.WeightBucketSize is invalid")
+        require(
+            self.metric_ttl > Duration::ZERO,
+            "pinqueue.metric_ttl is invalid",
+        )?;
+        require(
+            self.weight_bucket_size >= 0,
+            "pinqueue.WeightBucketSize is invalid",
+        )
     }
 }

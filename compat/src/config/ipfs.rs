@@ -60,7 +60,9 @@ impl ApiAuth {
             _ if text.is_empty() => return None,
             None => format!("Bearer {text}"),
             Some(("bearer", token)) => format!("Bearer {token}"),
-            Some(("basic", user)) if user.contains(':') => format!("Basic {}", STANDARD.encode(user)),
+            Some(("basic", user)) if user.contains(':') => {
+                format!("Basic {}", STANDARD.encode(user))
+            }
             Some(("basic", encoded)) => format!("Basic {encoded}"),
             Some(_) => text.to_owned(),
         };
@@ -84,7 +86,12 @@ impl Codec<ApiAuth> for Secret {
         value.0.clone()
     }
 
-    fn apply(&self, stored: String, value: &mut ApiAuth, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: String,
+        value: &mut ApiAuth,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         *value = ApiAuth(stored);
         Ok(())
     }
@@ -100,8 +107,17 @@ impl Codec<PathBuf> for RelativePath {
         value.to_string_lossy().into_owned()
     }
 
-    fn apply(&self, stored: String, value: &mut PathBuf, at: KeyLocation<'_>) -> Result<(), String> {
-        *value = if stored.is_empty() { PathBuf::new() } else { at.config_dir.join(stored) };
+    fn apply(
+        &self,
+        stored: String,
+        value: &mut PathBuf,
+        at: KeyLocation<'_>,
+    ) -> Result<(), String> {
+        *value = if stored.is_empty() {
+            PathBuf::new()
+        } else {
+            at.config_dir.join(stored)
+        };
         Ok(())
     }
 }
@@ -123,12 +139,30 @@ impl Component for IpfsHttp {
     /// Validates the keys in the reverse of Go's order and stops at the first error. This gives the same message as the
     /// Go implementation, which reports the last of several errors.
     fn validate(&self) -> Result<(), String> {
-        require(self.informer_trigger_interval >= 0, "ipfshttp.informer_trigger_interval")?;
-        require(self.repogc_timeout >= Duration::ZERO, "ipfshttp.repogc_timeout invalid")?;
-        require(self.unpin_timeout >= Duration::ZERO, "ipfshttp.unpin_timeout invalid")?;
-        require(self.pin_timeout >= Duration::ZERO, "ipfshttp.pin_timeout invalid")?;
-        require(self.ipfs_request_timeout >= Duration::ZERO, "ipfshttp.ipfs_request_timeout invalid")?;
-        require(self.connect_swarms_delay >= Duration::ZERO, "ipfshttp.connect_swarms_delay is invalid")
+        require(
+            self.informer_trigger_interval >= 0,
+            "ipfshttp.informer_trigger_interval",
+        )?;
+        require(
+            self.repogc_timeout >= Duration::ZERO,
+            "ipfshttp.repogc_timeout invalid",
+        )?;
+        require(
+            self.unpin_timeout >= Duration::ZERO,
+            "ipfshttp.unpin_timeout invalid",
+        )?;
+        require(
+            self.pin_timeout >= Duration::ZERO,
+            "ipfshttp.pin_timeout invalid",
+        )?;
+        require(
+            self.ipfs_request_timeout >= Duration::ZERO,
+            "ipfshttp.ipfs_request_timeout invalid",
+        )?;
+        require(
+            self.connect_swarms_delay >= Duration::ZERO,
+            "ipfshttp.connect_swarms_delay is invalid",
+        )
     }
 }
 
@@ -147,7 +181,10 @@ mod tests {
         ] {
             assert_eq!(ApiAuth::new(text).header().as_deref(), expected, "{text}");
         }
-        let config = IpfsHttp { api_auth: ApiAuth::new("bearer:token"), ..IpfsHttp::default() };
+        let config = IpfsHttp {
+            api_auth: ApiAuth::new("bearer:token"),
+            ..IpfsHttp::default()
+        };
         assert!(!format!("{config:?}").contains("token"));
     }
 }

@@ -17,7 +17,12 @@ pub(super) struct Writer {
 impl Writer {
     /// Creates a writer that indents each level by `indent`.
     pub(super) fn new(indent: &'static str) -> Self {
-        Self { text: String::new(), indent, depth: 0, has_items: false }
+        Self {
+            text: String::new(),
+            indent,
+            depth: 0,
+            has_items: false,
+        }
     }
 
     /// Returns the JSON written so far.

@@ -59,14 +59,26 @@ impl Value for TokenLimits {
         };
         for (name, value) in entries {
             let path = format!("{path}.{name}");
-            let Kind::Object(keys) = &value.kind else { return Err(mismatch(&value.kind, &path, "limits")) };
+            let Kind::Object(keys) = &value.kind else {
+                return Err(mismatch(&value.kind, &path, "limits"));
+            };
             let limits = self.0.entry(name.clone()).or_default();
             for (key, value) in keys {
-                let Some(key) = [RATE, CONCURRENCY].into_iter().find(|known| *known == key.as_str()) else {
-                    return Err(format!("{path}: unknown key {key:?}; there are {RATE} and {CONCURRENCY}"));
+                let Some(key) = [RATE, CONCURRENCY]
+                    .into_iter()
+                    .find(|known| *known == key.as_str())
+                else {
+                    return Err(format!(
+                        "{path}: unknown key {key:?}; there are {RATE} and {CONCURRENCY}"
+                    ));
                 };
                 if !matches!(value.kind, Kind::Null) {
-                    Value::read(limits.entry(key).or_default(), value, table, &format!("{path}.{key}"))?;
+                    Value::read(
+                        limits.entry(key).or_default(),
+                        value,
+                        table,
+                        &format!("{path}.{key}"),
+                    )?;
                 }
             }
         }
@@ -74,9 +86,12 @@ impl Value for TokenLimits {
     }
 
     fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
-        let Some(text) = env.get(name) else { return Ok(()) };
+        let Some(text) = env.get(name) else {
+            return Ok(());
+        };
         let text = if text.trim().is_empty() { "null" } else { text };
-        let json = json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
+        let json =
+            json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
         self.read(&json, "", name)
     }
 
@@ -106,7 +121,9 @@ mod tests {
     fn parse(text: &str) -> Result<TokenLimits, String> {
         let env: Env = [("A".to_owned(), text.to_owned())].into_iter().collect();
         let mut parsed = TokenLimits::default();
-        parsed.read_env("A", &Key::new("", ""), &env).map(|()| parsed)
+        parsed
+            .read_env("A", &Key::new("", ""), &env)
+            .map(|()| parsed)
     }
 
     #[test]
@@ -115,14 +132,26 @@ mod tests {
         let mut out = Writer::new("");
         tokens.write(&mut out, false);
         assert_eq!(parse(&out.finish()).as_ref(), Ok(&tokens));
-        let limits = Limits { requests_per_second: 5, max_concurrent_requests: 2, tokens };
-        assert_eq!([limits.of_token("ci"), limits.of_token("other")], [(0, 2), (5, 2)]);
+        let limits = Limits {
+            requests_per_second: 5,
+            max_concurrent_requests: 2,
+            tokens,
+        };
+        assert_eq!(
+            [limits.of_token("ci"), limits.of_token("other")],
+            [(0, 2), (5, 2)]
+        );
     }
 
     #[test]
     fn invalid_entry_is_refused_by_name() {
         for entry in [r#"{"rate": 1}"#, r#"{"requests_per_second": -1}"#, "3"] {
-            assert!(parse(&format!(r#"{{"deploy": {entry}}}"#)).unwrap_err().contains("deploy"), "{entry}");
+            assert!(
+                parse(&format!(r#"{{"deploy": {entry}}}"#))
+                    .unwrap_err()
+                    .contains("deploy"),
+                "{entry}"
+            );
         }
     }
 }

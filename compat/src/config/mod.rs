@@ -65,7 +65,9 @@ pub use self::allocator::Balanced;
 pub use self::api::HttpApi;
 pub use self::authorizations::Authorizations;
 pub use self::blockstore::{BlockDirectory, Blockstore};
-pub use self::cluster::{Cluster, ConnectionManager, Pubsub, Repair, ResourceManager, parse_secret};
+pub use self::cluster::{
+    Cluster, ConnectionManager, Pubsub, Repair, ResourceManager, parse_secret,
+};
 pub use self::crdt::{Batching, Compaction, Crdt};
 pub use self::datastore::{Badger, Badger3, Datastore, Leveldb, Lmdb, Pebble};
 use self::declare::TableMapping as _;
@@ -249,7 +251,12 @@ impl Config {
     }
 
     /// Parses a configuration that was fetched from the URL `source`.
-    async fn parse_remote(text: &str, source: &str, config_dir: &Path, env: &Env) -> Result<Self, Error> {
+    async fn parse_remote(
+        text: &str,
+        source: &str,
+        config_dir: &Path,
+        env: &Env,
+    ) -> Result<Self, Error> {
         let name = display_source(source);
         let nested = source_of(text, &name)?;
         if !nested.is_empty() {
@@ -268,12 +275,19 @@ impl Config {
     }
 
     /// Parses a configuration. `name` identifies it in messages. Without a name, unknown and repeated keys pass.
-    fn parse_named(text: &str, name: Option<&str>, config_dir: &Path, env: &Env) -> Result<Self, Error> {
+    fn parse_named(
+        text: &str,
+        name: Option<&str>,
+        config_dir: &Path,
+        env: &Env,
+    ) -> Result<Self, Error> {
         let json = parse_json(text, name)?;
         let document = Document::new(&json).map_err(not_a_config)?;
         let mut config = Self::absent(config_dir);
         match document.cluster {
-            Some(json) => section::load(&mut config.cluster, json, config_dir).map_err(Error::Value)?,
+            Some(json) => {
+                section::load(&mut config.cluster, json, config_dir).map_err(Error::Value)?
+            }
             None => {
                 if let Some(key) = file::flat_key(&json) {
                     return Err(Error::FlatLayout(key));
@@ -302,15 +316,21 @@ impl Config {
         for section in 0..SECTIONS.len() {
             for (name, json) in document.components(section) {
                 if !known.contains(&(section, *name)) {
-                    let unknown =
-                        UnknownComponent { section, name: (*name).to_owned(), json: json.raw.to_owned() };
+                    let unknown = UnknownComponent {
+                        section,
+                        name: (*name).to_owned(),
+                        json: json.raw.to_owned(),
+                    };
                     config.unknown_components.push(unknown);
                 }
             }
         }
         config.validate()?;
         config.apply_env(env, false)?;
-        config.names.check_against(&config.embedded).map_err(Error::Value)?;
+        config
+            .names
+            .check_against(&config.embedded)
+            .map_err(Error::Value)?;
         if !config.balanced.present {
             config.balanced.value = Balanced::when_absent();
         }
@@ -318,7 +338,12 @@ impl Config {
     }
 
     /// Returns the configuration that `init` writes: [`Self::defaults`] with the environment variables applied.
-    pub fn init(consensus: Consensus, engine: Engine, config_dir: &Path, env: &Env) -> Result<Self, Error> {
+    pub fn init(
+        consensus: Consensus,
+        engine: Engine,
+        config_dir: &Path,
+        env: &Env,
+    ) -> Result<Self, Error> {
         let mut config = Self::defaults(consensus, engine, config_dir);
         config.apply_env(env, true)?;
         Ok(config)
@@ -342,8 +367,14 @@ impl Config {
         config.raft.present = consensus == Consensus::Raft;
         config.crdt.present = consensus == Consensus::Crdt;
         let chosen = |other| config.crdt.present && engine == other;
-        let present =
-            [Engine::Badger, Engine::Badger3, Engine::Leveldb, Engine::Lmdb, Engine::Pebble].map(chosen);
+        let present = [
+            Engine::Badger,
+            Engine::Badger3,
+            Engine::Leveldb,
+            Engine::Lmdb,
+            Engine::Pebble,
+        ]
+        .map(chosen);
         let datastore = &mut config.datastore;
         [
             datastore.badger.present,
@@ -360,13 +391,18 @@ impl Config {
         let config_dir = self.folder.clone();
         for (_, component) in self.components_mut() {
             if !only_present || component.is_present() {
-                component.apply_env(env, &config_dir).map_err(Error::Value)?;
+                component
+                    .apply_env(env, &config_dir)
+                    .map_err(Error::Value)?;
             }
         }
         if only_present && !self.datastore.lmdb.present {
             // Data is stored in LMDB whichever datastore section the file has. So if the environment changes an `lmdb`
             // setting, the section is marked as present in order to be saved.
-            self.datastore.lmdb.apply_env(env, &config_dir).map_err(Error::Value)?;
+            self.datastore
+                .lmdb
+                .apply_env(env, &config_dir)
+                .map_err(Error::Value)?;
             self.datastore.lmdb.present = self.datastore.lmdb.value != Lmdb::default();
         }
         section::apply_env(&mut self.cluster, env, &config_dir).map_err(Error::Value)
@@ -425,8 +461,11 @@ impl Config {
         let mut components = self.components_mut();
         components.retain(|(_, component)| display || component.is_present());
         for (at, section) in SECTIONS.iter().enumerate() {
-            let mut names: Vec<&str> =
-                components.iter().filter(|(of, _)| *of == at).map(|(_, component)| component.key()).collect();
+            let mut names: Vec<&str> = components
+                .iter()
+                .filter(|(of, _)| *of == at)
+                .map(|(_, component)| component.key())
+                .collect();
             names.extend(
                 unknown_components
                     .iter()
@@ -442,8 +481,9 @@ impl Config {
             out.open('{');
             for name in names {
                 out.key(name);
-                if let Some((_, component)) =
-                    components.iter().find(|(of, component)| *of == at && component.key() == name)
+                if let Some((_, component)) = components
+                    .iter()
+                    .find(|(of, component)| *of == at && component.key() == name)
                 {
                     component.write(out, display);
                     continue;
@@ -484,8 +524,14 @@ impl Config {
             cluster: Cluster::default(),
             crdt: Section::default(),
             raft: Section::default(),
-            restapi: Section { present: false, value: HttpApi::rest() },
-            pinsvcapi: Section { present: false, value: HttpApi::pinsvc() },
+            restapi: Section {
+                present: false,
+                value: HttpApi::rest(),
+            },
+            pinsvcapi: Section {
+                present: false,
+                value: HttpApi::pinsvc(),
+            },
             ipfsproxy: Section::default(),
             limits: Section::default(),
             embedded: Section::default(),
@@ -513,14 +559,23 @@ impl Config {
         let mut sections: Vec<(&'static str, Vec<(&'static str, Shape)>)> =
             SECTIONS.map(|name| (name, Vec::new())).into();
         for (section, component) in self.components_mut() {
-            sections[section].1.push((component.key(), component.shape()));
+            sections[section]
+                .1
+                .push((component.key(), component.shape()));
         }
-        let sections = sections.into_iter().map(|(name, components)| match components.is_empty() {
-            true => (name, Shape::Any),
-            false => (name, Shape::Components(components)),
-        });
+        let sections = sections
+            .into_iter()
+            .map(|(name, components)| match components.is_empty() {
+                true => (name, Shape::Any),
+                false => (name, Shape::Components(components)),
+            });
         let cluster = section::shape_of(&mut self.cluster.to_table(false));
-        Shape::Keys([("source", Shape::Any), ("cluster", cluster)].into_iter().chain(sections).collect())
+        Shape::Keys(
+            [("source", Shape::Any), ("cluster", cluster)]
+                .into_iter()
+                .chain(sections)
+                .collect(),
+        )
     }
 
     /// Returns every component with the index of its section in [`SECTIONS`].
@@ -570,5 +625,7 @@ fn not_a_config(reason: String) -> Error {
 
 fn source_of(text: &str, name: &str) -> Result<String, Error> {
     let json = parse_json(text, Some(name))?;
-    Document::new(&json).map(|document| document.source).map_err(not_a_config)
+    Document::new(&json)
+        .map(|document| document.source)
+        .map_err(not_a_config)
 }

@@ -19,6 +19,9 @@ impl Component for Pubsubmon {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(self.check_interval > Duration::ZERO, "pubsubmon.check_interval too low")
+        require(
+            self.check_interval > Duration::ZERO,
+            "pubsubmon.check_interval too low",
+        )
     }
 }

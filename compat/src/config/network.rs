@@ -92,7 +92,8 @@ impl NodeNetwork {
 fn is_range(addr: &Multiaddr) -> bool {
     matches!(
         addr.iter().collect::<Vec<_>>()[..],
-        [Protocol::Ip4(_), Protocol::Ipcidr(0..=32)] | [Protocol::Ip6(_), Protocol::Ipcidr(0..=128)]
+        [Protocol::Ip4(_), Protocol::Ipcidr(0..=32)]
+            | [Protocol::Ip6(_), Protocol::Ipcidr(0..=128)]
     )
 }
 
@@ -108,9 +109,15 @@ impl Component for NodeNetwork {
     fn validate(&self) -> Result<(), String> {
         self.filtered_ranges()?;
         check_hosts("network.gateway_allowed_hosts", &self.gateway_allowed_hosts)?;
-        require(!self.denylists.iter().any(String::is_empty), "network.denylists has an empty path")?;
+        require(
+            !self.denylists.iter().any(String::is_empty),
+            "network.denylists has an empty path",
+        )?;
         let has_both = self.ssl_cert_file.is_empty() == self.ssl_key_file.is_empty();
-        require(has_both, "network.ssl_cert_file and network.ssl_key_file must be set together")
+        require(
+            has_both,
+            "network.ssl_cert_file and network.ssl_key_file must be set together",
+        )
     }
 }
 
@@ -121,13 +128,17 @@ mod tests {
 
     fn parse(section: &str) -> Result<Config, String> {
         let config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x")).to_json();
-        let config = config.replace("\"ipfshttp\":", &format!("\"network\": {section}, \"ipfshttp\":"));
+        let config = config.replace(
+            "\"ipfshttp\":",
+            &format!("\"network\": {section}, \"ipfshttp\":"),
+        );
         Config::parse(&config, Path::new("/x"), &Env::default()).map_err(|cause| cause.to_string())
     }
 
     #[test]
     fn preset_is_expanded_and_values_survive_saving() {
-        let section = r#"{"address_filters": ["server", "/ip4/11.0.0.0/ipcidr/8"], "routing_api": true}"#;
+        let section =
+            r#"{"address_filters": ["server", "/ip4/11.0.0.0/ipcidr/8"], "routing_api": true}"#;
         let config = parse(section).unwrap();
         assert!(!config.embedded.present);
         let ranges = config.network.filtered_ranges().unwrap();
@@ -140,11 +151,20 @@ mod tests {
     #[test]
     fn invalid_values_are_rejected() {
         for (section, expected) in [
-            (r#"{"address_filters": ["10.0.0.0"]}"#, "\"10.0.0.0\" is neither"),
-            (r#"{"address_filters": ["/ip4/10.0.0.0/ipcidr/33"]}"#, "ipcidr/33\" is neither"),
+            (
+                r#"{"address_filters": ["10.0.0.0"]}"#,
+                "\"10.0.0.0\" is neither",
+            ),
+            (
+                r#"{"address_filters": ["/ip4/10.0.0.0/ipcidr/33"]}"#,
+                "ipcidr/33\" is neither",
+            ),
             (r#"{"ssl_key_file": "key.pem"}"#, "must be set together"),
             (r#"{"denylists": [""]}"#, "an empty path"),
-            (r#"{"routing_api": "yes"}"#, "ipfs_connector.network: json: cannot unmarshal string"),
+            (
+                r#"{"routing_api": "yes"}"#,
+                "ipfs_connector.network: json: cannot unmarshal string",
+            ),
             (
                 r#"{"gateway_allowed_hosts": ["http://a"]}"#,
                 "network.gateway_allowed_hosts: \"http://a\" is not",

@@ -52,6 +52,9 @@ impl Component for Tracing {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(!self.enable_tracing || self.sampling_prob >= 0.0, "tracing.sampling_prob is invalid")
+        require(
+            !self.enable_tracing || self.sampling_prob >= 0.0,
+            "tracing.sampling_prob is invalid",
+        )
     }
 }

@@ -17,13 +17,19 @@ pub fn read(path: &Path) -> std::io::Result<Vec<Multiaddr>> {
     };
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
-    Ok(parse(&crate::text::decode(bytes, &path.display().to_string())))
+    Ok(parse(&crate::text::decode(
+        bytes,
+        &path.display().to_string(),
+    )))
 }
 
 /// Parses the content of a peerstore file. Lines that do not start with `/` are comments. Invalid addresses are logged
 /// and skipped.
 pub fn parse(text: &str) -> Vec<Multiaddr> {
-    let lines = text.split(['\n', '\r']).map(str::trim).filter(|line| line.starts_with('/'));
+    let lines = text
+        .split(['\n', '\r'])
+        .map(str::trim)
+        .filter(|line| line.starts_with('/'));
     lines
         .filter_map(|line| match parse_multiaddr(line) {
             Ok(addr) => Some(addr),

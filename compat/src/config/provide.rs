@@ -35,7 +35,10 @@ impl ProvideStrategy {
 /// The default strategy is `all`, as in Kubo.
 impl Default for ProvideStrategy {
     fn default() -> Self {
-        Self { has_all: true, ..Self::NOTHING }
+        Self {
+            has_all: true,
+            ..Self::NOTHING
+        }
     }
 }
 
@@ -54,15 +57,30 @@ impl FromStr for ProvideStrategy {
                 "entities" => strategy.is_by_entity = true,
                 // An empty string selects the default strategy, as in Kubo.
                 "" if text.is_empty() => strategy.has_all = true,
-                other => return Err(format!("unknown provide strategy token: {other:?} in {text:?}")),
+                other => {
+                    return Err(format!(
+                        "unknown provide strategy token: {other:?} in {text:?}"
+                    ));
+                }
             }
         }
-        let Self { has_all, has_pinned, has_roots, has_files, is_by_entity, is_unique } = strategy;
+        let Self {
+            has_all,
+            has_pinned,
+            has_roots,
+            has_files,
+            is_by_entity,
+            is_unique,
+        } = strategy;
         if has_all && (has_pinned || has_roots || has_files || is_by_entity || is_unique) {
-            return Err(format!("\"all\" strategy cannot be combined with other strategies: {text:?}"));
+            return Err(format!(
+                "\"all\" strategy cannot be combined with other strategies: {text:?}"
+            ));
         }
         if (is_by_entity || is_unique) && (has_roots || !(has_pinned || has_files)) {
-            return Err(format!("+unique/+entities must combine with pinned and/or mfs alone: {text:?}"));
+            return Err(format!(
+                "+unique/+entities must combine with pinned and/or mfs alone: {text:?}"
+            ));
         }
         Ok(strategy)
     }
@@ -78,8 +96,11 @@ impl fmt::Display for ProvideStrategy {
             (self.is_unique, "unique"),
             (self.is_by_entity, "entities"),
         ];
-        let words: Vec<&str> =
-            words.into_iter().filter(|(is_set, _)| *is_set).map(|(_, word)| word).collect();
+        let words: Vec<&str> = words
+            .into_iter()
+            .filter(|(is_set, _)| *is_set)
+            .map(|(_, word)| word)
+            .collect();
         f.write_str(&words.join("+"))
     }
 }
@@ -90,13 +111,23 @@ mod tests {
 
     #[test]
     fn provide_strategy_parses_like_kubo() {
-        for text in ["all", "pinned", "roots", "mfs", "pinned+mfs", "pinned+mfs+unique+entities"] {
+        for text in [
+            "all",
+            "pinned",
+            "roots",
+            "mfs",
+            "pinned+mfs",
+            "pinned+mfs+unique+entities",
+        ] {
             assert_eq!(text.parse::<ProvideStrategy>().unwrap().to_string(), text);
         }
         assert!("".parse::<ProvideStrategy>().unwrap().has_all);
-        for (text, named) in
-            [("some", "\"some\""), ("all+mfs", "all"), ("pinned+", "\"\""), ("unique", "unique")]
-        {
+        for (text, named) in [
+            ("some", "\"some\""),
+            ("all+mfs", "all"),
+            ("pinned+", "\"\""),
+            ("unique", "unique"),
+        ] {
             let refused = text.parse::<ProvideStrategy>().unwrap_err();
             assert!(refused.contains(named), "{refused}");
         }

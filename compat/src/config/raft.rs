@@ -108,18 +108,48 @@ impl Component for Raft {
 
     fn validate(&self) -> Result<(), String> {
         let tick = Duration::from_millis(5);
-        require(self.wait_for_leader_timeout > Duration::ZERO, "wait_for_leader_timeout <= 0")?;
-        require(self.network_timeout > Duration::ZERO, "network_timeout <= 0")?;
+        require(
+            self.wait_for_leader_timeout > Duration::ZERO,
+            "wait_for_leader_timeout <= 0",
+        )?;
+        require(
+            self.network_timeout > Duration::ZERO,
+            "network_timeout <= 0",
+        )?;
         require(self.commit_retries >= 0, "commit_retries is invalid")?;
-        require(self.commit_retry_delay > Duration::ZERO, "commit_retry_delay is invalid")?;
-        require(self.backups_rotate > 0, "backups_rotate should be larger than 0")?;
-        require(self.heartbeat_timeout >= tick, "HeartbeatTimeout is too low")?;
+        require(
+            self.commit_retry_delay > Duration::ZERO,
+            "commit_retry_delay is invalid",
+        )?;
+        require(
+            self.backups_rotate > 0,
+            "backups_rotate should be larger than 0",
+        )?;
+        require(
+            self.heartbeat_timeout >= tick,
+            "HeartbeatTimeout is too low",
+        )?;
         require(self.election_timeout >= tick, "ElectionTimeout is too low")?;
-        require(self.commit_timeout >= Duration::from_millis(1), "CommitTimeout is too low")?;
-        require(self.max_append_entries > 0, "MaxAppendEntries must be positive")?;
-        require(self.max_append_entries <= 1024, "MaxAppendEntries is too large")?;
-        require(self.snapshot_interval >= tick, "SnapshotInterval is too low")?;
-        require(self.leader_lease_timeout >= tick, "LeaderLeaseTimeout is too low")?;
+        require(
+            self.commit_timeout >= Duration::from_millis(1),
+            "CommitTimeout is too low",
+        )?;
+        require(
+            self.max_append_entries > 0,
+            "MaxAppendEntries must be positive",
+        )?;
+        require(
+            self.max_append_entries <= 1024,
+            "MaxAppendEntries is too large",
+        )?;
+        require(
+            self.snapshot_interval >= tick,
+            "SnapshotInterval is too low",
+        )?;
+        require(
+            self.leader_lease_timeout >= tick,
+            "LeaderLeaseTimeout is too low",
+        )?;
         require(
             self.leader_lease_timeout <= self.heartbeat_timeout,
             &format!(

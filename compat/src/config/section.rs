@@ -24,7 +24,12 @@ impl Env {
     /// Returns the environment variables of this process. Invalid UTF-8 is replaced by U+FFFD.
     pub fn process() -> Self {
         std::env::vars_os()
-            .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()))
+            .map(|(name, value)| {
+                (
+                    name.to_string_lossy().into_owned(),
+                    value.to_string_lossy().into_owned(),
+                )
+            })
             .collect()
     }
 
@@ -157,13 +162,21 @@ pub(super) fn load<C: Component>(
 }
 
 /// Applies a component's environment variables to its values and validates the result.
-pub(super) fn apply_env<C: Component>(component: &mut C, env: &Env, config_dir: &Path) -> Result<(), String> {
+pub(super) fn apply_env<C: Component>(
+    component: &mut C,
+    env: &Env,
+    config_dir: &Path,
+) -> Result<(), String> {
     let mut table = component.to_table(false);
     read_env_table(&mut table, &component.env_prefix(), env)?;
     apply_table(component, table, config_dir)
 }
 
-fn apply_table<C: Component>(component: &mut C, table: C::Table, config_dir: &Path) -> Result<(), String> {
+fn apply_table<C: Component>(
+    component: &mut C,
+    table: C::Table,
+    config_dir: &Path,
+) -> Result<(), String> {
     component.apply(table, component.key(), config_dir)?;
     component.validate()
 }
@@ -185,19 +198,35 @@ pub(super) struct Key {
 
 impl Key {
     pub(super) const fn new(name: &'static str, go: &'static str) -> Self {
-        Self { name, go, omit_empty: false, hidden: false, unless_default: false }
+        Self {
+            name,
+            go,
+            omit_empty: false,
+            hidden: false,
+            unless_default: false,
+        }
     }
 
     pub(super) const fn omit_empty(self) -> Self {
-        Self { omit_empty: true, ..self }
+        Self {
+            omit_empty: true,
+            ..self
+        }
     }
 
     pub(super) const fn hidden(self) -> Self {
-        Self { hidden: true, ..self }
+        Self {
+            hidden: true,
+            ..self
+        }
     }
 
     pub(super) const fn unless_default(self) -> Self {
-        Self { unless_default: true, omit_empty: true, ..self }
+        Self {
+            unless_default: true,
+            omit_empty: true,
+            ..self
+        }
     }
 }
 
@@ -247,7 +276,11 @@ pub(super) use table;
 
 /// Reads a JSON object into a table. Keys are case-insensitive, but an exact match is preferred. The last duplicate
 /// wins.
-pub(super) fn read_table<T: Table>(table: &mut T, json: &Json<'_>, path: &str) -> Result<(), String> {
+pub(super) fn read_table<T: Table>(
+    table: &mut T,
+    json: &Json<'_>,
+    path: &str,
+) -> Result<(), String> {
     let entries = match &json.kind {
         Kind::Object(entries) => entries,
         Kind::Null => return Ok(()),
@@ -267,17 +300,30 @@ pub(super) fn read_table<T: Table>(table: &mut T, json: &Json<'_>, path: &str) -
     let mut keys = table.keys();
     for (name, value) in entries {
         let exact = keys.iter().position(|(key, _)| key.name == name);
-        let found = exact.or_else(|| keys.iter().position(|(key, _)| key.name.eq_ignore_ascii_case(name)));
-        let Some((key, slot)) = found.and_then(|at| keys.get_mut(at)) else { continue };
+        let found = exact.or_else(|| {
+            keys.iter()
+                .position(|(key, _)| key.name.eq_ignore_ascii_case(name))
+        });
+        let Some((key, slot)) = found.and_then(|at| keys.get_mut(at)) else {
+            continue;
+        };
         let prefix = path.split_once('.').map_or("", |(_, keys)| keys);
         let dot = if prefix.is_empty() { "" } else { "." };
-        slot.read(value, table_name, &format!("{table_name}.{prefix}{dot}{}", key.name))?;
+        slot.read(
+            value,
+            table_name,
+            &format!("{table_name}.{prefix}{dot}{}", key.name),
+        )?;
     }
     Ok(())
 }
 
 /// Reads environment variables into a table. Each is named `prefix`, `_` and the key's Go field name in upper case.
-pub(super) fn read_env_table<T: Table>(table: &mut T, prefix: &str, env: &Env) -> Result<(), String> {
+pub(super) fn read_env_table<T: Table>(
+    table: &mut T,
+    prefix: &str,
+    env: &Env,
+) -> Result<(), String> {
     for (key, value) in table.keys() {
         let name = format!("{prefix}_{}", key.go.to_ascii_uppercase());
         value.read_env(&name, &key, env)?;
@@ -287,7 +333,13 @@ pub(super) fn read_env_table<T: Table>(table: &mut T, prefix: &str, env: &Env) -
 
 /// Returns the tree of a table's keys, including nested ones.
 pub(super) fn shape_of<T: Table>(table: &mut T) -> Shape {
-    Shape::Keys(table.keys().into_iter().map(|(key, value)| (key.name, value.shape())).collect())
+    Shape::Keys(
+        table
+            .keys()
+            .into_iter()
+            .map(|(key, value)| (key.name, value.shape()))
+            .collect(),
+    )
 }
 
 /// Writes a table as a JSON object. With `display`, secrets are hidden and no key is omitted.
@@ -322,7 +374,11 @@ pub(super) fn set_number<T: Default + PartialEq>(value: T, slot: &mut T) {
 }
 
 /// Parses `text` into `slot` unless it is empty; errors name the key.
-pub(super) fn set_duration(key: &dyn Display, text: &str, slot: &mut Duration) -> Result<(), String> {
+pub(super) fn set_duration(
+    key: &dyn Display,
+    text: &str,
+    slot: &mut Duration,
+) -> Result<(), String> {
     if text.is_empty() {
         return Ok(());
     }

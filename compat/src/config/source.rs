@@ -18,13 +18,22 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
         tracing::error!(target: "config", "{reason}");
         Error::Fetch(url.to_owned())
     };
-    let client = reqwest::Client::builder().timeout(FETCH_TIMEOUT).build().map_err(unreachable)?;
-    let mut response = client.get(&*with_scheme(url)).send().await.map_err(unreachable)?;
+    let client = reqwest::Client::builder()
+        .timeout(FETCH_TIMEOUT)
+        .build()
+        .map_err(unreachable)?;
+    let mut response = client
+        .get(&*with_scheme(url))
+        .send()
+        .await
+        .map_err(unreachable)?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(unreachable)? {
         body.extend_from_slice(&chunk);
         if body.len() as u64 > MAX_FILE_BYTES {
-            return Err(Error::Json(format!("{shown}: more than {MAX_FILE_BYTES} bytes")));
+            return Err(Error::Json(format!(
+                "{shown}: more than {MAX_FILE_BYTES} bytes"
+            )));
         }
     }
     let body = crate::text::decode(body, &shown);
@@ -40,14 +49,20 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
 pub fn display_source(url: &str) -> String {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+    let host = authority
+        .rsplit_once('@')
+        .map_or(authority, |(_, host)| host);
     format!("{scheme}{host}{path}")
 }
 
 /// Prepends `http://` to a URL that has no scheme, such as `127.0.0.1:8080/ipns/…`.
 fn with_scheme(url: &str) -> Cow<'_, str> {
     let begins_with_a_host = url.starts_with(|c: char| c.is_alphanumeric() || c == '[');
-    if begins_with_a_host && !url.contains("://") { format!("http://{url}").into() } else { url.into() }
+    if begins_with_a_host && !url.contains("://") {
+        format!("http://{url}").into()
+    } else {
+        url.into()
+    }
 }
 
 #[cfg(test)]
@@ -57,20 +72,32 @@ mod tests {
     #[test]
     fn fetch_error_omits_the_credentials_of_the_url() {
         for (url, expected) in [
-            ("https://ann:p@ss@example.org/a.json", "https://example.org/a.json"),
+            (
+                "https://ann:p@ss@example.org/a.json",
+                "https://example.org/a.json",
+            ),
             ("ann:pass@example.org:8080", "example.org:8080"),
-            ("https://example.org/repo@main/a.json", "https://example.org/repo@main/a.json"),
+            (
+                "https://example.org/repo@main/a.json",
+                "https://example.org/repo@main/a.json",
+            ),
             ("not a url", "not a url"),
         ] {
             let message = Error::Fetch(url.to_owned()).to_string();
-            assert_eq!(message, format!("could not fetch configuration from source: {expected}"));
+            assert_eq!(
+                message,
+                format!("could not fetch configuration from source: {expected}")
+            );
         }
     }
 
     #[test]
     fn url_without_scheme_defaults_to_http() {
         for (url, expected) in [
-            ("127.0.0.1:8080/ipns/example.org", "http://127.0.0.1:8080/ipns/example.org"),
+            (
+                "127.0.0.1:8080/ipns/example.org",
+                "http://127.0.0.1:8080/ipns/example.org",
+            ),
             ("localhost:8080/ipns/x", "http://localhost:8080/ipns/x"),
             ("https://x/y", "https://x/y"),
             ("ftp://x/y", "ftp://x/y"),

@@ -66,11 +66,15 @@ impl Config {
             let text = match &cached {
                 None => source::fetch(&url).await?,
                 Some(_) => {
-                    let fetched = tokio::time::timeout(FETCH_TIMEOUT_WITH_CACHE, source::fetch(&url)).await;
+                    let fetched =
+                        tokio::time::timeout(FETCH_TIMEOUT_WITH_CACHE, source::fetch(&url)).await;
                     fetched.unwrap_or_else(|_| Err(Error::Fetch(url.clone())))?
                 }
             };
-            Ok((Self::parse_remote(&text, &url, config_dir, env).await?, text))
+            Ok((
+                Self::parse_remote(&text, &url, config_dir, env).await?,
+                text,
+            ))
         };
         match (sourced.await, cached) {
             (Ok((config, text)), cached) => {

@@ -24,10 +24,22 @@ impl Component for Stateless {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(self.max_pin_queue_size > 0, "statelesstracker.max_pin_queue_size too low")?;
-        require(self.concurrent_pins > 0, "statelesstracker.concurrent_pins is too low")?;
+        require(
+            self.max_pin_queue_size > 0,
+            "statelesstracker.max_pin_queue_size too low",
+        )?;
+        require(
+            self.concurrent_pins > 0,
+            "statelesstracker.concurrent_pins is too low",
+        )?;
         let age = self.priority_pin_max_age;
-        require(age > Duration::ZERO, "statelesstracker.priority_pin_max_age is too low")?;
-        require(self.priority_pin_max_retries > 0, "statelesstracker.priority_pin_max_retries is too low")
+        require(
+            age > Duration::ZERO,
+            "statelesstracker.priority_pin_max_age is too low",
+        )?;
+        require(
+            self.priority_pin_max_retries > 0,
+            "statelesstracker.priority_pin_max_retries is too low",
+        )
     }
 }

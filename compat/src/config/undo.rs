@@ -21,6 +21,9 @@ impl Component for Undo {
     }
 
     fn validate(&self) -> Result<(), String> {
-        require(self.retention >= Duration::ZERO, &format!("undo.retention {} is negative", self.retention))
+        require(
+            self.retention >= Duration::ZERO,
+            &format!("undo.retention {} is negative", self.retention),
+        )
     }
 }

@@ -82,13 +82,30 @@ pub(super) fn check_access_keys(json: &Json<'_>, shape: &Shape, file: &str) -> R
 }
 
 /// Records, for the path of each access key that has a value somewhere in `json`, whether its last value is empty.
-fn collect_emptied(json: &Json<'_>, shape: &Shape, prefix: &str, emptied: &mut BTreeMap<String, bool>) {
-    let (Shape::Keys(keys) | Shape::Components(keys)) = shape else { return };
-    let Kind::Object(entries) = &json.kind else { return };
+fn collect_emptied(
+    json: &Json<'_>,
+    shape: &Shape,
+    prefix: &str,
+    emptied: &mut BTreeMap<String, bool>,
+) {
+    let (Shape::Keys(keys) | Shape::Components(keys)) = shape else {
+        return;
+    };
+    let Kind::Object(entries) = &json.kind else {
+        return;
+    };
     let any_case = matches!(shape, Shape::Keys(_));
     for (name, value) in entries {
-        let is_it = |key: &str| if any_case { key.eq_ignore_ascii_case(name) } else { key == name };
-        let Some((key, inner)) = keys.iter().find(|(key, _)| is_it(key)) else { continue };
+        let is_it = |key: &str| {
+            if any_case {
+                key.eq_ignore_ascii_case(name)
+            } else {
+                key == name
+            }
+        };
+        let Some((key, inner)) = keys.iter().find(|(key, _)| is_it(key)) else {
+            continue;
+        };
         let path = format!("{prefix}{key}");
         if ACCESS_KEYS.contains(key) {
             let is_empty = is_empty_value(value);
@@ -99,7 +116,9 @@ fn collect_emptied(json: &Json<'_>, shape: &Shape, prefix: &str, emptied: &mut B
             let prefix = format!("{path}.");
             // A repeated component replaces the earlier one. A repeated section is merged with it, unless it is null.
             if matches!(inner, Shape::Keys(_)) || matches!(value.kind, Kind::Null) {
-                let replaced = emptied.iter_mut().filter(|(earlier, _)| earlier.starts_with(&prefix));
+                let replaced = emptied
+                    .iter_mut()
+                    .filter(|(earlier, _)| earlier.starts_with(&prefix));
                 replaced.for_each(|(_, is_emptied)| *is_emptied = true);
             }
             collect_emptied(value, inner, &prefix, emptied);
@@ -148,7 +167,13 @@ fn list(shape: &Shape, prefix: &str, paths: &mut Vec<String>) {
     }
 }
 
-fn collect_unknown(json: &Json<'_>, shape: &Shape, prefix: &str, known: &[String], lines: &mut Vec<String>) {
+fn collect_unknown(
+    json: &Json<'_>,
+    shape: &Shape,
+    prefix: &str,
+    known: &[String],
+    lines: &mut Vec<String>,
+) {
     let (keys, any_case) = match shape {
         Shape::Any => return,
         Shape::Keys(keys) => (keys, true),
@@ -157,25 +182,36 @@ fn collect_unknown(json: &Json<'_>, shape: &Shape, prefix: &str, known: &[String
     let entries = match &json.kind {
         Kind::Object(entries) => entries,
         Kind::Array(items) => {
-            return items.iter().for_each(|item| collect_unknown(item, shape, prefix, known, lines));
+            return items
+                .iter()
+                .for_each(|item| collect_unknown(item, shape, prefix, known, lines));
         }
         _ => return,
     };
     let mut seen = BTreeSet::new();
     for (name, value) in entries {
         let path = format!("{prefix}{name}");
-        let is_it = |key: &str| if any_case { key.eq_ignore_ascii_case(name) } else { key == name };
+        let is_it = |key: &str| {
+            if any_case {
+                key.eq_ignore_ascii_case(name)
+            } else {
+                key == name
+            }
+        };
         match keys.iter().find(|(key, _)| is_it(key)) {
             Some((key, inner)) => {
                 if !seen.insert(*key) {
-                    lines
-                        .push(format!("{path} is repeated, which can undo its earlier value; keep only one"));
+                    lines.push(format!(
+                        "{path} is repeated, which can undo its earlier value; keep only one"
+                    ));
                 }
                 collect_unknown(value, inner, &format!("{prefix}{key}."), known, lines);
             }
             // Keys that do not start with a letter or digit are treated as comments: "_comment", "//", "$schema".
             None if !name.starts_with(char::is_alphanumeric) => {}
-            None if OBSOLETE_KEYS.iter().any(|former| former.eq_ignore_ascii_case(&path)) => {}
+            None if OBSOLETE_KEYS
+                .iter()
+                .any(|former| former.eq_ignore_ascii_case(&path)) => {}
             None => lines.push(match suggestion(name, prefix, known) {
                 Some(suggestion) => {
                     format!("{path} is not known and has no effect; did you mean {suggestion}?")
@@ -191,16 +227,27 @@ fn collect_unknown(json: &Json<'_>, shape: &Shape, prefix: &str, known: &[String
 fn suggestion<'a>(name: &str, prefix: &str, known: &'a [String]) -> Option<&'a String> {
     let name = name.to_ascii_lowercase().replace('-', "_");
     let siblings = || {
-        let keys = known.iter().filter_map(|path| Some((path.strip_prefix(prefix)?, path)));
+        let keys = known
+            .iter()
+            .filter_map(|path| Some((path.strip_prefix(prefix)?, path)));
         keys.filter(|(key, _)| !key.contains('.'))
     };
     let distances = siblings().map(|(key, path)| (strsim::damerau_levenshtein(&name, key), path));
     let nearest = distances.min_by_key(|(distance, _)| *distance);
     let is_near = |distance: usize| distance <= 1 + name.len() / 4;
-    let near = nearest.filter(|(distance, _)| is_near(*distance)).map(|(_, path)| path);
-    let longer =
-        || siblings().find(|(key, _)| name.len() > 3 && key.starts_with(&name)).map(|(_, path)| path);
-    let elsewhere = || known.iter().find(|path| path.rsplit('.').next() == Some(&name));
+    let near = nearest
+        .filter(|(distance, _)| is_near(*distance))
+        .map(|(_, path)| path);
+    let longer = || {
+        siblings()
+            .find(|(key, _)| name.len() > 3 && key.starts_with(&name))
+            .map(|(_, path)| path)
+    };
+    let elsewhere = || {
+        known
+            .iter()
+            .find(|path| path.rsplit('.').next() == Some(&name))
+    };
     near.or_else(longer).or_else(elsewhere)
 }
 
@@ -212,15 +259,27 @@ mod tests {
     use super::*;
 
     fn found(text: &str) -> Vec<String> {
-        find(&json::parse(text).unwrap(), &Config::absent(Path::new("/x")).shape())
+        find(
+            &json::parse(text).unwrap(),
+            &Config::absent(Path::new("/x")).shape(),
+        )
     }
 
     #[test]
     fn misspelt_key_gets_a_suggestion() {
         for (text, expected) in [
-            (r#"{"clutser":{}}"#, "clutser is not known and has no effect; did you mean cluster?"),
-            (r#"{"Cluster":{"peer-name":1}}"#, "cluster.peer-name … cluster.peername?"),
-            (r#"{"cluster":{"PubSub":{"dfactor":1}}}"#, "cluster.pubsub.dfactor … cluster.pubsub.d_factor?"),
+            (
+                r#"{"clutser":{}}"#,
+                "clutser is not known and has no effect; did you mean cluster?",
+            ),
+            (
+                r#"{"Cluster":{"peer-name":1}}"#,
+                "cluster.peer-name … cluster.peername?",
+            ),
+            (
+                r#"{"cluster":{"PubSub":{"dfactor":1}}}"#,
+                "cluster.pubsub.dfactor … cluster.pubsub.d_factor?",
+            ),
             (r#"{"api":{"rest_api":{}}}"#, "api.rest_api … api.restapi?"),
             (r#"{"api":{"RestAPI":{}}}"#, "api.RestAPI … api.restapi?"),
             (
@@ -236,7 +295,10 @@ mod tests {
                 "cluster.resource_manager.memory … \
                 cluster.resource_manager.memory_limit_bytes?",
             ),
-            (r#"{"api":{"grpc":{"x":1}}}"#, "api.grpc is not known and has no effect"),
+            (
+                r#"{"api":{"grpc":{"x":1}}}"#,
+                "api.grpc is not known and has no effect",
+            ),
         ] {
             let expected = expected.replace("…", "is not known and has no effect; did you mean");
             assert_eq!(found(text), [expected], "{text}");
@@ -246,8 +308,7 @@ mod tests {
     #[test]
     fn repeated_key_causes_a_warning() {
         let text = r#"{"//":1,"//":2,"api":{"restapi":{"basic_auth_credentials":{"a":"b"},"basic_auth_credentials":null}}}"#;
-        let expected =
-            "api.restapi.basic_auth_credentials is repeated, which can undo its earlier value; keep only one";
+        let expected = "api.restapi.basic_auth_credentials is repeated, which can undo its earlier value; keep only one";
         assert_eq!(found(text), [expected]);
     }
 
@@ -266,13 +327,25 @@ mod tests {
                 let upper = key.to_ascii_uppercase();
                 format!(r#"{{"{section}":{{"{component}":{{"{key}":{first},"{upper}":{last}}}}}}}"#)
             };
-            let loaded = Config::parse_named(&file(first, last), Some("f"), Path::new("/x"), &Env::default());
+            let loaded = Config::parse_named(
+                &file(first, last),
+                Some("f"),
+                Path::new("/x"),
+                &Env::default(),
+            );
             let error = loaded.unwrap_err().to_string();
-            assert!(error.starts_with(&format!("f: {path} restricts access")), "{error}");
+            assert!(
+                error.starts_with(&format!("f: {path} restricts access")),
+                "{error}"
+            );
 
             let shape = Config::absent(Path::new("/x")).shape();
             for text in [file(last, first), file(first, first), file(last, last)] {
-                assert_eq!(check_access_keys(&json::parse(&text).unwrap(), &shape, "f"), Ok(()), "{text}");
+                assert_eq!(
+                    check_access_keys(&json::parse(&text).unwrap(), &shape, "f"),
+                    Ok(()),
+                    "{text}"
+                );
             }
         }
     }
@@ -294,15 +367,19 @@ mod tests {
         let mut known = Vec::new();
         list(&Config::absent(Path::new("/x")).shape(), "", &mut known);
         for key in ACCESS_KEYS {
-            assert!(known.iter().any(|path| path.ends_with(&format!(".{key}"))), "{key}");
+            assert!(
+                known.iter().any(|path| path.ends_with(&format!(".{key}"))),
+                "{key}"
+            );
         }
     }
 
     #[test]
     fn obsolete_keys_and_comment_keys_cause_no_warning() {
         for path in OBSOLETE_KEYS {
-            let json =
-                path.rsplit('.').fold("{\"x\":1}".to_owned(), |inner, key| format!("{{\"{key}\":{inner}}}"));
+            let json = path.rsplit('.').fold("{\"x\":1}".to_owned(), |inner, key| {
+                format!("{{\"{key}\":{inner}}}")
+            });
             assert_eq!(found(&json), [""; 0], "{json}");
         }
         let own = r#"{"_comment":"mine","//":1,"$schema":"x","api":{"restapi":{"headers":{"X-Y":["z"]}}},

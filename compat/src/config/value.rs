@@ -40,7 +40,10 @@ pub(super) trait Value {
 
 /// Returns Go's error for a JSON value of the wrong type. `path` has the form `Struct.key.key`.
 pub(super) fn mismatch(kind: &Kind<'_>, path: &str, go_type: &str) -> String {
-    format!("json: cannot unmarshal {} into Go struct field {path} of type {go_type}", kind.go_type_name())
+    format!(
+        "json: cannot unmarshal {} into Go struct field {path} of type {go_type}",
+        kind.go_type_name()
+    )
 }
 
 /// Returns Go's error for an environment variable that cannot be parsed.
@@ -116,12 +119,17 @@ impl Value for bool {
     }
 
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
-        let Some(value) = env.get(name) else { return Ok(()) };
+        let Some(value) = env.get(name) else {
+            return Ok(());
+        };
         *self = match value {
             "1" | "t" | "T" | "true" | "TRUE" | "True" => true,
             "0" | "f" | "F" | "false" | "FALSE" | "False" => false,
             _ => {
-                let details = format!("strconv.ParseBool: parsing {}: invalid syntax", quote(value));
+                let details = format!(
+                    "strconv.ParseBool: parsing {}: invalid syntax",
+                    quote(value)
+                );
                 return Err(env_error(name, key, value, "bool", &details));
             }
         };
@@ -202,7 +210,9 @@ impl Value for Size {
     }
 
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
-        let Some(value) = env.get(name) else { return Ok(()) };
+        let Some(value) = env.get(name) else {
+            return Ok(());
+        };
         self.0 = parse_bytes(value).ok_or_else(|| env_error(name, key, value, "size", SIZES))?;
         Ok(())
     }
@@ -233,12 +243,21 @@ impl Value for f64 {
     }
 
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
-        let Some(value) = env.get(name) else { return Ok(()) };
+        let Some(value) = env.get(name) else {
+            return Ok(());
+        };
         // Infinity and NaN are rejected, because they could not be written back as JSON.
-        *self = value.parse().ok().filter(|number: &Self| number.is_finite()).ok_or_else(|| {
-            let details = format!("strconv.ParseFloat: parsing {}: invalid syntax", quote(value));
-            env_error(name, key, value, "float64", &details)
-        })?;
+        *self = value
+            .parse()
+            .ok()
+            .filter(|number: &Self| number.is_finite())
+            .ok_or_else(|| {
+                let details = format!(
+                    "strconv.ParseFloat: parsing {}: invalid syntax",
+                    quote(value)
+                );
+                env_error(name, key, value, "float64", &details)
+            })?;
         Ok(())
     }
 
@@ -376,7 +395,9 @@ impl<T: MapItem> Value for Map<T> {
     }
 
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
-        let Some(value) = env.get(name) else { return Ok(()) };
+        let Some(value) = env.get(name) else {
+            return Ok(());
+        };
         let mut map = BTreeMap::new();
         for pair in env_items(value) {
             match pair.split_once(':') {
@@ -384,7 +405,8 @@ impl<T: MapItem> Value for Map<T> {
                     map.insert(name.to_owned(), T::from_env(item));
                 }
                 _ if key.hidden && value.contains(':') => {
-                    let details = "invalid map item: write USER:PASSWORD without further colons or commas";
+                    let details =
+                        "invalid map item: write USER:PASSWORD without further colons or commas";
                     return Err(env_error(name, key, "XXX_hidden_XXX", T::GO_MAP, details));
                 }
                 _ => {
@@ -398,7 +420,9 @@ impl<T: MapItem> Value for Map<T> {
     }
 
     fn write(&mut self, out: &mut Writer, display: bool) {
-        let Some(map) = self else { return out.plain("null") };
+        let Some(map) = self else {
+            return out.plain("null");
+        };
         out.open('{');
         for (key, item) in map {
             out.key(key);
@@ -458,7 +482,9 @@ impl<T: Value + Default> Value for Optional<T> {
     }
 
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
-        env.get(name).map_or(Ok(()), |_| self.0.get_or_insert_default().read_env(name, key, env))
+        env.get(name).map_or(Ok(()), |_| {
+            self.0.get_or_insert_default().read_env(name, key, env)
+        })
     }
 
     fn write(&mut self, out: &mut Writer, display: bool) {

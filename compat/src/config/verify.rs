@@ -34,7 +34,10 @@ impl Component for Verify {
         )?;
         let day = Duration::from_hours(24);
         let is_part = (Duration::ZERO..=day).contains(&budget);
-        require(is_part, &format!("verify.daily_budget {budget} is not between 0s and 24h"))
+        require(
+            is_part,
+            &format!("verify.daily_budget {budget} is not between 0s and 24h"),
+        )
     }
 }
 
@@ -49,8 +52,15 @@ mod tests {
         let config_dir = Path::new("/x");
         let text = Config::defaults(Consensus::Crdt, Engine::Lmdb, config_dir).to_json();
         assert!(!text.contains("\"verify\""), "init writes none");
-        let text = text.replacen("\"stateless\": {", &format!("\"verify\": {section}, \"stateless\": {{"), 1);
-        let env: Env = env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let text = text.replacen(
+            "\"stateless\": {",
+            &format!("\"verify\": {section}, \"stateless\": {{"),
+            1,
+        );
+        let env: Env = env
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect();
         let config = Config::parse(&text, config_dir, &env).map_err(|error| error.to_string())?;
         Ok(config.verify.value)
     }
@@ -58,8 +68,15 @@ mod tests {
     #[test]
     fn verify_keys_have_defaults_and_env_overrides() {
         assert_eq!(parse("{}", &[]).unwrap(), Verify::default());
-        let own = parse(r#"{"interval": "48h"}"#, &[("CLUSTER_VERIFY_DAILYBUDGET", "0s")]).unwrap();
-        assert_eq!((own.interval, own.daily_budget), (Duration::from_hours(48), Duration::ZERO));
+        let own = parse(
+            r#"{"interval": "48h"}"#,
+            &[("CLUSTER_VERIFY_DAILYBUDGET", "0s")],
+        )
+        .unwrap();
+        assert_eq!(
+            (own.interval, own.daily_budget),
+            (Duration::from_hours(48), Duration::ZERO)
+        );
     }
 
     #[test]

@@ -85,7 +85,9 @@ impl Duration {
             let mut fraction = (0, 1.0);
             let mut n_decimals = 0;
             if let Some(after) = rest.strip_prefix('.') {
-                let end = after.find(|c: char| !c.is_ascii_digit()).unwrap_or(after.len());
+                let end = after
+                    .find(|c: char| !c.is_ascii_digit())
+                    .unwrap_or(after.len());
                 n_decimals = end;
                 fraction = leading_fraction(&after[..end]);
                 rest = &after[end..];
@@ -93,12 +95,18 @@ impl Duration {
             if n_digits == 0 && n_decimals == 0 {
                 return Err(invalid());
             }
-            let end = rest.find(|c: char| c == '.' || c.is_ascii_digit()).unwrap_or(rest.len());
+            let end = rest
+                .find(|c: char| c == '.' || c.is_ascii_digit())
+                .unwrap_or(rest.len());
             let unit = &rest[..end];
             if unit.is_empty() {
-                return Err(format!("time: missing unit in duration {}", quote_bytes(text)));
+                return Err(format!(
+                    "time: missing unit in duration {}",
+                    quote_bytes(text)
+                ));
             }
-            let Some((_, nanos)) = UNITS.iter().chain(further).find(|(name, _)| *name == unit) else {
+            let Some((_, nanos)) = UNITS.iter().chain(further).find(|(name, _)| *name == unit)
+            else {
                 return Err(format!(
                     "time: unknown unit {} in duration {}",
                     quote_bytes(unit),
@@ -106,11 +114,17 @@ impl Duration {
                 ));
             };
             rest = &rest[end..];
-            let mut part = integer.checked_mul(*nanos).filter(|n| *n <= MAX_MAGNITUDE).ok_or_else(invalid)?;
+            let mut part = integer
+                .checked_mul(*nanos)
+                .filter(|n| *n <= MAX_MAGNITUDE)
+                .ok_or_else(invalid)?;
             if fraction.0 > 0 {
                 part += (fraction.0 as f64 * (*nanos as f64 / fraction.1)) as u64;
             }
-            total = total.checked_add(part).filter(|n| *n <= MAX_MAGNITUDE).ok_or_else(invalid)?;
+            total = total
+                .checked_add(part)
+                .filter(|n| *n <= MAX_MAGNITUDE)
+                .ok_or_else(invalid)?;
         }
         if negative {
             return Ok(Self(0i64.wrapping_sub_unsigned(total)));
@@ -162,10 +176,14 @@ fn write_decimal(out: &mut fmt::Formatter<'_>, nanos: u64, unit: u64, name: &str
 
 /// Parses the leading digits of `text`. Returns their value, their count and the remaining text, or `None` on overflow.
 fn leading_int(text: &str) -> Option<(u64, usize, &str)> {
-    let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let end = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
     let mut value: u64 = 0;
     for digit in text[..end].bytes() {
-        value = value.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
+        value = value
+            .checked_mul(10)?
+            .checked_add(u64::from(digit - b'0'))?;
         if value > MAX_MAGNITUDE {
             return None;
         }
@@ -252,8 +270,14 @@ mod tests {
             ("5", r#"time: missing unit in duration "5""#),
             ("1d", r#"time: unknown unit "d" in duration "1d""#),
             ("3000000h", r#"time: invalid duration "3000000h""#),
-            ("9223372036854775808ns", r#"time: invalid duration "9223372036854775808ns""#),
-            ("1é", r#"time: unknown unit "\xc3\xa9" in duration "1\xc3\xa9""#),
+            (
+                "9223372036854775808ns",
+                r#"time: invalid duration "9223372036854775808ns""#,
+            ),
+            (
+                "1é",
+                r#"time: unknown unit "\xc3\xa9" in duration "1\xc3\xa9""#,
+            ),
             ("1s 2s", r#"time: unknown unit "s " in duration "1s 2s""#),
             (".s", r#"time: invalid duration ".s""#),
         ] {

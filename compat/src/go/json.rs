@@ -27,7 +27,8 @@ pub fn write_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
 
 /// Appends `text` as a JSON string to `out`, with a fast path for text that needs no escaping.
 pub fn write_str(out: &mut Vec<u8>, text: &str) {
-    let is_plain = |byte: u8| byte >= b' ' && !matches!(byte, b'"' | b'\\' | b'<' | b'>' | b'&' | 0xe2);
+    let is_plain =
+        |byte: u8| byte >= b' ' && !matches!(byte, b'"' | b'\\' | b'<' | b'>' | b'&' | 0xe2);
     // `fold` has no early exit, unlike `all`, so the compiler can vectorise the loop.
     if text.bytes().fold(true, |all, byte| all & is_plain(byte)) {
         out.reserve(text.len() + 2);
@@ -47,7 +48,10 @@ pub fn to_vec_indent<T: Serialize + ?Sized>(value: &T, indent: &str) -> Vec<u8> 
     out
 }
 
-#[allow(clippy::expect_used, reason = "writing to memory only fails for map keys that are not strings")]
+#[allow(
+    clippy::expect_used,
+    reason = "writing to memory only fails for map keys that are not strings"
+)]
 fn expect_written(result: serde_json::Result<()>) {
     result.expect("a value whose map keys are strings can be written to memory");
 }
@@ -60,9 +64,14 @@ fn may_need_escapes(bytes: &[u8]) -> bool {
         // The tail is checked by reading the input's last eight bytes. Some of them may be checked twice, which is
         // harmless.
         Some(last) => u64::from_le_bytes(*last),
-        None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+        None => rest
+            .iter()
+            .fold(0, |word, byte| word << 8 | u64::from(*byte)),
     };
-    words.iter().any(|word| has_special(u64::from_le_bytes(*word))) || has_special(last)
+    words
+        .iter()
+        .any(|word| has_special(u64::from_le_bytes(*word)))
+        || has_special(last)
 }
 
 /// Returns whether any byte of `word` is `<`, `>`, `&`, `$` (a harmless false positive) or the lead byte of U+2028.
@@ -122,7 +131,11 @@ fn write_float<W: ?Sized + Write>(writer: &mut W, value: f64) -> io::Result<()> 
 struct Compact;
 
 impl Formatter for Compact {
-    fn write_string_fragment<W: ?Sized + Write>(&mut self, writer: &mut W, fragment: &str) -> io::Result<()> {
+    fn write_string_fragment<W: ?Sized + Write>(
+        &mut self,
+        writer: &mut W,
+        fragment: &str,
+    ) -> io::Result<()> {
         write_fragment(writer, fragment)
     }
 
@@ -134,7 +147,11 @@ impl Formatter for Compact {
 struct Indented<'a>(PrettyFormatter<'a>);
 
 impl Formatter for Indented<'_> {
-    fn write_string_fragment<W: ?Sized + Write>(&mut self, writer: &mut W, fragment: &str) -> io::Result<()> {
+    fn write_string_fragment<W: ?Sized + Write>(
+        &mut self,
+        writer: &mut W,
+        fragment: &str,
+    ) -> io::Result<()> {
         write_fragment(writer, fragment)
     }
 
@@ -150,7 +167,11 @@ impl Formatter for Indented<'_> {
         self.0.end_array(writer)
     }
 
-    fn begin_array_value<W: ?Sized + Write>(&mut self, writer: &mut W, first: bool) -> io::Result<()> {
+    fn begin_array_value<W: ?Sized + Write>(
+        &mut self,
+        writer: &mut W,
+        first: bool,
+    ) -> io::Result<()> {
         self.0.begin_array_value(writer, first)
     }
 
@@ -166,7 +187,11 @@ impl Formatter for Indented<'_> {
         self.0.end_object(writer)
     }
 
-    fn begin_object_key<W: ?Sized + Write>(&mut self, writer: &mut W, first: bool) -> io::Result<()> {
+    fn begin_object_key<W: ?Sized + Write>(
+        &mut self,
+        writer: &mut W,
+        first: bool,
+    ) -> io::Result<()> {
         self.0.begin_object_key(writer, first)
     }
 
@@ -187,7 +212,10 @@ mod tests {
     fn strings_are_escaped_as_go_escapes_them() {
         let cases = [
             ("<a>&\"\\/", r#""\u003ca\u003e\u0026\"\\/""#),
-            ("\u{8}\u{c}\n\r\t\u{1}\u{1f}\u{7f}", "\"\\b\\f\\n\\r\\t\\u0001\\u001f\u{7f}\""),
+            (
+                "\u{8}\u{c}\n\r\t\u{1}\u{1f}\u{7f}",
+                "\"\\b\\f\\n\\r\\t\\u0001\\u001f\u{7f}\"",
+            ),
             ("12345678<", r#""12345678\u003c""#),
             ("1234567>9", r#""1234567\u003e9""#),
             ("$1234567&", r#""$1234567\u0026""#),
@@ -222,6 +250,9 @@ mod tests {
     fn indented_documents_keep_empty_lists_on_one_line() {
         let value = serde_json::json!({"a": [], "b": {"c": "<"}, "d": [1]});
         let expected = "{\n    \"a\": [],\n    \"b\": {\n        \"c\": \"\\u003c\"\n    },\n    \"d\": [\n        1\n    ]\n}";
-        assert_eq!(String::from_utf8(to_vec_indent(&value, "    ")).unwrap_or_default(), expected);
+        assert_eq!(
+            String::from_utf8(to_vec_indent(&value, "    ")).unwrap_or_default(),
+            expected
+        );
     }
 }

@@ -28,7 +28,8 @@ pub fn parse_integer<T: TryFrom<i128>>(text: &str, is_signed: bool) -> Result<T,
         _ => (10, &lower[..]),
     };
     // An underscore is only valid between two digits, or between the base prefix and a digit.
-    let is_misplaced = body.ends_with('_') || body.contains("__") || (base == 10 && body.starts_with('_'));
+    let is_misplaced =
+        body.ends_with('_') || body.contains("__") || (base == 10 && body.starts_with('_'));
     let body = body.replace('_', "");
     if is_misplaced || body.is_empty() || !body.chars().all(|c| c.is_digit(base)) {
         return Err(NumberError::Syntax);
@@ -62,7 +63,10 @@ mod tests {
             ("1.5", Err(NumberError::Syntax)),
             ("9223372036854775808", Err(NumberError::Range)),
             ("-9223372036854775808", Ok(i64::MIN)),
-            ("99999999999999999999999999999999999999999999", Err(NumberError::Range)),
+            (
+                "99999999999999999999999999999999999999999999",
+                Err(NumberError::Range),
+            ),
         ] {
             assert_eq!(parse_integer::<i64>(text, true), expected, "{text}");
         }

@@ -19,7 +19,10 @@ pub struct ContentPath<'a, R> {
 impl<'a, R> ContentPath<'a, R> {
     /// Parses a content path, using `read` to parse its root. Errors are boxo's messages without the prefix `invalid
     /// path`.
-    pub fn parse(text: &'a str, read: impl FnOnce(&str) -> Result<R, String>) -> Result<Self, String> {
+    pub fn parse(
+        text: &'a str,
+        read: impl FnOnce(&str) -> Result<R, String>,
+    ) -> Result<Self, String> {
         let invalid = |why: &str| format!("{}: {why}", quote(&excerpt(text)));
         let mut segments: Vec<&str> = Vec::new();
         for segment in text.split('/') {
@@ -33,7 +36,11 @@ impl<'a, R> ContentPath<'a, R> {
         }
         // The length limit applies to the first two segments, because the root CID is the second segment of `/ipfs/CID`
         // and the first one if the namespace is missing.
-        segments.iter().take(2).try_for_each(check_id_length).map_err(|why| invalid(&why))?;
+        segments
+            .iter()
+            .take(2)
+            .try_for_each(check_id_length)
+            .map_err(|why| invalid(&why))?;
         let ([namespace, root, ..], true) = (&segments[..], text.starts_with('/')) else {
             return Err(invalid("path does not have enough components"));
         };
@@ -42,13 +49,19 @@ impl<'a, R> ContentPath<'a, R> {
             "ipns" => None,
             other => return Err(invalid(&format!("unknown namespace: {}", quote(other)))),
         };
-        Ok(Self { segments, root, has_slash: text.ends_with('/') })
+        Ok(Self {
+            segments,
+            root,
+            has_slash: text.ends_with('/'),
+        })
     }
 }
 
 impl<R> fmt::Display for ContentPath<'_, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.segments.iter().try_for_each(|segment| write!(f, "/{segment}"))?;
+        self.segments
+            .iter()
+            .try_for_each(|segment| write!(f, "/{segment}"))?;
         f.write_str(if self.has_slash { "/" } else { "" })
     }
 }
@@ -56,9 +69,16 @@ impl<R> fmt::Display for ContentPath<'_, R> {
 /// Converts an IPFS URI such as `ipfs://CID/a` or `ipns:NAME` to the content path that it stands for, and returns any
 /// other text unchanged. The scheme is case-insensitive. As in Kubo, the rest is not percent-decoded.
 pub fn from_uri(text: &str) -> Cow<'_, str> {
-    let Some((scheme, rest)) = text.split_once(':') else { return text.into() };
-    match ["ipfs", "ipns", "ipld"].into_iter().find(|namespace| namespace.eq_ignore_ascii_case(scheme)) {
-        Some(namespace) => format!("/{namespace}/{}", rest.strip_prefix("//").unwrap_or(rest)).into(),
+    let Some((scheme, rest)) = text.split_once(':') else {
+        return text.into();
+    };
+    match ["ipfs", "ipns", "ipld"]
+        .into_iter()
+        .find(|namespace| namespace.eq_ignore_ascii_case(scheme))
+    {
+        Some(namespace) => {
+            format!("/{namespace}/{}", rest.strip_prefix("//").unwrap_or(rest)).into()
+        }
         None => text.into(),
     }
 }

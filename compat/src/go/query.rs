@@ -23,13 +23,19 @@ impl Query {
 
     fn parse_with(raw: &str, text: fn(&[u8]) -> String) -> Self {
         let mut query = Self::default();
-        for pair in raw.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';')) {
+        for pair in raw
+            .split('&')
+            .filter(|pair| !pair.is_empty() && !pair.contains(';'))
+        {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let (Some(key), Some(value)) = (unescape_bytes(key.as_bytes()), unescape_bytes(value.as_bytes()))
-            else {
+            let (Some(key), Some(value)) = (
+                unescape_bytes(key.as_bytes()),
+                unescape_bytes(value.as_bytes()),
+            ) else {
                 continue;
             };
-            let is_altered = std::str::from_utf8(&key).is_err() || std::str::from_utf8(&value).is_err();
+            let is_altered =
+                std::str::from_utf8(&key).is_err() || std::str::from_utf8(&value).is_err();
             let key = text(&key);
             if is_altered {
                 query.lossy_keys.push(key.clone());
@@ -46,12 +52,18 @@ impl Query {
 
     /// Returns the first value of a key, or the empty string if the key is absent.
     pub fn get(&self, key: &str) -> &str {
-        self.pairs.iter().find(|(k, _)| k == key).map_or("", |(_, value)| value)
+        self.pairs
+            .iter()
+            .find(|(k, _)| k == key)
+            .map_or("", |(_, value)| value)
     }
 
     /// Returns all values of a key, in order.
     pub fn get_all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
-        self.pairs.iter().filter(move |(k, _)| k == key).map(|(_, value)| value.as_str())
+        self.pairs
+            .iter()
+            .filter(move |(k, _)| k == key)
+            .map(|(_, value)| value.as_str())
     }
 
     /// Returns whether a key is present, even with an empty value.
@@ -61,7 +73,9 @@ impl Query {
 
     /// Returns all key-value pairs, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+        self.pairs
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
     /// Replaces all values of a key by one.
@@ -146,7 +160,9 @@ fn escape_bytes(bytes: &[u8], query: bool) -> String {
     let mut out = String::with_capacity(bytes.len() + 8);
     for &byte in bytes {
         match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => out.push(char::from(byte)),
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
+                out.push(char::from(byte))
+            }
             b'$' | b'&' | b'+' | b'=' | b':' | b'@' if !query => out.push(char::from(byte)),
             b' ' if query => out.push('+'),
             _ => {
@@ -183,7 +199,10 @@ pub fn try_unescape(bytes: &[u8]) -> Result<Vec<u8>, String> {
                 let digits = &after[..after.len().min(2)];
                 let Some(value) = hex_byte(digits) else {
                     let bad = [b"%", digits].concat();
-                    return Err(format!("invalid URL escape {:?}", String::from_utf8_lossy(&bad)));
+                    return Err(format!(
+                        "invalid URL escape {:?}",
+                        String::from_utf8_lossy(&bad)
+                    ));
                 };
                 out.push(value);
                 rest = &after[2..];
@@ -226,7 +245,10 @@ mod tests {
         assert_eq!(query.get("h"), "\u{fffd}\u{fffd}");
         assert!(query.is_altered(|key| key == "h") && !query.is_altered(|key| key != "h"));
         assert!(
-            !query.contains("d") && !query.contains("b;c") && !query.contains("c") && !query.contains("i")
+            !query.contains("d")
+                && !query.contains("b;c")
+                && !query.contains("c")
+                && !query.contains("i")
         );
     }
 
@@ -239,6 +261,9 @@ mod tests {
         query.set("a", "2,3");
         assert_eq!(query.encode(), "a=2%2C3&meta-x%2Fy=&name=a+b%26%C3%A9~");
         assert_eq!(Query::parse(&query.encode()).get("name"), "a b&é~");
-        assert_eq!((path_escape("/a b,"), escape_path(b"/a b,")), ("%2Fa%20b%2C".into(), "/a%20b,".into()));
+        assert_eq!(
+            (path_escape("/a b,"), escape_path(b"/a b,")),
+            ("%2Fa%20b%2C".into(), "/a%20b,".into())
+        );
     }
 }

@@ -7,13 +7,19 @@ pub fn bytes(size: u64) -> String {
 
 /// Formats a size with binary (IEC) units: `82 B`, `1.5 KiB`, `79 MiB`.
 pub fn ibytes(size: u64) -> String {
-    humanise(size, 1024.0, &["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"])
+    humanise(
+        size,
+        1024.0,
+        &["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"],
+    )
 }
 
 /// Parses a size such as `512MB`, `1.5 GiB` or `536870912`. Unlike in go-humanize, whole numbers are never rounded.
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let text = text.trim();
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+    let end = text
+        .find(|c: char| !c.is_ascii_digit() && c != '.')
+        .unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
     let unit = unit.trim().to_ascii_lowercase();
     let unit_factor = |base: u64, units: [&str; 12]| {
@@ -22,14 +28,20 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     };
     let factor = match unit.as_str() {
         "" | "b" => 1,
-        _ => unit_factor(1000, ["k", "kb", "m", "mb", "g", "gb", "t", "tb", "p", "pb", "e", "eb"]).or_else(
-            || {
-                unit_factor(
-                    1024,
-                    ["ki", "kib", "mi", "mib", "gi", "gib", "ti", "tib", "pi", "pib", "ei", "eib"],
-                )
-            },
-        )?,
+        _ => unit_factor(
+            1000,
+            [
+                "k", "kb", "m", "mb", "g", "gb", "t", "tb", "p", "pb", "e", "eb",
+            ],
+        )
+        .or_else(|| {
+            unit_factor(
+                1024,
+                [
+                    "ki", "kib", "mi", "mib", "gi", "gib", "ti", "tib", "pi", "pib", "ei", "eib",
+                ],
+            )
+        })?,
     };
     if let Ok(integer) = number.parse::<u64>() {
         return integer.checked_mul(factor);
@@ -48,8 +60,13 @@ pub fn exact_bytes(size: u64) -> String {
         (1 << 10, "KiB"),
         (1000, "kB"),
     ];
-    let unit = UNITS.iter().find(|(unit, _)| size > 0 && size.is_multiple_of(*unit));
-    unit.map_or_else(|| size.to_string(), |(unit, name)| format!("{}{name}", size / unit))
+    let unit = UNITS
+        .iter()
+        .find(|(unit, _)| size > 0 && size.is_multiple_of(*unit));
+    unit.map_or_else(
+        || size.to_string(),
+        |(unit, name)| format!("{}{name}", size / unit),
+    )
 }
 
 fn humanise(size: u64, base: f64, units: &[&str; 7]) -> String {
@@ -59,7 +76,11 @@ fn humanise(size: u64, base: f64, units: &[&str; 7]) -> String {
     let exponent = ((size as f64).ln() / base.ln()).floor();
     let value = (size as f64 / base.powf(exponent) * 10.0 + 0.5).floor() / 10.0;
     let unit = units[(exponent as usize).min(6)];
-    if value < 10.0 { format!("{value:.1} {unit}") } else { format!("{value:.0} {unit}") }
+    if value < 10.0 {
+        format!("{value:.1} {unit}")
+    } else {
+        format!("{value:.0} {unit}")
+    }
 }
 
 #[cfg(test)]
@@ -80,10 +101,22 @@ mod tests {
             assert_eq!(parse_bytes(text), Some(size), "{text}");
             assert_eq!(parse_bytes(&exact_bytes(size)), Some(size), "{text}");
         }
-        for text in ["", "MB", "-1", "1.2.3MB", "12 parsecs", "18446744073709551616", "99999999EB", "1e3"] {
+        for text in [
+            "",
+            "MB",
+            "-1",
+            "1.2.3MB",
+            "12 parsecs",
+            "18446744073709551616",
+            "99999999EB",
+            "1e3",
+        ] {
             assert_eq!(parse_bytes(text), None, "{text}");
         }
-        assert_eq!([512_000_000, 512 << 20, 1001].map(exact_bytes), ["512MB", "512MiB", "1001"]);
+        assert_eq!(
+            [512_000_000, 512 << 20, 1001].map(exact_bytes),
+            ["512MB", "512MiB", "1001"]
+        );
     }
 
     #[test]

@@ -53,13 +53,20 @@ pub(crate) struct SyntaxError {
 impl SyntaxError {
     /// Formats the error with a file name, line and column.
     pub(crate) fn in_file(&self, file: &str) -> String {
-        format!("{} ({file}, line {}, column {})", self.reason, self.line, self.column)
+        format!(
+            "{} ({file}, line {}, column {})",
+            self.reason, self.line, self.column
+        )
     }
 }
 
 impl fmt::Display for SyntaxError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (line {}, column {})", self.reason, self.line, self.column)
+        write!(
+            f,
+            "{} (line {}, column {})",
+            self.reason, self.line, self.column
+        )
     }
 }
 
@@ -75,20 +82,29 @@ pub(crate) fn parse(text: &str) -> Result<Json<'_>, SyntaxError> {
     });
     value.map_err(|reason| {
         let before = &text.as_bytes()[..parser.at.min(text.len())];
-        let start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        let start = before
+            .iter()
+            .rposition(|byte| *byte == b'\n')
+            .map_or(0, |end| end + 1);
         let column = 1 + String::from_utf8_lossy(&before[start..]).chars().count();
-        SyntaxError { reason, line: 1 + before.iter().filter(|byte| **byte == b'\n').count(), column }
+        SyntaxError {
+            reason,
+            line: 1 + before.iter().filter(|byte| **byte == b'\n').count(),
+            column,
+        }
     })
 }
 
 /// Parses the first JSON value of `text` and ignores the rest, like Go's `json.Decoder`.
 pub(crate) fn parse_first(text: &str) -> Result<Json<'_>, String> {
     let mut parser = Parser { text, at: 0 };
-    parser.value(0).map_err(|error| match parser.at < text.len() {
-        true => error,
-        false if text.trim_ascii().is_empty() => "EOF".to_owned(),
-        false => "unexpected EOF".to_owned(),
-    })
+    parser
+        .value(0)
+        .map_err(|error| match parser.at < text.len() {
+            true => error,
+            false if text.trim_ascii().is_empty() => "EOF".to_owned(),
+            false => "unexpected EOF".to_owned(),
+        })
 }
 
 /// Returns the syntax error that Go's `encoding/json` reports for `text`, or `None` if it is valid. With `is_alone`,
@@ -139,7 +155,10 @@ impl<'a> Parser<'a> {
             b'-' | b'0'..=b'9' => self.number()?,
             other => return Err(unexpected(other, "looking for beginning of value")),
         };
-        Ok(Json { raw: &self.text[start..self.at], kind })
+        Ok(Json {
+            raw: &self.text[start..self.at],
+            kind,
+        })
     }
 
     fn object(&mut self, depth: usize) -> Result<Kind<'a>, String> {
@@ -152,7 +171,12 @@ impl<'a> Parser<'a> {
         loop {
             match self.next_token()? {
                 b'"' => {}
-                other => return Err(unexpected(other, "looking for beginning of object key string")),
+                other => {
+                    return Err(unexpected(
+                        other,
+                        "looking for beginning of object key string",
+                    ));
+                }
             }
             let key = self.string()?;
             match self.next_token()? {
@@ -244,7 +268,10 @@ impl<'a> Parser<'a> {
         let mut decoded = String::new();
         loop {
             let plain = self.at;
-            while self.peek().is_some_and(|byte| byte >= 0x20 && byte != b'"' && byte != b'\\') {
+            while self
+                .peek()
+                .is_some_and(|byte| byte >= 0x20 && byte != b'"' && byte != b'\\')
+            {
                 self.at += 1;
             }
             decoded.push_str(&self.text[plain..self.at]);

@@ -14,7 +14,11 @@ pub fn error_text(error: &io::Error) -> String {
     let text = text.split(" (os error").next().unwrap_or_default();
     let mut rest = text.chars();
     match rest.next() {
-        Some(first) if !rest.as_str().starts_with(|next: char| next.is_ascii_uppercase()) => {
+        Some(first)
+            if !rest
+                .as_str()
+                .starts_with(|next: char| next.is_ascii_uppercase()) =>
+        {
             format!("{}{}", first.to_ascii_lowercase(), rest.as_str())
         }
         _ => text.to_owned(),
@@ -33,8 +37,17 @@ mod tests {
     #[test]
     fn only_the_first_letter_is_lowercased() {
         let message = |text: &str| error_text(&io::Error::other(text));
-        assert_eq!(message("Connection refused (os error 111)"), "connection refused");
-        assert_eq!(message("Remote I/O error (os error 121)"), "remote I/O error");
-        assert_eq!(message("RFS specific error (os error 83)"), "RFS specific error");
+        assert_eq!(
+            message("Connection refused (os error 111)"),
+            "connection refused"
+        );
+        assert_eq!(
+            message("Remote I/O error (os error 121)"),
+            "remote I/O error"
+        );
+        assert_eq!(
+            message("RFS specific error (os error 83)"),
+            "RFS specific error"
+        );
     }
 }

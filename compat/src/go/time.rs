@@ -30,7 +30,11 @@ pub struct Time {
 
 impl Time {
     /// Go's zero time, 0001-01-01T00:00:00Z, which means "not set".
-    pub const ZERO: Self = Self { secs: ZERO_SECS, nanos: 0, offset_secs: 0 };
+    pub const ZERO: Self = Self {
+        secs: ZERO_SECS,
+        nanos: 0,
+        offset_secs: 0,
+    };
 
     /// Returns the current time, with the offset of the local time zone.
     pub fn now() -> Self {
@@ -38,18 +42,27 @@ impl Time {
         if let Some(simulated) = crate::testing::clock::now() {
             return simulated;
         }
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         Self::from_unix(since.as_secs() as i64, since.subsec_nanos()).local()
     }
 
     /// Creates a UTC time from seconds and nanoseconds since the Unix epoch. `nanos` must be below 1,000,000,000.
     pub const fn from_unix(secs: i64, nanos: u32) -> Self {
-        Self { secs, nanos, offset_secs: 0 }
+        Self {
+            secs,
+            nanos,
+            offset_secs: 0,
+        }
     }
 
     /// Creates a UTC time from nanoseconds since the Unix epoch.
     pub const fn from_unix_nanos(nanos: i64) -> Self {
-        Self::from_unix(nanos.div_euclid(1_000_000_000), nanos.rem_euclid(1_000_000_000) as u32)
+        Self::from_unix(
+            nanos.div_euclid(1_000_000_000),
+            nanos.rem_euclid(1_000_000_000) as u32,
+        )
     }
 
     /// Returns the seconds since the Unix epoch, rounded down.
@@ -59,7 +72,9 @@ impl Time {
 
     /// Returns the nanoseconds since the Unix epoch, saturating on overflow.
     pub fn unix_nanos(self) -> i64 {
-        self.secs.saturating_mul(1_000_000_000).saturating_add(i64::from(self.nanos))
+        self.secs
+            .saturating_mul(1_000_000_000)
+            .saturating_add(i64::from(self.nanos))
     }
 
     /// Returns the fractional part of the second, in nanoseconds.
@@ -74,7 +89,10 @@ impl Time {
 
     /// Returns the same instant with another offset, in seconds east of UTC.
     pub const fn with_offset(self, offset_secs: i32) -> Self {
-        Self { offset_secs, ..self }
+        Self {
+            offset_secs,
+            ..self
+        }
     }
 
     /// Returns the offset in which the time is formatted, in seconds east of UTC.
@@ -88,12 +106,20 @@ impl Time {
     }
 
     /// Adds a duration, which may be negative. The offset is kept, and the result saturates on overflow.
-    #[allow(clippy::should_implement_trait, reason = "an operator would hide that it saturates")]
+    #[allow(
+        clippy::should_implement_trait,
+        reason = "an operator would hide that it saturates"
+    )]
     pub fn add(self, span: Duration) -> Self {
-        let total = i128::from(self.secs) * 1_000_000_000 + i128::from(self.nanos) + i128::from(span.0);
+        let total =
+            i128::from(self.secs) * 1_000_000_000 + i128::from(self.nanos) + i128::from(span.0);
         let secs = total.div_euclid(1_000_000_000);
         let secs = i64::try_from(secs).unwrap_or(if secs < 0 { i64::MIN } else { i64::MAX });
-        Self { secs, nanos: total.rem_euclid(1_000_000_000) as u32, offset_secs: self.offset_secs }
+        Self {
+            secs,
+            nanos: total.rem_euclid(1_000_000_000) as u32,
+            offset_secs: self.offset_secs,
+        }
     }
 
     /// Returns the same instant with the offset of the local time zone.
@@ -104,7 +130,11 @@ impl Time {
     /// Parses an RFC 3339 time. Like Go's `time.Parse`, it accepts a one-digit hour and a comma before the fraction.
     /// Errors are Go's messages.
     pub fn parse_rfc3339(text: &str) -> Result<Self, String> {
-        Parser { input: text, rest: text }.parse()
+        Parser {
+            input: text,
+            rest: text,
+        }
+        .parse()
     }
 
     /// Appends the time in RFC 3339 format to `out`.
@@ -119,7 +149,10 @@ impl Time {
         let days = local.div_euclid(86_400);
         let second = local.rem_euclid(86_400) as u32;
         let (year, month, day) = civil_from_days(days);
-        let mut out = TimeText { bytes: [0; 64], len: 0 };
+        let mut out = TimeText {
+            bytes: [0; 64],
+            len: 0,
+        };
         if (0..10_000).contains(&year) {
             out.digits(year as u32, 4);
         } else {
@@ -149,7 +182,11 @@ impl Time {
         let minutes = self.offset_secs / 60;
         if minutes == 0 {
             // A non-zero offset below one minute is written as `+00:00`, not as `Z`.
-            out.extend(if self.offset_secs == 0 { b"Z" } else { b"+00:00" });
+            out.extend(if self.offset_secs == 0 {
+                b"Z"
+            } else {
+                b"+00:00"
+            });
         } else {
             out.push(if minutes < 0 { b'-' } else { b'+' });
             out.digits(minutes.unsigned_abs() / 60, 2);
@@ -225,11 +262,16 @@ fn civil_from_days(days: i64) -> (i64, u32, u32) {
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
     let day_of_era = days.rem_euclid(146_097) as u32;
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let year_of_era =
+        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let shifted_month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
+    let month = if shifted_month < 10 {
+        shifted_month + 3
+    } else {
+        shifted_month - 9
+    };
     let year = i64::from(year_of_era) + era * 400 + i64::from(month <= 2);
     (year, month, day)
 }
@@ -281,15 +323,29 @@ fn local_offset(secs: i64) -> i32 {
 fn zone_span(zone: &TimeZone, secs: i64) -> ZoneSpan {
     let Ok(instant) = Timestamp::new(secs, 0) else {
         // Times outside the range of jiff, such as years after 9999, are formatted in UTC.
-        return ZoneSpan { from: secs, until: secs, offset_secs: 0 };
+        return ZoneSpan {
+            from: secs,
+            until: secs,
+            offset_secs: 0,
+        };
     };
     let offset_secs = zone.to_offset(instant).seconds();
     // The search for the previous offset change excludes its starting time, so it starts one second later to include a
     // change exactly at `secs`.
     let next = Timestamp::new(secs.saturating_add(1), 0).unwrap_or(instant);
-    let from = zone.preceding(next).next().map_or(Timestamp::MIN, |change| change.timestamp());
-    let until = zone.following(instant).next().map_or(Timestamp::MAX, |change| change.timestamp());
-    ZoneSpan { from: from.as_second(), until: until.as_second(), offset_secs }
+    let from = zone
+        .preceding(next)
+        .next()
+        .map_or(Timestamp::MIN, |change| change.timestamp());
+    let until = zone
+        .following(instant)
+        .next()
+        .map_or(Timestamp::MAX, |change| change.timestamp());
+    ZoneSpan {
+        from: from.as_second(),
+        until: until.as_second(),
+        offset_secs,
+    }
 }
 
 /// A time parser that follows Go's layout `2006-01-02T15:04:05Z07:00` step by step, to produce the same errors.
@@ -335,12 +391,21 @@ impl<'a> Parser<'a> {
         if day < 1 || day > days_in(month, year) {
             return Err(self.out_of_range("day"));
         }
-        let secs = days_from_civil(year, month, day) * 86_400 + i64::from(hour * 3600 + minute * 60 + second);
-        Ok(Time { secs: secs - i64::from(offset_secs), nanos, offset_secs })
+        let secs = days_from_civil(year, month, day) * 86_400
+            + i64::from(hour * 3600 + minute * 60 + second);
+        Ok(Time {
+            secs: secs - i64::from(offset_secs),
+            nanos,
+            offset_secs,
+        })
     }
 
     fn digit(&self, at: usize) -> Option<u32> {
-        self.rest.as_bytes().get(at).filter(|b| b.is_ascii_digit()).map(|b| u32::from(b - b'0'))
+        self.rest
+            .as_bytes()
+            .get(at)
+            .filter(|b| b.is_ascii_digit())
+            .map(|b| u32::from(b - b'0'))
     }
 
     fn year(&mut self) -> Result<i64, String> {
@@ -348,7 +413,9 @@ impl<'a> Parser<'a> {
         match bytes.get(..4) {
             Some(digits) if digits.iter().all(u8::is_ascii_digit) => {
                 self.rest = &self.rest[4..];
-                Ok(digits.iter().fold(0, |year, b| year * 10 + i64::from(b - b'0')))
+                Ok(digits
+                    .iter()
+                    .fold(0, |year, b| year * 10 + i64::from(b - b'0')))
             }
             _ => Err(self.cannot_parse(self.rest, "2006")),
         }
@@ -384,9 +451,13 @@ impl<'a> Parser<'a> {
         if !self.rest.starts_with(['.', ',']) || self.digit(1).is_none() {
             return 0;
         }
-        let digits = self.rest.as_bytes()[1..].iter().take_while(|b| b.is_ascii_digit()).count();
-        let nanos =
-            (0..9).fold(0, |nanos, i| nanos * 10 + self.digit(1 + i).filter(|_| i < digits).unwrap_or(0));
+        let digits = self.rest.as_bytes()[1..]
+            .iter()
+            .take_while(|b| b.is_ascii_digit())
+            .count();
+        let nanos = (0..9).fold(0, |nanos, i| {
+            nanos * 10 + self.digit(1 + i).filter(|_| i < digits).unwrap_or(0)
+        });
         self.rest = &self.rest[1 + digits..];
         nanos
     }
@@ -428,7 +499,10 @@ impl<'a> Parser<'a> {
     }
 
     fn out_of_range(&self, what: &str) -> String {
-        format!("parsing time {}: {what} out of range", quote_bytes(self.input))
+        format!(
+            "parsing time {}: {what} out of range",
+            quote_bytes(self.input)
+        )
     }
 }
 
@@ -465,11 +539,20 @@ mod tests {
     #[test]
     fn times_are_read_and_printed_as_go_does() {
         let cases = [
-            ("2026-11-21T03:16:29.630103056Z", "2026-11-21T03:16:29.630103056Z"),
-            ("2026-11-21T03:16:29.630100000Z", "2026-11-21T03:16:29.6301Z"),
+            (
+                "2026-11-21T03:16:29.630103056Z",
+                "2026-11-21T03:16:29.630103056Z",
+            ),
+            (
+                "2026-11-21T03:16:29.630100000Z",
+                "2026-11-21T03:16:29.6301Z",
+            ),
             ("2999-01-02T3:04:05Z", "2999-01-02T03:04:05Z"),
             ("2999-01-02T03:04:05,5+02:30", "2999-01-02T03:04:05.5+02:30"),
-            ("2999-01-02T03:04:05.1234567891234-00:30", "2999-01-02T03:04:05.123456789-00:30"),
+            (
+                "2999-01-02T03:04:05.1234567891234-00:30",
+                "2999-01-02T03:04:05.123456789-00:30",
+            ),
             ("2999-01-02T03:04:05+00:00", "2999-01-02T03:04:05Z"),
             ("2024-02-29T23:59:59-11:00", "2024-02-29T23:59:59-11:00"),
             ("0000-01-01T00:00:00Z", "0000-01-01T00:00:00Z"),
@@ -485,14 +568,20 @@ mod tests {
         assert_eq!(Time::ZERO.to_string(), "0001-01-01T00:00:00Z");
         assert!(Time::parse_rfc3339("0001-01-01T00:00:00Z").is_ok_and(Time::is_zero));
         assert_eq!(Time::from_unix(0, 0).to_string(), "1970-01-01T00:00:00Z");
-        assert_eq!(Time::parse_rfc3339("2001-09-09T03:46:40+02:00").map(Time::unix), Ok(1_000_000_000));
+        assert_eq!(
+            Time::parse_rfc3339("2001-09-09T03:46:40+02:00").map(Time::unix),
+            Ok(1_000_000_000)
+        );
     }
 
     #[test]
     fn bad_times_are_refused_with_gos_message() {
         let layout = r#" as "2006-01-02T15:04:05Z07:00": cannot parse "#;
         let cannot = |text: &str, rest: &str, element: &str| {
-            (text.to_string(), format!("parsing time {text:?}{layout}{rest:?} as {element:?}"))
+            (
+                text.to_string(),
+                format!("parsing time {text:?}{layout}{rest:?} as {element:?}"),
+            )
         };
         let cases = [
             cannot("x", "x", "2006"),
@@ -530,7 +619,12 @@ mod tests {
     fn no_instant_makes_printing_panic() {
         for secs in [i64::MIN, i64::MIN / 2, -1, 0, i64::MAX / 2, i64::MAX] {
             for offset in [i32::MIN, -86_399, 0, 1, i32::MAX] {
-                assert!(!Time::from_unix(secs, 999_999_999).with_offset(offset).to_string().is_empty());
+                assert!(
+                    !Time::from_unix(secs, 999_999_999)
+                        .with_offset(offset)
+                        .to_string()
+                        .is_empty()
+                );
             }
             assert!(!Time::from_unix(secs, 0).local().to_string().is_empty());
         }

@@ -45,7 +45,12 @@ impl<S> Attentive<S> {
 
     /// Like `new`, but includes the socket addresses `ends` in error messages.
     pub(super) fn between(stream: S, ends: String) -> Self {
-        Self { stream, write_state: WriteState::Open, has_received: Arc::default(), ends }
+        Self {
+            stream,
+            write_state: WriteState::Open,
+            has_received: Arc::default(),
+            ends,
+        }
     }
 
     /// Returns a flag that is set when bytes arrive. The caller clears it before each request.
@@ -58,8 +63,11 @@ impl<S> Attentive<S> {
             return error;
         }
         let cause = error_text(&error);
-        let text =
-            if self.ends.is_empty() { cause } else { format!("{call} {}: {call}: {cause}", self.ends) };
+        let text = if self.ends.is_empty() {
+            cause
+        } else {
+            format!("{call} {}: {call}: {cause}", self.ends)
+        };
         io::Error::new(error.kind(), text)
     }
 }
@@ -77,7 +85,10 @@ impl<S: AsyncWrite + Unpin> Attentive<S> {
         }
         match write(Pin::new(&mut self.stream), cx) {
             Poll::Ready(Err(error))
-                if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
+                ) =>
             {
                 self.write_state = WriteState::Failed(self.with_addresses("write", error));
                 cx.waker().wake_by_ref();
@@ -112,7 +123,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Attentive<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Attentive<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.write(cx, |stream, cx| stream.poll_write(cx, bytes))
     }
 

@@ -28,10 +28,13 @@ use super::respond::{self, Response};
 use crate::go::json;
 
 /// The `WWW-Authenticate` challenge for basic authentication, as the Go implementation sends it.
-pub(crate) const BASIC: HeaderValue = HeaderValue::from_static("Basic realm=\"Restricted IPFS Cluster API\"");
-const BEARER: HeaderValue = HeaderValue::from_static("Bearer realm=\"Restricted IPFS Cluster API\"");
-const BAD_TOKEN: HeaderValue =
-    HeaderValue::from_static("Bearer realm=\"Restricted IPFS Cluster API\", error=\"invalid_token\"");
+pub(crate) const BASIC: HeaderValue =
+    HeaderValue::from_static("Basic realm=\"Restricted IPFS Cluster API\"");
+const BEARER: HeaderValue =
+    HeaderValue::from_static("Bearer realm=\"Restricted IPFS Cluster API\"");
+const BAD_TOKEN: HeaderValue = HeaderValue::from_static(
+    "Bearer realm=\"Restricted IPFS Cluster API\", error=\"invalid_token\"",
+);
 
 /// The header of the JWTs that this module issues.
 const JWT_HEADER: &[u8] = br#"{"alg":"HS256","typ":"JWT"}"#;
@@ -41,7 +44,9 @@ const LENIENT: GeneralPurposeConfig = PAD.with_decode_allow_trailing_bits(true);
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(
     &alphabet::URL_SAFE,
-    LENIENT.with_encode_padding(false).with_decode_padding_mode(DecodePaddingMode::RequireNone),
+    LENIENT
+        .with_encode_padding(false)
+        .with_decode_padding_mode(DecodePaddingMode::RequireNone),
 );
 
 /// A function that builds an API's error body from a status and a message. It also logs the error.
@@ -56,7 +61,9 @@ pub struct Credentials {
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Passwords are left out so that they never reach a log.
-        f.debug_struct("Credentials").field("n_users", &self.passwords.len()).finish_non_exhaustive()
+        f.debug_struct("Credentials")
+            .field("n_users", &self.passwords.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -79,9 +86,19 @@ impl User {
             "" => b"{}".to_vec(),
             name => json::to_vec(&BTreeMap::from([("iss", name)])),
         };
-        let signed = format!("{}.{}", URL_SAFE_NO_PAD.encode(JWT_HEADER), URL_SAFE_NO_PAD.encode(claims));
-        let password = self.credentials.passwords.get(&self.name).map_or("", String::as_str);
-        let signature = mac::<Hmac<Sha256>>(password, &signed).finalize().into_bytes();
+        let signed = format!(
+            "{}.{}",
+            URL_SAFE_NO_PAD.encode(JWT_HEADER),
+            URL_SAFE_NO_PAD.encode(claims)
+        );
+        let password = self
+            .credentials
+            .passwords
+            .get(&self.name)
+            .map_or("", String::as_str);
+        let signature = mac::<Hmac<Sha256>>(password, &signed)
+            .finalize()
+            .into_bytes();
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 }
@@ -93,24 +110,37 @@ pub fn token(request: &Request) -> Option<Response> {
         token: String,
     }
     let user = request.extensions().get::<User>()?;
-    Some(respond::json(StatusCode::OK, &Token { token: user.token() }))
+    Some(respond::json(
+        StatusCode::OK,
+        &Token {
+            token: user.token(),
+        },
+    ))
 }
 
 impl Credentials {
     /// Creates credentials from a map of user names to passwords, such as `basic_auth_credentials`.
     pub fn new(passwords: BTreeMap<String, String>) -> Self {
-        let digests = passwords.iter().map(|(user, password)| (digest(user), digest(password))).collect();
+        let digests = passwords
+            .iter()
+            .map(|(user, password)| (digest(user), digest(password)))
+            .collect();
         Self { passwords, digests }
     }
 
     /// Authenticates a request by password or JWT and returns its user.
     pub(crate) fn authenticate(self: &Arc<Self>, headers: &HeaderMap) -> Result<User, Refusal> {
-        Ok(User { name: self.user(headers)?, credentials: Arc::clone(self) })
+        Ok(User {
+            name: self.user(headers)?,
+            credentials: Arc::clone(self),
+        })
     }
 
     /// Returns the name of the user that the first `Authorization` header authenticates.
     fn user(&self, headers: &HeaderMap) -> Result<String, Refusal> {
-        let line = headers.get(AUTHORIZATION).map_or(&b""[..], HeaderValue::as_bytes);
+        let line = headers
+            .get(AUTHORIZATION)
+            .map_or(&b""[..], HeaderValue::as_bytes);
         if let Some((user, password)) = basic(line) {
             return self.check(&user, &password).ok_or(Refusal::WrongPassword);
         }
@@ -125,9 +155,12 @@ impl Credentials {
 
     fn check(&self, user: &[u8], password: &[u8]) -> Option<String> {
         let (user_digest, password_digest) = (digest(user), digest(password));
-        let is_known = self.digests.iter().fold(Choice::from(0), |is_known, (one_user, one_password)| {
-            is_known | (one_user.ct_eq(&user_digest) & one_password.ct_eq(&password_digest))
-        });
+        let is_known =
+            self.digests
+                .iter()
+                .fold(Choice::from(0), |is_known, (one_user, one_password)| {
+                    is_known | (one_user.ct_eq(&user_digest) & one_password.ct_eq(&password_digest))
+                });
         let is_non_empty = !user.is_empty() && !password.is_empty();
         (bool::from(is_known) && is_non_empty).then(|| String::from_utf8_lossy(user).into_owned())
     }
@@ -143,10 +176,17 @@ impl Credentials {
         let head: Option<JwtHeader> =
             serde_json::from_slice(&decode(head)?).map_err(|_| "the head cannot be read")?;
         let claims = String::from_utf8_lossy(&decode(claims)?).into_owned();
-        let claims = serde_json::Deserializer::from_str(&claims).into_iter::<Claims>().next();
-        let claims = claims.and_then(Result::ok).ok_or("the claims cannot be read")?;
+        let claims = serde_json::Deserializer::from_str(&claims)
+            .into_iter::<Claims>()
+            .next();
+        let claims = claims
+            .and_then(Result::ok)
+            .ok_or("the claims cannot be read")?;
         let signature = decode(signature)?;
-        let password = self.passwords.get(&claims.issuer).ok_or("issuer not found")?;
+        let password = self
+            .passwords
+            .get(&claims.issuer)
+            .ok_or("issuer not found")?;
         let is_signed = match head.unwrap_or_default().alg.as_str() {
             "HS256" => mac::<Hmac<Sha256>>(password, signed).verify_slice(&signature),
             "HS384" => mac::<Hmac<Sha384>>(password, signed).verify_slice(&signature),
@@ -179,7 +219,9 @@ pub(super) fn reject(custom: Arc<[(HeaderName, HeaderValue)]>, document: Documen
         let (status, message) = refusal.status_and_message();
         let mut response = respond::document(status, document(status, &message));
         for challenge in challenges {
-            response.headers_mut().append(WWW_AUTHENTICATE, challenge.clone());
+            response
+                .headers_mut()
+                .append(WWW_AUTHENTICATE, challenge.clone());
         }
         respond::add_custom(&mut response, &custom);
         response
@@ -220,7 +262,9 @@ fn mac<M: Mac + hmac::digest::KeyInit>(password: &str, signed: impl AsRef<[u8]>)
 }
 
 fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
@@ -233,7 +277,11 @@ struct JwtHeader {
 impl<'de> Deserialize<'de> for JwtHeader {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let fields = BTreeMap::<String, serde_json::Value>::deserialize(deserializer)?;
-        let alg = fields.get("alg").and_then(serde_json::Value::as_str).unwrap_or_default().to_owned();
+        let alg = fields
+            .get("alg")
+            .and_then(serde_json::Value::as_str)
+            .unwrap_or_default()
+            .to_owned();
         Ok(Self { alg })
     }
 }
@@ -312,12 +360,19 @@ impl<'de> Deserialize<'de> for Seconds {
         let seconds = match serde_json::Value::deserialize(deserializer)? {
             serde_json::Value::Number(number) => number.as_f64(),
             serde_json::Value::String(text) if text.trim() == text => {
-                serde_json::from_str::<serde_json::Number>(&text).ok().and_then(|number| number.as_f64())
+                serde_json::from_str::<serde_json::Number>(&text)
+                    .ok()
+                    .and_then(|number| number.as_f64())
             }
             _ => None,
         };
-        let seconds = seconds.ok_or_else(|| serde::de::Error::custom("not a number"))?.floor();
-        #[allow(clippy::cast_possible_truncation, reason = "within the range of an i64")]
+        let seconds = seconds
+            .ok_or_else(|| serde::de::Error::custom("not a number"))?
+            .floor();
+        #[allow(
+            clippy::cast_possible_truncation,
+            reason = "within the range of an i64"
+        )]
         let fits = seconds.abs() < 9.2e18;
         Ok(Self(if fits { seconds as i64 } else { i64::MIN }))
     }

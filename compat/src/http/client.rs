@@ -47,7 +47,10 @@ impl Client {
 
     /// Sends a request and returns the response with a streaming body. Dropping the future or the body cancels the
     /// request.
-    pub async fn send(&self, request: http::Request<ClientBody>) -> Result<http::Response<Reply>, Error> {
+    pub async fn send(
+        &self,
+        request: http::Request<ClientBody>,
+    ) -> Result<http::Response<Reply>, Error> {
         self.send_as_is(to_origin(request)).await
     }
 
@@ -66,7 +69,8 @@ impl Client {
             let _ = connection.with_upgrades().await;
         });
         let response = sender.send_request(to_origin(request)).await;
-        let response = response.map_err(|cause| Error::lost(cause, has_received.load(Ordering::Relaxed)))?;
+        let response =
+            response.map_err(|cause| Error::lost(cause, has_received.load(Ordering::Relaxed)))?;
         Ok(response.map(Reply::driven))
     }
 }
@@ -76,7 +80,12 @@ impl<B: Outgoing> Client<B> {
     pub fn with_bodies(endpoint: Endpoint) -> Self {
         let host = endpoint.authority();
         let authority = host.parse().ok();
-        Self(Arc::new(Server { endpoint, host, authority, pool: Arc::default() }))
+        Self(Arc::new(Server {
+            endpoint,
+            host,
+            authority,
+            pool: Arc::default(),
+        }))
     }
 
     /// Returns the default value of the `Host` header, such as `127.0.0.1:5001`.
@@ -87,7 +96,10 @@ impl<B: Outgoing> Client<B> {
     /// Builds the absolute URI of `path_and_query` on this server.
     pub fn uri(&self, path_and_query: &str) -> Result<Uri, http::Error> {
         let Some(authority) = &self.0.authority else {
-            return Uri::builder().authority(self.host()).path_and_query(path_and_query).build();
+            return Uri::builder()
+                .authority(self.host())
+                .path_and_query(path_and_query)
+                .build();
         };
         let mut parts = http::uri::Parts::default();
         parts.scheme = Some(Scheme::HTTP);
@@ -98,7 +110,10 @@ impl<B: Outgoing> Client<B> {
 
     /// Sends a request without changing its target or headers. The response body is streamed. Dropping the future or
     /// the body cancels the request.
-    pub async fn send_as_is(&self, mut request: http::Request<B>) -> Result<http::Response<Reply<B>>, Error> {
+    pub async fn send_as_is(
+        &self,
+        mut request: http::Request<B>,
+    ) -> Result<http::Response<Reply<B>>, Error> {
         while let Some(link) = self.0.pool.take().await {
             match link.try_send(request).await {
                 Ok(response) => return Ok(response),
@@ -150,19 +165,32 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("rpc");
         let unix = multiaddr::Protocol::Unix(path.to_str().unwrap().trim_start_matches('/').into());
-        for address in [multiaddr::Multiaddr::from(unix), "/ip4/127.0.0.1/tcp/0".parse().unwrap()] {
+        for address in [
+            multiaddr::Multiaddr::from(unix),
+            "/ip4/127.0.0.1/tcp/0".parse().unwrap(),
+        ] {
             let listener = Listener::bind(&address).await.unwrap();
             let client = Client::new(endpoint(&listener.local_addr()).unwrap());
             let handler: conn::Handler = Arc::new(|request: Request, _| {
-                boxed(async move { respond::document(StatusCode::OK, request.uri().path().to_string()) })
+                boxed(
+                    async move { respond::document(StatusCode::OK, request.uri().path().to_string()) },
+                )
             });
             let stop = CancellationToken::new();
             let mut tasks = JoinSet::new();
-            tasks.spawn(conn::serve(listener, handler, ConnOptions::default(), stop.clone()));
+            tasks.spawn(conn::serve(
+                listener,
+                handler,
+                ConnOptions::default(),
+                stop.clone(),
+            ));
             let uri = client.uri("/a/b").unwrap();
             let request = http::Request::builder().uri(uri).body(no_body()).unwrap();
             let response = client.send(request).await.unwrap();
-            assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "/a/b");
+            assert_eq!(
+                response.into_body().collect().await.unwrap().to_bytes(),
+                "/a/b"
+            );
             stop.cancel();
             tasks.join_all().await;
         }
@@ -170,19 +198,29 @@ mod tests {
 
     #[tokio::test]
     async fn dial_error_message_matches_go() {
-        let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
+        let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap())
+            .await
+            .unwrap();
         let endpoint = endpoint(&listener.local_addr()).unwrap();
         drop(listener);
         let client = Client::new(endpoint);
-        let request = http::Request::builder().uri(client.uri("/").unwrap()).body(no_body()).unwrap();
+        let request = http::Request::builder()
+            .uri(client.uri("/").unwrap())
+            .body(no_body())
+            .unwrap();
         let error = client.send(request).await.unwrap_err().to_string();
-        assert_eq!(error, format!("dial tcp {}: connect: connection refused", client.host()));
+        assert_eq!(
+            error,
+            format!("dial tcp {}: connect: connection refused", client.host())
+        );
     }
 
     #[tokio::test]
     async fn tls_request_needs_trusted_certificate() {
         let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
-        let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
+        let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap())
+            .await
+            .unwrap();
         let address = listener.local_addr();
         let server = tls::Server::load(&dir.join("rsa.crt"), &dir.join("rsa.key")).unwrap();
         let handler: conn::Handler =
@@ -197,13 +235,24 @@ mod tests {
         ));
         let ask = async |tls: tls::Client| {
             let client = Client::new(endpoint(&address).unwrap().over(tls));
-            let request = http::Request::get(client.uri("/").unwrap()).body(no_body()).unwrap();
+            let request = http::Request::get(client.uri("/").unwrap())
+                .body(no_body())
+                .unwrap();
             client.send(request).await
         };
         let pem = std::fs::read(dir.join("rsa.crt")).unwrap();
-        assert_eq!(ask(tls::Client::trusting_pem(&pem)).await.unwrap().status(), StatusCode::ACCEPTED);
-        let refusal = ask(tls::Client::trusting_pem(&std::fs::read(dir.join("other.crt")).unwrap())).await;
+        assert_eq!(
+            ask(tls::Client::trusting_pem(&pem)).await.unwrap().status(),
+            StatusCode::ACCEPTED
+        );
+        let refusal = ask(tls::Client::trusting_pem(
+            &std::fs::read(dir.join("other.crt")).unwrap(),
+        ))
+        .await;
         let refusal = refusal.map(|_| ()).unwrap_err().to_string();
-        assert!(refusal.contains("x509: certificate signed by unknown authority"), "{refusal}");
+        assert!(
+            refusal.contains("x509: certificate signed by unknown authority"),
+            "{refusal}"
+        );
     }
 }

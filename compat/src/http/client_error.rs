@@ -33,7 +33,11 @@ impl Error {
     /// (`Broken`).
     pub(super) fn lost(cause: hyper::Error, has_received: bool) -> Self {
         let is_cut = io_cause(&cause).is_none() && is_closed(&cause);
-        if is_cut && !has_received { Self::Ended } else { Self::Broken(cause) }
+        if is_cut && !has_received {
+            Self::Ended
+        } else {
+            Self::Broken(cause)
+        }
     }
 }
 
@@ -42,8 +46,16 @@ impl From<dial::Error> for Error {
         let cause = failure.reason();
         match failure.step {
             Step::Handshake => Self::Tls(cause),
-            Step::Lookup(_) => Self::Dial { network: "tcp", address: String::new(), cause },
-            Step::Connect(network, address) => Self::Dial { network, address, cause },
+            Step::Lookup(_) => Self::Dial {
+                network: "tcp",
+                address: String::new(),
+                cause,
+            },
+            Step::Connect(network, address) => Self::Dial {
+                network,
+                address,
+                cause,
+            },
         }
     }
 }
@@ -63,7 +75,9 @@ pub(super) fn error_text(failure: &hyper::Error) -> String {
         source = error.source();
     }
     if failure.is_parse() {
-        return format!("net/http: HTTP/1.x transport connection broken: malformed HTTP response: {text}");
+        return format!(
+            "net/http: HTTP/1.x transport connection broken: malformed HTTP response: {text}"
+        );
     }
     text
 }

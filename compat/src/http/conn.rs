@@ -58,7 +58,12 @@ pub struct RawTarget(pub Bytes);
 pub type Layer = fn(Handler) -> Handler;
 
 /// Serves connections from `listener` until `stop` is cancelled. Requests in flight then get 2 seconds to finish.
-pub async fn serve(listener: Listener, handler: Handler, options: ConnOptions, stop: CancellationToken) {
+pub async fn serve(
+    listener: Listener,
+    handler: Handler,
+    options: ConnOptions,
+    stop: CancellationToken,
+) {
     serve_with_tls(listener, None, handler, options, stop).await;
 }
 
@@ -88,14 +93,19 @@ pub async fn serve_with_tls(
                 }
             };
             let (tls, handler, stop) = (tls.clone(), Arc::clone(&handler), stop.child_token());
-            let options = ConnOptions { ends: stream.ends(), ..options };
+            let options = ConnOptions {
+                ends: stream.ends(),
+                ..options
+            };
             let serve = move |shared| async move {
                 let Some(tls) = tls else {
                     return serve_shared(stream, peer, handler, options, stop, shared).await;
                 };
                 // The TLS future is boxed so that it does not enlarge the tasks of plain connections.
                 Box::pin(async move {
-                    if let Some(Some(stream)) = stop.run_until_cancelled(tls.accept(stream, &options)).await {
+                    if let Some(Some(stream)) =
+                        stop.run_until_cancelled(tls.accept(stream, &options)).await
+                    {
                         serve_shared(stream, peer, handler, options, stop, shared).await;
                     }
                 })
@@ -121,8 +131,16 @@ pub(super) async fn serve_streams<S>(
     let mut limiter = ConnectionLimiter::new(options.max_connections);
     let mut streams = std::pin::pin!(streams.take_until(stop.cancelled()));
     while let Some((stream, peer)) = streams.next().await {
-        let serve =
-            |shared| serve_shared(stream, peer, Arc::clone(&handler), options, stop.child_token(), shared);
+        let serve = |shared| {
+            serve_shared(
+                stream,
+                peer,
+                Arc::clone(&handler),
+                options,
+                stop.child_token(),
+                shared,
+            )
+        };
         stop.run_until_cancelled(limiter.admit(serve)).await;
     }
     limiter.shut_down().await;
@@ -188,7 +206,10 @@ async fn handle_request(
     peer: PeerAddr,
     handler: Handler,
 ) -> Result<http::Response<ResponseBody>, std::convert::Infallible> {
-    let (is_head, is_connect) = (request.method() == Method::HEAD, request.method() == Method::CONNECT);
+    let (is_head, is_connect) = (
+        request.method() == Method::HEAD,
+        request.method() == Method::CONNECT,
+    );
     let version = request.version();
     let relay = Relay::detect(request.headers());
     if relay != Relay::default() {
@@ -204,17 +225,24 @@ async fn handle_request(
     if request.body().is_end_stream() {
         unread.0.finished.cancel();
     }
-    let expects = request.headers().get(EXPECT).is_some_and(|value| !value.is_empty());
+    let expects = request
+        .headers()
+        .get(EXPECT)
+        .is_some_and(|value| !value.is_empty());
     let expects_continue = request
         .headers()
         .get(EXPECT)
         .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
-    let request =
-        request.map(|body| RequestBody { inner: Inner::Incoming(body), unread: Some(unread.clone()) });
+    let request = request.map(|body| RequestBody {
+        inner: Inner::Incoming(body),
+        unread: Some(unread.clone()),
+    });
 
     let mut response = if expects && !expects_continue {
         let mut response = respond::empty(StatusCode::EXPECTATION_FAILED);
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
         response
     } else if request.method() == Method::OPTIONS && request.uri() == "*" {
         respond::empty(StatusCode::OK)
@@ -232,19 +260,31 @@ async fn handle_request(
     }
 
     // If `100 Continue` was never sent, the client may or may not send the body, so the connection cannot be reused.
-    let is_reusable = if expects_continue { !unread.has_body() } else { unread.drain().await };
+    let is_reusable = if expects_continue {
+        !unread.has_body()
+    } else {
+        unread.drain().await
+    };
     if unread.is_broken() || !is_reusable {
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
     }
     set_reason_phrase(&mut response);
     let status = response.status();
-    exchange.set_upgraded(status == StatusCode::SWITCHING_PROTOCOLS || (is_connect && status.is_success()));
+    exchange.set_upgraded(
+        status == StatusCode::SWITCHING_PROTOCOLS || (is_connect && status.is_success()),
+    );
     let is_subscription = response.extensions().get::<Subscription>().is_some();
     exchange.set_subscribed(is_subscription);
     if let Some(rewrite) = order_headers(&mut response, is_head, version) {
         exchange.set_rewrite(rewrite);
     }
-    Ok(response.map(|body| ResponseBody { body, gate: Gate::new(is_subscription), exchange }))
+    Ok(response.map(|body| ResponseBody {
+        body,
+        gate: Gate::new(is_subscription),
+        exchange,
+    }))
 }
 
 /// Sets Go's reason phrase on a response if it differs from hyper's.
@@ -286,13 +326,21 @@ fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Op
     let announces = response.headers().contains_key(TRAILER);
     let rewrite = if announces && !has_chunked_body {
         Some(Rewrite::RestoreTrailer)
-    } else if !announces && has_chunked_body && response.extensions().get::<UnannouncedTrailers>().is_some() {
-        response.headers_mut().insert(TRAILER, HeaderValue::from_static(HIDDEN_TRAILER));
+    } else if !announces
+        && has_chunked_body
+        && response.extensions().get::<UnannouncedTrailers>().is_some()
+    {
+        response
+            .headers_mut()
+            .insert(TRAILER, HeaderValue::from_static(HIDDEN_TRAILER));
         Some(Rewrite::RemoveTrailer)
     } else {
         None
     };
-    let is_sorted = response.headers().keys().is_sorted_by(|one, next| one.as_str() <= next.as_str());
+    let is_sorted = response
+        .headers()
+        .keys()
+        .is_sorted_by(|one, next| one.as_str() <= next.as_str());
     if is_sorted && rewrite != Some(Rewrite::RestoreTrailer) {
         return rewrite;
     }
@@ -311,7 +359,14 @@ fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Op
     let mut sorted = HeaderMap::with_capacity(lines.len());
     for (name, value) in lines {
         let is_renamed = rewrite == Some(Rewrite::RestoreTrailer) && name == TRAILER;
-        sorted.append(if is_renamed { HeaderName::from_static(RENAMED_TRAILER) } else { name }, value);
+        sorted.append(
+            if is_renamed {
+                HeaderName::from_static(RENAMED_TRAILER)
+            } else {
+                name
+            },
+            value,
+        );
     }
     *response.headers_mut() = sorted;
     rewrite
@@ -354,7 +409,9 @@ impl UnreadBody {
         }
         let all = async {
             let mut read = 0;
-            while let Some(frame) = std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
+            while let Some(frame) =
+                std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await
+            {
                 let Ok(frame) = frame else { return false };
                 read += frame.data_ref().map_or(0, Bytes::len);
                 if read > MAX_DRAIN {
@@ -363,7 +420,9 @@ impl UnreadBody {
             }
             true
         };
-        tokio::time::timeout(DRAIN_TIMEOUT, all).await.unwrap_or(false)
+        tokio::time::timeout(DRAIN_TIMEOUT, all)
+            .await
+            .unwrap_or(false)
     }
 }
 
@@ -383,7 +442,10 @@ enum Inner {
 impl From<Bytes> for RequestBody {
     fn from(bytes: Bytes) -> Self {
         let inner = Inner::Buffered(if bytes.is_empty() { None } else { Some(bytes) });
-        Self { inner, unread: None }
+        Self {
+            inner,
+            unread: None,
+        }
     }
 }
 
@@ -425,7 +487,9 @@ impl http_body::Body for RequestBody {
     fn size_hint(&self) -> SizeHint {
         match &self.inner {
             Inner::Incoming(body) => body.size_hint(),
-            Inner::Buffered(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, Bytes::len) as u64),
+            Inner::Buffered(bytes) => {
+                SizeHint::with_exact(bytes.as_ref().map_or(0, Bytes::len) as u64)
+            }
             Inner::Dropped => SizeHint::with_exact(0),
         }
     }
@@ -493,7 +557,9 @@ pub fn body_error(error: &(dyn std::error::Error + 'static)) -> String {
 }
 
 /// Boxes a future so that a [`Handler`] can return it.
-pub fn boxed(future: impl Future<Output = Response> + Send + 'static) -> BoxFuture<'static, Response> {
+pub fn boxed(
+    future: impl Future<Output = Response> + Send + 'static,
+) -> BoxFuture<'static, Response> {
     Box::pin(future)
 }
 

@@ -55,7 +55,10 @@ impl Connection {
         let shared = self.shared.upgrade()?;
         let blocked_since = *shared.blocked_since.lock();
         if blocked_since.is_some_and(|since| now >= since + GRACE)
-            || shared.admission.waiting_since().is_some_and(|since| now >= since + MAX_WAIT)
+            || shared
+                .admission
+                .waiting_since()
+                .is_some_and(|since| now >= since + MAX_WAIT)
             || shared.is_subscribed.load(Ordering::Acquire)
         {
             return Some(EvictionCost::Low);
@@ -76,7 +79,11 @@ impl Connection {
 
 impl ConnectionLimiter {
     pub(super) fn new(limit: usize) -> Self {
-        Self { limit: limit.max(1), tasks: JoinSet::new(), connections: VecDeque::new() }
+        Self {
+            limit: limit.max(1),
+            tasks: JoinSet::new(),
+            connections: VecDeque::new(),
+        }
     }
 
     /// Spawns `serve` as the task of a new connection. At the connection limit, first closes another connection or
@@ -90,22 +97,33 @@ impl ConnectionLimiter {
         }
         while self.tasks.len() >= self.limit {
             self.evict_one();
-            if let Ok(Some(ended)) = tokio::time::timeout(EVICTION_INTERVAL, self.tasks.join_next()).await {
+            if let Ok(Some(ended)) =
+                tokio::time::timeout(EVICTION_INTERVAL, self.tasks.join_next()).await
+            {
                 log_panic(ended);
             }
         }
         if self.connections.len() > self.tasks.len().saturating_mul(2).max(PRUNE_THRESHOLD) {
-            self.connections.retain(|connection| !connection.task.is_finished());
+            self.connections
+                .retain(|connection| !connection.task.is_finished());
         }
         let shared = Arc::new(Shared::default());
         let weak = Arc::downgrade(&shared);
         let task = self.tasks.spawn(serve(shared));
-        self.connections.push_back(Connection { shared: weak, task, opened_at: Instant::now() });
+        self.connections.push_back(Connection {
+            shared: weak,
+            task,
+            opened_at: Instant::now(),
+        });
     }
 
     fn evict_one(&mut self) {
         let now = Instant::now();
-        let oldest = |cost| self.connections.iter().position(|one| one.eviction_cost(now) == Some(cost));
+        let oldest = |cost| {
+            self.connections
+                .iter()
+                .position(|one| one.eviction_cost(now) == Some(cost))
+        };
         let found = oldest(EvictionCost::Low).or_else(|| oldest(EvictionCost::High));
         if let Some(connection) = found.and_then(|at| self.connections.remove(at)) {
             connection.task.abort();

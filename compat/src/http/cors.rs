@@ -6,7 +6,8 @@ use std::time::Duration;
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
-    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, HeaderMap, HeaderValue, ORIGIN, VARY,
+    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, HeaderMap, HeaderValue, ORIGIN,
+    VARY,
 };
 use http::{Method, StatusCode};
 
@@ -59,7 +60,11 @@ impl Cors {
     pub fn new(options: &CorsOptions) -> Self {
         let mut all_origins = options.allowed_origins.is_empty();
         let (mut origins, mut patterns) = (Vec::new(), Vec::new());
-        for origin in options.allowed_origins.iter().map(|origin| origin.to_lowercase()) {
+        for origin in options
+            .allowed_origins
+            .iter()
+            .map(|origin| origin.to_lowercase())
+        {
             match origin.split_once('*') {
                 _ if origin == "*" => all_origins = true,
                 _ if origin == NO_ORIGIN => {}
@@ -72,12 +77,18 @@ impl Cors {
             methods => methods.to_vec(),
         };
         let mut headers: Vec<String> = match &options.allowed_headers[..] {
-            [] => ["accept", "content-type", "x-requested-with"].map(String::from).to_vec(),
+            [] => ["accept", "content-type", "x-requested-with"]
+                .map(String::from)
+                .to_vec(),
             headers => headers.iter().map(|header| header.to_lowercase()).collect(),
         };
         headers.sort();
         headers.dedup();
-        let exposed: Vec<String> = options.exposed_headers.iter().map(|name| canonical_name(name)).collect();
+        let exposed: Vec<String> = options
+            .exposed_headers
+            .iter()
+            .map(|name| canonical_name(name))
+            .collect();
         Self {
             all_origins,
             origins,
@@ -86,7 +97,11 @@ impl Cors {
             has_listed_methods: !options.allowed_methods.is_empty(),
             all_headers: headers.iter().any(|header| header == "*"),
             headers,
-            exposed: if exposed.is_empty() { None } else { HeaderValue::from_str(&exposed.join(", ")).ok() },
+            exposed: if exposed.is_empty() {
+                None
+            } else {
+                HeaderValue::from_str(&exposed.join(", ")).ok()
+            },
             allow_credentials: options.allow_credentials,
             max_age: match options.max_age.as_secs() {
                 0 => None,
@@ -121,7 +136,9 @@ impl Cors {
 
     fn decorate(&self, method: &Method, origin: Option<&HeaderValue>, headers: &mut HeaderMap) {
         headers.append(VARY, HeaderValue::from_static("Origin"));
-        let Some(origin) = origin.filter(|origin| !origin.is_empty()) else { return };
+        let Some(origin) = origin.filter(|origin| !origin.is_empty()) else {
+            return;
+        };
         if !self.allows_origin(origin) || !self.allows_method(method.as_str()) {
             return;
         }
@@ -130,7 +147,10 @@ impl Cors {
             headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed.clone());
         }
         if self.allow_credentials {
-            headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+            headers.insert(
+                ACCESS_CONTROL_ALLOW_CREDENTIALS,
+                HeaderValue::from_static("true"),
+            );
         }
     }
 
@@ -139,13 +159,24 @@ impl Cors {
         let headers = response.headers_mut();
         headers.insert(
             VARY,
-            HeaderValue::from_static("Origin, Access-Control-Request-Method, Access-Control-Request-Headers"),
+            HeaderValue::from_static(
+                "Origin, Access-Control-Request-Method, Access-Control-Request-Headers",
+            ),
         );
-        let Some(origin) = request.get(ORIGIN).filter(|origin| !origin.is_empty()) else { return response };
-        let Some(method) = request.get(ACCESS_CONTROL_REQUEST_METHOD) else { return response };
-        let requested: Vec<&HeaderValue> = request.get_all(ACCESS_CONTROL_REQUEST_HEADERS).iter().collect();
+        let Some(origin) = request.get(ORIGIN).filter(|origin| !origin.is_empty()) else {
+            return response;
+        };
+        let Some(method) = request.get(ACCESS_CONTROL_REQUEST_METHOD) else {
+            return response;
+        };
+        let requested: Vec<&HeaderValue> = request
+            .get_all(ACCESS_CONTROL_REQUEST_HEADERS)
+            .iter()
+            .collect();
         let is_allowed = self.allows_origin(origin)
-            && method.to_str().is_ok_and(|method| self.allows_method(method))
+            && method
+                .to_str()
+                .is_ok_and(|method| self.allows_method(method))
             && (self.all_headers || self.allows_headers(&requested));
         if !is_allowed {
             return response;
@@ -158,7 +189,10 @@ impl Cors {
             }
         }
         if self.allow_credentials {
-            headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+            headers.insert(
+                ACCESS_CONTROL_ALLOW_CREDENTIALS,
+                HeaderValue::from_static("true"),
+            );
         }
         if let Some(max_age) = &self.max_age {
             headers.insert(ACCESS_CONTROL_MAX_AGE, max_age.clone());
@@ -167,7 +201,11 @@ impl Cors {
     }
 
     fn allow_origin(&self, origin: &HeaderValue, headers: &mut HeaderMap) {
-        let value = if self.all_origins { HeaderValue::from_static("*") } else { origin.clone() };
+        let value = if self.all_origins {
+            HeaderValue::from_static("*")
+        } else {
+            origin.clone()
+        };
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, value);
     }
 
@@ -209,7 +247,9 @@ impl Cors {
         let mut n_empty = 0;
         for value in requested {
             for item in value.as_bytes().split(|byte| *byte == b',') {
-                let Some(item) = trim_one_blank(item) else { return false };
+                let Some(item) = trim_one_blank(item) else {
+                    return false;
+                };
                 if item.is_empty() {
                     n_empty += 1;
                     if n_empty > MAX_EMPTY_ITEMS {
@@ -217,7 +257,10 @@ impl Cors {
                     }
                     continue;
                 }
-                match self.headers[next..].iter().position(|allowed| allowed.as_bytes() == item) {
+                match self.headers[next..]
+                    .iter()
+                    .position(|allowed| allowed.as_bytes() == item)
+                {
                     Some(found) => next += found + 1,
                     None => return false,
                 }
@@ -229,7 +272,9 @@ impl Cors {
 
 fn is_preflight(method: &Method, headers: &HeaderMap) -> bool {
     method == Method::OPTIONS
-        && headers.get(ACCESS_CONTROL_REQUEST_METHOD).is_some_and(|method| !method.is_empty())
+        && headers
+            .get(ACCESS_CONTROL_REQUEST_METHOD)
+            .is_some_and(|method| !method.is_empty())
 }
 
 /// Trims at most one space or tab from each side of `item`. Returns `None` if there are more.
@@ -252,7 +297,11 @@ pub fn canonical_name(name: &str) -> String {
     let mut starts = true;
     name.chars()
         .map(|c| {
-            let c = if starts { c.to_ascii_uppercase() } else { c.to_ascii_lowercase() };
+            let c = if starts {
+                c.to_ascii_uppercase()
+            } else {
+                c.to_ascii_lowercase()
+            };
             starts = c == '-';
             c
         })
@@ -284,19 +333,33 @@ mod tests {
     }
 
     fn is_granted(cors: &Cors, requested: &HeaderMap) -> bool {
-        cors.preflight(requested).headers().contains_key(ACCESS_CONTROL_ALLOW_ORIGIN)
+        cors.preflight(requested)
+            .headers()
+            .contains_key(ACCESS_CONTROL_ALLOW_ORIGIN)
     }
 
     #[test]
     fn preflight_needs_allowed_method_and_sorted_lower_case_headers() {
         let cors = generated();
-        assert!(is_granted(&cors, &requested("http://x.y", "GET", Some("accept,content-type"))));
+        assert!(is_granted(
+            &cors,
+            &requested("http://x.y", "GET", Some("accept,content-type"))
+        ));
         assert!(is_granted(&cors, &requested("http://x.y", "GET", None)));
         assert!(!is_granted(&cors, &requested("http://x.y", "POST", None)));
         assert!(!is_granted(&cors, &requested("http://x.y", "get", None)));
-        assert!(!is_granted(&cors, &requested("http://x.y", "GET", Some("Content-Type"))));
-        assert!(!is_granted(&cors, &requested("http://x.y", "GET", Some("content-type,accept"))));
-        assert!(!is_granted(&cors, &requested("http://x.y", "GET", Some("accept,  content-type"))));
+        assert!(!is_granted(
+            &cors,
+            &requested("http://x.y", "GET", Some("Content-Type"))
+        ));
+        assert!(!is_granted(
+            &cors,
+            &requested("http://x.y", "GET", Some("content-type,accept"))
+        ));
+        assert!(!is_granted(
+            &cors,
+            &requested("http://x.y", "GET", Some("accept,  content-type"))
+        ));
     }
 
     #[test]
@@ -306,7 +369,10 @@ mod tests {
         let mut headers = HeaderMap::new();
         cors.decorate(&Method::GET, Some(&origin), &mut headers);
         assert_eq!(headers[ACCESS_CONTROL_ALLOW_ORIGIN], "*");
-        assert_eq!(headers[ACCESS_CONTROL_EXPOSE_HEADERS], "Content-Type, X-Stream-Output");
+        assert_eq!(
+            headers[ACCESS_CONTROL_EXPOSE_HEADERS],
+            "Content-Type, X-Stream-Output"
+        );
         let mut headers = HeaderMap::new();
         cors.decorate(&Method::POST, Some(&origin), &mut headers);
         assert_eq!(headers.len(), 1);

@@ -59,8 +59,13 @@ impl Error {
 
     /// Returns the error message without the `dial NETWORK ADDRESS` prefix.
     pub(crate) fn reason(&self) -> String {
-        let is_timeout = self.cause.kind() == io::ErrorKind::TimedOut && self.cause.raw_os_error().is_none();
-        let cause = if is_timeout { "i/o timeout".to_owned() } else { error_text(&self.cause) };
+        let is_timeout =
+            self.cause.kind() == io::ErrorKind::TimedOut && self.cause.raw_os_error().is_none();
+        let cause = if is_timeout {
+            "i/o timeout".to_owned()
+        } else {
+            error_text(&self.cause)
+        };
         match &self.step {
             Step::Lookup(name) => format!("lookup {name}: {cause}"),
             Step::Connect(..) if is_timeout => cause,
@@ -75,7 +80,9 @@ impl fmt::Display for Error {
         let reason = self.reason();
         match &self.step {
             Step::Lookup(_) => write!(f, "dial tcp: {reason}"),
-            Step::Connect(network, address) if address.is_empty() => write!(f, "dial {network}: {reason}"),
+            Step::Connect(network, address) if address.is_empty() => {
+                write!(f, "dial {network}: {reason}")
+            }
             Step::Connect(network, address) => write!(f, "dial {network} {address}: {reason}"),
             Step::Handshake => f.write_str(&reason),
         }
@@ -106,7 +113,10 @@ impl Endpoint {
 
     /// Converts the authority of an `http` URL (`host`, `host:port` or `[ip6]:port`). The default port is 80.
     pub fn of_authority(authority: &http::uri::Authority) -> Self {
-        let (host, port) = (authority.host().trim_matches(['[', ']']), authority.port_u16().unwrap_or(80));
+        let (host, port) = (
+            authority.host().trim_matches(['[', ']']),
+            authority.port_u16().unwrap_or(80),
+        );
         match host.parse() {
             Ok(ip) => Self::Ip(ip, port),
             Err(_) => Self::Name(host.to_owned(), port, None),
@@ -140,9 +150,14 @@ pub fn endpoint(address: &Multiaddr) -> Result<Endpoint, super::Error> {
     let mut parts = address.iter();
     let host = parts.next().ok_or_else(refused)?;
     if let Protocol::Unix(path) = &host {
-        return Ok(Endpoint::Unix(PathBuf::from(format!("/{}", path.trim_start_matches('/')))));
+        return Ok(Endpoint::Unix(PathBuf::from(format!(
+            "/{}",
+            path.trim_start_matches('/')
+        ))));
     }
-    let Some(Protocol::Tcp(port)) = parts.next() else { return Err(refused()) };
+    let Some(Protocol::Tcp(port)) = parts.next() else {
+        return Err(refused());
+    };
     match host {
         Protocol::Ip4(ip) => Ok(Endpoint::Ip(IpAddr::V4(ip), port)),
         Protocol::Ip6(ip) => Ok(Endpoint::Ip(IpAddr::V6(ip), port)),
@@ -168,21 +183,31 @@ pub async fn connect(endpoint: &Endpoint) -> Result<Stream, Error> {
         Endpoint::Unix(path) => {
             let connected = timeout(UNIX_TIMEOUT, UnixStream::connect(path)).await;
             let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-            connected.map(Stream::Unix).map_err(|cause| refused("unix", path.display().to_string(), cause))
+            connected
+                .map(Stream::Unix)
+                .map_err(|cause| refused("unix", path.display().to_string(), cause))
         }
         Endpoint::Tls(inner, tls) => {
             let stream = Box::pin(connect(inner)).await?;
             let handshake = timeout(TLS_TIMEOUT, tls::dial(tls, &inner.host(), stream)).await;
-            let late = || io::Error::new(io::ErrorKind::TimedOut, "net/http: TLS handshake timeout");
-            let handshake =
-                handshake.map_err(|_| late()).and_then(|handshake| handshake.map_err(io::Error::other));
-            handshake.map_err(|cause| Error { step: Step::Handshake, cause })
+            let late =
+                || io::Error::new(io::ErrorKind::TimedOut, "net/http: TLS handshake timeout");
+            let handshake = handshake
+                .map_err(|_| late())
+                .and_then(|handshake| handshake.map_err(io::Error::other));
+            handshake.map_err(|cause| Error {
+                step: Step::Handshake,
+                cause,
+            })
         }
     }
 }
 
 fn refused(network: &'static str, address: String, cause: io::Error) -> Error {
-    Error { step: Step::Connect(network, address), cause }
+    Error {
+        step: Step::Connect(network, address),
+        cause,
+    }
 }
 
 /// Connects over TCP to a host name or an IP address. `wants_v6` restricts a name's addresses to IPv6 or IPv4.
@@ -196,7 +221,11 @@ pub async fn tcp(host: &str, port: u16, wants_v6: Option<bool>) -> Result<TcpStr
 }
 
 /// Resolves a host name. The addresses are in the resolver's order, and the list is never empty.
-pub async fn addresses(name: &str, port: u16, wants_v6: Option<bool>) -> Result<Vec<SocketAddr>, Error> {
+pub async fn addresses(
+    name: &str,
+    port: u16,
+    wants_v6: Option<bool>,
+) -> Result<Vec<SocketAddr>, Error> {
     lookup(name, port, wants_v6, Instant::now() + DIAL_TIMEOUT).await
 }
 
@@ -206,15 +235,23 @@ async fn lookup(
     wants_v6: Option<bool>,
     deadline: Instant,
 ) -> Result<Vec<SocketAddr>, Error> {
-    let failed = |cause| Error { step: Step::Lookup(name.to_owned()), cause };
+    let failed = |cause| Error {
+        step: Step::Lookup(name.to_owned()),
+        cause,
+    };
     let no_host = || failed(io::Error::new(io::ErrorKind::NotFound, "no such host"));
     let found = timeout_at(deadline, tokio::net::lookup_host((name, port)))
         .await
         .map_err(|_| failed(io::ErrorKind::TimedOut.into()))?
         .map_err(|_| no_host())?;
-    let found: Vec<SocketAddr> =
-        found.filter(|found| wants_v6.is_none_or(|wants_v6| found.is_ipv6() == wants_v6)).collect();
-    if found.is_empty() { Err(no_host()) } else { Ok(found) }
+    let found: Vec<SocketAddr> = found
+        .filter(|found| wants_v6.is_none_or(|wants_v6| found.is_ipv6() == wants_v6))
+        .collect();
+    if found.is_empty() {
+        Err(no_host())
+    } else {
+        Ok(found)
+    }
 }
 
 /// Tries the addresses with staggered starts and returns the first connection. If all fail, returns the first address's
@@ -234,7 +271,10 @@ async fn race(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, 
                     Ok(connected) => connected,
                     Err(_) => Err(io::ErrorKind::TimedOut.into()),
                 };
-                (n, connected.map_err(|cause| refused("tcp", address.to_string(), cause)))
+                (
+                    n,
+                    connected.map_err(|cause| refused("tcp", address.to_string(), cause)),
+                )
             });
         }
         let ended = tokio::select! {
@@ -266,8 +306,10 @@ async fn race(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, 
 /// Interleaves IPv4 and IPv6 addresses, starting with the family of the first address.
 fn interleave_families(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
     let is_first = |address: &&SocketAddr| address.is_ipv6() == addresses[0].is_ipv6();
-    let (mut first, mut second) =
-        (addresses.iter().filter(is_first), addresses.iter().filter(|address| !is_first(address)));
+    let (mut first, mut second) = (
+        addresses.iter().filter(is_first),
+        addresses.iter().filter(|address| !is_first(address)),
+    );
     let mut order = Vec::with_capacity(addresses.len());
     while order.len() < addresses.len() {
         order.extend(first.next());
@@ -299,31 +341,54 @@ mod tests {
             ("/ip6/::1/tcp/5001", "[::1]:5001"),
             ("/dns4/kubo/tcp/80/http", "kubo:80"),
         ] {
-            assert_eq!(endpoint(&parse_multiaddr(text).unwrap()).unwrap().authority(), authority);
+            assert_eq!(
+                endpoint(&parse_multiaddr(text).unwrap())
+                    .unwrap()
+                    .authority(),
+                authority
+            );
         }
         let socket = endpoint(&parse_multiaddr("/unix/run/kubo/api.sock").unwrap()).unwrap();
         assert_eq!(socket, Endpoint::Unix("/run/kubo/api.sock".into()));
-        for text in ["/unix/", "/ip4/1.2.3.4", "/ip4/1.2.3.4/udp/1", "/p2p-circuit"] {
-            let found = parse_multiaddr(text).ok().and_then(|address| endpoint(&address).ok());
+        for text in [
+            "/unix/",
+            "/ip4/1.2.3.4",
+            "/ip4/1.2.3.4/udp/1",
+            "/p2p-circuit",
+        ] {
+            let found = parse_multiaddr(text)
+                .ok()
+                .and_then(|address| endpoint(&address).ok());
             assert_eq!(found, None, "{text}");
         }
     }
 
     #[tokio::test]
     async fn dial_error_keeps_io_error_kind() {
-        let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let refused = Stream::connect(&Endpoint::Ip(closed.ip(), closed.port())).await.unwrap_err();
+        let closed = std::net::TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap();
+        let refused = Stream::connect(&Endpoint::Ip(closed.ip(), closed.port()))
+            .await
+            .unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         let missing = Endpoint::Unix("/nowhere/api.sock".into());
         let error = connect(&missing).await.unwrap_err();
-        assert_eq!(error.to_string(), "dial unix /nowhere/api.sock: connect: no such file or directory");
+        assert_eq!(
+            error.to_string(),
+            "dial unix /nowhere/api.sock: connect: no such file or directory"
+        );
         assert_eq!(error.into_cause().kind(), io::ErrorKind::NotFound);
     }
 
     #[test]
     fn address_families_are_interleaved() {
-        let parse =
-            |list: &[&str]| list.iter().map(|text| text.parse().unwrap()).collect::<Vec<SocketAddr>>();
+        let parse = |list: &[&str]| {
+            list.iter()
+                .map(|text| text.parse().unwrap())
+                .collect::<Vec<SocketAddr>>()
+        };
         let given = parse(&["[::1]:1", "[::2]:1", "[::3]:1", "1.1.1.1:1", "1.1.1.2:1"]);
         assert_eq!(
             interleave_families(&given),
@@ -334,8 +399,11 @@ mod tests {
 
     /// Returns a listener with a full backlog, so that new connections are neither accepted nor refused.
     async fn unresponsive_listener() -> (std::net::TcpListener, Vec<TcpStream>) {
-        let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-        socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        let socket =
+            socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+        socket
+            .bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into())
+            .unwrap();
         socket.listen(0).unwrap();
         let listener = std::net::TcpListener::from(socket);
         let address = listener.local_addr().unwrap();
@@ -353,7 +421,9 @@ mod tests {
         let (dead, _queued) = unresponsive_listener().await;
         let alive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
-        let stream = any(&[dead.local_addr().unwrap(), alive.local_addr().unwrap()]).await.unwrap();
+        let stream = any(&[dead.local_addr().unwrap(), alive.local_addr().unwrap()])
+            .await
+            .unwrap();
         assert_eq!(stream.peer_addr().unwrap(), alive.local_addr().unwrap());
         assert!(
             start.elapsed() >= FALLBACK_DELAY && start.elapsed() < DIAL_TIMEOUT / 3,
@@ -368,10 +438,18 @@ mod tests {
 
     #[tokio::test]
     async fn the_first_refusal_is_reported_and_others_are_tried_at_once() {
-        let refusing = || std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let refusing = || {
+            std::net::TcpListener::bind("127.0.0.1:0")
+                .unwrap()
+                .local_addr()
+                .unwrap()
+        };
         let (one, other) = (refusing(), refusing());
         let error = any(&[one, other]).await.unwrap_err().to_string();
-        assert_eq!(error, format!("dial tcp {one}: connect: connection refused"));
+        assert_eq!(
+            error,
+            format!("dial tcp {one}: connect: connection refused")
+        );
         let alive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
         any(&[one, alive.local_addr().unwrap()]).await.unwrap();

@@ -83,8 +83,15 @@ pub(super) struct Shared {
 impl Shared {
     /// Fails if the latest request has lost its authorisation. Otherwise the task is woken when that happens.
     pub(super) fn check_cutoff(&self, cx: &mut Context<'_>) -> io::Result<()> {
-        match self.cutoff.lock().as_ref().map(|cutoff| cutoff.poll_due(cx)) {
-            Some(Poll::Ready(reason)) => Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)),
+        match self
+            .cutoff
+            .lock()
+            .as_ref()
+            .map(|cutoff| cutoff.poll_due(cx))
+        {
+            Some(Poll::Ready(reason)) => {
+                Err(io::Error::new(io::ErrorKind::PermissionDenied, reason))
+            }
             _ => Ok(()),
         }
     }
@@ -93,7 +100,10 @@ impl Shared {
     pub(super) fn exchange(self: &Arc<Self>) -> Exchange {
         *self.cutoff.lock() = None;
         let raw_target = self.targets.lock().pop_front().flatten();
-        Exchange { shared: Arc::clone(self), raw_target }
+        Exchange {
+            shared: Arc::clone(self),
+            raw_target,
+        }
     }
 }
 
@@ -132,7 +142,9 @@ impl Exchange {
     /// Records whether the response about to be sent is an endless stream that the client can resume. The connection of
     /// such a response may be closed to admit another client.
     pub(super) fn set_subscribed(&self, is_subscribed: bool) {
-        self.shared.is_subscribed.store(is_subscribed, Ordering::Release);
+        self.shared
+            .is_subscribed
+            .store(is_subscribed, Ordering::Release);
     }
 
     /// Requests an edit of the headers of the response about to be sent.

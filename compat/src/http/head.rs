@@ -43,17 +43,35 @@ pub(super) struct HeadError {
 }
 
 /// The response to a malformed request head.
-pub(super) const BAD_REQUEST: HeadError = HeadError { status: "400 Bad Request", body: None };
+pub(super) const BAD_REQUEST: HeadError = HeadError {
+    status: "400 Bad Request",
+    body: None,
+};
 /// The response to a request head that exceeds a size limit.
-pub(super) const TOO_LARGE: HeadError =
-    HeadError { status: "431 Request Header Fields Too Large", body: None };
-const NO_HOST: HeadError = HeadError { status: "400 Bad Request: missing required Host header", body: None };
-const BAD_NAME: HeadError = HeadError { status: "400 Bad Request: invalid header name", body: None };
-const BAD_VALUE: HeadError = HeadError { status: "400 Bad Request: invalid header value", body: None };
-const BAD_VERSION: HeadError =
-    HeadError { status: "505 HTTP Version Not Supported: unsupported protocol version", body: None };
-const BAD_ENCODING: HeadError =
-    HeadError { status: "501 Not Implemented", body: Some("Unsupported transfer encoding") };
+pub(super) const TOO_LARGE: HeadError = HeadError {
+    status: "431 Request Header Fields Too Large",
+    body: None,
+};
+const NO_HOST: HeadError = HeadError {
+    status: "400 Bad Request: missing required Host header",
+    body: None,
+};
+const BAD_NAME: HeadError = HeadError {
+    status: "400 Bad Request: invalid header name",
+    body: None,
+};
+const BAD_VALUE: HeadError = HeadError {
+    status: "400 Bad Request: invalid header value",
+    body: None,
+};
+const BAD_VERSION: HeadError = HeadError {
+    status: "505 HTTP Version Not Supported: unsupported protocol version",
+    body: None,
+};
+const BAD_ENCODING: HeadError = HeadError {
+    status: "501 Not Implemented",
+    body: Some("Unsupported transfer encoding"),
+};
 
 impl HeadError {
     /// Serialises the error response. The connection is closed after it is sent.
@@ -88,12 +106,16 @@ pub(super) fn end_of_head(input: &[u8], scanned: usize) -> Option<usize> {
 /// Rejects an incomplete request head that already has a malformed line. The first `scanned` bytes were checked before.
 pub(super) fn early_refusal(input: &[u8], scanned: usize) -> Option<HeadError> {
     let last = scanned + input[scanned..].iter().rposition(|byte| *byte == b'\n')?;
-    read(&input[..=last]).err().filter(|refusal| *refusal == BAD_REQUEST)
+    read(&input[..=last])
+        .err()
+        .filter(|refusal| *refusal == BAD_REQUEST)
 }
 
 /// Validates a complete request head, including its final empty line.
 pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
-    let mut lines = head.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+    let mut lines = head
+        .split(|byte| *byte == b'\n')
+        .map(|line| line.strip_suffix(b"\r").unwrap_or(line));
     let request_line = lines.next().unwrap_or_default();
     let (method, rest) = split_at_space(request_line)?;
     let (target, version) = split_at_space(rest)?;
@@ -103,7 +125,16 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
     let minor = match version {
         b"HTTP/1.1" => 1,
         b"HTTP/1.0" => 0,
-        [b'H', b'T', b'T', b'P', b'/', major @ b'0'..=b'9', b'.', b'0'..=b'9'] if *major != b'1' => {
+        [
+            b'H',
+            b'T',
+            b'T',
+            b'P',
+            b'/',
+            major @ b'0'..=b'9',
+            b'.',
+            b'0'..=b'9',
+        ] if *major != b'1' => {
             return Err(BAD_VERSION);
         }
         _ => return Err(BAD_REQUEST),
@@ -118,7 +149,10 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
         if n == MAX_LINES {
             return Err(TOO_LARGE);
         }
-        let colon = line.iter().position(|byte| *byte == b':').ok_or(BAD_REQUEST)?;
+        let colon = line
+            .iter()
+            .position(|byte| *byte == b':')
+            .ok_or(BAD_REQUEST)?;
         let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
         if name.is_empty() || !name.iter().all(|byte| is_token(*byte)) {
             return Err(if name.first().is_none_or(u8::is_ascii_whitespace) {
@@ -127,7 +161,10 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
                 BAD_NAME
             });
         }
-        if value.iter().any(|byte| (*byte < b' ' && *byte != b'\t') || *byte == 0x7f) {
+        if value
+            .iter()
+            .any(|byte| (*byte < b' ' && *byte != b'\t') || *byte == 0x7f)
+        {
             return Err(BAD_VALUE);
         }
         if name.eq_ignore_ascii_case(b"host") {
@@ -157,7 +194,11 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
         return Err(BAD_REQUEST);
     }
 
-    let framing = if encodings > 0 { Framing::Chunked } else { Framing::Length(length.unwrap_or(0)) };
+    let framing = if encodings > 0 {
+        Framing::Chunked
+    } else {
+        Framing::Length(length.unwrap_or(0))
+    };
     let escaped = escape_target(target);
     let raw_target = escaped.as_ref().map(|_| Bytes::copy_from_slice(target));
     let mut bytes = BytesMut::with_capacity(head.len() + TE_LINE.len() + 64);
@@ -170,13 +211,24 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
     if minor == 1 {
         bytes.extend_from_slice(TE_LINE);
     }
-    let first_line = head.iter().position(|byte| *byte == b'\n').map_or(head.len(), |lf| lf + 1);
+    let first_line = head
+        .iter()
+        .position(|byte| *byte == b'\n')
+        .map_or(head.len(), |lf| lf + 1);
     bytes.extend_from_slice(&head[first_line..]);
-    Ok(Head { bytes, framing, upgrade, raw_target })
+    Ok(Head {
+        bytes,
+        framing,
+        upgrade,
+        raw_target,
+    })
 }
 
 fn split_at_space(text: &[u8]) -> Result<(&[u8], &[u8]), HeadError> {
-    let space = text.iter().position(|byte| *byte == b' ').ok_or(BAD_REQUEST)?;
+    let space = text
+        .iter()
+        .position(|byte| *byte == b' ')
+        .ok_or(BAD_REQUEST)?;
     Ok((&text[..space], &text[space + 1..]))
 }
 
@@ -192,7 +244,11 @@ fn parse_length(value: &[u8]) -> Result<u64, HeadError> {
     }
     let text = std::str::from_utf8(value).map_err(|_| BAD_REQUEST)?;
     let length = text.parse::<u64>().map_err(|_| BAD_REQUEST)?;
-    if length > i64::MAX as u64 { Err(BAD_REQUEST) } else { Ok(length) }
+    if length > i64::MAX as u64 {
+        Err(BAD_REQUEST)
+    } else {
+        Ok(length)
+    }
 }
 
 /// Checks a request target as Go's URL parser does: it must be `*`, a path or an absolute URL, with valid
@@ -204,12 +260,21 @@ fn check_target(method: &[u8], target: &[u8]) -> Result<(), HeadError> {
     if target == b"*" || method == b"CONNECT" {
         return Ok(());
     }
-    let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
-    let is_absolute = path.split(|byte| *byte == b':').next().is_some_and(|scheme| {
-        scheme.first().is_some_and(u8::is_ascii_alphabetic)
-            && scheme.len() < path.len()
-            && scheme.iter().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte))
-    }) && path.windows(3).any(|window| window == b"://");
+    let path = target
+        .split(|byte| *byte == b'?')
+        .next()
+        .unwrap_or_default();
+    let is_absolute = path
+        .split(|byte| *byte == b':')
+        .next()
+        .is_some_and(|scheme| {
+            scheme.first().is_some_and(u8::is_ascii_alphabetic)
+                && scheme.len() < path.len()
+                && scheme
+                    .iter()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte))
+        })
+        && path.windows(3).any(|window| window == b"://");
     if path.first() != Some(&b'/') && !is_absolute {
         return Err(BAD_REQUEST);
     }
@@ -228,8 +293,7 @@ fn check_target(method: &[u8], target: &[u8]) -> Result<(), HeadError> {
 /// Percent-encodes the bytes of a target that `http::Uri` rejects or truncates at (`#`). Returns `None` if there are
 /// none.
 fn escape_target(target: &[u8]) -> Option<Vec<u8>> {
-    let is_plain =
-        |byte: u8| matches!(byte, b'!' | b'$'..=b';' | b'=' | b'?'..=b'[' | b']' | b'_' | b'a'..=b'z' | b'~');
+    let is_plain = |byte: u8| matches!(byte, b'!' | b'$'..=b';' | b'=' | b'?'..=b'[' | b']' | b'_' | b'a'..=b'z' | b'~');
     if target.iter().all(|byte| is_plain(*byte)) {
         return None;
     }
@@ -303,7 +367,11 @@ impl ChunkScanner {
 
     fn after_size(size: u64) -> Self {
         // Chunk data is followed by CRLF. hyper rejects anything else and closes the connection.
-        if size == 0 { Self::Trailer(true) } else { Self::Data(size.saturating_add(2)) }
+        if size == 0 {
+            Self::Trailer(true)
+        } else {
+            Self::Data(size.saturating_add(2))
+        }
     }
 }
 
@@ -313,21 +381,38 @@ mod tests {
 
     fn refused(head: &str) -> String {
         let error = read(head.as_bytes()).expect_err(head);
-        String::from_utf8(error.to_bytes().to_vec()).unwrap().lines().next().unwrap().to_string()
+        String::from_utf8(error.to_bytes().to_vec())
+            .unwrap()
+            .lines()
+            .next()
+            .unwrap()
+            .to_string()
     }
 
     #[test]
     fn te_header_is_injected_before_client_headers() {
         let head = read(b"GET /id?a HTTP/1.1\r\nHost: x\r\nTE: gzip\r\n\r\n").unwrap();
-        assert_eq!(&head.bytes[..], b"GET /id?a HTTP/1.1\r\nTE: trailers\r\nHost: x\r\nTE: gzip\r\n\r\n");
-        assert_eq!((head.framing, head.upgrade, head.raw_target), (Framing::Length(0), false, None));
+        assert_eq!(
+            &head.bytes[..],
+            b"GET /id?a HTTP/1.1\r\nTE: trailers\r\nHost: x\r\nTE: gzip\r\n\r\n"
+        );
+        assert_eq!(
+            (head.framing, head.upgrade, head.raw_target),
+            (Framing::Length(0), false, None)
+        );
     }
 
     #[test]
     fn target_bytes_rejected_by_hyper_are_escaped() {
         let head = read(b"GET /pins/a<b>#c?x=\"y\" HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-        assert!(head.bytes.starts_with(b"GET /pins/a%3Cb%3E%23c?x=%22y%22 HTTP/1.1\r\n"));
-        assert_eq!(head.raw_target.as_deref(), Some(&b"/pins/a<b>#c?x=\"y\""[..]));
+        assert!(
+            head.bytes
+                .starts_with(b"GET /pins/a%3Cb%3E%23c?x=%22y%22 HTTP/1.1\r\n")
+        );
+        assert_eq!(
+            head.raw_target.as_deref(),
+            Some(&b"/pins/a<b>#c?x=\"y\""[..])
+        );
     }
 
     #[test]
@@ -338,11 +423,22 @@ mod tests {
         assert_eq!(refused("G@T /id HTTP/1.1\r\nHost: x\r\n\r\n"), bad);
         assert_eq!(refused("GET id HTTP/1.1\r\nHost: x\r\n\r\n"), bad);
         assert_eq!(refused("GET /%zz HTTP/1.1\r\nHost: x\r\n\r\n"), bad);
-        assert_eq!(refused("GET /id HTTP/1.1\r\nHost: x\r\nHost: y\r\n\r\n"), bad);
-        assert_eq!(refused("GET /id HTTP/1.1\r\nHost: x\r\nnocolon\r\n\r\n"), bad);
-        assert_eq!(refused("POST /id HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n"), bad);
         assert_eq!(
-            refused("POST /id HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n"),
+            refused("GET /id HTTP/1.1\r\nHost: x\r\nHost: y\r\n\r\n"),
+            bad
+        );
+        assert_eq!(
+            refused("GET /id HTTP/1.1\r\nHost: x\r\nnocolon\r\n\r\n"),
+            bad
+        );
+        assert_eq!(
+            refused("POST /id HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n"),
+            bad
+        );
+        assert_eq!(
+            refused(
+                "POST /id HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n"
+            ),
             bad
         );
         assert_eq!(
@@ -375,16 +471,29 @@ mod tests {
             (b"hello there", false),
         ] {
             let refusal = early_refusal(input, 0);
-            assert_eq!(refusal, is_refused.then_some(BAD_REQUEST), "{}", String::from_utf8_lossy(input));
+            assert_eq!(
+                refusal,
+                is_refused.then_some(BAD_REQUEST),
+                "{}",
+                String::from_utf8_lossy(input)
+            );
             assert_eq!(early_refusal(input, input.len()), None);
         }
     }
 
     #[test]
     fn too_many_headers_are_refused() {
-        let head = |n: usize| format!("GET / HTTP/1.1\r\nHost: x\r\n{}\r\n", "A: b\r\n".repeat(n - 1));
+        let head = |n: usize| {
+            format!(
+                "GET / HTTP/1.1\r\nHost: x\r\n{}\r\n",
+                "A: b\r\n".repeat(n - 1)
+            )
+        };
         assert!(read(head(MAX_LINES).as_bytes()).is_ok());
-        assert_eq!(refused(&head(MAX_LINES + 1)), "HTTP/1.1 431 Request Header Fields Too Large");
+        assert_eq!(
+            refused(&head(MAX_LINES + 1)),
+            "HTTP/1.1 431 Request Header Fields Too Large"
+        );
     }
 
     #[test]

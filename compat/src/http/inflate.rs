@@ -18,7 +18,10 @@ pub struct Inflate {
 
 impl Default for Inflate {
     fn default() -> Self {
-        Self { decoder: MultiGzDecoder::new(Vec::new()), compressed: Bytes::new() }
+        Self {
+            decoder: MultiGzDecoder::new(Vec::new()),
+            compressed: Bytes::new(),
+        }
     }
 }
 
@@ -31,7 +34,9 @@ impl Inflate {
     /// Returns the next decompressed bytes, or an empty buffer if more input is needed. Errors use Go's wording.
     pub fn decode(&mut self) -> Result<Bytes, String> {
         while self.compressed.has_remaining() {
-            let step = self.compressed.split_to(STEP_BYTES.min(self.compressed.len()));
+            let step = self
+                .compressed
+                .split_to(STEP_BYTES.min(self.compressed.len()));
             self.decoder.write_all(&step).map_err(error_message)?;
             if !self.decoder.get_ref().is_empty() {
                 break;
@@ -91,7 +96,9 @@ mod tests {
         let compressed = compressed(&text);
         for cut in [1, 5, 11, compressed.len() / 2, compressed.len() - 1] {
             assert_eq!(
-                decompress(&[&compressed[..cut], &compressed[cut..]]).unwrap().0,
+                decompress(&[&compressed[..cut], &compressed[cut..]])
+                    .unwrap()
+                    .0,
                 text,
                 "cut at {cut}"
             );
@@ -110,8 +117,15 @@ mod tests {
     fn truncated_or_invalid_gzip_is_an_error() {
         let compressed = compressed(b"text");
         for n_missing in [1, 4, 10] {
-            assert!(decompress(&[&compressed[..compressed.len() - n_missing]]).is_err(), "{n_missing}");
+            assert!(
+                decompress(&[&compressed[..compressed.len() - n_missing]]).is_err(),
+                "{n_missing}"
+            );
         }
-        assert!(decompress(&[b"plain text, not packed"]).unwrap_err().starts_with("gzip: "));
+        assert!(
+            decompress(&[b"plain text, not packed"])
+                .unwrap_err()
+                .starts_with("gzip: ")
+        );
     }
 }

@@ -41,7 +41,10 @@ impl Listener {
     /// Binds a socket to `address`. A Unix socket on which nothing listens is replaced, and any other existing file
     /// is an error. The file that this call creates is removed when the listener is dropped.
     pub async fn bind(address: &Multiaddr) -> Result<Self, Error> {
-        let failed = |source| Error::Bind { address: address.clone(), source };
+        let failed = |source| Error::Bind {
+            address: address.clone(),
+            source,
+        };
         let (socket, address) = match endpoint(address)? {
             Endpoint::Unix(path) => {
                 remove_stale_socket(&path).await.map_err(failed)?;
@@ -52,10 +55,14 @@ impl Listener {
             // Unreachable in practice: `endpoint` never returns a TLS endpoint.
             Endpoint::Tls(..) => return Err(Error::NotListenable(address.clone())),
             Endpoint::Name(name, port, wants_v6) => {
-                let found = tokio::net::lookup_host((name.as_str(), port)).await.map_err(failed)?;
-                let found =
-                    found.filter(|found| wants_v6.is_none_or(|wants_v6| found.is_ipv6() == wants_v6)).min();
-                Self::bind_tcp(found.ok_or_else(|| Error::NoAddress(address.clone()))?).map_err(failed)?
+                let found = tokio::net::lookup_host((name.as_str(), port))
+                    .await
+                    .map_err(failed)?;
+                let found = found
+                    .filter(|found| wants_v6.is_none_or(|wants_v6| found.is_ipv6() == wants_v6))
+                    .min();
+                Self::bind_tcp(found.ok_or_else(|| Error::NoAddress(address.clone()))?)
+                    .map_err(failed)?
             }
         };
         Ok(Self { socket, address })
@@ -119,7 +126,9 @@ impl Drop for Listener {
 /// Removes `path` if it is a socket on which nothing listens, as a killed process leaves it behind.
 async fn remove_stale_socket(path: &Path) -> io::Result<()> {
     // The file type must be checked, because a connection to a regular file is refused too.
-    let is_socket = path.symlink_metadata().is_ok_and(|file| file.file_type().is_socket());
+    let is_socket = path
+        .symlink_metadata()
+        .is_ok_and(|file| file.file_type().is_socket());
     let is_refused = |cause: io::Error| cause.kind() == io::ErrorKind::ConnectionRefused;
     if is_socket && UnixStream::connect(path).await.is_err_and(is_refused) {
         std::fs::remove_file(path)?;
@@ -132,7 +141,9 @@ fn tcp_multiaddr(address: SocketAddr) -> Multiaddr {
         IpAddr::V4(ip) => Protocol::Ip4(ip),
         IpAddr::V6(ip) => Protocol::Ip6(ip),
     };
-    Multiaddr::empty().with(host).with(Protocol::Tcp(address.port()))
+    Multiaddr::empty()
+        .with(host)
+        .with(Protocol::Tcp(address.port()))
 }
 
 #[cfg(test)]
@@ -141,12 +152,20 @@ mod tests {
 
     #[tokio::test]
     async fn local_addr_has_the_assigned_port() {
-        let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
+        let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap())
+            .await
+            .unwrap();
         let text = listener.local_addr().to_string();
-        assert!(text.starts_with("/ip4/127.0.0.1/tcp/") && !text.ends_with("/0"), "{text}");
+        assert!(
+            text.starts_with("/ip4/127.0.0.1/tcp/") && !text.ends_with("/0"),
+            "{text}"
+        );
         let again = Listener::bind(&listener.local_addr()).await.unwrap_err();
         let socket = text.replace("/ip4/127.0.0.1/tcp/", "127.0.0.1:");
-        assert_eq!(again.to_string(), format!("listen tcp4 {socket}: bind: address already in use"));
+        assert_eq!(
+            again.to_string(),
+            format!("listen tcp4 {socket}: bind: address already in use")
+        );
     }
 
     #[tokio::test]
@@ -165,8 +184,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [socket, file, link] = ["socket", "file", "link"].map(|name| dir.path().join(name));
         let address = |path: &Path| Multiaddr::from(Protocol::Unix(path.to_str().unwrap().into()));
-        let stale = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::STREAM, None).unwrap();
-        stale.bind(&socket2::SockAddr::unix(&socket).unwrap()).unwrap();
+        let stale =
+            socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::STREAM, None).unwrap();
+        stale
+            .bind(&socket2::SockAddr::unix(&socket).unwrap())
+            .unwrap();
         drop(stale);
         std::fs::write(&file, "data").unwrap();
         std::os::unix::fs::symlink(&socket, &link).unwrap();
@@ -186,8 +208,13 @@ mod tests {
         for text in ["/ip4/1.2.3.4/udp/1", "/ip4/1.2.3.4", "/dns4/x"] {
             assert!(endpoint(&text.parse().unwrap()).is_err(), "{text}");
         }
-        let udp = endpoint(&"/ip4/1.2.3.4/udp/1".parse().unwrap()).unwrap_err().to_string();
-        assert_eq!(udp, "listen udp4 1.2.3.4:1: address 1.2.3.4:1: unexpected address type");
+        let udp = endpoint(&"/ip4/1.2.3.4/udp/1".parse().unwrap())
+            .unwrap_err()
+            .to_string();
+        assert_eq!(
+            udp,
+            "listen udp4 1.2.3.4:1: address 1.2.3.4:1: unexpected address type"
+        );
         let name = endpoint(&"/dns4/localhost/tcp/5".parse().unwrap()).unwrap();
         assert_eq!(name, Endpoint::Name("localhost".into(), 5, Some(false)));
     }

@@ -62,7 +62,10 @@ impl AccessLog {
     pub fn open(file: Option<&Path>, facility: Facility) -> io::Result<Self> {
         let sink = match file {
             None => Sink::Facility(facility),
-            Some(path) => Sink::File(Mutex::new(open_private(File::options().append(true), path)?)),
+            Some(path) => Sink::File(Mutex::new(open_private(
+                File::options().append(true),
+                path,
+            )?)),
         };
         Ok(Self(Arc::new(sink)))
     }
@@ -106,9 +109,15 @@ impl Sink {
             Self::Facility(Facility::RestApi) if is_routine => {
                 debug!(target: "restapilog", multiline = true, "{line}");
             }
-            Self::Facility(Facility::RestApi) => info!(target: "restapilog", multiline = true, "{line}"),
-            Self::Facility(Facility::PinSvc) => info!(target: "pinsvcapilog", multiline = true, "{line}"),
-            Self::Facility(Facility::Proxy) => info!(target: "ipfsproxylog", multiline = true, "{line}"),
+            Self::Facility(Facility::RestApi) => {
+                info!(target: "restapilog", multiline = true, "{line}")
+            }
+            Self::Facility(Facility::PinSvc) => {
+                info!(target: "pinsvcapilog", multiline = true, "{line}")
+            }
+            Self::Facility(Facility::Proxy) => {
+                info!(target: "ipfsproxylog", multiline = true, "{line}")
+            }
         }
     }
 }
@@ -116,7 +125,9 @@ impl Sink {
 /// Returns whether a request is a health probe, or a read by the web UI or the shell.
 fn is_poll(request: &Request) -> bool {
     let is_read = request.method() == Method::GET || request.method() == Method::HEAD;
-    is_read && (request.headers().contains_key(CONSOLE_HEADER) || PROBES.contains(&request.uri().path()))
+    is_read
+        && (request.headers().contains_key(CONSOLE_HEADER)
+            || PROBES.contains(&request.uri().path()))
 }
 
 /// Formats the access log fields that are known before the response. Also returns the byte range of the user field.
@@ -135,7 +146,10 @@ fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
     let _ = write!(line, "] \"{} ", request.method());
     let target_start = line.len();
     let is_origin = request.uri().scheme().is_none() && request.uri().authority().is_none();
-    match (request.extensions().get::<RawTarget>(), request.uri().path_and_query()) {
+    match (
+        request.extensions().get::<RawTarget>(),
+        request.uri().path_and_query(),
+    ) {
         (Some(RawTarget(raw)), _) => escape(&mut line, raw),
         (None, Some(target)) if is_origin => escape(&mut line, target.as_str().as_bytes()),
         (None, _) => escape(&mut line, request.uri().to_string().as_bytes()),
@@ -154,11 +168,15 @@ thread_local! {
 
 /// Calls `read` with the current time in the access log's format.
 fn with_timestamp(read: impl FnOnce(&str)) {
-    let second = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let second = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs());
     TIMESTAMP.with_borrow_mut(|(known, text)| {
         if *known != second {
             *known = second;
-            *text = jiff::Zoned::now().strftime("%d/%b/%Y:%H:%M:%S %z").to_string();
+            *text = jiff::Zoned::now()
+                .strftime("%d/%b/%Y:%H:%M:%S %z")
+                .to_string();
         }
         read(text);
     });
@@ -230,10 +248,19 @@ mod tests {
     #[tokio::test]
     async fn completed_response_is_logged() {
         let line = logged(request("/version?a=%22"), || Body::whole("12345"), false).await;
-        let (start, end) = (line.split_once('[').unwrap().0, line.split_once("] ").unwrap().1);
-        assert_eq!((start, end), ("127.0.0.1 - - ", "\"GET /version?a=%22 HTTP/1.1\" 200 5\n"));
+        let (start, end) = (
+            line.split_once('[').unwrap().0,
+            line.split_once("] ").unwrap().1,
+        );
+        assert_eq!(
+            (start, end),
+            ("127.0.0.1 - - ", "\"GET /version?a=%22 HTTP/1.1\" 200 5\n")
+        );
         let line = logged(request("http://me:pw@host/x"), Body::empty, false).await;
-        assert!(line.starts_with("127.0.0.1 - me [") && line.ends_with(" 200 0\n"), "{line}");
+        assert!(
+            line.starts_with("127.0.0.1 - me [") && line.ends_with(" 200 0\n"),
+            "{line}"
+        );
     }
 
     #[tokio::test]
@@ -246,14 +273,27 @@ mod tests {
     async fn aborted_response_is_not_logged() {
         let cut = || Body::frames(futures::stream::once(async { Err("cut".into()) }));
         assert_eq!(logged(request("/"), cut, true).await, "");
-        assert_eq!(logged(request("/"), || Body::frames(futures::stream::pending()), false).await, "");
+        assert_eq!(
+            logged(
+                request("/"),
+                || Body::frames(futures::stream::pending()),
+                false
+            )
+            .await,
+            ""
+        );
     }
 
     #[tokio::test]
     async fn the_target_is_logged_as_sent() {
         let mut request = request("/a%22b");
-        request.extensions_mut().insert(RawTarget(Bytes::from_static(b"/a\"\\b\xff\x01")));
+        request
+            .extensions_mut()
+            .insert(RawTarget(Bytes::from_static(b"/a\"\\b\xff\x01")));
         let line = logged(request, Body::empty, false).await;
-        assert!(line.contains("\"GET /a\\\"\\\\b\\xff\\x01 HTTP/1.1\""), "{line}");
+        assert!(
+            line.contains("\"GET /a\\\"\\\\b\\xff\\x01 HTTP/1.1\""),
+            "{line}"
+        );
     }
 }

@@ -23,7 +23,10 @@ const INVALID_PARAMETER: &str = "mime: invalid media parameter";
 
 /// Parses a media type with its parameters. Errors are Go's messages.
 pub(super) fn parse(text: &[u8]) -> Result<MediaType, &'static str> {
-    let semicolon = text.iter().position(|byte| *byte == b';').unwrap_or(text.len());
+    let semicolon = text
+        .iter()
+        .position(|byte| *byte == b';')
+        .unwrap_or(text.len());
     let essence = text[..semicolon].trim_ascii().to_ascii_lowercase();
     check_essence(&essence)?;
     let mut params = Params::new();
@@ -59,7 +62,10 @@ pub(super) fn parse(text: &[u8]) -> Result<MediaType, &'static str> {
         }
     }
     // Tokens are ASCII, so each byte is one character.
-    Ok(MediaType { essence: essence.into_iter().map(char::from).collect(), params })
+    Ok(MediaType {
+        essence: essence.into_iter().map(char::from).collect(),
+        params,
+    })
 }
 
 fn check_essence(text: &[u8]) -> Result<(), &'static str> {
@@ -70,7 +76,9 @@ fn check_essence(text: &[u8]) -> Result<(), &'static str> {
     if rest.is_empty() {
         return Ok(());
     }
-    let Some(rest) = rest.strip_prefix(b"/") else { return Err("mime: expected slash after first token") };
+    let Some(rest) = rest.strip_prefix(b"/") else {
+        return Err("mime: expected slash after first token");
+    };
     match token(rest) {
         ([], _) => Err("mime: expected token after slash"),
         (_, []) => Ok(()),
@@ -85,19 +93,32 @@ fn parameter(text: &[u8]) -> Option<(String, Vec<u8>, &[u8])> {
     if key.is_empty() {
         return None;
     }
-    let rest = rest.trim_ascii_start().strip_prefix(b"=")?.trim_ascii_start();
+    let rest = rest
+        .trim_ascii_start()
+        .strip_prefix(b"=")?
+        .trim_ascii_start();
     let (value, rest) = value(rest)?;
-    Some((String::from_utf8_lossy(key).to_ascii_lowercase(), value, rest))
+    Some((
+        String::from_utf8_lossy(key).to_ascii_lowercase(),
+        value,
+        rest,
+    ))
 }
 
 fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let Some(mut rest) = text.strip_prefix(b"\"") else {
         let (value, rest) = token(text);
-        return if value.is_empty() { None } else { Some((value.to_vec(), rest)) };
+        return if value.is_empty() {
+            None
+        } else {
+            Some((value.to_vec(), rest))
+        };
     };
     let mut value = Vec::new();
     loop {
-        let plain = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | b'\r' | b'\n'));
+        let plain = rest
+            .iter()
+            .position(|byte| matches!(byte, b'"' | b'\\' | b'\r' | b'\n'));
         let (start, after) = rest.split_at(plain.unwrap_or(rest.len()));
         value.extend_from_slice(start);
         rest = after;
@@ -141,20 +162,28 @@ fn joined(name: &str, pieces: &Params) -> Option<Vec<u8>> {
 fn extended(value: &[u8]) -> Option<Vec<u8>> {
     let mut pieces = value.splitn(3, |byte| *byte == b'\'');
     let (charset, _, text) = (pieces.next()?, pieces.next()?, pieces.next()?);
-    let is_known = charset.eq_ignore_ascii_case(b"utf-8") || charset.eq_ignore_ascii_case(b"us-ascii");
+    let is_known =
+        charset.eq_ignore_ascii_case(b"utf-8") || charset.eq_ignore_ascii_case(b"us-ascii");
     is_known.then(|| unescaped(text)).flatten()
 }
 
 /// Decodes percent-escapes. Returns `None` if a `%` is not followed by two hexadecimal digits.
 fn unescaped(text: &[u8]) -> Option<Vec<u8>> {
-    let is_valid_escape =
-        |at: usize| text.get(at + 1..at + 3).is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit));
+    let is_valid_escape = |at: usize| {
+        text.get(at + 1..at + 3)
+            .is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit))
+    };
     let mut escapes = text.iter().enumerate().filter(|(_, byte)| **byte == b'%');
-    escapes.all(|(at, _)| is_valid_escape(at)).then(|| percent_encoding::percent_decode(text).collect())
+    escapes
+        .all(|(at, _)| is_valid_escape(at))
+        .then(|| percent_encoding::percent_decode(text).collect())
 }
 
 fn token(text: &[u8]) -> (&[u8], &[u8]) {
-    let end = text.iter().position(|byte| !is_token(*byte)).unwrap_or(text.len());
+    let end = text
+        .iter()
+        .position(|byte| !is_token(*byte))
+        .unwrap_or(text.len());
     text.split_at(end)
 }
 
@@ -175,13 +204,28 @@ mod tests {
         let parsed = parse(b"Form-Data; name=\"file\"; FileName=\"a\\\"b\\c\";").unwrap();
         assert_eq!(parsed.essence, "form-data");
         assert_eq!(parsed.param("filename"), Some(&b"a\"b\\c"[..]));
-        assert_eq!(parse(b"a/b; x*=UTF-8''na%C3%AFve").unwrap().param("x"), Some("naïve".as_bytes()));
-        assert_eq!(parse(b"a/b; x=\"\xff\"").unwrap().param("x"), Some(&b"\xff"[..]));
+        assert_eq!(
+            parse(b"a/b; x*=UTF-8''na%C3%AFve").unwrap().param("x"),
+            Some("naïve".as_bytes())
+        );
+        assert_eq!(
+            parse(b"a/b; x=\"\xff\"").unwrap().param("x"),
+            Some(&b"\xff"[..])
+        );
         assert_eq!(parse(b";;").unwrap_err(), "mime: no media type");
-        assert_eq!(parse(b"a/").unwrap_err(), "mime: expected token after slash");
-        assert_eq!(parse(b"a/b c").unwrap_err(), "mime: unexpected content after media subtype");
+        assert_eq!(
+            parse(b"a/").unwrap_err(),
+            "mime: expected token after slash"
+        );
+        assert_eq!(
+            parse(b"a/b c").unwrap_err(),
+            "mime: unexpected content after media subtype"
+        );
         assert_eq!(parse(b"a/b; boundary=").unwrap_err(), INVALID_PARAMETER);
-        assert_eq!(parse(b"a/b; x=1; x=2").unwrap_err(), "mime: duplicate parameter name");
+        assert_eq!(
+            parse(b"a/b; x=1; x=2").unwrap_err(),
+            "mime: duplicate parameter name"
+        );
     }
 
     #[test]

@@ -77,9 +77,15 @@ where
 {
     /// Creates a reader for `body` from the request's headers. The error is [`NOT_MULTIPART`] or [`NO_BOUNDARY`].
     pub fn new(headers: &HeaderMap, body: B) -> std::result::Result<(Self, Started), &'static str> {
-        let content_type = headers.get(CONTENT_TYPE).map(|value| value.as_bytes()).unwrap_or_default();
+        let content_type = headers
+            .get(CONTENT_TYPE)
+            .map(|value| value.as_bytes())
+            .unwrap_or_default();
         let parsed = media_type::parse(content_type).map_err(|_| NOT_MULTIPART)?;
-        if !matches!(&parsed.essence[..], "multipart/form-data" | "multipart/mixed") {
+        if !matches!(
+            &parsed.essence[..],
+            "multipart/form-data" | "multipart/mixed"
+        ) {
             return Err(NOT_MULTIPART);
         }
         let boundary = parsed.param("boundary").ok_or(NO_BOUNDARY)?;
@@ -110,7 +116,9 @@ where
             };
             // A body error means that the client disconnected. Go's server reports the same message.
             let frame = frame.map_err(|_| Error::internal("unexpected EOF"))?;
-            let Ok(data) = frame.into_data() else { continue };
+            let Ok(data) = frame.into_data() else {
+                continue;
+            };
             if data.is_empty() {
                 continue;
             }
@@ -180,7 +188,9 @@ where
             }
             if expects_part {
                 let line = quoted(&line);
-                return Err(Error::internal(format!("multipart: expecting a new Part; got line {line}")));
+                return Err(Error::internal(format!(
+                    "multipart: expecting a new Part; got line {line}"
+                )));
             }
             // Lines before the first boundary are the preamble, which is ignored.
             if self.n_parts == 0 {
@@ -190,12 +200,17 @@ where
                 expects_part = true;
                 continue;
             }
-            return Err(Error::internal(format!("multipart: unexpected line in Next(): {}", quoted(&line))));
+            return Err(Error::internal(format!(
+                "multipart: unexpected line in Next(): {}",
+                quoted(&line)
+            )));
         }
     }
 
     fn is_boundary(&mut self, line: &[u8]) -> bool {
-        let Some(rest) = line.strip_prefix(&self.dash_boundary[..]) else { return false };
+        let Some(rest) = line.strip_prefix(&self.dash_boundary[..]) else {
+            return false;
+        };
         let rest = trim_blanks(rest);
         if self.n_parts == 0 && rest == b"\n" {
             // Some clients end lines with a bare line feed.
@@ -226,7 +241,9 @@ where
             }
             if !line.ends_with(b"\n") {
                 return Err(match self.n_parts {
-                    1 => Error::bad_request("multipart: the body ends in the head of its first part"),
+                    1 => {
+                        Error::bad_request("multipart: the body ends in the head of its first part")
+                    }
                     _ => Error::internal(TRUNCATED),
                 });
             }
@@ -234,7 +251,9 @@ where
             if matches!(line[0], b' ' | b'\t') {
                 if field.is_empty() {
                     let line = quoted(&line);
-                    return Err(Error::internal(format!("malformed MIME header initial line: {line}")));
+                    return Err(Error::internal(format!(
+                        "malformed MIME header initial line: {line}"
+                    )));
                 }
                 field.push(b' ');
                 field.extend_from_slice(text);
@@ -255,7 +274,9 @@ where
     async fn read_decoded(&mut self) -> Result<Option<Bytes>> {
         loop {
             let piece = self.read_part().await?;
-            let Some(decoder) = &mut self.decoder else { return Ok(piece) };
+            let Some(decoder) = &mut self.decoder else {
+                return Ok(piece);
+            };
             let plain = match &piece {
                 Some(piece) => decoder.feed(piece)?,
                 None => decoder.finish()?,
@@ -272,11 +293,15 @@ where
     /// Returns the next undecoded piece of the current part, or `None` at the part's end.
     async fn read_part(&mut self) -> Result<Option<Bytes>> {
         loop {
-            let State::Part { is_fresh } = self.state else { return Ok(None) };
+            let State::Part { is_fresh } = self.state else {
+                return Ok(None);
+            };
             // In an empty part, the boundary may follow the headers without a preceding line ending.
             if is_fresh {
                 let n = self.dash_boundary.len();
-                while self.buffer.len() < n + 2 && self.dash_boundary.starts_with(head_of(&self.buffer, n)) {
+                while self.buffer.len() < n + 2
+                    && self.dash_boundary.starts_with(head_of(&self.buffer, n))
+                {
                     if !self.fill().await? {
                         break;
                     }
@@ -320,7 +345,11 @@ where
             return Split::More;
         }
         // The end of the buffer may be the start of a delimiter, so that suffix is held back.
-        let tail = self.buffer.len().saturating_sub(delimiter.len() - 1).max(from);
+        let tail = self
+            .buffer
+            .len()
+            .saturating_sub(delimiter.len() - 1)
+            .max(from);
         let keep = (tail..self.buffer.len()).find(|at| delimiter.starts_with(&self.buffer[*at..]));
         match keep.unwrap_or(self.buffer.len()) {
             // A partial delimiter at the end of a truncated body is not part of the content.
@@ -356,7 +385,10 @@ fn head_of(bytes: &[u8], n: usize) -> &[u8] {
 }
 
 fn trim_blanks(text: &[u8]) -> &[u8] {
-    let blanks = text.iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
+    let blanks = text
+        .iter()
+        .take_while(|byte| matches!(byte, b' ' | b'\t'))
+        .count();
     &text[blanks..]
 }
 
@@ -378,7 +410,9 @@ impl PartHeaders {
     fn add(&mut self, line: &[u8]) -> Result<()> {
         let Some(colon) = memchr::memchr(b':', line) else {
             let line = quoted(line);
-            return Err(Error::internal(format!("malformed MIME header: missing colon: {line}")));
+            return Err(Error::internal(format!(
+                "malformed MIME header: missing colon: {line}"
+            )));
         };
         let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
         let slot = match &name.to_ascii_lowercase()[..] {
@@ -395,7 +429,9 @@ impl PartHeaders {
 
     /// Returns whether the part is quoted-printable. All other transfer encodings are passed through undecoded.
     fn is_quoted_printable(&self) -> bool {
-        self.transfer_encoding.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(b"quoted-printable"))
+        self.transfer_encoding
+            .as_ref()
+            .is_some_and(|name| name.eq_ignore_ascii_case(b"quoted-printable"))
     }
 
     /// Builds the upload entry from the part's headers. The caller fills in the target of a symlink. The part's form
@@ -406,8 +442,8 @@ impl PartHeaders {
             Some("application/symlink") => EntryKind::Symlink(Vec::new()),
             _ => EntryKind::File,
         };
-        let disposition =
-            media_type::parse(self.disposition.as_deref().unwrap_or_default()).map_err(|error| {
+        let disposition = media_type::parse(self.disposition.as_deref().unwrap_or_default())
+            .map_err(|error| {
                 Error::bad_request(format!(
                     "multipart: a part has no Content-Disposition that can be read: {error}"
                 ))
@@ -423,20 +459,28 @@ impl PartHeaders {
             path.pop();
         }
         let path = path.get(1..).unwrap_or_default().to_vec();
-        Ok(Entry { path, kind, abspath: self.abspath()? })
+        Ok(Entry {
+            path,
+            kind,
+            abspath: self.abspath()?,
+        })
     }
 
     fn essence(&self) -> Result<Option<String>> {
         match self.content_type.as_deref() {
             // Fast path: nearly every part has no content type or `application/octet-stream`, which needs no parsing.
             None | Some([] | b"application/octet-stream") => Ok(None),
-            Some(text) => media_type::parse(text).map(|parsed| Some(parsed.essence)).map_err(Error::internal),
+            Some(text) => media_type::parse(text)
+                .map(|parsed| Some(parsed.essence))
+                .map_err(Error::internal),
         }
     }
 
     fn abspath(&self) -> Result<Option<String>> {
         let path = match (&self.abspath_encoded, &self.abspath) {
-            (Some(encoded), _) if !encoded.is_empty() => try_unescape(encoded).map_err(Error::internal)?,
+            (Some(encoded), _) if !encoded.is_empty() => {
+                try_unescape(encoded).map_err(Error::internal)?
+            }
             (_, Some(plain)) if !plain.is_empty() => plain.clone(),
             _ => return Ok(None),
         };
@@ -461,7 +505,9 @@ where
                 target.extend_from_slice(&piece);
                 if target.len() > MAX_TARGET {
                     let path = String::from_utf8_lossy(&entry.path).into_owned();
-                    return Err(Error::bad_request(format!("the target of link {path} is too long")));
+                    return Err(Error::bad_request(format!(
+                        "the target of link {path} is too long"
+                    )));
                 }
             }
         }
@@ -485,14 +531,24 @@ where
 /// absent, and a query without `mtime` means the Unix epoch.
 fn metadata_of(form_name: &[u8]) -> FileMetadata {
     const NANOS: i64 = 1_000_000_000;
-    let Some(at) = memchr::memchr(b'?', form_name) else { return FileMetadata::default() };
+    let Some(at) = memchr::memchr(b'?', form_name) else {
+        return FileMetadata::default();
+    };
     let query = Query::parse(&String::from_utf8_lossy(&form_name[at + 1..]));
-    let seconds = if query.contains("mtime") { query.get("mtime").parse::<i64>().ok() } else { Some(0) };
+    let seconds = if query.contains("mtime") {
+        query.get("mtime").parse::<i64>().ok()
+    } else {
+        Some(0)
+    };
     let nanos: i64 = query.get("mtime-nsecs").parse().unwrap_or(0);
     FileMetadata {
         mode: u32::from_str_radix(query.get("mode"), 8).unwrap_or(0),
-        mtime: seconds
-            .map(|seconds| (seconds.wrapping_add(nanos.div_euclid(NANOS)), nanos.rem_euclid(NANOS) as u32)),
+        mtime: seconds.map(|seconds| {
+            (
+                seconds.wrapping_add(nanos.div_euclid(NANOS)),
+                nanos.rem_euclid(NANOS) as u32,
+            )
+        }),
     }
 }
 

@@ -59,7 +59,10 @@ pub struct Params(Vec<(&'static str, String)>);
 impl Params {
     /// Returns the value of the path parameter `name`, or the empty string if the route has no such parameter.
     pub fn get(&self, name: &str) -> &str {
-        self.0.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value.as_str())
+        self.0
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map_or("", |(_, value)| value.as_str())
     }
 }
 
@@ -80,17 +83,28 @@ impl<T> Mux<T> {
         let compile = |route: Route<T>| Compiled {
             method: route.method,
             prefix: route.pattern.split('{').next().unwrap_or_default(),
-            segments: route.pattern.split('/').skip(1).map(Segment::parse).collect(),
+            segments: route
+                .pattern
+                .split('/')
+                .skip(1)
+                .map(Segment::parse)
+                .collect(),
             target: route.target,
         };
-        Self { routes: routes.into_iter().map(compile).collect(), first_added: usize::MAX }
+        Self {
+            routes: routes.into_iter().map(compile).collect(),
+            first_added: usize::MAX,
+        }
     }
 
     /// Marks the routes from index `first` on as additions to the Go implementation's. Such routes do not affect the
     /// choice between 404 and 405 for requests that they do not match.
     #[must_use]
     pub fn with_additions_from(self, first: usize) -> Self {
-        Self { first_added: first, ..self }
+        Self {
+            first_added: first,
+            ..self
+        }
     }
 
     /// Finds the route for a method and a percent-decoded path.
@@ -109,13 +123,20 @@ impl<T> Mux<T> {
                 (None, false) => {}
             }
         }
-        if is_known_path { Found::MethodNotAllowed } else { Found::NotFound }
+        if is_known_path {
+            Found::MethodNotAllowed
+        } else {
+            Found::NotFound
+        }
     }
 }
 
 impl Segment {
     fn parse(text: &'static str) -> Self {
-        let Some(inner) = text.strip_prefix('{').and_then(|text| text.strip_suffix('}')) else {
+        let Some(inner) = text
+            .strip_prefix('{')
+            .and_then(|text| text.strip_suffix('}'))
+        else {
             return Self::Literal(text);
         };
         match inner.split_once(':') {
@@ -206,7 +227,9 @@ pub fn clean_redirect_of<B>(request: &http::Request<B>) -> Option<Response> {
 /// Returns the query as the client sent it, including its `?` and without the escaping added for [`Uri`].
 fn sent_query<B>(request: &http::Request<B>) -> Vec<u8> {
     match request.extensions().get::<RawTarget>() {
-        Some(RawTarget(raw)) => memchr::memchr(b'?', raw).map_or_else(Vec::new, |at| raw[at..].to_vec()),
+        Some(RawTarget(raw)) => {
+            memchr::memchr(b'?', raw).map_or_else(Vec::new, |at| raw[at..].to_vec())
+        }
         None => query(request.uri()).into_bytes(),
     }
 }
@@ -223,16 +246,19 @@ fn slash_redirect_to(method: &Method, uri: &Uri, query: &[u8]) -> Option<Respons
     }
     let location = format!("{origin}{location}{}", String::from_utf8_lossy(query));
     let body = match *method {
-        Method::GET => {
-            Body::whole(format!("<a href=\"{}\">Temporary Redirect</a>.\n\n", escape_html(&location)))
-        }
+        Method::GET => Body::whole(format!(
+            "<a href=\"{}\">Temporary Redirect</a>.\n\n",
+            escape_html(&location)
+        )),
         _ => Body::empty(),
     };
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
     if matches!(*method, Method::GET | Method::HEAD) {
         let html = http::HeaderValue::from_static("text/html; charset=utf-8");
-        response.headers_mut().insert(http::header::CONTENT_TYPE, html);
+        response
+            .headers_mut()
+            .insert(http::header::CONTENT_TYPE, html);
     }
     // The Go implementation escapes non-ASCII bytes in the `Location` of a 307, but not in that of a 301.
     let location: Vec<u8> = location.bytes().flat_map(escape_beyond_ascii).collect();
@@ -241,7 +267,11 @@ fn slash_redirect_to(method: &Method, uri: &Uri, query: &[u8]) -> Option<Respons
 }
 
 fn escape_beyond_ascii(byte: u8) -> Vec<u8> {
-    if byte.is_ascii() { vec![byte] } else { format!("%{byte:02x}").into_bytes() }
+    if byte.is_ascii() {
+        vec![byte]
+    } else {
+        format!("%{byte:02x}").into_bytes()
+    }
 }
 
 /// Returns a 301 redirect to the cleaned path if the path has repeated slashes or dot segments.
@@ -275,7 +305,8 @@ fn origin(uri: &Uri) -> String {
 }
 
 fn query(uri: &Uri) -> String {
-    uri.query().map_or_else(String::new, |query| format!("?{query}"))
+    uri.query()
+        .map_or_else(String::new, |query| format!("?{query}"))
 }
 
 fn is_clean(path: &[u8]) -> bool {
@@ -324,11 +355,20 @@ mod tests {
     use super::*;
 
     fn location(response: Option<Response>) -> Option<String> {
-        response.map(|response| response.headers()[http::header::LOCATION].to_str().unwrap().to_string())
+        response.map(|response| {
+            response.headers()[http::header::LOCATION]
+                .to_str()
+                .unwrap()
+                .to_string()
+        })
     }
 
     fn table() -> Mux<u8> {
-        let route = |method, pattern, target| Route { method, pattern, target };
+        let route = |method, pattern, target| Route {
+            method,
+            pattern,
+            target,
+        };
         Mux::new([
             route("GET", "/id", 1),
             route("POST", "/pins/{hash}/recover", 2),
@@ -343,10 +383,15 @@ mod tests {
     fn the_first_route_that_matches_wins() {
         let mux = table();
         let found = |method, path: &str| match mux.find(&method, path.as_bytes()) {
-            Found::Route(target, params) => (*target, params.get("hash").to_string() + params.get("path")),
+            Found::Route(target, params) => {
+                (*target, params.get("hash").to_string() + params.get("path"))
+            }
             other => panic!("{path}: {other:?}"),
         };
-        assert_eq!(found(Method::POST, "/pins/ipfs/recover"), (2, "ipfs".into()));
+        assert_eq!(
+            found(Method::POST, "/pins/ipfs/recover"),
+            (2, "ipfs".into())
+        );
         assert_eq!(found(Method::GET, "/pins/ipfs"), (3, "ipfs".into()));
         assert_eq!(found(Method::POST, "/pins/ipns/a/b"), (4, "a/b".into()));
         assert_eq!(found(Method::POST, "/pins/ipns/"), (4, String::new()));
@@ -356,7 +401,10 @@ mod tests {
     fn later_route_with_same_method_turns_405_into_404() {
         let mux = table();
         assert_eq!(mux.find(&Method::DELETE, b"/id"), Found::NotFound);
-        assert_eq!(mux.find(&Method::DELETE, b"/health"), Found::MethodNotAllowed);
+        assert_eq!(
+            mux.find(&Method::DELETE, b"/health"),
+            Found::MethodNotAllowed
+        );
         assert_eq!(mux.find(&Method::HEAD, b"/id"), Found::MethodNotAllowed);
         assert_eq!(mux.find(&Method::GET, b"/pins/a/b"), Found::NotFound);
         assert_eq!(mux.find(&Method::POST, b"/pins/ipfs/a\nb"), Found::NotFound);
@@ -364,13 +412,24 @@ mod tests {
 
     #[test]
     fn added_routes_do_not_affect_other_requests() {
-        let route = |method, pattern| Route { method, pattern, target: () };
-        let mux = Mux::new([route("GET", "/id"), route("DELETE", "/added"), route("PATCH", "/id")]);
+        let route = |method, pattern| Route {
+            method,
+            pattern,
+            target: (),
+        };
+        let mux = Mux::new([
+            route("GET", "/id"),
+            route("DELETE", "/added"),
+            route("PATCH", "/id"),
+        ]);
         let mux = mux.with_additions_from(1);
         assert_eq!(mux.find(&Method::DELETE, b"/id"), Found::MethodNotAllowed);
         assert_eq!(mux.find(&Method::GET, b"/added"), Found::NotFound);
         for (method, path) in [(Method::DELETE, "/added"), (Method::PATCH, "/id")] {
-            assert!(matches!(mux.find(&method, path.as_bytes()), Found::Route(..)), "{path}");
+            assert!(
+                matches!(mux.find(&method, path.as_bytes()), Found::Route(..)),
+                "{path}"
+            );
         }
     }
 
@@ -394,7 +453,10 @@ mod tests {
         assert_eq!(to("/pins//a?x=1").as_deref(), Some("/pins/a?x=1"));
         assert_eq!(to("/a/../id").as_deref(), Some("/id"));
         assert_eq!(to("/id/.").as_deref(), Some("/id"));
-        assert_eq!(to("/api/v0/pin/add/%2Fipfs%2FQm").as_deref(), Some("/api/v0/pin/add/ipfs/Qm"));
+        assert_eq!(
+            to("/api/v0/pin/add/%2Fipfs%2FQm").as_deref(),
+            Some("/api/v0/pin/add/ipfs/Qm")
+        );
         assert_eq!(to("/.well-known/x"), None);
         assert_eq!(to("/id/"), None);
     }
@@ -403,11 +465,18 @@ mod tests {
     fn redirect_keeps_raw_query() {
         let to = |target: &str, raw: &str| {
             let mut request = http::Request::get(target).body(()).unwrap();
-            request.extensions_mut().insert(RawTarget(raw.to_owned().into()));
+            request
+                .extensions_mut()
+                .insert(RawTarget(raw.to_owned().into()));
             let response = redirect_of(&request).unwrap();
-            response.headers()[http::header::LOCATION].as_bytes().to_vec()
+            response.headers()[http::header::LOCATION]
+                .as_bytes()
+                .to_vec()
         };
-        assert_eq!(to("//id?a=%22%3C%C3%A9", "//id?a=\"<é"), "/id?a=\"<é".as_bytes());
+        assert_eq!(
+            to("//id?a=%22%3C%C3%A9", "//id?a=\"<é"),
+            "/id?a=\"<é".as_bytes()
+        );
         assert_eq!(to("/id/?a=%22%3C%C3%A9", "/id/?a=\"<é"), b"/id?a=\"<%c3%a9");
     }
 }

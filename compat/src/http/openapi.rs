@@ -21,7 +21,10 @@ pub static PINSVC: Document = Document::new(include_str!("../../openapi/pinsvc.y
 
 impl Document {
     const fn new(yaml: &'static str) -> Self {
-        Self { yaml, json: OnceLock::new() }
+        Self {
+            yaml,
+            json: OnceLock::new(),
+        }
     }
 
     /// Returns the document as JSON. The conversion runs on first use and is cached.

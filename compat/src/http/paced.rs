@@ -41,7 +41,10 @@ enum State {
 
 impl Paced {
     pub(super) fn new(stream: Stream) -> Self {
-        Self { state: State::Active(stream), n_until_pause: BULK_BYTES }
+        Self {
+            state: State::Active(stream),
+            n_until_pause: BULK_BYTES,
+        }
     }
 
     /// Ends a pause, if there is one, and returns the stream.
@@ -87,9 +90,14 @@ impl AsyncRead for Paced {
             }
             let n_before = buf.filled().len();
             let read = self.resume()?.poll_read(cx, buf);
-            self.n_until_pause = self.n_until_pause.saturating_sub(buf.filled().len() - n_before);
+            self.n_until_pause = self
+                .n_until_pause
+                .saturating_sub(buf.filled().len() - n_before);
             // A task that has used up its budget must yield, although the socket may have more data.
-            if read.is_ready() || self.n_until_pause > 0 || !tokio::task::coop::has_budget_remaining() {
+            if read.is_ready()
+                || self.n_until_pause > 0
+                || !tokio::task::coop::has_budget_remaining()
+            {
                 return read;
             }
             self.pause()?;
@@ -98,7 +106,11 @@ impl AsyncRead for Paced {
 }
 
 impl AsyncWrite for Paced {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.for_writing()?.poll_write(cx, bytes)
     }
 
@@ -149,12 +161,25 @@ mod tests {
     #[tokio::test]
     async fn only_a_long_response_is_paused_and_the_connection_stays_usable() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (mut client, mut server) = (Paced::new(Stream::Tcp(socket)), listener.accept().await.unwrap().0);
-        for (n_bytes, is_paused) in [(BULK_BYTES - 1, false), (BULK_BYTES, true), (BULK_BYTES - 1, false)] {
+        let socket = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
+        let (mut client, mut server) = (
+            Paced::new(Stream::Tcp(socket)),
+            listener.accept().await.unwrap().0,
+        );
+        for (n_bytes, is_paused) in [
+            (BULK_BYTES - 1, false),
+            (BULK_BYTES, true),
+            (BULK_BYTES - 1, false),
+        ] {
             client.write_u8(7).await.unwrap();
             assert_eq!(server.read_u8().await.unwrap(), 7);
-            assert_eq!(pauses_after(n_bytes, &mut client, &mut server).await, is_paused, "{n_bytes}");
+            assert_eq!(
+                pauses_after(n_bytes, &mut client, &mut server).await,
+                is_paused,
+                "{n_bytes}"
+            );
         }
         pauses_after(8 * BULK_BYTES, &mut client, &mut server).await;
         drop(server);

@@ -44,7 +44,10 @@ pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 pub type ClientBody = UnsyncBoxBody<Bytes, BodyError>;
 
 /// The bounds that the body type of an outgoing request must meet. Implemented for every type that meets them.
-pub trait Outgoing: Body<Data = Bytes, Error: Into<BodyError>> + fmt::Debug + Send + Unpin + 'static {}
+pub trait Outgoing:
+    Body<Data = Bytes, Error: Into<BodyError>> + fmt::Debug + Send + Unpin + 'static
+{
+}
 
 impl<B> Outgoing for B where
     B: Body<Data = Bytes, Error: Into<BodyError>> + fmt::Debug + Send + Unpin + 'static
@@ -89,7 +92,9 @@ pub(super) struct Pool<B: Outgoing> {
 
 impl<B: Outgoing> Default for Pool<B> {
     fn default() -> Self {
-        Self { idle: Mutex::new(Vec::new()) }
+        Self {
+            idle: Mutex::new(Vec::new()),
+        }
     }
 }
 
@@ -99,9 +104,14 @@ impl<B: Outgoing> Pool<B> {
         std::future::poll_fn(|cx| {
             loop {
                 let idle = self.idle.lock().pop();
-                let Some(mut http) = idle else { return Poll::Ready(None) };
+                let Some(mut http) = idle else {
+                    return Poll::Ready(None);
+                };
                 if http.idle_since.elapsed() < MAX_IDLE_TIME && http.is_idle(cx) {
-                    return Poll::Ready(Some(Link { http, pool: Arc::downgrade(self) }));
+                    return Poll::Ready(Some(Link {
+                        http,
+                        pool: Arc::downgrade(self),
+                    }));
                 }
             }
         })
@@ -112,7 +122,10 @@ impl<B: Outgoing> Pool<B> {
         http.idle_since = Instant::now();
         let mut idle = self.idle.lock();
         // The oldest connections are at the front, so the expired ones form a prefix.
-        let n_old = idle.iter().take_while(|old| old.idle_since.elapsed() >= MAX_IDLE_TIME).count();
+        let n_old = idle
+            .iter()
+            .take_while(|old| old.idle_since.elapsed() >= MAX_IDLE_TIME)
+            .count();
         drop(idle.drain(..n_old));
         if idle.len() < MAX_IDLE {
             idle.push(http);
@@ -181,8 +194,17 @@ impl<B: Outgoing> Link<B> {
         let has_received = stream.has_received();
         let (sender, connection) = handshake(stream).await?;
         let idle_since = Instant::now();
-        let http = Http1 { sender, connection, has_ended: false, has_received, idle_since };
-        Ok(Self { http: Box::new(http), pool })
+        let http = Http1 {
+            sender,
+            connection,
+            has_ended: false,
+            has_received,
+            idle_since,
+        };
+        Ok(Self {
+            http: Box::new(http),
+            pool,
+        })
     }
 
     /// Returns a flag that is set when the first byte of the current request's response arrives.
@@ -196,11 +218,16 @@ impl<B: Outgoing> Link<B> {
     }
 
     /// Like [`Self::send`], but returns the request in the error if it was never sent.
-    pub(super) async fn try_send(mut self, request: Request<B>) -> Result<Response<Reply<B>>, SendError<B>> {
+    pub(super) async fn try_send(
+        mut self,
+        request: Request<B>,
+    ) -> Result<Response<Reply<B>>, SendError<B>> {
         let http = &mut *self.http;
         http.has_received.store(false, Ordering::Relaxed);
         // If the task has used up its Tokio budget, a response that has arrived would look pending, and so look lost.
-        let mut response = std::pin::pin!(tokio::task::unconstrained(http.sender.try_send_request(request)));
+        let mut response = std::pin::pin!(tokio::task::unconstrained(
+            http.sender.try_send_request(request)
+        ));
         let (connection, has_ended) = (&mut http.connection, &mut http.has_ended);
         let mut cause = None;
         let outcome = std::future::poll_fn(|cx| {
@@ -219,18 +246,27 @@ impl<B: Outgoing> Link<B> {
             Some(Ok(response)) => response,
             Some(Err(mut refused)) => {
                 return Err(match refused.take_message() {
-                    Some(request) => {
-                        SendError::NotSent(Box::new(request), self.http.failure(refused.into_error()))
-                    }
-                    None => SendError::Lost(self.http.failure(cause.unwrap_or_else(|| refused.into_error()))),
+                    Some(request) => SendError::NotSent(
+                        Box::new(request),
+                        self.http.failure(refused.into_error()),
+                    ),
+                    None => SendError::Lost(
+                        self.http
+                            .failure(cause.unwrap_or_else(|| refused.into_error())),
+                    ),
                 });
             }
             None => {
-                return Err(SendError::Lost(cause.map_or(Error::Ended, |cause| self.http.failure(cause))));
+                return Err(SendError::Lost(
+                    cause.map_or(Error::Ended, |cause| self.http.failure(cause)),
+                ));
             }
         };
         let (head, body) = response.into_parts();
-        let mut reply = Reply { body, link: Some(self) };
+        let mut reply = Reply {
+            body,
+            link: Some(self),
+        };
         if reply.body.is_end_stream() {
             std::future::poll_fn(|cx| {
                 reply.return_to_pool(cx);

@@ -3,7 +3,9 @@
 use std::ops::Range;
 
 use http::StatusCode;
-use http::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderValue, IF_RANGE, RANGE};
+use http::header::{
+    ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderValue, IF_RANGE, RANGE,
+};
 
 use super::respond::{Body, Response};
 
@@ -20,13 +22,21 @@ pub struct ByteRange {
 impl ByteRange {
     /// Returns the byte range that a request selects, or `None` if the range is not satisfiable.
     pub fn of(headers: &HeaderMap, etag: &str, size: u64) -> Option<Self> {
-        let full = Self { range: 0..size, size, is_complete: true };
+        let full = Self {
+            range: 0..size,
+            size,
+            is_complete: true,
+        };
         let range = headers.get(RANGE).and_then(|value| value.to_str().ok());
         let Some(range) = range.filter(|_| size > 0 && if_range_matches(headers, etag)) else {
             return Some(full);
         };
         match range_of(range, size) {
-            Ok(Some(range)) => Some(Self { range, size, is_complete: false }),
+            Ok(Some(range)) => Some(Self {
+                range,
+                size,
+                is_complete: false,
+            }),
             Ok(None) => Some(full),
             Err(()) => None,
         }
@@ -62,16 +72,20 @@ pub fn not_satisfiable(size: u64, refusal: impl FnOnce(&str) -> Response) -> Res
 /// Returns whether the `If-Range` header is absent or matches a strong `etag`. Dates never match, because they are too
 /// coarse to prove that the client's partial copy is current. See RFC 9110, section 13.1.5.
 fn if_range_matches(headers: &HeaderMap, etag: &str) -> bool {
-    headers
-        .get(IF_RANGE)
-        .is_none_or(|client_tags| client_tags.as_bytes() == etag.as_bytes() && !etag.starts_with("W/"))
+    headers.get(IF_RANGE).is_none_or(|client_tags| {
+        client_tags.as_bytes() == etag.as_bytes() && !etag.starts_with("W/")
+    })
 }
 
 /// Returns the first satisfiable range of a `Range` header, `None` if it is malformed, or an error if no range fits.
 fn range_of(text: &str, size: u64) -> Result<Option<Range<u64>>, ()> {
-    let Some(specs) = text.strip_prefix("bytes=") else { return Ok(None) };
+    let Some(specs) = text.strip_prefix("bytes=") else {
+        return Ok(None);
+    };
     for spec in specs.split(',') {
-        let Some((from, to)) = spec.trim().split_once('-') else { return Ok(None) };
+        let Some((from, to)) = spec.trim().split_once('-') else {
+            return Ok(None);
+        };
         let range = match (from.parse::<u64>(), to.parse::<u64>()) {
             (Ok(from), Ok(to)) if from <= to => from..to.saturating_add(1).min(size),
             (Ok(from), Err(_)) if to.is_empty() => from..size,
@@ -96,13 +110,19 @@ mod tests {
         assert_eq!(range_of("bytes=-3", 10), Ok(Some(7..10)));
         assert_eq!(range_of("bytes=-30", 10), Ok(Some(0..10)));
         assert_eq!(range_of("bytes=8-99", 10), Ok(Some(8..10)));
-        assert_eq!(range_of("bytes=6-7, 0-1", 10), Ok(Some(6..8)), "only the first range is served");
+        assert_eq!(
+            range_of("bytes=6-7, 0-1", 10),
+            Ok(Some(6..8)),
+            "only the first range is served"
+        );
         assert_eq!(range_of("bytes=10-,2-3", 10), Ok(Some(2..4)));
         assert_eq!(range_of("bytes=10-", 10), Err(()));
         for full in ["bytes=3-1", "bytes=a-b", "lines=1-2", "bytes=-", "bytes="] {
             assert_eq!(range_of(full, 10), Ok(None), "{full}");
         }
-        let headers = [(RANGE, HeaderValue::from_static("bytes=0-9"))].into_iter().collect();
+        let headers = [(RANGE, HeaderValue::from_static("bytes=0-9"))]
+            .into_iter()
+            .collect();
         assert_eq!(
             ByteRange::of(&headers, "", 0).unwrap().range,
             0..0,

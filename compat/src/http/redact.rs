@@ -25,13 +25,24 @@ pub fn redact(target: &str) -> Cow<'_, str> {
         text = Cow::Owned(format!("{path}?{}", pairs.collect::<Vec<_>>().join("&")));
     }
     for marker in [API_AUTH, TOKEN_PREFIX] {
-        let Some((start, rest)) = text.split_once(marker) else { continue };
+        let Some((start, rest)) = text.split_once(marker) else {
+            continue;
+        };
         let mut redacted = start.to_owned();
         for part in rest.split(marker) {
-            let is_end =
-                |c: char| if marker == API_AUTH { c == '&' } else { !c.is_ascii_hexdigit() && c != '_' };
+            let is_end = |c: char| {
+                if marker == API_AUTH {
+                    c == '&'
+                } else {
+                    !c.is_ascii_hexdigit() && c != '_'
+                }
+            };
             let (secret, after) = part.split_at(part.find(is_end).unwrap_or(part.len()));
-            redacted.extend([marker, if secret.is_empty() { "" } else { "REDACTED" }, after]);
+            redacted.extend([
+                marker,
+                if secret.is_empty() { "" } else { "REDACTED" },
+                after,
+            ]);
         }
         text = Cow::Owned(redacted);
     }
@@ -42,11 +53,18 @@ pub fn redact(target: &str) -> Cow<'_, str> {
 /// other peers may log the query.
 pub(super) fn remove_api_auth<B>(request: &mut http::Request<B>) {
     let uri = request.uri();
-    let Some(query) = uri.query().filter(|query| query.split('&').any(is_api_auth)) else { return };
+    let Some(query) = uri
+        .query()
+        .filter(|query| query.split('&').any(is_api_auth))
+    else {
+        return;
+    };
     let kept: Vec<&str> = query.split('&').filter(|pair| !is_api_auth(pair)).collect();
     let separator = if kept.is_empty() { "" } else { "?" };
     let mut parts = uri.clone().into_parts();
-    parts.path_and_query = format!("{}{separator}{}", uri.path(), kept.join("&")).parse().ok();
+    parts.path_and_query = format!("{}{separator}{}", uri.path(), kept.join("&"))
+        .parse()
+        .ok();
     // Removing parameters cannot make a target invalid. If it did, the default target would not match a route.
     *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
     request.extensions_mut().remove::<RawTarget>();
@@ -54,7 +72,10 @@ pub(super) fn remove_api_auth<B>(request: &mut http::Request<B>) {
 
 /// Returns whether a `name=value` pair of a query has the name `api-auth`.
 fn is_api_auth(pair: &str) -> bool {
-    let (name, wanted) = (pair.split('=').next().unwrap_or_default(), API_AUTH.trim_end_matches('='));
+    let (name, wanted) = (
+        pair.split('=').next().unwrap_or_default(),
+        API_AUTH.trim_end_matches('='),
+    );
     name == wanted || (name.contains('%') && unescape(name).is_some_and(|name| name == wanted))
 }
 
@@ -64,7 +85,10 @@ mod tests {
 
     #[test]
     fn tokens_and_values_of_api_auth_are_removed() {
-        assert_eq!(redact("/api/v0/id?api-auth=basic%3Ame%3Apw&x=1"), "/api/v0/id?api-auth=REDACTED&x=1");
+        assert_eq!(
+            redact("/api/v0/id?api-auth=basic%3Ame%3Apw&x=1"),
+            "/api/v0/id?api-auth=REDACTED&x=1"
+        );
         assert_eq!(
             redact("/add?api-auth=ipfsc_0a_1b&name=ipfsc_2c_3d"),
             "/add?api-auth=REDACTED&name=ipfsc_REDACTED"
@@ -77,9 +101,15 @@ mod tests {
     #[test]
     fn only_api_auth_is_removed_from_a_request() {
         for (sent, expected) in [
-            ("/cat?api-auth=a&arg=%2Fx+y&api%2dauth=b&&z", "/cat?arg=%2Fx+y&&z"),
+            (
+                "/cat?api-auth=a&arg=%2Fx+y&api%2dauth=b&&z",
+                "/cat?arg=%2Fx+y&&z",
+            ),
             ("http://peer/id?api-auth=a", "http://peer/id"),
-            ("/id?arg=api-auth=a&my-api-auth=b", "/id?arg=api-auth=a&my-api-auth=b"),
+            (
+                "/id?arg=api-auth=a&my-api-auth=b",
+                "/id?arg=api-auth=a&my-api-auth=b",
+            ),
         ] {
             let mut request = http::Request::post(sent).body(()).unwrap();
             remove_api_auth(&mut request);

@@ -26,7 +26,8 @@ pub enum Refusal {
 impl Refusal {
     /// Returns the HTTP status and the error message for the client.
     pub(crate) fn status_and_message(&self) -> (StatusCode, String) {
-        let unauthorized = |reason: &str| (StatusCode::UNAUTHORIZED, format!("unauthorized: {reason}"));
+        let unauthorized =
+            |reason: &str| (StatusCode::UNAUTHORIZED, format!("unauthorized: {reason}"));
         let forbidden = |reason: &str| (StatusCode::FORBIDDEN, format!("forbidden: {reason}"));
         match self {
             Self::Missing => unauthorized("no auth provided"),

@@ -33,7 +33,13 @@ const X_DROPS_TRAILERS: &str = "x-drops-trailers";
 
 /// Request headers that reveal a reverse proxy. `X-Forwarded-For` is left out, because the peer's own IPFS proxy, which
 /// is full-duplex, sends it to the embedded node.
-const PROXY_HEADERS: [&str; 5] = ["forwarded", "via", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
+const PROXY_HEADERS: [&str; 5] = [
+    "forwarded",
+    "via",
+    "x-forwarded-host",
+    "x-forwarded-proto",
+    "x-real-ip",
+];
 
 /// Maximum size of the output that is buffered for [`HALF_DUPLEX`] if no proxy is evident, enough for about 30,000 files.
 const MAX_PREFERRED_BYTES: usize = 8 << 20;
@@ -51,8 +57,15 @@ impl StreamEnd {
     pub(crate) const PREFIX: &[u8] = b"{\"stream_end\":";
 
     pub(crate) fn from_trailers(trailers: &HeaderMap) -> Self {
-        let values = trailers.get_all(X_STREAM_ERROR).into_iter().filter(|value| !value.is_empty());
-        Self { errors: values.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect() }
+        let values = trailers
+            .get_all(X_STREAM_ERROR)
+            .into_iter()
+            .filter(|value| !value.is_empty());
+        Self {
+            errors: values
+                .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
+                .collect(),
+        }
     }
 }
 
@@ -70,14 +83,19 @@ impl Relay {
     /// Examines request headers, which must still be in the order in which they were received.
     pub(super) fn detect(headers: &HeaderMap) -> Self {
         let drops_trailers = headers.contains_key(X_DROPS_TRAILERS) || is_from_nginx(headers);
-        let is_proxied = drops_trailers || PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
+        let is_proxied =
+            drops_trailers || PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
         let max_held_bytes = match is_proxied {
             true => MAX_COLLECTED_BYTES,
             false if prefers(headers, HALF_DUPLEX) => MAX_PREFERRED_BYTES,
             false => 0,
         };
         let wants_end_line = prefers(headers, STREAM_END);
-        Self { max_held_bytes, wants_end_line, hides_errors: drops_trailers && !wants_end_line }
+        Self {
+            max_held_bytes,
+            wants_end_line,
+            hides_errors: drops_trailers && !wants_end_line,
+        }
     }
 
     /// Adapts a streamed response. `request_read` is cancelled when the handler is done with the request body.
@@ -90,9 +108,13 @@ impl Relay {
             *response.body_mut() = hold(body, self.max_held_bytes, request_read).await;
         }
         let headers = response.headers();
-        let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+        let is_json = headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind == "application/json");
         if self.wants_end_line && is_json && headers.contains_key(TRAILER) {
-            response.headers_mut().insert(PREFERENCE_APPLIED, HeaderValue::from_static(STREAM_END));
+            response
+                .headers_mut()
+                .insert(PREFERENCE_APPLIED, HeaderValue::from_static(STREAM_END));
             *response.body_mut() = with_end_line(std::mem::take(response.body_mut()));
         } else if self.hides_errors {
             *response.body_mut() = aborting_on_error(std::mem::take(response.body_mut()));
@@ -102,15 +124,25 @@ impl Relay {
 
 /// Returns whether the `Prefer` headers list `preference`.
 pub(crate) fn prefers(headers: &HeaderMap, preference: &str) -> bool {
-    let values = headers.get_all("prefer").into_iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).any(|one| one.trim().eq_ignore_ascii_case(preference))
+    let values = headers
+        .get_all("prefer")
+        .into_iter()
+        .filter_map(|value| value.to_str().ok());
+    values
+        .flat_map(|value| value.split(','))
+        .any(|one| one.trim().eq_ignore_ascii_case(preference))
 }
 
 /// Recognises nginx in its default configuration, which adds no header that names it. It writes its own
 /// `Connection: close` before the client's headers, whereas Go, Python and curl write `User-Agent` first.
 fn is_from_nginx(headers: &HeaderMap) -> bool {
-    headers.get(CONNECTION).is_some_and(|value| value == "close")
-        && headers.keys().skip_while(|name| **name != CONNECTION).any(|name| *name == USER_AGENT)
+    headers
+        .get(CONNECTION)
+        .is_some_and(|value| value == "close")
+        && headers
+            .keys()
+            .skip_while(|name| **name != CONNECTION)
+            .any(|name| *name == USER_AGENT)
 }
 
 /// Buffers `body` until the request has been read, the body has ended, or `max_bytes` are buffered.
@@ -138,8 +170,14 @@ fn with_end_line(body: Body) -> Body {
     }
     Body::frames(stream::unfold(Next::Body(body), |next| async move {
         let trailers = match next {
-            Next::Trailers(trailers) => return Some((Ok(Frame::trailers(trailers?)), Next::Trailers(None))),
-            Next::Body(mut body) => match body.frame().await.map(|frame| frame.map(Frame::into_trailers)) {
+            Next::Trailers(trailers) => {
+                return Some((Ok(Frame::trailers(trailers?)), Next::Trailers(None)));
+            }
+            Next::Body(mut body) => match body
+                .frame()
+                .await
+                .map(|frame| frame.map(Frame::into_trailers))
+            {
                 Some(Ok(Err(data))) => return Some((Ok(data), Next::Body(body))),
                 Some(Err(cause)) => return Some((Err(cause), Next::Trailers(None))),
                 Some(Ok(Ok(trailers))) => Some(trailers),
@@ -147,7 +185,10 @@ fn with_end_line(body: Body) -> Body {
             },
         };
         let end = StreamEnd::from_trailers(trailers.as_ref().unwrap_or(&HeaderMap::new()));
-        Some((Ok(Frame::data(Lines::default().line(&end))), Next::Trailers(trailers)))
+        Some((
+            Ok(Frame::data(Lines::default().line(&end))),
+            Next::Trailers(trailers),
+        ))
     }))
 }
 
@@ -173,12 +214,16 @@ mod tests {
     use crate::http::respond;
 
     fn detect(headers: &[(&str, &str)]) -> Relay {
-        let pairs = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        let pairs = headers
+            .iter()
+            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
         Relay::detect(&pairs.collect::<HeaderMap>())
     }
 
     async fn list(relay: Relay, error: Option<&str>) -> Result<Bytes, BodyError> {
-        let items = [Ok(1)].into_iter().chain(error.map(|text| Err(api::Error::internal(text))));
+        let items = [Ok(1)]
+            .into_iter()
+            .chain(error.map(|text| Err(api::Error::internal(text))));
         let items: api::Items<u32> = stream::iter(items.collect::<Vec<_>>()).boxed();
         let mut response = respond::stream(items, |_, _| Bytes::new()).await;
         relay.adapt(&mut response, &CancellationToken::new()).await;
@@ -188,7 +233,10 @@ mod tests {
     #[test]
     fn proxies_are_told_from_direct_clients() {
         let (close, agent) = (("connection", "close"), ("user-agent", "any"));
-        assert_eq!(detect(&[agent, close, ("x-forwarded-for", "127.0.0.1")]), Relay::default());
+        assert_eq!(
+            detect(&[agent, close, ("x-forwarded-for", "127.0.0.1")]),
+            Relay::default()
+        );
         assert!(detect(&[close, agent]).hides_errors);
         let caddy = detect(&[agent, ("x-forwarded-proto", "https")]);
         assert!(caddy.max_held_bytes > 0 && !caddy.hides_errors);
@@ -197,8 +245,14 @@ mod tests {
     #[tokio::test]
     async fn late_error_reaches_a_client_without_trailers() {
         let asking = detect(&[("x-drops-trailers", "1"), ("prefer", "reasons, stream-end")]);
-        assert_eq!(list(asking, None).await.unwrap(), "1\n{\"stream_end\":[]}\n");
-        assert_eq!(list(asking, Some("lost")).await.unwrap(), "1\n{\"stream_end\":[\"lost\"]}\n");
+        assert_eq!(
+            list(asking, None).await.unwrap(),
+            "1\n{\"stream_end\":[]}\n"
+        );
+        assert_eq!(
+            list(asking, Some("lost")).await.unwrap(),
+            "1\n{\"stream_end\":[\"lost\"]}\n"
+        );
         let other = detect(&[("x-drops-trailers", "1")]);
         assert_eq!(list(other, None).await.unwrap(), "1\n");
         assert!(list(other, Some("lost")).await.is_err());
@@ -206,12 +260,23 @@ mod tests {
 
     #[tokio::test]
     async fn response_is_held_until_the_request_is_read_or_the_buffer_is_full() {
-        let body = || Body::frames(stream::iter([Ok(Frame::data("early".into()))]).chain(stream::pending()));
+        let body = || {
+            Body::frames(stream::iter([Ok(Frame::data("early".into()))]).chain(stream::pending()))
+        };
         let request_read = CancellationToken::new();
         assert!(hold(body(), 1, &request_read).now_or_never().is_some());
         let mut held = std::pin::pin!(hold(body(), 1000, &request_read));
         assert!(held.as_mut().now_or_never().is_none());
         request_read.cancel();
-        assert_eq!(held.await.frame().await.unwrap().unwrap().into_data().unwrap(), "early");
+        assert_eq!(
+            held.await
+                .frame()
+                .await
+                .unwrap()
+                .unwrap()
+                .into_data()
+                .unwrap(),
+            "early"
+        );
     }
 }

@@ -84,7 +84,14 @@ impl Body {
     pub fn whole(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
         let length = bytes.len() as u64;
-        Self::new(if bytes.is_empty() { Inner::Empty } else { Inner::Buffered(bytes) }, length)
+        Self::new(
+            if bytes.is_empty() {
+                Inner::Empty
+            } else {
+                Inner::Buffered(bytes)
+            },
+            length,
+        )
     }
 
     /// Returns a streaming body. Each data frame is sent as one chunk, and a trailers frame ends the body.
@@ -101,11 +108,18 @@ impl Body {
 
     /// Like [`Self::upstream`], but first sends `first`, a piece that the caller has already read from `body`.
     pub fn upstream_behind(first: &Bytes, body: Reply) -> Self {
-        Self::new(Inner::Upstream(Box::new(Upstream::with_prefix(first, body))), 0)
+        Self::new(
+            Inner::Upstream(Box::new(Upstream::with_prefix(first, body))),
+            0,
+        )
     }
 
     fn new(inner: Inner, bytes: u64) -> Self {
-        Self { inner, bytes, finish: None }
+        Self {
+            inner,
+            bytes,
+            finish: None,
+        }
     }
 
     /// Registers a callback that receives the body's size in bytes after the whole body has been sent. It is not called
@@ -156,7 +170,9 @@ impl Drop for Body {
 
 impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Body").field("bytes", &self.bytes).finish_non_exhaustive()
+        f.debug_struct("Body")
+            .field("bytes", &self.bytes)
+            .finish_non_exhaustive()
     }
 }
 
@@ -220,7 +236,9 @@ pub fn empty(status: StatusCode) -> Response {
 /// Builds a response without a body but with a JSON content type, as the Go APIs do for 202 and 204.
 pub fn empty_json(status: StatusCode) -> Response {
     let mut response = empty(status);
-    response.headers_mut().insert(CONTENT_TYPE, APPLICATION_JSON);
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, APPLICATION_JSON);
     response
 }
 
@@ -234,7 +252,9 @@ pub fn document(status: StatusCode, document: impl Into<Bytes>) -> Response {
     };
     let mut response = HttpResponse::new(body);
     *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, APPLICATION_JSON);
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, APPLICATION_JSON);
     response
 }
 
@@ -259,10 +279,13 @@ where
         Some(Err(error)) => {
             let status = StatusCode::INTERNAL_SERVER_ERROR;
             let document = error_document(status, &error.message);
-            let mut response =
-                HttpResponse::new(Body::frames(stream::once(async move { Ok(Frame::data(document)) })));
+            let mut response = HttpResponse::new(Body::frames(stream::once(async move {
+                Ok(Frame::data(document))
+            })));
             *response.status_mut() = status;
-            response.headers_mut().insert(CONTENT_TYPE, APPLICATION_JSON);
+            response
+                .headers_mut()
+                .insert(CONTENT_TYPE, APPLICATION_JSON);
             response
         }
         Some(Ok(first)) => {
@@ -275,11 +298,15 @@ where
                 errors: vec![],
                 is_done: false,
             }));
-            response.headers_mut().insert(CONTENT_TYPE, APPLICATION_JSON);
+            response
+                .headers_mut()
+                .insert(CONTENT_TYPE, APPLICATION_JSON);
             response
         }
     };
-    response.headers_mut().insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
+    response
+        .headers_mut()
+        .insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
     response
 }
 
@@ -373,7 +400,11 @@ pub struct Coalesce<S> {
 impl<S> Coalesce<S> {
     /// Creates an adapter that regroups the data of `frames` into chunks of 2048 bytes.
     pub fn new(frames: S) -> Self {
-        Self { frames: Some(frames), buffer: BytesMut::new(), last: None }
+        Self {
+            frames: Some(frames),
+            buffer: BytesMut::new(),
+            last: None,
+        }
     }
 }
 
@@ -387,7 +418,9 @@ where
         let this = &mut *self;
         loop {
             if this.buffer.len() >= MAX_LENGTH {
-                return Poll::Ready(Some(Ok(Frame::data(this.buffer.split_to(MAX_LENGTH).freeze()))));
+                return Poll::Ready(Some(Ok(Frame::data(
+                    this.buffer.split_to(MAX_LENGTH).freeze(),
+                ))));
             }
             let Some(frames) = &mut this.frames else {
                 if this.buffer.is_empty() {
@@ -416,7 +449,13 @@ where
 pub fn header_safe(message: &str) -> HeaderValue {
     let bytes: Vec<u8> = message
         .bytes()
-        .map(|byte| if byte == b'\r' || byte == b'\n' { b' ' } else { byte })
+        .map(|byte| {
+            if byte == b'\r' || byte == b'\n' {
+                b' '
+            } else {
+                byte
+            }
+        })
         .filter(|byte| *byte == b'\t' || (*byte >= b' ' && *byte != 0x7f))
         .collect();
     HeaderValue::from_bytes(bytes.trim_ascii()).unwrap_or(HeaderValue::from_static(""))

@@ -39,13 +39,18 @@ macro_rules! api {
         impl $name {
             /// Returns the method and path pattern of every route.
             pub fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
-                $routes.iter().map(|(method, pattern, _)| (*method, *pattern))
+                $routes
+                    .iter()
+                    .map(|(method, pattern, _)| (*method, *pattern))
             }
 
             /// Returns the method, path pattern and required permission of every route.
             pub fn permissions()
-            -> impl Iterator<Item = (&'static str, &'static str, $crate::http::access::Permission)> {
-                $routes.iter().map(|(method, pattern, endpoint)| (*method, *pattern, endpoint.permission()))
+            -> impl Iterator<Item = (&'static str, &'static str, $crate::http::access::Permission)>
+            {
+                $routes
+                    .iter()
+                    .map(|(method, pattern, endpoint)| (*method, *pattern, endpoint.permission()))
             }
 
             /// Wraps the API's handler in the middleware `layer`.
@@ -150,10 +155,11 @@ impl Server {
         config_dir: &Path,
         site: Site<E>,
     ) -> Result<Self, Error> {
-        let permission = |&(method, pattern, _): &(&'static str, &'static str, E)| match (method, pattern) {
-            ("GET", "/health") => (method, pattern, Permission::Public),
-            _ => (method, pattern, Permission::Needs(Scope::Admin)),
-        };
+        let permission =
+            |&(method, pattern, _): &(&'static str, &'static str, E)| match (method, pattern) {
+                ("GET", "/health") => (method, pattern, Permission::Public),
+                _ => (method, pattern, Permission::Needs(Scope::Admin)),
+            };
         let permissions = site.routes.iter().map(permission);
         Self::with_permissions(config, config_dir, site, None, permissions)
     }
@@ -176,13 +182,20 @@ impl Server {
                 Facility::PinSvc => super::access::OwnRoutes::PinningService,
                 _ => super::access::OwnRoutes::None,
             });
-        let permissions =
-            Mux::new(permissions.map(|(method, pattern, target)| Route { method, pattern, target }));
-        let tls =
-            config.tls_paths(config_dir).map(|(certificate, key)| tls::Server::load(&certificate, &key));
+        let permissions = Mux::new(permissions.map(|(method, pattern, target)| Route {
+            method,
+            pattern,
+            target,
+        }));
+        let tls = config
+            .tls_paths(config_dir)
+            .map(|(certificate, key)| tls::Server::load(&certificate, &key));
         let log_path = config.http_log_path(config_dir);
-        let log = AccessLog::open(log_path.as_deref(), site.facility)
-            .map_err(|source| Error::Log { path: log_path.unwrap_or_default(), source })?;
+        let log =
+            AccessLog::open(log_path.as_deref(), site.facility).map_err(|source| Error::Log {
+                path: log_path.unwrap_or_default(),
+                source,
+            })?;
         let options = ConnOptions {
             read_header_timeout: config.read_header_timeout.to_std(),
             read_timeout: config.read_timeout.to_std(),
@@ -215,12 +228,22 @@ impl Server {
     /// Serves all `listeners` until `stop` is cancelled, then shuts down the open connections.
     pub async fn serve(self, listeners: Vec<Listener>, stop: CancellationToken) {
         let serving = listeners.into_iter().map(|listener| {
-            let authenticated = if self.is_authenticated { " - authenticated" } else { "" };
+            let authenticated = if self.is_authenticated {
+                " - authenticated"
+            } else {
+                ""
+            };
             self.log_listening(&format!("(HTTP{authenticated}): {}", listener.local_addr()));
             if !listen::is_local(&listener.local_addr()) {
                 self.warn_of_open_access(&listener.local_addr());
             }
-            conn::serve_with_tls(listener, self.tls.clone(), self.handler(), self.options, stop.clone())
+            conn::serve_with_tls(
+                listener,
+                self.tls.clone(),
+                self.handler(),
+                self.options,
+                stop.clone(),
+            )
         });
         join_all(serving).await;
     }
@@ -242,7 +265,10 @@ impl Server {
     ) where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let options = ConnOptions { max_connections, ..self.options };
+        let options = ConnOptions {
+            max_connections,
+            ..self.options
+        };
         conn::serve_streams(streams, self.handler(), options, stop).await;
     }
 
@@ -290,14 +316,28 @@ fn handler<E: Copy + Send + Sync>(
     admission: Option<Arc<Admission>>,
     permissions: Mux<Permission>,
 ) -> Handler {
-    let routes = site.routes.iter().map(|&(method, pattern, target)| Route { method, pattern, target });
-    let first_added = site.routes.iter().position(|(_, pattern, _)| *pattern == FIRST_ADDED);
+    let routes = site.routes.iter().map(|&(method, pattern, target)| Route {
+        method,
+        pattern,
+        target,
+    });
+    let first_added = site
+        .routes
+        .iter()
+        .position(|(_, pattern, _)| *pattern == FIRST_ADDED);
     let custom: Arc<[_]> = custom_headers(config).into();
     // The web UI asks for a token instead of a password if it sees this header.
     let has_only_tokens = config.require_token && config.basic_auth_credentials.is_none();
-    let sign_in = (HeaderName::from_static("x-cluster-sign-in"), HeaderValue::from_static("token"));
+    let sign_in = (
+        HeaderName::from_static("x-cluster-sign-in"),
+        HeaderValue::from_static("token"),
+    );
     let reject = auth::reject(
-        custom.iter().cloned().chain(has_only_tokens.then_some(sign_in)).collect(),
+        custom
+            .iter()
+            .cloned()
+            .chain(has_only_tokens.then_some(sign_in))
+            .collect(),
         site.document,
     );
     let cors = Arc::new(Cors::new(&CorsOptions {
@@ -331,7 +371,11 @@ fn handler<E: Copy + Send + Sync>(
         _ if request.method() == Method::OPTIONS => Permission::Public,
         _ => Permission::Needs(Scope::Read),
     };
-    let handler = admission::layer(Arc::new(move |request, _| router.route(request)), admission, error);
+    let handler = admission::layer(
+        Arc::new(move |request, _| router.route(request)),
+        admission,
+        error,
+    );
     let handler = cors.shared_layer(handler);
     let handler = guard.layer(handler, permission_of, Arc::clone(&reject));
     let handler = match site.front {
@@ -343,9 +387,13 @@ fn handler<E: Copy + Send + Sync>(
 
 /// Parses the configured response headers. Invalid names and values are skipped, as Go's server does.
 fn custom_headers(config: &HttpApi) -> Vec<(HeaderName, HeaderValue)> {
-    let pairs =
-        config.headers.iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)));
-    pairs.filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?))).collect()
+    let pairs = config
+        .headers
+        .iter()
+        .flat_map(|(name, values)| values.iter().map(move |value| (name, value)));
+    pairs
+        .filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)))
+        .collect()
 }
 
 struct Router<E> {
@@ -362,7 +410,10 @@ impl<E: Copy> Router<E> {
         if let Some(redirect) = mux::redirect_of(&request) {
             return async { redirect }.boxed();
         }
-        let (endpoint, params) = match self.mux.find(request.method(), &mux::decoded_path(request.uri())) {
+        let (endpoint, params) = match self
+            .mux
+            .find(request.method(), &mux::decoded_path(request.uri()))
+        {
             Found::Route(endpoint, params) => (*endpoint, params),
             Found::NotFound => {
                 let status = StatusCode::NOT_FOUND;
@@ -380,7 +431,14 @@ impl<E: Copy> Router<E> {
             Caller::record_write(&request);
         }
         let query = Query::parse(request.uri().query().unwrap_or_default());
-        let answer = (self.answer)(endpoint, Call { params, query, request });
+        let answer = (self.answer)(
+            endpoint,
+            Call {
+                params,
+                query,
+                request,
+            },
+        );
         let custom = Arc::clone(&self.custom);
         async move {
             let mut response = answer.await;

@@ -73,9 +73,13 @@ impl Stream {
         if let Self::Unix(stream) = self {
             let remote = stream.peer_addr().ok();
             let path = remote.as_ref().and_then(|remote| remote.as_pathname());
-            return path.map(|path| format!("unix @->{}", path.display())).unwrap_or_default();
+            return path
+                .map(|path| format!("unix @->{}", path.display()))
+                .unwrap_or_default();
         }
-        self.ends().map(|(local, remote)| format!("tcp {local}->{remote}")).unwrap_or_default()
+        self.ends()
+            .map(|(local, remote)| format!("tcp {local}->{remote}"))
+            .unwrap_or_default()
     }
 
     /// Returns the IP address that a local client should dial to reach `ip`. Unspecified addresses become loopback.
@@ -101,13 +105,21 @@ macro_rules! each {
 }
 
 impl AsyncRead for Stream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         each!(self.get_mut(), stream => Pin::new(stream).poll_read(cx, buf))
     }
 }
 
 impl AsyncWrite for Stream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         each!(self.get_mut(), stream => Pin::new(stream).poll_write(cx, buf))
     }
 

@@ -29,7 +29,9 @@ mod tests {
     #[test]
     fn client_hello_is_detected_from_any_prefix() {
         let hello = [&[22, 3, 1, 0, 4][..], &[1, 0, 0, 0]].concat();
-        let lacks: Vec<_> = (1..=hello.len()).map(|n| missing_bytes(&hello[..n])).collect();
+        let lacks: Vec<_> = (1..=hello.len())
+            .map(|n| missing_bytes(&hello[..n]))
+            .collect();
         assert_eq!(lacks, [4, 3, 2, 1, 4, 3, 2, 1, 0].map(Some));
         assert_eq!(missing_bytes(&[&hello[..], b"more"].concat()), Some(0));
         let old = [0x80, 4, 1, 3, 1, 0];
@@ -39,9 +41,15 @@ mod tests {
 
     #[test]
     fn other_input_is_not_a_client_hello() {
-        for input in
-            [&b""[..], b"G", b"GET / HTTP/1.1\r\n", b"\r\n", &[21, 3, 1, 0, 2], &[22, 9], &[0x80, 4, 2]]
-        {
+        for input in [
+            &b""[..],
+            b"G",
+            b"GET / HTTP/1.1\r\n",
+            b"\r\n",
+            &[21, 3, 1, 0, 2],
+            &[22, 9],
+            &[0x80, 4, 2],
+        ] {
             assert_eq!(missing_bytes(input), None, "{input:?}");
         }
     }

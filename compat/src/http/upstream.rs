@@ -42,12 +42,22 @@ pub(super) struct Upstream {
 
 impl Upstream {
     pub(super) fn new(body: Reply) -> Self {
-        Self { body, joined: BytesMut::new(), pause: None, n_yields: 0, n_received: 0, next: None }
+        Self {
+            body,
+            joined: BytesMut::new(),
+            pause: None,
+            n_yields: 0,
+            n_received: 0,
+            next: None,
+        }
     }
 
     /// Creates a body that starts with `first`, a piece that was already read from `body`.
     pub(super) fn with_prefix(first: &Bytes, body: Reply) -> Self {
-        Self { joined: BytesMut::from(&first[..]), ..Self::new(body) }
+        Self {
+            joined: BytesMut::from(&first[..]),
+            ..Self::new(body)
+        }
     }
 
     fn take(&mut self) -> Poll<Piece> {
@@ -71,11 +81,16 @@ impl Body for Upstream {
                 this.pause = None;
             }
             let is_bulk = this.n_received > BULK_BYTES;
-            let (large, max_joined) =
-                if is_bulk { (MAX_JOINED, MAX_JOINED_IN_BULK) } else { (LARGE, MAX_JOINED) };
+            let (large, max_joined) = if is_bulk {
+                (MAX_JOINED, MAX_JOINED_IN_BULK)
+            } else {
+                (LARGE, MAX_JOINED)
+            };
             let polled = Pin::new(&mut this.body).poll_frame(cx);
             if let Poll::Ready(Some(Ok(frame))) = &polled {
-                this.n_received = this.n_received.saturating_add(frame.data_ref().map_or(0, Bytes::len));
+                this.n_received = this
+                    .n_received
+                    .saturating_add(frame.data_ref().map_or(0, Bytes::len));
             }
             match polled {
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
@@ -96,7 +111,9 @@ impl Body for Upstream {
                 },
                 Poll::Ready(end) => this.next = Some(end),
                 Poll::Pending if this.joined.is_empty() => return Poll::Pending,
-                Poll::Pending if this.n_yields < MAX_YIELDS && !(is_bulk && this.joined.len() >= LARGE) => {
+                Poll::Pending
+                    if this.n_yields < MAX_YIELDS && !(is_bulk && this.joined.len() >= LARGE) =>
+                {
                     this.n_yields += 1;
                     this.pause = Some(Box::pin(tokio::task::yield_now()));
                 }

@@ -109,14 +109,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     /// Polls the read timer for the timeout kind `limit`. The timer is set to the deadline `at` unless it is already
     /// running for that kind.
-    fn poll_timeout(&mut self, cx: &mut Context<'_>, limit: Timeout, at: Option<Instant>) -> Poll<()> {
+    fn poll_timeout(
+        &mut self,
+        cx: &mut Context<'_>,
+        limit: Timeout,
+        at: Option<Instant>,
+    ) -> Poll<()> {
         let Some(at) = at else {
             self.timer = None;
             return Poll::Pending;
         };
         let sleep = match &mut self.timer {
             Some((current, sleep)) if *current == limit => sleep,
-            timer => &mut timer.insert((limit, Box::pin(tokio::time::sleep_until(at)))).1,
+            timer => {
+                &mut timer
+                    .insert((limit, Box::pin(tokio::time::sleep_until(at))))
+                    .1
+            }
         };
         sleep.as_mut().poll(cx)
     }
@@ -165,7 +174,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             self.input = Input::Refused(refusal);
             return Poll::Ready(Ok(true));
         }
-        self.input = Input::Head { scanned: self.buffer.len() };
+        self.input = Input::Head {
+            scanned: self.buffer.len(),
+        };
         if self.half_closed.is_some() {
             return self.poll_half_closed(cx);
         }
@@ -174,7 +185,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             Poll::Ready(Ok(_)) => Poll::Ready(Ok(true)),
             Poll::Ready(Err(e)) => Poll::Ready(Err(e)),
             Poll::Pending if hello_left.is_some() => {
-                ready!(self.poll_timeout(cx, Timeout::Hello, Some(Instant::now() + TLS_HELLO_TIMEOUT)));
+                ready!(self.poll_timeout(
+                    cx,
+                    Timeout::Hello,
+                    Some(Instant::now() + TLS_HELLO_TIMEOUT)
+                ));
                 self.input = Input::Refused(head::BAD_REQUEST);
                 Poll::Ready(Ok(true))
             }
@@ -252,16 +267,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         };
         if self.is_first || !matches!(self.timer, Some((Timeout::Head, _))) {
             // `read_timeout` counts from the start of the request head, or from the accept for the first request.
-            self.head_since = if self.is_first { self.head_since } else { Instant::now() };
+            self.head_since = if self.is_first {
+                self.head_since
+            } else {
+                Instant::now()
+            };
         }
         self.is_first = false;
         self.timer = None;
-        self.write_timer =
-            first_set(&[self.options.write_timeout]).map(|limit| Box::pin(tokio::time::sleep(limit)));
+        self.write_timer = first_set(&[self.options.write_timeout])
+            .map(|limit| Box::pin(tokio::time::sleep(limit)));
         self.shared.targets.lock().push_back(head.raw_target);
         self.shared.in_flight.fetch_add(1, Ordering::AcqRel);
         if head.upgrade {
-            self.shared.mode.store(MODE_UPGRADE_PENDING, Ordering::Release);
+            self.shared
+                .mode
+                .store(MODE_UPGRADE_PENDING, Ordering::Release);
         }
     }
 
@@ -269,10 +290,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     fn poll_body(&mut self, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = out.filled().len();
         let polled = Pin::new(&mut self.io).poll_read(cx, out);
-        self.shared.admission.set_paused(polled.is_pending() && !matches!(self.input, Input::Raw));
+        self.shared
+            .admission
+            .set_paused(polled.is_pending() && !matches!(self.input, Input::Raw));
         match polled {
             Poll::Pending => {
-                let at = first_set(&[self.options.read_timeout]).map(|limit| self.head_since + limit);
+                let at =
+                    first_set(&[self.options.read_timeout]).map(|limit| self.head_since + limit);
                 ready!(self.poll_timeout(cx, Timeout::Body, at));
                 return Poll::Ready(Err(io::Error::new(
                     io::ErrorKind::TimedOut,
@@ -303,7 +327,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     fn take_buffered_body(&mut self) {
         match &mut self.input {
             Input::Sized(left) => {
-                self.ready = self.buffer.len().min(usize::try_from(*left).unwrap_or(usize::MAX));
+                self.ready = self
+                    .buffer
+                    .len()
+                    .min(usize::try_from(*left).unwrap_or(usize::MAX));
                 *left -= self.ready as u64;
             }
             Input::Chunked(chunks) => self.ready = chunks.advance(&self.buffer),
@@ -313,7 +340,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 
     fn end_of_body(&mut self) {
-        if matches!(self.input, Input::Sized(0) | Input::Chunked(ChunkScanner::Done)) {
+        if matches!(
+            self.input,
+            Input::Sized(0) | Input::Chunked(ChunkScanner::Done)
+        ) {
             self.input = Input::Head { scanned: 0 };
             self.timer = None;
         }
@@ -321,7 +351,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     /// Writes the error response, shuts down the write side, and waits up to `LINGER` for the client to close.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Input::Ending { left, closed } = &mut self.input else { return Poll::Ready(Ok(())) };
+        let Input::Ending { left, closed } = &mut self.input else {
+            return Poll::Ready(Ok(()));
+        };
         while !left.is_empty() {
             let n = ready!(Pin::new(&mut self.io).poll_write(cx, left))?;
             if n == 0 {
@@ -399,7 +431,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     /// Records whether a write was complete. If writes become unblocked, wakes the reader, which may be waiting to send
     /// an error response.
-    fn record_write(&mut self, polled: Poll<io::Result<usize>>, given: usize) -> Poll<io::Result<usize>> {
+    fn record_write(
+        &mut self,
+        polled: Poll<io::Result<usize>>,
+        given: usize,
+    ) -> Poll<io::Result<usize>> {
         let was_blocked = self.write_blocked;
         self.write_blocked = !matches!(polled, Poll::Ready(Ok(n)) if n >= given);
         if matches!(polled, Poll::Ready(Ok(1..))) {
@@ -413,12 +449,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        out: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.shared.reader.register(cx.waker());
         loop {
             // A request head that is ready belongs to the next request, to which the cutoff does not apply.
-            if this.ready == 0 && matches!(this.input, Input::Sized(_) | Input::Chunked(_) | Input::Raw) {
+            if this.ready == 0
+                && matches!(this.input, Input::Sized(_) | Input::Chunked(_) | Input::Raw)
+            {
                 this.shared.check_cutoff(cx)?;
             }
             if this.ready > 0 {
@@ -435,14 +477,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
                         return Poll::Ready(Ok(()));
                     }
                 }
-                Input::Sized(_) | Input::Chunked(_) if !this.buffer.is_empty() => this.take_buffered_body(),
+                Input::Sized(_) | Input::Chunked(_) if !this.buffer.is_empty() => {
+                    this.take_buffered_body()
+                }
                 Input::Raw if !this.buffer.is_empty() => this.ready = this.buffer.len(),
                 Input::Sized(_) | Input::Chunked(_) | Input::Raw => return this.poll_body(cx, out),
                 Input::Refused(refusal) => {
                     if this.shared.in_flight.load(Ordering::Acquire) > 0 || this.write_blocked {
                         return Poll::Pending;
                     }
-                    this.input = Input::Ending { left: refusal.to_bytes(), closed: false };
+                    this.input = Input::Ending {
+                        left: refusal.to_bytes(),
+                        closed: false,
+                    };
                 }
                 Input::Ending { .. } => ready!(this.poll_end(cx))?,
                 Input::Closed => return Poll::Ready(Ok(())),
@@ -452,7 +499,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.check_writable(cx)?;
         ready!(this.poll_output(cx))?;
@@ -482,7 +533,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         if self.shared.rewrite.load(Ordering::Acquire) != 0 || !self.output.is_empty() {
-            let first = slices.iter().find(|slice| !slice.is_empty()).map_or(&[][..], |slice| &**slice);
+            let first = slices
+                .iter()
+                .find(|slice| !slice.is_empty())
+                .map_or(&[][..], |slice| &**slice);
             return self.poll_write(cx, first);
         }
         let this = self.get_mut();
@@ -511,7 +565,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
             // response.
             Input::Sized(_) | Input::Chunked(_) => {
                 this.timer = None;
-                this.input = Input::Ending { left: Bytes::new(), closed: false };
+                this.input = Input::Ending {
+                    left: Bytes::new(),
+                    closed: false,
+                };
                 this.poll_end(cx)
             }
             Input::Ending { .. } => this.poll_end(cx),
@@ -526,5 +583,7 @@ fn first_set(limits: &[Duration]) -> Option<Duration> {
 }
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
-    bytes.windows(wanted.len()).position(|window| window == wanted)
+    bytes
+        .windows(wanted.len())
+        .position(|window| window == wanted)
 }

@@ -8,10 +8,13 @@ use crate::types::{self, Cid, PinOptions, ReplicaCount, Threshold, TrackerStatus
 
 /// Returns the status of a pin. Clients delete failed pins, so any doubt counts as an unfinished pin.
 pub(super) fn status_of(count: &ReplicaCount) -> Status {
-    let awaits_offline_peer = count.has(Threshold::One) && count.has_status(TrackerStatus::CLUSTER_ERROR);
+    let awaits_offline_peer =
+        count.has(Threshold::One) && count.has_status(TrackerStatus::CLUSTER_ERROR);
     if count.has(Threshold::Minimum) {
         Status::PINNED
-    } else if count.has_status(TrackerStatus::PINNING) && !count.has_status(TrackerStatus::PIN_QUEUED) {
+    } else if count.has_status(TrackerStatus::PINNING)
+        && !count.has_status(TrackerStatus::PIN_QUEUED)
+    {
         Status::PINNING
     } else if count.n_trying() > 0 || count.is_undecided() {
         Status::QUEUED
@@ -53,19 +56,34 @@ pub(super) fn submitted(pin: types::Pin) -> PinStatus {
 
 /// Returns the entry of a pin in a response.
 pub(super) fn to_pin_status(cid: Cid, Found { info, status }: Found) -> PinStatus {
-    let allocated = info.peer_map.into_values().filter(|row| row.status != TrackerStatus::REMOTE);
-    let delegates = delegates::choose(allocated.map(|row| (row.ipfs_peer_id, row.ipfs_peer_addresses)));
+    let allocated = info
+        .peer_map
+        .into_values()
+        .filter(|row| row.status != TrackerStatus::REMOTE);
+    let delegates =
+        delegates::choose(allocated.map(|row| (row.ipfs_peer_id, row.ipfs_peer_addresses)));
     let pin = Pin {
         cid: info.cid,
         name: info.name,
         origins: info.origins.unwrap_or_default(),
         meta: info.metadata.unwrap_or_default(),
     };
-    PinStatus { request_id: cid, status, created: list_time(info.created, &cid), pin, delegates }
+    PinStatus {
+        request_id: cid,
+        status,
+        created: list_time(info.created, &cid),
+        pin,
+        delegates,
+    }
 }
 
 /// Returns whether a pin matches the status, name, metadata and time filters.
-pub(super) fn is_listed(Found { info, status }: &Found, at: Time, filters: &Filters, before: Time) -> bool {
+pub(super) fn is_listed(
+    Found { info, status }: &Found,
+    at: Time,
+    filters: &Filters,
+    before: Time,
+) -> bool {
     filters.status.contains(*status)
         && is_after(at, filters.after)
         && is_before(at, before)
@@ -76,7 +94,9 @@ pub(super) fn is_listed(Found { info, status }: &Found, at: Time, filters: &Filt
 /// time of a pin, which they may have truncated to milliseconds or microseconds. That pin must not match, so times are
 /// compared at the precision of the bound.
 fn is_after(at: Time, after: Time) -> bool {
-    let unit = [MILLISECOND, 1000].into_iter().find(|unit| after.subsec_nanos().is_multiple_of(*unit));
+    let unit = [MILLISECOND, 1000]
+        .into_iter()
+        .find(|unit| after.subsec_nanos().is_multiple_of(*unit));
     after.is_zero() || at >= after.add(Duration(unit.map_or(1, i64::from)))
 }
 
@@ -111,9 +131,11 @@ fn hash(cid: &Cid) -> u64 {
     let mut bytes = [0; 96];
     // The buffer fits any binary CID: version (1 byte), codec (10), hash code (10), digest length (1) and digest (64).
     let len = cid.write_bytes(&mut bytes[..]).unwrap_or(0);
-    let hash = bytes[..len].iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
-    });
+    let hash = bytes[..len]
+        .iter()
+        .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+            (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
+        });
     let hash = (hash ^ hash >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);
     hash ^ hash >> 29
 }
@@ -137,14 +159,21 @@ mod tests {
             ([S::PINNED, S::PINNED, S::CLUSTER_ERROR], Status::PINNED),
             ([S::PINNED, S::PINNING, S::PIN_ERROR], Status::PINNING),
             ([S::PINNED, S::PIN_QUEUED, S::PIN_ERROR], Status::QUEUED),
-            ([S::PINNED, S::CLUSTER_ERROR, S::CLUSTER_ERROR], Status::PINNING),
+            (
+                [S::PINNED, S::CLUSTER_ERROR, S::CLUSTER_ERROR],
+                Status::PINNING,
+            ),
             ([S::PINNED, S::PIN_ERROR, S::PIN_ERROR], Status::FAILED),
         ];
         let mut pin = types::Pin::new(Cid::default());
         pin.options.set_factors((2, 3));
         for (statuses, expected) in cases {
             let report = |status| {
-                let replica = if status == S::PINNED { Replica::Confirmed } else { Replica::Missing };
+                let replica = if status == S::PINNED {
+                    Replica::Confirmed
+                } else {
+                    Replica::Missing
+                };
                 ReplicaReport::new(PeerId::random(), replica, status, String::new())
             };
             let count = ReplicaCount::of(&pin, statuses.map(report).into(), Purpose::Report);
@@ -159,10 +188,16 @@ mod tests {
         assert_eq!(times[0].as_deref(), Ok("2023-11-14T22:13:20.642751889Z"));
         assert_eq!(times[1].as_deref(), Ok("2023-11-14T22:13:20.871129654Z"));
         let cid = parse_cid(CIDS[0])?;
-        assert_eq!(list_time(created.add(Duration(5)), &cid), list_time(created, &cid));
+        assert_eq!(
+            list_time(created.add(Duration(5)), &cid),
+            list_time(created, &cid)
+        );
         // The `created` time of a pin without a timestamp also gets a CID-derived fraction of a second, because the
         // zero time cannot serve as a page cursor.
-        assert_eq!(list_time(Time::ZERO, &cid).to_string(), "0001-01-01T00:00:00.642751889Z");
+        assert_eq!(
+            list_time(Time::ZERO, &cid).to_string(),
+            "0001-01-01T00:00:00.642751889Z"
+        );
         Ok(())
     }
 

@@ -31,10 +31,12 @@ pub(super) fn choose(daemons: impl Iterator<Item = Daemon>) -> Vec<Multiaddr> {
     let mut ranked = Vec::new();
     for (id, mut addrs) in daemons {
         addrs.sort_by_key(distance_rank);
-        let complete = addrs.into_iter().filter_map(|addr| match addr.iter().last()? {
-            Protocol::P2p(_) => Some(addr),
-            _ => Some(addr.with(Protocol::P2p(id?))),
-        });
+        let complete = addrs
+            .into_iter()
+            .filter_map(|addr| match addr.iter().last()? {
+                Protocol::P2p(_) => Some(addr),
+                _ => Some(addr.with(Protocol::P2p(id?))),
+            });
         ranked.extend(complete.enumerate());
     }
     ranked.sort_by_key(|(turn, addr)| (*turn, distance_rank(addr)));
@@ -64,13 +66,19 @@ pub(super) async fn of_new_pin(api: &dyn ClusterApi, pin: &Pin) -> Vec<Multiaddr
         error!(target: "pinsvcapi", "cannot read the addresses of the other peers' daemons: {failure}");
         Vec::new()
     });
-    let mut pings: BTreeMap<PeerId, String> =
-        pings.into_iter().filter_map(|ping| Some((ping.peer?, ping.value))).collect();
+    let mut pings: BTreeMap<PeerId, String> = pings
+        .into_iter()
+        .filter_map(|ping| Some((ping.peer?, ping.value)))
+        .collect();
     if pin.is_pin_everywhere() {
         return choose(pings.values().map(|ping| announced(ping)));
     }
     choose(
-        pin.allocations.iter().flatten().filter_map(|peer| pings.remove(peer)).map(|ping| announced(&ping)),
+        pin.allocations
+            .iter()
+            .flatten()
+            .filter_map(|peer| pings.remove(peer))
+            .map(|ping| announced(&ping)),
     )
 }
 
@@ -83,7 +91,11 @@ fn announced(ping: &str) -> Daemon {
         ipfs_addresses: Option<Vec<String>>,
     }
     let ping: Ping = serde_json::from_str(ping).unwrap_or_default();
-    let addrs = ping.ipfs_addresses.iter().flatten().filter_map(|addr| parse_multiaddr(addr).ok());
+    let addrs = ping
+        .ipfs_addresses
+        .iter()
+        .flatten()
+        .filter_map(|addr| parse_multiaddr(addr).ok());
     (parse_peer_id(&ping.ipfs_id).ok(), addrs.collect())
 }
 
@@ -98,9 +110,10 @@ pub(super) async fn local(shared: &Shared) -> Vec<Multiaddr> {
         return known;
     }
     let addrs = match tokio::time::timeout(LOCAL_TIMEOUT, shared.api.id()).await {
-        Ok(Ok(id)) if id.ipfs.error.is_empty() => {
-            choose(std::iter::once((id.ipfs.id, id.ipfs.addresses.unwrap_or_default())))
-        }
+        Ok(Ok(id)) if id.ipfs.error.is_empty() => choose(std::iter::once((
+            id.ipfs.id,
+            id.ipfs.addresses.unwrap_or_default(),
+        ))),
         // A daemon that is down may be starting, so the next request asks again.
         Ok(_) => return known,
         // A daemon that hangs must not delay every request.
@@ -114,6 +127,8 @@ pub(super) async fn local(shared: &Shared) -> Vec<Multiaddr> {
 pub(super) async fn fill(shared: &Shared, statuses: &mut [PinStatus]) {
     if statuses.iter().any(|status| status.delegates.is_empty()) {
         let local = local(shared).await;
-        statuses.iter_mut().for_each(|status| status.default_delegates(&local));
+        statuses
+            .iter_mut()
+            .for_each(|status| status.default_delegates(&local));
     }
 }

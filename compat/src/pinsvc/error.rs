@@ -19,17 +19,26 @@ pub(super) struct Failure {
 impl Failure {
     /// Returns the 400 error for a malformed request.
     pub(super) fn bad_request(reason: impl Into<String>) -> Self {
-        Self { status: StatusCode::BAD_REQUEST, reason: reason.into() }
+        Self {
+            status: StatusCode::BAD_REQUEST,
+            reason: reason.into(),
+        }
     }
 
     /// Returns the 404 error for a pin that has no Pinning Service status.
     pub(super) fn no_pin() -> Self {
-        Self { status: StatusCode::NOT_FOUND, reason: "pin not found".into() }
+        Self {
+            status: StatusCode::NOT_FOUND,
+            reason: "pin not found".into(),
+        }
     }
 
     /// Returns the 401 error for `POST /token` when no credentials are configured.
     pub(super) fn no_credentials() -> Self {
-        Self { status: StatusCode::UNAUTHORIZED, reason: "unauthorized".into() }
+        Self {
+            status: StatusCode::UNAUTHORIZED,
+            reason: "unauthorized".into(),
+        }
     }
 
     /// Logs the error and converts it to a response.
@@ -39,15 +48,24 @@ impl Failure {
 
     /// Merges several errors of one request. The result has the status of the first error and the reasons of all.
     pub(super) fn joined(failures: Vec<Self>) -> Option<Self> {
-        let reasons: Vec<&str> = failures.iter().map(|failure| failure.reason.as_str()).collect();
+        let reasons: Vec<&str> = failures
+            .iter()
+            .map(|failure| failure.reason.as_str())
+            .collect();
         let reason = reasons.join("; ");
-        failures.into_iter().next().map(|first| Self { reason, ..first })
+        failures
+            .into_iter()
+            .next()
+            .map(|first| Self { reason, ..first })
     }
 }
 
 impl From<api::Error> for Failure {
     fn from(error: api::Error) -> Self {
-        Self { status: error.status(), reason: error.message }
+        Self {
+            status: error.status(),
+            reason: error.message,
+        }
     }
 }
 
@@ -64,7 +82,9 @@ struct Detail<'a> {
 /// Logs an error and returns its JSON body, terminated by a line feed.
 pub(super) fn document(status: StatusCode, reason: &str) -> Bytes {
     error!(target: "pinsvcapi", "sending error response: {}: {reason}", status.as_u16());
-    let mut document = json::to_vec(&Document { error: Detail { reason } });
+    let mut document = json::to_vec(&Document {
+        error: Detail { reason },
+    });
     document.push(b'\n');
     document.into()
 }

@@ -53,7 +53,9 @@ pub(super) async fn list(call: Call) -> Answer {
     }
     let page_size = usize::try_from(options.limit).unwrap_or(usize::MAX);
     if (1..=MAX_PAGE).contains(&page_size)
-        && let Some(cached) = shared.cache.take(&options.filters, options.before, Instant::now())
+        && let Some(cached) = shared
+            .cache
+            .take(&options.filters, options.before, Instant::now())
     {
         // Replace `before` by the exact time at which the previous page ended, because the client may have truncated
         // that time.
@@ -67,9 +69,21 @@ pub(super) async fn list(call: Call) -> Answer {
     }
     let found = search(shared, lookup, &options, page_size).await?;
     if page_size > MAX_PAGE && found.count > MAX_PAGE as u64 {
-        return Ok(stream_list(lookup, &options, &found, delegates::local(shared).await));
+        return Ok(stream_list(
+            lookup,
+            &options,
+            &found,
+            delegates::local(shared).await,
+        ));
     }
-    Ok(page_response(shared, PinList { count: found.count, results: found.results }).await)
+    Ok(page_response(
+        shared,
+        PinList {
+            count: found.count,
+            results: found.results,
+        },
+    )
+    .await)
 }
 
 async fn page_response(shared: &Shared, mut page: PinList) -> Response {
@@ -81,7 +95,9 @@ async fn page_response(shared: &Shared, mut page: PinList) -> Response {
 async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Failure> {
     let statuses = stream::iter(options.cids.iter().copied()).map(|cid| async move {
         let found = lookup.status(cid).await?;
-        Ok::<_, Failure>(found.and_then(|found| entry(cid, found, &options.filters, options.before)))
+        Ok::<_, Failure>(
+            found.and_then(|found| entry(cid, found, &options.filters, options.before)),
+        )
     });
     let mut statuses = statuses.buffered(MAX_CONCURRENT);
     let (mut results, mut failures) = (Vec::<PinStatus>::new(), Vec::new());
@@ -161,8 +177,16 @@ async fn search_index(
     filters: &Filters,
     before: Time,
 ) -> Result<Option<Items<Found>>, Failure> {
-    let Some(query) = filters.to_query(before) else { return Ok(None) };
-    let page = lookup.api.find_pins(PinQuery { limit: Some(MAX_PAGE), ..query }).await?;
+    let Some(query) = filters.to_query(before) else {
+        return Ok(None);
+    };
+    let page = lookup
+        .api
+        .find_pins(PinQuery {
+            limit: Some(MAX_PAGE),
+            ..query
+        })
+        .await?;
     if page.next.is_some() || !is_larger_than(lookup, page.items.len() * LOOKUP_COST).await? {
         return Ok(None);
     }
@@ -171,24 +195,41 @@ async fn search_index(
         let lookup = lookup.clone();
         async move { lookup.status(pin.cid).await }
     });
-    Ok(Some(statuses.buffered(MAX_CONCURRENT).try_filter_map(future::ok).boxed()))
+    Ok(Some(
+        statuses
+            .buffered(MAX_CONCURRENT)
+            .try_filter_map(future::ok)
+            .boxed(),
+    ))
 }
 
 /// Streams the statuses of all pins that the client sees. The status of a pin depends on all of its peers, so they
 /// cannot filter their lists.
 fn scan(lookup: &Lookup) -> Items<Found> {
-    let (infos, lookup) = (lookup.api.status_all(TrackerStatus::UNDEFINED, false), lookup.clone());
+    let (infos, lookup) = (
+        lookup.api.status_all(TrackerStatus::UNDEFINED, false),
+        lookup.clone(),
+    );
     let found = infos.map_ok(move |info| {
         let lookup = lookup.clone();
         async move { lookup.complete(info).await }
     });
-    found.try_buffered(MAX_CONCURRENT).try_filter_map(future::ok).boxed()
+    found
+        .try_buffered(MAX_CONCURRENT)
+        .try_filter_map(future::ok)
+        .boxed()
 }
 
 /// Returns whether the pinset has more than `n_pins` pins.
 async fn is_larger_than(lookup: &Lookup, n_pins: usize) -> Result<bool, Failure> {
     let limit = Some(n_pins.clamp(1, MAX_PAGE_PINS));
-    let first = lookup.api.find_pins(PinQuery { limit, ..PinQuery::default() }).await?;
+    let first = lookup
+        .api
+        .find_pins(PinQuery {
+            limit,
+            ..PinQuery::default()
+        })
+        .await?;
     Ok(first.next.is_some())
 }
 
@@ -207,7 +248,11 @@ async fn search(
     page_size: usize,
 ) -> Result<SearchResult, Failure> {
     let is_paged = page_size <= MAX_PAGE;
-    let n_cached = if is_paged && page_size > 0 { page_size + MAX_CACHED_KEYS } else { 0 };
+    let n_cached = if is_paged && page_size > 0 {
+        page_size + MAX_CACHED_KEYS
+    } else {
+        0
+    };
     let mut page: FirstPage<SortKey, Found> = FirstPage::new(page_size.min(MAX_PAGE), true);
     let mut keys: TopK<SortKey, bool> = TopK::new(n_cached);
     let mut times: TopK<i64, ()> = TopK::new(if is_paged { 0 } else { page_size });
@@ -228,17 +273,34 @@ async fn search(
         keys.push((at, cid), n_excess_bytes <= MAX_CACHED_EXCESS_BYTES);
         page.push((at, cid), found, n_excess_bytes);
     }
-    let results: Vec<PinStatus> =
-        page.into_sorted().into_iter().map(|((_, cid), found)| to_pin_status(cid, found)).collect();
+    let results: Vec<PinStatus> = page
+        .into_sorted()
+        .into_iter()
+        .map(|((_, cid), found)| to_pin_status(cid, found))
+        .collect();
     if is_paged && let Some(last) = results.last() {
         let later = keys.into_sorted().into_iter().skip(results.len());
-        let next = later.map_while(|(key, is_small)| is_small.then_some(key)).collect();
+        let next = later
+            .map_while(|(key, is_small)| is_small.then_some(key))
+            .collect();
         let n_left = count - results.len() as u64;
-        let list = CachedListing { filters: options.filters.clone(), boundary: last.created, next, n_left };
+        let list = CachedListing {
+            filters: options.filters.clone(),
+            boundary: last.created,
+            next,
+            n_left,
+        };
         shared.cache.put(list, Instant::now());
     }
-    let oldest = times.into_sorted().last().map_or(Time::ZERO, |(nanos, ())| Time::from_unix_nanos(*nanos));
-    Ok(SearchResult { count, results, oldest })
+    let oldest = times
+        .into_sorted()
+        .last()
+        .map_or(Time::ZERO, |(nanos, ())| Time::from_unix_nanos(*nanos));
+    Ok(SearchResult {
+        count,
+        results,
+        oldest,
+    })
 }
 
 /// Streams a list of more than [`MAX_PAGE`] pins in pinset order. A mid-stream error aborts the connection, because the
@@ -253,7 +315,10 @@ fn stream_list(
     let (oldest, options) = (found.oldest, options.clone());
     let items = scan(lookup);
     let results = items.try_filter_map(move |found| {
-        let result = found.info.cid.and_then(|cid| entry(cid, found, &options.filters, options.before));
+        let result = found
+            .info
+            .cid
+            .and_then(|cid| entry(cid, found, &options.filters, options.before));
         future::ok(result.filter(|entry| entry.created.unix_nanos() >= oldest.unix_nanos()))
     });
     let results = results.take(n_results).enumerate().map(move |(n, result)| {

@@ -35,20 +35,31 @@ impl Lookup {
 
     /// Returns the status of a pin, or `None` if the client does not see it.
     pub(super) async fn status(&self, cid: Cid) -> Result<Option<Found>> {
-        let Some(pin) = visible(self.api.submitted_allocation(cid).await)? else { return Ok(None) };
-        Ok(Some(self.judge(self.api.status(cid, false).await?, pin).await))
+        let Some(pin) = visible(self.api.submitted_allocation(cid).await)? else {
+            return Ok(None);
+        };
+        Ok(Some(
+            self.judge(self.api.status(cid, false).await?, pin).await,
+        ))
     }
 
     /// Completes a status from a listing, or returns `None` if the client does not see its pin.
     pub(super) async fn complete(&self, info: GlobalPinInfo) -> Result<Option<Found>> {
         let Some(cid) = info.cid else { return Ok(None) };
-        let Some(pin) = visible(self.api.allocation(cid).await)? else { return Ok(None) };
+        let Some(pin) = visible(self.api.allocation(cid).await)? else {
+            return Ok(None);
+        };
         Ok(Some(self.judge(info, pin).await))
     }
 
     async fn judge(&self, info: GlobalPinInfo, pin: Pin) -> Found {
         let status = convert::status_of(&self.api.listed_replica_count(&pin, &info).await);
-        let Pin { options, timestamp, cid, .. } = self.shown(pin);
+        let Pin {
+            options,
+            timestamp,
+            cid,
+            ..
+        } = self.shown(pin);
         let info = GlobalPinInfo {
             cid: Some(cid),
             name: options.name,

@@ -115,10 +115,13 @@ impl Endpoint {
             Self::Replace => pins::replace(call).boxed(),
             Self::Remove => pins::remove(call).boxed(),
             Self::Token => {
-                async move { auth::token(&call.request).ok_or_else(Failure::no_credentials) }.boxed()
+                async move { auth::token(&call.request).ok_or_else(Failure::no_credentials) }
+                    .boxed()
             }
             Self::Health => async { Ok(respond::empty_json(StatusCode::NO_CONTENT)) }.boxed(),
-            Self::OpenApi => async { Ok(respond::document(StatusCode::OK, openapi::PINSVC.json())) }.boxed(),
+            Self::OpenApi => {
+                async { Ok(respond::document(StatusCode::OK, openapi::PINSVC.json())) }.boxed()
+            }
         }
     }
 }
@@ -131,18 +134,34 @@ impl PinSvc {
     /// Creates a server on top of `api`. Relative paths in `config` are resolved against `base_dir`.
     pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
-        let shared =
-            Arc::new(Shared { api, cache: PageCache::default(), local_daemon: LocalDaemon::default() });
+        let shared = Arc::new(Shared {
+            api,
+            cache: PageCache::default(),
+            local_daemon: LocalDaemon::default(),
+        });
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
-            let server::Call { params, query, request } = call;
+            let server::Call {
+                params,
+                query,
+                request,
+            } = call;
             let api = Caller::api_for(&request, &shared.api);
             let party = match Caller::of(&request) {
                 Some(Caller::Token(session)) => Party::of_token(&session.token),
                 _ => Party::users(),
             };
-            let lookup = Lookup { api: Arc::clone(&api), party };
-            let answer =
-                endpoint.answer(Call { shared: Arc::clone(&shared), api, lookup, params, query, request });
+            let lookup = Lookup {
+                api: Arc::clone(&api),
+                party,
+            };
+            let answer = endpoint.answer(Call {
+                shared: Arc::clone(&shared),
+                api,
+                lookup,
+                params,
+                query,
+                request,
+            });
             async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()
         });
         let site = Site {
@@ -152,7 +171,13 @@ impl PinSvc {
             document: error::document,
             front: None,
         };
-        Ok(Self(Server::with_permissions(config, base_dir, site, cluster, Self::permissions())?))
+        Ok(Self(Server::with_permissions(
+            config,
+            base_dir,
+            site,
+            cluster,
+            Self::permissions(),
+        )?))
     }
 }
 

@@ -38,7 +38,11 @@ pub(super) struct TopK<K, T> {
 
 impl<K: Ord + Copy, T> TopK<K, T> {
     pub(super) fn new(limit: usize) -> Self {
-        Self { limit, items: Vec::new(), floor: None }
+        Self {
+            limit,
+            items: Vec::new(),
+            floor: None,
+        }
     }
 
     /// Returns whether an item with `key` could be among the `limit` items with the greatest keys.
@@ -67,7 +71,9 @@ impl<K: Ord + Copy, T> TopK<K, T> {
         if self.limit == 0 || self.items.len() <= self.limit {
             return;
         }
-        let (_, least, _) = self.items.select_nth_unstable_by_key(self.limit - 1, |(key, _)| Reverse(*key));
+        let (_, least, _) = self
+            .items
+            .select_nth_unstable_by_key(self.limit - 1, |(key, _)| Reverse(*key));
         self.floor = Some(least.0);
         self.items.truncate(self.limit);
     }
@@ -109,14 +115,20 @@ pub(super) struct PageCache {
 impl PageCache {
     /// Removes and returns the cached listing whose previous page ended at the time `before`. A repeated request for
     /// the same page therefore misses the cache.
-    pub(super) fn take(&self, filters: &Filters, before: Time, now: Instant) -> Option<CachedListing> {
+    pub(super) fn take(
+        &self,
+        filters: &Filters,
+        before: Time,
+        now: Instant,
+    ) -> Option<CachedListing> {
         if before.is_zero() {
             return None;
         }
         let mut cached = self.cached.lock();
         cached.retain(|(since, _)| now.duration_since(*since) < CACHE_TTL);
-        let at =
-            cached.iter().rposition(|(_, list)| list.filters == *filters && list.continues_at(before))?;
+        let at = cached
+            .iter()
+            .rposition(|(_, list)| list.filters == *filters && list.continues_at(before))?;
         cached.remove(at).map(|(_, list)| list)
     }
 
@@ -147,9 +159,14 @@ mod tests {
     }
 
     fn list(query: &str, boundary: Time) -> CachedListing {
-        let cid =
-            parse_cid("QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq").unwrap_or_else(|e| panic!("{e}"));
-        CachedListing { filters: filters(query), boundary, next: [(Time::ZERO, cid)].into(), n_left: 1 }
+        let cid = parse_cid("QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq")
+            .unwrap_or_else(|e| panic!("{e}"));
+        CachedListing {
+            filters: filters(query),
+            boundary,
+            next: [(Time::ZERO, cid)].into(),
+            n_left: 1,
+        }
     }
 
     #[test]
@@ -161,7 +178,11 @@ mod tests {
                 assert!(newest.items.len() <= limit * 2);
             }
             let expected: Vec<u64> = (0..500).rev().take(limit).collect();
-            let keys: Vec<u64> = newest.into_sorted().into_iter().map(|(key, _)| key).collect();
+            let keys: Vec<u64> = newest
+                .into_sorted()
+                .into_iter()
+                .map(|(key, _)| key)
+                .collect();
             assert_eq!(keys, expected);
         }
     }
@@ -181,8 +202,15 @@ mod tests {
         ] {
             cache.put(list("status=pinned", boundary), now);
             assert!(cache.take(&filters("status=failed"), before, now).is_none());
-            assert_eq!(cache.take(&filters("status=pinned"), before, now).is_some(), is_present, "{before}");
-            while cache.take(&filters("status=pinned"), boundary, now).is_some() {}
+            assert_eq!(
+                cache.take(&filters("status=pinned"), before, now).is_some(),
+                is_present,
+                "{before}"
+            );
+            while cache
+                .take(&filters("status=pinned"), boundary, now)
+                .is_some()
+            {}
         }
     }
 
@@ -194,7 +222,19 @@ mod tests {
             cache.put(list("", Time::from_unix(n, 5_000_000)), now);
         }
         assert_eq!(cache.cached.lock().len(), MAX_LISTINGS);
-        assert!(cache.take(&filters(""), Time::from_unix(0, 5_000_000), now).is_none());
-        assert!(cache.take(&filters(""), Time::from_unix(39, 5_000_000), now + CACHE_TTL).is_none());
+        assert!(
+            cache
+                .take(&filters(""), Time::from_unix(0, 5_000_000), now)
+                .is_none()
+        );
+        assert!(
+            cache
+                .take(
+                    &filters(""),
+                    Time::from_unix(39, 5_000_000),
+                    now + CACHE_TTL
+                )
+                .is_none()
+        );
     }
 }

@@ -58,11 +58,17 @@ pub(super) async fn replace(call: Call) -> Answer {
     }
     // A token with the scope `own` reads its claim as a pin without marks.
     let is_own = |pin: &types::Pin| {
-        !pin.options.has_marks() || pin.claims().iter().any(|claim| claim.party == call.lookup.party)
+        !pin.options.has_marks()
+            || pin
+                .claims()
+                .iter()
+                .any(|claim| claim.party == call.lookup.party)
     };
     if let Some(existing) = visible(api.allocation_for_write(cid).await)?.filter(is_own) {
         let own = call.lookup.shown(existing).options;
-        wanted.options.set_factors(larger_factors(wanted.options.factors(), own.factors()));
+        wanted
+            .options
+            .set_factors(larger_factors(wanted.options.factors(), own.factors()));
         wanted.options.expire_at = later_expiry(wanted.options.expire_at, own.expire_at);
     }
     if wanted.options.name.is_empty() {
@@ -86,7 +92,9 @@ pub(super) async fn get(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "getPin: {cid}");
     let info = call.lookup.status(cid).await?;
-    let status = info.map(|info| convert::to_pin_status(cid, info)).ok_or_else(Failure::no_pin)?;
+    let status = info
+        .map(|info| convert::to_pin_status(cid, info))
+        .ok_or_else(Failure::no_pin)?;
     Ok(status_response(&call.shared, StatusCode::OK, status).await)
 }
 
@@ -99,7 +107,8 @@ pub(super) async fn remove(call: Call) -> Answer {
 }
 
 fn request_id(text: &str) -> Result<Cid, Failure> {
-    parse_cid(text).map_err(|error| Failure::bad_request(format!("error decoding requestID: {error}")))
+    parse_cid(text)
+        .map_err(|error| Failure::bad_request(format!("error decoding requestID: {error}")))
 }
 
 enum Body {
@@ -109,16 +118,24 @@ enum Body {
 }
 
 async fn body(request: Request) -> Result<Body, Failure> {
-    let failed = |error: String| Failure::bad_request(format!("error decoding request body: {error}"));
-    let bytes = match Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await {
+    let failed =
+        |error: String| Failure::bad_request(format!("error decoding request body: {error}"));
+    let bytes = match Limited::new(request.into_body(), MAX_BODY_BYTES)
+        .collect()
+        .await
+    {
         Ok(body) => body.to_bytes(),
         Err(error) => {
             let cause = match error.is::<LengthLimitError>() {
-                true => format!("length limit exceeded: the limit is {MAX_BODY_BYTES} bytes (1 MiB)"),
+                true => {
+                    format!("length limit exceeded: the limit is {MAX_BODY_BYTES} bytes (1 MiB)")
+                }
                 false => body_error(&*error),
             };
             let mut response = failed(cause).into_response();
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            response
+                .headers_mut()
+                .insert(CONNECTION, HeaderValue::from_static("close"));
             return Ok(Body::Refused(response));
         }
     };
@@ -130,8 +147,15 @@ async fn body(request: Request) -> Result<Body, Failure> {
 async fn accepted(shared: &Shared, lookup: &Lookup, pin: types::Pin) -> Answer {
     let delegates = delegates::of_new_pin(&*shared.api, &pin).await;
     let pin = lookup.shown(pin);
-    Ok(status_response(shared, StatusCode::ACCEPTED, PinStatus { delegates, ..convert::submitted(pin) })
-        .await)
+    Ok(status_response(
+        shared,
+        StatusCode::ACCEPTED,
+        PinStatus {
+            delegates,
+            ..convert::submitted(pin)
+        },
+    )
+    .await)
 }
 
 async fn status_response(shared: &Shared, code: StatusCode, mut status: PinStatus) -> Response {

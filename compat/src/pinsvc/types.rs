@@ -160,9 +160,8 @@ impl ListOptions {
         };
         let status = match query.get("status") {
             "" => Status::ANY,
-            list => {
-                Status::parse_filter(list).ok_or("error decoding 'status' query param: no valid filter")?
-            }
+            list => Status::parse_filter(list)
+                .ok_or("error decoding 'status' query param: no valid filter")?,
         };
         let time = |key: &str| match query.get(key) {
             "" => Ok(Time::ZERO),
@@ -177,18 +176,34 @@ impl ListOptions {
         };
         let meta = match query.get("meta") {
             "" => BTreeMap::new(),
-            text => read_meta_filter(text)
-                .map_err(|error| format!("error unmarshalling 'meta' query param: {text}: {error}"))?,
+            text => read_meta_filter(text).map_err(|error| {
+                format!("error unmarshalling 'meta' query param: {text}: {error}")
+            })?,
         };
-        let filters = Filters { name: name.to_owned(), matching, status, meta, after, party: None };
-        Ok(Self { cids, filters, before, limit })
+        let filters = Filters {
+            name: name.to_owned(),
+            matching,
+            status,
+            meta,
+            after,
+            party: None,
+        };
+        Ok(Self {
+            cids,
+            filters,
+            before,
+            limit,
+        })
     }
 }
 
 impl Filters {
     /// Returns whether a pin matches the name and metadata filters. A missing metadata key equals an empty value.
     pub(super) fn match_pin(&self, name: &str, meta: Option<&BTreeMap<String, String>>) -> bool {
-        let value = |key: &String| meta.and_then(|meta| meta.get(key)).map_or("", String::as_str);
+        let value = |key: &String| {
+            meta.and_then(|meta| meta.get(key))
+                .map_or("", String::as_str)
+        };
         self.match_name(name) && self.meta.iter().all(|(key, wanted)| value(key) == wanted)
     }
 
@@ -204,12 +219,27 @@ impl Filters {
         // The pin index stores whole seconds, while the API's `created` times have a fraction, so the time range is
         // widened to whole seconds.
         let after = self.after.truncate_to_secs();
-        let before =
-            if before.is_zero() { before } else { before.truncate_to_secs().add(Duration::from_secs(1)) };
+        let before = if before.is_zero() {
+            before
+        } else {
+            before.truncate_to_secs().add(Duration::from_secs(1))
+        };
         // Metadata filters with an empty value are left out of the index query. They also match pins without that key,
         // which the index would not find.
-        let metadata = self.meta.clone().into_iter().filter(|(_, value)| !value.is_empty()).collect();
-        let query = PinQuery { name, matching, metadata, after, before, ..PinQuery::default() };
+        let metadata = self
+            .meta
+            .clone()
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .collect();
+        let query = PinQuery {
+            name,
+            matching,
+            metadata,
+            after,
+            before,
+            ..PinQuery::default()
+        };
         let has_time_bound = !after.is_zero() || !before.is_zero();
         let has_any = !query.name.is_empty() || query.finds_by_value() || has_time_bound;
         has_any.then_some(query)
@@ -232,12 +262,18 @@ impl Filters {
 /// avoided because [`to_lower`] maps U+0130 (dotted capital I) to `i`, but the pin index does not.
 fn without_i(text: &str) -> String {
     let lower = to_lower(text);
-    lower.split('i').max_by_key(|part| part.len()).unwrap_or_default().to_owned()
+    lower
+        .split('i')
+        .max_by_key(|part| part.len())
+        .unwrap_or_default()
+        .to_owned()
 }
 
 /// Lowercases each character separately, like Go's `strings.ToLower`.
 fn to_lower(text: &str) -> String {
-    text.chars().filter_map(|letter| letter.to_lowercase().next()).collect()
+    text.chars()
+        .filter_map(|letter| letter.to_lowercase().next())
+        .collect()
 }
 
 /// Parses a decimal number like Go's `strconv.ParseUint`.
@@ -252,7 +288,10 @@ fn parse_uint(text: &str) -> Result<u64, String> {
 /// Parses the `meta` parameter, which is a JSON object of strings or `null`.
 fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mismatch = |kind: &Kind<'_>, wanted| {
-        format!("json: cannot unmarshal {} into Go value of type {wanted}", kind.go_type_name())
+        format!(
+            "json: cannot unmarshal {} into Go value of type {wanted}",
+            kind.go_type_name()
+        )
     };
     let mut meta = BTreeMap::new();
     let mut failure = None;
@@ -282,7 +321,12 @@ enum FieldError {
 impl Pin {
     /// Parses a request body, with the same error precedence and messages as Go's decoder.
     pub(super) fn from_body(text: &str) -> Result<Self, String> {
-        let mut pin = Self { cid: None, name: String::new(), origins: Vec::new(), meta: BTreeMap::new() };
+        let mut pin = Self {
+            cid: None,
+            name: String::new(),
+            origins: Vec::new(),
+            meta: BTreeMap::new(),
+        };
         let mut failure = None;
         match parse_first(text)?.kind {
             Kind::Null => {}
@@ -324,14 +368,29 @@ impl Pin {
         } else if key.eq_ignore_ascii_case("origins") {
             self.origins = match value.kind {
                 Kind::Null => Vec::new(),
-                Kind::Array(items) => items.into_iter().map(read_origin).collect::<Result<_, _>>()?,
-                other => return Err(FieldError::Type(mismatch(&other, "origins", "[]api.Multiaddr"))),
+                Kind::Array(items) => items
+                    .into_iter()
+                    .map(read_origin)
+                    .collect::<Result<_, _>>()?,
+                other => {
+                    return Err(FieldError::Type(mismatch(
+                        &other,
+                        "origins",
+                        "[]api.Multiaddr",
+                    )));
+                }
             };
         } else if key.eq_ignore_ascii_case("meta") {
             match value.kind {
                 Kind::Null => self.meta.clear(),
                 Kind::Object(entries) => return self.read_meta(entries),
-                other => return Err(FieldError::Type(mismatch(&other, "meta", "map[string]string"))),
+                other => {
+                    return Err(FieldError::Type(mismatch(
+                        &other,
+                        "meta",
+                        "map[string]string",
+                    )));
+                }
             }
         }
         Ok(())
@@ -368,8 +427,10 @@ fn mismatch(kind: &Kind<'_>, field: &str, wanted: &str) -> String {
 
 impl Serialize for Status {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let name =
-            Self::NAMES.iter().find(|(status, _)| status == self).map_or("undefined", |(_, name)| name);
+        let name = Self::NAMES
+            .iter()
+            .find(|(status, _)| status == self)
+            .map_or("undefined", |(_, name)| name);
         serializer.serialize_str(name)
     }
 }

@@ -10,7 +10,9 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use http::header::{AUTHORIZATION, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT, WWW_AUTHENTICATE};
+use http::header::{
+    AUTHORIZATION, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT, WWW_AUTHENTICATE,
+};
 use http::{Method, StatusCode};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
@@ -29,8 +31,12 @@ use crate::http::respond::Response;
 use crate::types::Scope;
 
 /// The response headers that Kubo lets scripts read.
-const EXPOSED_HEADERS: [&str; 4] =
-    ["x-stream-output", "x-chunked-output", "x-content-length", "x-stream-error"];
+const EXPOSED_HEADERS: [&str; 4] = [
+    "x-stream-output",
+    "x-chunked-output",
+    "x-content-length",
+    "x-stream-error",
+];
 
 /// Builds the guard that checks the credentials configured for the proxy.
 pub(super) fn guard(config: &config::Proxy, daemon: &Daemon, api: &Arc<dyn ClusterApi>) -> Guard {
@@ -39,7 +45,10 @@ pub(super) fn guard(config: &config::Proxy, daemon: &Daemon, api: &Arc<dyn Clust
         .with_passwords(passwords.map(Credentials::new))
         .with_secrets(Secret::from_authorizations(&config.authorizations))
         .with_secrets(Secret::of_api_token(&daemon.api_token))
-        .with_tokens((!daemon.is_private).then(|| Arc::clone(api)), config.require_token)
+        .with_tokens(
+            (!daemon.is_private).then(|| Arc::clone(api)),
+            config.require_token,
+        )
 }
 
 /// Wraps `handler` in the proxy's access control.
@@ -59,7 +68,9 @@ pub(super) fn layer(
                 Caller::record_write(&request);
             }
             request.headers_mut().remove(AUTHORIZATION);
-            request.headers_mut().extend(secret.clone().map(|secret| (AUTHORIZATION, secret)));
+            request
+                .headers_mut()
+                .extend(secret.clone().map(|secret| (AUTHORIZATION, secret)));
         }
         handler(request, peer)
     });
@@ -89,7 +100,10 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
     if allowed.is_empty() {
         return handler;
     }
-    let origins = Cors::new(&CorsOptions { allowed_origins: allowed.to_vec(), ..CorsOptions::default() });
+    let origins = Cors::new(&CorsOptions {
+        allowed_origins: allowed.to_vec(),
+        ..CorsOptions::default()
+    });
     let cors = CorsLayer::new()
         .allow_origin(AllowOrigin::mirror_request())
         .allow_methods([Method::POST])
@@ -110,9 +124,12 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
         if !access::is_cross_origin(request.headers()) {
             return handler(request, peer);
         }
-        let origin = quote(&String::from_utf8_lossy(origin.map_or(b"null", HeaderValue::as_bytes)));
-        let response =
-            reject(Refusal::Forbidden(format!("the origin {origin} is not in cors_allowed_origins")));
+        let origin = quote(&String::from_utf8_lossy(
+            origin.map_or(b"null", HeaderValue::as_bytes),
+        ));
+        let response = reject(Refusal::Forbidden(format!(
+            "the origin {origin} is not in cors_allowed_origins"
+        )));
         Box::pin(async move { response })
     })
 }
@@ -128,7 +145,12 @@ async fn handle_as_non_browser(
     }
     let mut response = handler(request, peer).await;
     let is_cors_header = |name: &&HeaderName| name.as_str().starts_with("access-control-");
-    let names: Vec<HeaderName> = response.headers().keys().filter(is_cors_header).cloned().collect();
+    let names: Vec<HeaderName> = response
+        .headers()
+        .keys()
+        .filter(is_cors_header)
+        .cloned()
+        .collect();
     for name in names {
         response.headers_mut().remove(name);
     }

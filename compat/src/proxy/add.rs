@@ -51,7 +51,16 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         true => parse_like_kubo(&context).await,
         false => parse_like_go(&context.query),
     };
-    let (AddRequest { mut params, import, to_files, output, .. }, deadline) = match parsed {
+    let (
+        AddRequest {
+            mut params,
+            import,
+            to_files,
+            output,
+            ..
+        },
+        deadline,
+    ) = match parsed {
         Ok(parsed) => parsed,
         Err(refusal) => return refusal,
     };
@@ -61,14 +70,16 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         ));
     }
     let cluster = &*context.api;
-    if let Err(cause) = crate::values::resolve_allocations(cluster, &context.query, &mut params.options).await
+    if let Err(cause) =
+        crate::values::resolve_allocations(cluster, &context.query, &mut params.options).await
     {
         return error::from_api(&cause);
     }
     let provide = Provide::of(&context.query);
     // Unpinned blocks and MFS depend on this daemon, so it is used for them even if it was too slow for the access check.
     let needs_daemon = params.no_pin || to_files.is_some();
-    let is_down = !context.is_daemon_up && (!needs_daemon || context.shared.daemon.connect().await.is_err());
+    let is_down =
+        !context.is_daemon_up && (!needs_daemon || context.shared.daemon.connect().await.is_err());
     let local = match () {
         () if is_down && to_files.is_some() => {
             return error::daemon_is_down("no connection", ", and to-files needs it");
@@ -81,10 +92,12 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
     let is_streamed = params.stream_channels || is_kubo_mode;
     let pins = !params.no_pin && !import.only_hash;
     let provide = (!import.only_hash).then_some(provide);
-    let can_be_pinned =
-        PinOptions::can_be_stored(&context.query) && !context.query.is_altered(|key| key == "pin-name");
+    let can_be_pinned = PinOptions::can_be_stored(&context.query)
+        && !context.query.is_altered(|key| key == "pin-name");
     let events = match can_be_pinned {
-        true => context.api.merge_import(params, import, local, Box::new(upload)),
+        true => context
+            .api
+            .merge_import(params, import, local, Box::new(upload)),
         false => api::import_unpinnable(&*context.api, params, import, Box::new(upload)),
     };
     let events = api::space::explained_items(std::sync::Arc::clone(&context.api), events);
@@ -103,9 +116,13 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
     .lines();
     match (is_kubo_mode, is_streamed) {
         (true, _) => {
-            Reply::Many(lines.map_err(move |cause| kubo_failure(&errors, cause)).boxed())
-                .into_response(None)
-                .await
+            Reply::Many(
+                lines
+                    .map_err(move |cause| kubo_failure(&errors, cause))
+                    .boxed(),
+            )
+            .into_response(None)
+            .await
         }
         (false, true) => streamed(lines).await,
         (false, false) => collected(lines).await,
@@ -113,20 +130,29 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
 }
 
 fn kubo_failure(output: &Output, cause: Error) -> Failure {
-    if cause.status() == StatusCode::FORBIDDEN { cause.into() } else { output.failure(&cause) }
+    if cause.status() == StatusCode::FORBIDDEN {
+        cause.into()
+    } else {
+        output.failure(&cause)
+    }
 }
 
 /// Checks Kubo's options of `add` against their types.
 fn parse_options(query: &Query) -> Result<Call, String> {
     let mut request = Request::new(Bytes::new().into());
-    *request.uri_mut() = Uri::try_from(format!("/?{}", query.encode())).map_err(|cause| cause.to_string())?;
+    *request.uri_mut() =
+        Uri::try_from(format!("/?{}", query.encode())).map_err(|cause| cause.to_string())?;
     Call::parse(&Signature { args: &[], ..ADD }, None, request)
 }
 
 /// Reads the options that only a cluster has, such as `replication`.
 fn cluster_options(query: &Query) -> Result<AddParams, String> {
     let mut query = query.clone();
-    for option in ADD.options.iter().filter(|option| option.kind == Kind::Bool) {
+    for option in ADD
+        .options
+        .iter()
+        .filter(|option| option.kind == Kind::Bool)
+    {
         options::normalize_bool(&mut query, option.names);
     }
     options::normalize_bool(&mut query, &["stream-channels"]);
@@ -135,15 +161,19 @@ fn cluster_options(query: &Query) -> Result<AddParams, String> {
 
 /// Parses a request in `kubo` mode, in which the daemon's settings are the defaults.
 async fn parse_like_kubo(context: &Context) -> Result<(AddRequest, Option<Instant>), Response> {
-    let call =
-        parse_options(&context.query).map_err(|message| reply::plain(StatusCode::BAD_REQUEST, &message))?;
+    let call = parse_options(&context.query)
+        .map_err(|message| reply::plain(StatusCode::BAD_REQUEST, &message))?;
     let deadline = options::deadline(&context.query).map_err(|_| reply::empty())?;
     let parsed = async {
         // Kubo has no text output for `add`, and responds with JSON.
         if call.text("encoding") != "text" {
             call.require_json()?;
         }
-        let settings = context.shared.import_settings.current(&*context.api, context.is_daemon_up).await;
+        let settings = context
+            .shared
+            .import_settings
+            .current(&*context.api, context.is_daemon_up)
+            .await;
         AddRequest::parse(
             &call,
             &settings.map_err(Failure::new)?,
@@ -157,7 +187,10 @@ async fn parse_like_kubo(context: &Context) -> Result<(AddRequest, Option<Instan
 }
 
 /// Parses a request in the default mode, which also accepts what only the Go implementation accepts.
-#[expect(clippy::result_large_err, reason = "the error is the response, which is returned at once")]
+#[expect(
+    clippy::result_large_err,
+    reason = "the error is the response, which is returned at once"
+)]
 fn parse_like_go(query: &Query) -> Result<(AddRequest, Option<Instant>), Response> {
     let bad_request = |message: String| error::with_status(StatusCode::BAD_REQUEST, &message);
     for names in [&["only-hash", "n"][..], &["trickle", "t"], &["pin"]] {
@@ -171,8 +204,10 @@ fn parse_like_go(query: &Query) -> Result<(AddRequest, Option<Instant>), Respons
     let is_sha256 = base.hash.eq_ignore_ascii_case("sha2-256");
     let mut lenient = Query::default();
     for (key, value) in query.iter() {
-        let is_bool =
-            ADD.options.iter().any(|option| option.kind == Kind::Bool && option.names.contains(&key));
+        let is_bool = ADD
+            .options
+            .iter()
+            .any(|option| option.kind == Kind::Bool && option.names.contains(&key));
         let is_skipped = match key {
             "pin-name" => true,
             // The Go implementation reads `mode` as the pin mode.
@@ -222,7 +257,9 @@ impl Held {
     }
 
     fn into_lines(self) -> impl Iterator<Item = Bytes> {
-        self.roots.into_iter().chain(self.lines.into_iter().map(|(line, _)| line))
+        self.roots
+            .into_iter()
+            .chain(self.lines.into_iter().map(|(line, _)| line))
     }
 }
 
@@ -244,10 +281,15 @@ impl Upload {
     /// Returns the lines for the client.
     fn lines(self) -> Items<Bytes> {
         let parts = stream::try_unfold(Some(self), |upload| async move {
-            let Some(mut upload) = upload else { return Ok(None) };
+            let Some(mut upload) = upload else {
+                return Ok(None);
+            };
             let part: (BoxStream<'static, Bytes>, _) = match upload.next_early_line().await? {
                 Some(line) => (stream::iter([line]).boxed(), Some(upload)),
-                None => (stream::iter(upload.finish().await?.into_lines()).boxed(), None),
+                None => (
+                    stream::iter(upload.finish().await?.into_lines()).boxed(),
+                    None,
+                ),
             };
             Ok::<_, Error>(Some((part.0.map(Ok), part.1)))
         });
@@ -260,7 +302,9 @@ impl Upload {
             if let Some(line) = self.held.pop_excess(MAX_HELD_BYTES) {
                 return Ok(Some(line));
             }
-            let Some(event) = self.next_event().await? else { return Ok(None) };
+            let Some(event) = self.next_event().await? else {
+                return Ok(None);
+            };
             let root = Output::root(&event);
             match self.output.event(event) {
                 Some(event) if event.is_progress() => return Ok(Some(reply::line(&event))),
@@ -272,7 +316,11 @@ impl Upload {
     }
 
     async fn next_event(&mut self) -> Result<Option<ImportEvent>, Error> {
-        let event = self.context.shared.stop.run_until_cancelled(self.events.try_next());
+        let event = self
+            .context
+            .shared
+            .stop
+            .run_until_cancelled(self.events.try_next());
         let event = match self.deadline {
             Some(deadline) => timeout_at(deadline, event)
                 .await
@@ -280,31 +328,52 @@ impl Upload {
             None => event.await,
         };
         event.unwrap_or_else(|| {
-            Err(Error::internal("the upload was aborted, because the peer is shutting down"))
+            Err(Error::internal(
+                "the upload was aborted, because the peer is shutting down",
+            ))
         })
     }
 
     /// Runs the steps that follow a successful import.
     async fn finish(self) -> Result<Held, Error> {
-        let Self { context, pins, to_files, provide, roots, held, .. } = self;
+        let Self {
+            context,
+            pins,
+            to_files,
+            provide,
+            roots,
+            held,
+            ..
+        } = self;
         if context.shared.is_kubo_mode && pins {
             for (_, root) in &roots {
                 super::kubo_mode::commit_batch(&*context.api, *root).await;
             }
         }
         if let Some(path) = to_files {
-            to_files::link(&context, &path, &roots).await.map_err(Error::internal)?;
+            to_files::link(&context, &path, &roots)
+                .await
+                .map_err(Error::internal)?;
         }
         if let Some(provide) = provide {
-            provide.announce(&context, &roots.iter().map(|(_, cid)| *cid).collect::<Vec<Cid>>()).await;
+            provide
+                .announce(
+                    &context,
+                    &roots.iter().map(|(_, cid)| *cid).collect::<Vec<Cid>>(),
+                )
+                .await;
         }
         Ok(held)
     }
 }
 
 fn no_cache(mut response: Response) -> Response {
-    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+        .headers_mut()
+        .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    response
+        .headers_mut()
+        .insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }
 
@@ -332,8 +401,12 @@ async fn streamed(lines: Items<Bytes>) -> Response {
         })
     });
     let mut response = no_cache(Response::new(Body::frames(frames)));
-    response.headers_mut().insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
-    response.headers_mut().insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
+    response
+        .headers_mut()
+        .insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
+    response
+        .headers_mut()
+        .insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
     response
 }
 
@@ -343,7 +416,9 @@ async fn collected(lines: Items<Bytes>) -> Response {
         list.push(if list.is_empty() { b'[' } else { b',' });
         list.extend_from_slice(line.trim_ascii_end());
         future::ready(match list.len() > MAX_COLLECTED_BYTES {
-            true => Err(Error::bad_request(respond::too_large_to_collect(MAX_COLLECTED_BYTES))),
+            true => Err(Error::bad_request(respond::too_large_to_collect(
+                MAX_COLLECTED_BYTES,
+            ))),
             false => Ok(list),
         })
     });
@@ -352,7 +427,10 @@ async fn collected(lines: Items<Bytes>) -> Response {
             let status = status_of(&cause);
             respond::json(
                 status,
-                &ErrorBody { code: status.as_u16(), message: api::split_reason(&cause.message).0 },
+                &ErrorBody {
+                    code: status.as_u16(),
+                    message: api::split_reason(&cause.message).0,
+                },
             )
         }
         Ok(list) if list.is_empty() => respond::document(StatusCode::OK, "null\n"),
@@ -373,7 +451,13 @@ mod tests {
     #[test]
     fn root_is_never_sent_early() {
         let mut held = Held::default();
-        for (line, is_root) in [("a/1", false), ("a", true), ("b/1", false), ("b/2", false), ("b", true)] {
+        for (line, is_root) in [
+            ("a/1", false),
+            ("a", true),
+            ("b/1", false),
+            ("b/2", false),
+            ("b", true),
+        ] {
             held.push(line.into(), is_root);
         }
         let early: Vec<Bytes> = std::iter::from_fn(|| held.pop_excess(4)).collect();

@@ -15,7 +15,9 @@ const MAX_FILE_BYTES: usize = 16 << 20;
 pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>, Response> {
     let mut args: Vec<String> = query.get_all("arg").map(str::to_string).collect();
     let lines = lines(request).await;
-    args.extend(lines.map_err(|message| error::internal(&format!("error reading request: {message}")))?);
+    args.extend(
+        lines.map_err(|message| error::internal(&format!("error reading request: {message}")))?,
+    );
     if args.is_empty() {
         args.push(String::new());
     }
@@ -34,7 +36,12 @@ async fn lines(request: Request) -> Result<Vec<String>, String> {
     match form.next_entry().await.map_err(|e| e.message)? {
         None => return Ok(Vec::new()),
         Some(entry) if entry.kind == EntryKind::File => {}
-        Some(entry) => return Err(format!("{} is no file", String::from_utf8_lossy(&entry.path))),
+        Some(entry) => {
+            return Err(format!(
+                "{} is no file",
+                String::from_utf8_lossy(&entry.path)
+            ));
+        }
     }
     let mut text = Vec::new();
     while let Some(chunk) = form.read().await.map_err(|e| e.message)? {
@@ -43,5 +50,8 @@ async fn lines(request: Request) -> Result<Vec<String>, String> {
         }
         text.extend_from_slice(&chunk);
     }
-    Ok(String::from_utf8_lossy(&text).lines().map(str::to_string).collect())
+    Ok(String::from_utf8_lossy(&text)
+        .lines()
+        .map(str::to_string)
+        .collect())
 }

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{
-    ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, ORIGIN,
-    REFERER, USER_AGENT,
+    ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderName,
+    HeaderValue, ORIGIN, REFERER, USER_AGENT,
 };
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
@@ -88,16 +88,27 @@ enum Verdict {
 
 impl Verdicts {
     pub(super) fn new(prober: Prober, headers: DaemonHeaders) -> Self {
-        Self { prober, headers, cache: Mutex::default() }
+        Self {
+            prober,
+            headers,
+            cache: Mutex::default(),
+        }
     }
 
     /// Checks a request. The error is the rejection to send.
     pub(super) async fn check(&self, access: AccessRequest) -> Result<Permit, Box<Response>> {
-        let preflight = self.prober.send(Method::OPTIONS, access.command, access.preflight_headers()).await;
-        let headers = self.headers.for_response(preflight.as_ref().map(http::Response::headers)).await;
+        let preflight = self
+            .prober
+            .send(Method::OPTIONS, access.command, access.preflight_headers())
+            .await;
+        let headers = self
+            .headers
+            .for_response(preflight.as_ref().map(http::Response::headers))
+            .await;
         // A proxy between this peer and its daemon responds with a server error while the daemon is down.
-        let is_daemon_up =
-            preflight.as_ref().is_some_and(|response| !matches!(response.status().as_u16(), 502..=504));
+        let is_daemon_up = preflight
+            .as_ref()
+            .is_some_and(|response| !matches!(response.status().as_u16(), 502..=504));
         let needs_post = access.is_browser() || self.headers.was_refused();
         let verdict = match preflight.map(verdict_of) {
             None => Verdict::Unknown,
@@ -107,7 +118,10 @@ impl Verdicts {
             // `/api/v0/version` instead would not reveal that, so the result stays unknown.
             Some(Verdict::Unknown) => Verdict::Unknown,
             Some(Verdict::Allowed | Verdict::Unsupported) => {
-                let response = self.prober.send(Method::POST, VERSION_PATH, access.headers.clone()).await;
+                let response = self
+                    .prober
+                    .send(Method::POST, VERSION_PATH, access.headers.clone())
+                    .await;
                 response.map_or(Verdict::Unknown, verdict_of)
             }
         };
@@ -120,10 +134,16 @@ impl Verdicts {
             }
             Verdict::Unknown | Verdict::Unsupported if cache.allows(&access) => {}
             Verdict::Unknown | Verdict::Unsupported => {
-                return Err(Box::new(error::with_status(StatusCode::SERVICE_UNAVAILABLE, NO_VERDICT)));
+                return Err(Box::new(error::with_status(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    NO_VERDICT,
+                )));
             }
         }
-        Ok(Permit { headers, is_daemon_up })
+        Ok(Permit {
+            headers,
+            is_daemon_up,
+        })
     }
 
     /// Returns whether the daemon is known to allow a request that the client has not sent.
@@ -131,9 +151,15 @@ impl Verdicts {
         if self.cache.lock().allows(&access) {
             return true;
         }
-        let preflight = self.prober.send(Method::OPTIONS, access.command, access.preflight_headers()).await;
+        let preflight = self
+            .prober
+            .send(Method::OPTIONS, access.command, access.preflight_headers())
+            .await;
         // A daemon that cannot be asked about single commands has no rules for them.
-        let is_allowed = matches!(preflight.map(verdict_of), Some(Verdict::Allowed | Verdict::Unsupported));
+        let is_allowed = matches!(
+            preflight.map(verdict_of),
+            Some(Verdict::Allowed | Verdict::Unsupported)
+        );
         self.cache.lock().record_client(&access, is_allowed);
         is_allowed
     }
@@ -150,7 +176,10 @@ impl Verdicts {
     /// case the daemon goes down before the first client request.
     pub(super) async fn get_first_verdict(&self) {
         while self.cache.lock().is_open.is_none() {
-            let response = self.prober.try_send(Method::POST, VERSION_PATH, HeaderMap::new()).await;
+            let response = self
+                .prober
+                .try_send(Method::POST, VERSION_PATH, HeaderMap::new())
+                .await;
             match response.map_or(Verdict::Unknown, verdict_of) {
                 Verdict::Allowed => _ = self.cache.lock().is_open.get_or_insert(true),
                 Verdict::Refused(_) => self.cache.lock().is_open = Some(false),
@@ -208,7 +237,12 @@ impl AccessRequest {
             }
         }
         let is_authenticated = Caller::of(request).is_some();
-        let mut access = Self { command, method: request.method().clone(), headers, is_authenticated };
+        let mut access = Self {
+            command,
+            method: request.method().clone(),
+            headers,
+            is_authenticated,
+        };
         if !access.is_browser() {
             // Kubo rejects the user agent of a different Kubo version, but intercepted commands work with every
             // version.
@@ -218,8 +252,10 @@ impl AccessRequest {
     }
 
     fn is_browser(&self) -> bool {
-        let has_browser_agent =
-            self.headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla"));
+        let has_browser_agent = self
+            .headers
+            .get(USER_AGENT)
+            .is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla"));
         has_browser_agent || self.headers.contains_key(ORIGIN) || self.headers.contains_key(REFERER)
     }
 

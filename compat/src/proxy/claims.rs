@@ -27,7 +27,10 @@ pub(super) fn api_for(
     let (secret, unpin) = match Caller::of(request) {
         Some(Caller::Secret(secret)) => (secret.party_unless_allowed(PIN_RM), None),
         Some(_) => (None, None),
-        None => (None, Some(AccessRequest::new(PIN_RM, request)).filter(AccessRequest::has_secret)),
+        None => (
+            None,
+            Some(AccessRequest::new(PIN_RM, request)).filter(AccessRequest::has_secret),
+        ),
     };
     async move {
         let secret = match unpin {
@@ -36,46 +39,78 @@ pub(super) fn api_for(
             }
             _ => secret,
         };
-        secret.or(upper).and_then(|party| api.acting_for(party)).unwrap_or(api)
+        secret
+            .or(upper)
+            .and_then(|party| api.acting_for(party))
+            .unwrap_or(api)
     }
 }
 
 /// Ends the client's claims on a pin.
 pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
-    let Context { api, shared, requester, .. } = context;
+    let Context {
+        api,
+        shared,
+        requester,
+        ..
+    } = context;
     api.release_pin(cid, *requester).await?;
     if *requester == Requester::UpperCluster
-        && api.allocation(cid).await.is_ok_and(|pin| has_anonymous_claim(&**api, &pin))
+        && api
+            .allocation(cid)
+            .await
+            .is_ok_and(|pin| has_anonymous_claim(&**api, &pin))
         && !shared.anonymous_upper.runs_beside(context.upper_peer).await
     {
         // The upper peer may have made its claim before it was upgraded.
-        return shared.api.release_pin(cid, *requester).await.or_else(|cause| match cause.kind {
-            ErrorKind::NotFound => Ok(()),
-            _ => Err(cause),
-        });
+        return shared
+            .api
+            .release_pin(cid, *requester)
+            .await
+            .or_else(|cause| match cause.kind {
+                ErrorKind::NotFound => Ok(()),
+                _ => Err(cause),
+            });
     }
     Ok(())
 }
 
 /// Returns whether a pin has the claim of the upper peers that do not identify themselves. It is named after this peer.
 fn has_anonymous_claim(api: &dyn ClusterApi, pin: &Pin) -> bool {
-    let party = api.daemon_peers().first().copied().map(Party::upper_cluster);
-    pin.claims().into_iter().any(|claim| Some(claim.party) == party)
+    let party = api
+        .daemon_peers()
+        .first()
+        .copied()
+        .map(Party::upper_cluster);
+    pin.claims()
+        .into_iter()
+        .any(|claim| Some(claim.party) == party)
 }
 
 /// Makes the claim of a Go peer that asks with `pin/ls` whether its daemon has a pin. Such a peer asks only about pins
 /// that it needs, and sends no `pin/add` if another party has the pin already.
 pub(super) async fn claim_listed(context: &Context) -> Result<()> {
     let api = &context.api;
-    let Ok(cid) = parse_cid(context.query.get("arg")) else { return Ok(()) };
-    let Ok(pin) = api.allocation(cid).await else { return Ok(()) };
+    let Ok(cid) = parse_cid(context.query.get("arg")) else {
+        return Ok(());
+    };
+    let Ok(pin) = api.allocation(cid).await else {
+        return Ok(());
+    };
     let mode = PinMode::parse(context.query.get("type"));
     if !has_anonymous_claim(&**api, &pin)
         && matches!(pin.pin_type, PinType::Data | PinType::Meta)
         && mode == PinMode::from_depth(pin.max_depth)
     {
-        let pin = Pin::with_options(cid, PinOptions { mode, ..PinOptions::default() });
-        api.merge_pin(PinRequest::new(pin, Requester::UpperCluster)).await?;
+        let pin = Pin::with_options(
+            cid,
+            PinOptions {
+                mode,
+                ..PinOptions::default()
+            },
+        );
+        api.merge_pin(PinRequest::new(pin, Requester::UpperCluster))
+            .await?;
     }
     Ok(())
 }

@@ -13,8 +13,8 @@ use super::authorization::AccessRequest;
 use super::put::{self, Put};
 use super::upper::{MERGES_PINS, identity, requester};
 use super::{
-    Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, reads, repo,
-    update, uri_args, with_headers,
+    Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, reads,
+    repo, update, uri_args, with_headers,
 };
 use crate::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
 use crate::api::{ClusterApi, MfsWrite, Requester};
@@ -119,16 +119,32 @@ pub(super) struct Dispatcher {
 
 impl Dispatcher {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        let methods = if shared.is_kubo_mode { &METHODS[..1] } else { &METHODS[..] };
+        let methods = if shared.is_kubo_mode {
+            &METHODS[..1]
+        } else {
+            &METHODS[..]
+        };
         let routes = PATHS.into_iter().flat_map(|(pattern, target)| {
             let target = (target, pattern.trim_end_matches("/{arg}"));
-            methods.iter().map(move |method| Route { method, pattern, target })
+            methods.iter().map(move |method| Route {
+                method,
+                pattern,
+                target,
+            })
         });
-        Self { mux: Mux::new(routes), shared, logged: Mutex::default() }
+        Self {
+            mux: Mux::new(routes),
+            shared,
+            logged: Mutex::default(),
+        }
     }
 
     /// Each kind of request has its own boxed future, so that the common case, forwarding, needs a small allocation.
-    pub(super) fn handle(&self, mut request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
+    pub(super) fn handle(
+        &self,
+        mut request: Request,
+        peer: PeerAddr,
+    ) -> BoxFuture<'static, Response> {
         if let Some(redirect) = mux::clean_redirect_of(&request) {
             return boxed(async { redirect });
         }
@@ -136,15 +152,21 @@ impl Dispatcher {
         let (shared, is_post) = (Arc::clone(&self.shared), request.method() == Method::POST);
         let (matched, read, is_version, writes_mfs) = {
             let path = mux::decoded_path(request.uri());
-            let text = std::str::from_utf8(&path).ok().filter(|_| is_post).unwrap_or_default();
+            let text = std::str::from_utf8(&path)
+                .ok()
+                .filter(|_| is_post)
+                .unwrap_or_default();
             let matched = match self.mux.find(request.method(), &path) {
-                Found::Route(&(target, path), params) => {
-                    Some(Matched { target, path, arg: params.get("arg").to_owned() })
-                }
+                Found::Route(&(target, path), params) => Some(Matched {
+                    target,
+                    path,
+                    arg: params.get("arg").to_owned(),
+                }),
                 Found::NotFound | Found::MethodNotAllowed => with_extra_segment(text),
             };
-            let writes_mfs =
-                text.strip_prefix("/api/v0/files/").is_some_and(|command| !MFS_READS.contains(&command));
+            let writes_mfs = text
+                .strip_prefix("/api/v0/files/")
+                .is_some_and(|command| !MFS_READS.contains(&command));
             let read = reads::PATHS.into_iter().find(|read| *read == text);
             if read.is_some() || text.starts_with("/api/v0/files/") {
                 shared.api.on_read();
@@ -153,14 +175,21 @@ impl Dispatcher {
         };
         match (matched, read) {
             (Some(matched), _) => self.intercept(matched, request, peer),
-            (None, Some(path)) => admission::download(boxed(reads::read(shared, path, request, peer))),
+            (None, Some(path)) => {
+                admission::download(boxed(reads::read(shared, path, request, peer)))
+            }
             _ if is_version => boxed(reads::version(shared, request, peer)),
             _ if writes_mfs && shared.is_kubo_mode => boxed(write_mfs(shared, request, peer)),
             _ => forward(shared, request, peer),
         }
     }
 
-    fn intercept(&self, matched: Matched, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
+    fn intercept(
+        &self,
+        matched: Matched,
+        request: Request,
+        peer: PeerAddr,
+    ) -> BoxFuture<'static, Response> {
         let (shared, is_kubo_mode) = (Arc::clone(&self.shared), self.shared.is_kubo_mode);
         let query = Query::parse(request.uri().query().unwrap_or_default());
         match matched.target {
@@ -176,11 +205,15 @@ impl Dispatcher {
             {
                 boxed(put::forwarded(shared, put, query, request, peer))
             }
-            Target::Command(Command::PinUpdate) if !matched.arg.is_empty() && !query.contains("arg") => {
+            Target::Command(Command::PinUpdate)
+                if !matched.arg.is_empty() && !query.contains("arg") =>
+            {
                 forward(shared, request, peer)
             }
             Target::Command(Command::PinVerify) if !is_kubo_mode => forward(shared, request, peer),
-            Target::Command(Command::PinLs) if !is_kubo_mode && pin::lists_indirect_pins(&query) => {
+            Target::Command(Command::PinLs)
+                if !is_kubo_mode && pin::lists_indirect_pins(&query) =>
+            {
                 forward(shared, request, peer)
             }
             Target::Command(command) if !is_kubo_mode => {
@@ -200,11 +233,17 @@ impl Dispatcher {
                 (is_on("offline") || is_on("local"))
                     && matches!(command, Command::PinAdd | Command::PinUpdate),
             ),
-            ("encoding", !matches!(options::text(query, &["encoding", "enc"]), "" | "json")),
+            (
+                "encoding",
+                !matches!(options::text(query, &["encoding", "enc"]), "" | "json"),
+            ),
             ("silent", is_on("silent") && command == Command::RepoGc),
         ];
         let path = command.signature().path;
-        for (name, _) in ignored.into_iter().filter(|(_, is_set)| *is_set && requester == Requester::User) {
+        for (name, _) in ignored
+            .into_iter()
+            .filter(|(_, is_set)| *is_set && requester == Requester::User)
+        {
             if self.logged.lock().insert((path, name)) {
                 warn!(target: "ipfsproxy", "a client sent {path} with the option {name}, which has an effect only if api.ipfsproxy.mode is \"kubo\"");
             }
@@ -218,7 +257,11 @@ fn with_extra_segment(path: &str) -> Option<Matched> {
     let (path, target) = PATHS.into_iter().find(|(pattern, _)| *pattern == parent)?;
     let pins = matches!(target, Target::Add | Target::Put(_))
         || target == Target::Command(Command::PinUpdate) && !arg.is_empty();
-    pins.then(|| Matched { target, path, arg: arg.to_owned() })
+    pins.then(|| Matched {
+        target,
+        path,
+        arg: arg.to_owned(),
+    })
 }
 
 fn forward(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
@@ -228,15 +271,26 @@ fn forward(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> BoxFuture<'
 /// Forwards a command that changes MFS, and tells the cluster, which replicates the new root.
 async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Response {
     let is_copy = request.uri().path().starts_with("/api/v0/files/cp");
-    let source = Query::parse(request.uri().query().filter(|_| is_copy).unwrap_or_default());
-    let linked = ContentPath::parse(source.get("arg"), parse_cid).ok().and_then(|path| path.root);
+    let source = Query::parse(
+        request
+            .uri()
+            .query()
+            .filter(|_| is_copy)
+            .unwrap_or_default(),
+    );
+    let linked = ContentPath::parse(source.get("arg"), parse_cid)
+        .ok()
+        .and_then(|path| path.root);
     shared.api.on_mfs_write(MfsWrite::Starting).await;
     let response = shared.forward.send(request, &peer).await;
     if let Some(cid) = linked.filter(|_| response.status() == StatusCode::OK) {
         shared.api.on_mfs_link(cid).await;
     }
     // A command that fails with status 500 may have changed MFS in part. With another error it has not run.
-    if matches!(response.status(), StatusCode::OK | StatusCode::INTERNAL_SERVER_ERROR) {
+    if matches!(
+        response.status(),
+        StatusCode::OK | StatusCode::INTERNAL_SERVER_ERROR
+    ) {
         shared.api.on_mfs_write(MfsWrite::Finished).await;
     }
     response
@@ -254,7 +308,11 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
             "a web page of another origin may not call this command by GET".into(),
         ));
     }
-    let mut permit = match shared.verdicts.check(AccessRequest::new(matched.path, &request)).await {
+    let mut permit = match shared
+        .verdicts
+        .check(AccessRequest::new(matched.path, &request))
+        .await
+    {
         Ok(permit) => permit,
         Err(refusal) => return *refusal,
     };
@@ -262,7 +320,9 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
     let asks_for_statuses =
         matched.target == Target::Command(Command::PinLs) && pin_ls_status::is_requested(&query);
     if asks_for_statuses {
-        permit.headers.insert(MERGES_PINS, HeaderValue::from_static("true"));
+        permit
+            .headers
+            .insert(MERGES_PINS, HeaderValue::from_static("true"));
     }
     let is_anonymous_upper = shared.anonymous_upper.observe(request.headers());
     let api = claims::api_for(&shared, &request).await;
@@ -287,13 +347,17 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
     let arg = Some(matched.arg.as_str()).filter(|arg| !arg.is_empty());
     let response = match matched.target {
         Target::Add => add::add(context, request).await,
-        Target::Put(put) => put::like_go(&context.shared, context.api, put, context.query, request).await,
+        Target::Put(put) => {
+            put::like_go(&context.shared, context.api, put, context.query, request).await
+        }
         Target::Command(command) if context.shared.is_kubo_mode && !asks_for_statuses => {
             kubo_mode::handle(context, command, arg, request).await
         }
-        Target::Command(command) => like_go(context, command, arg, request).await.unwrap_or_else(|failure| {
-            reply::with_status(StatusCode::INTERNAL_SERVER_ERROR, &failure.to_string())
-        }),
+        Target::Command(command) => like_go(context, command, arg, request)
+            .await
+            .unwrap_or_else(|failure| {
+                reply::with_status(StatusCode::INTERNAL_SERVER_ERROR, &failure.to_string())
+            }),
     };
     with_headers(permit.headers, response)
 }
@@ -308,8 +372,11 @@ async fn like_go(
     let query = &mut context.query;
     if let Some(arg) = arg {
         error!(target: "ipfsproxy", path = %request.uri().path(), "an undocumented form of the API was used: the argument belongs into the query");
-        let others: Vec<String> =
-            query.get_all("arg").filter(|_| command == Command::PinUpdate).map(str::to_owned).collect();
+        let others: Vec<String> = query
+            .get_all("arg")
+            .filter(|_| command == Command::PinUpdate)
+            .map(str::to_owned)
+            .collect();
         query.set("arg", arg);
         others.into_iter().for_each(|other| query.add("arg", other));
     }
@@ -324,7 +391,9 @@ async fn like_go(
             Command::PinUpdate => update::update(context, query).await,
             Command::RepoStat => repo::stat(&context.shared, query, request).await,
             Command::RepoGc => repo::gc(&*context.api, query).await,
-            Command::PinVerify => return Err(Failure::new("pin/verify is intercepted only in kubo mode")),
+            Command::PinVerify => {
+                return Err(Failure::new("pin/verify is intercepted only in kubo mode"));
+            }
         })
     })
     .await

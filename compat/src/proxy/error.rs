@@ -13,7 +13,9 @@ use crate::types::kubo::KuboError;
 pub(super) fn with_status(status: StatusCode, message: &str) -> Response {
     error!(target: "ipfsproxy", "sending error response: {}: {message}", status.as_u16());
     let mut response = respond::document(status, json::to_vec(&KuboError::new(message, 0)));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
@@ -46,7 +48,10 @@ mod tests {
     async fn error_body_has_kubo_keys_and_no_line_feed() {
         let response = internal("a <b> & \"c\"");
         assert_eq!(response.status(), StatusCode::INTERNAL_SERVER_ERROR);
-        let body = http_body_util::BodyExt::collect(response.into_body()).await.unwrap().to_bytes();
+        let body = http_body_util::BodyExt::collect(response.into_body())
+            .await
+            .unwrap()
+            .to_bytes();
         let expected = r#"{"Message":"a \u003cb\u003e \u0026 \"c\"","Code":0,"Type":"error"}"#;
         assert_eq!(body, expected.as_bytes());
     }

@@ -7,8 +7,8 @@ use flate2::write::GzDecoder;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use http::header::{
-    ACCEPT_ENCODING, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderName,
-    HeaderValue, RANGE, TE, TRAILER, TRANSFER_ENCODING, UPGRADE, USER_AGENT,
+    ACCEPT_ENCODING, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap,
+    HeaderName, HeaderValue, RANGE, TE, TRAILER, TRANSFER_ENCODING, UPGRADE, USER_AGENT,
 };
 use http::{Method, StatusCode, Uri, Version};
 use http_body::{Body as _, Frame};
@@ -49,16 +49,26 @@ pub(super) struct ReverseProxy {
 
 impl ReverseProxy {
     pub(super) fn new(daemon: Client, tunnels: TaskTracker, stop: CancellationToken) -> Self {
-        Self { daemon, tunnels, stop }
+        Self {
+            daemon,
+            tunnels,
+            stop,
+        }
     }
 
     /// Forwards a request and returns the daemon's response, or a 502 if the daemon does not respond.
     pub(super) async fn send(&self, request: Request, peer: &PeerAddr) -> Response {
-        self.try_send(request, peer).await.unwrap_or_else(|cause| daemon_is_down(&cause, ""))
+        self.try_send(request, peer)
+            .await
+            .unwrap_or_else(|cause| daemon_is_down(&cause, ""))
     }
 
     /// Like [`ReverseProxy::send`], but returns the cause if the daemon does not respond.
-    pub(super) async fn try_send(&self, mut request: Request, peer: &PeerAddr) -> Result<Response, String> {
+    pub(super) async fn try_send(
+        &self,
+        mut request: Request,
+        peer: &PeerAddr,
+    ) -> Result<Response, String> {
         let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
         let is_head = request.method() == Method::HEAD;
         let (request, decompresses) = match self.outgoing(request, peer) {
@@ -87,23 +97,33 @@ impl ReverseProxy {
         peer: &PeerAddr,
     ) -> Result<(http::Request<ClientBody>, bool), http::Error> {
         let (mut head, body) = request.into_parts();
-        let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
+        let target = head
+            .uri
+            .path_and_query()
+            .map_or("/", |target| target.as_str());
         let uri = self.daemon.uri(target)?;
         let asks_upgrade = has_token(&head.headers, &CONNECTION, "upgrade");
         let upgrade = head.headers.get(UPGRADE).filter(|_| asks_upgrade).cloned();
         let wants_trailers = has_token(&head.headers, &TE, "trailers");
         let is_chunked = !body.is_end_stream() && body.size_hint().exact().is_none();
-        let announced: Vec<HeaderValue> =
-            head.headers.get_all(TRAILER).iter().filter(|_| is_chunked).cloned().collect();
+        let announced: Vec<HeaderValue> = head
+            .headers
+            .get_all(TRAILER)
+            .iter()
+            .filter(|_| is_chunked)
+            .cloned()
+            .collect();
         remove_hop_by_hop(&mut head.headers);
         for names in announced {
             head.headers.append(TRAILER, names);
         }
         if wants_trailers {
-            head.headers.insert(TE, HeaderValue::from_static("trailers"));
+            head.headers
+                .insert(TE, HeaderValue::from_static("trailers"));
         }
         if let Some(upgrade) = upgrade {
-            head.headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+            head.headers
+                .insert(CONNECTION, HeaderValue::from_static("Upgrade"));
             head.headers.insert(UPGRADE, upgrade);
         }
         if let PeerAddr::Ip(ip) = peer {
@@ -114,7 +134,8 @@ impl ReverseProxy {
                 .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
                 .collect();
             hops.push(ip.to_string());
-            head.headers.insert(X_FORWARDED_FOR, HeaderValue::from_str(&hops.join(", "))?);
+            head.headers
+                .insert(X_FORWARDED_FOR, HeaderValue::from_str(&hops.join(", "))?);
         }
         set_host(&head.uri, &mut head.headers)?;
         keep_first_agent(&mut head.headers);
@@ -135,8 +156,10 @@ impl ReverseProxy {
         let stop = self.stop.clone();
         self.tunnels.spawn(async move {
             let joined = async {
-                let (client, daemon) = tokio::try_join!(client, daemon).map_err(std::io::Error::other)?;
-                tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(daemon)).await
+                let (client, daemon) =
+                    tokio::try_join!(client, daemon).map_err(std::io::Error::other)?;
+                tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(daemon))
+                    .await
             };
             tokio::select! {
                 () = stop.cancelled() => {}
@@ -180,7 +203,11 @@ pub(super) fn add_accept_encoding(method: &Method, headers: &mut HeaderMap) -> b
 }
 
 /// Converts the client's body for forwarding, and sets `Content-Length` or `Transfer-Encoding` to match.
-pub(super) fn client_body(method: &Method, headers: &mut HeaderMap, body: RequestBody) -> ClientBody {
+pub(super) fn client_body(
+    method: &Method,
+    headers: &mut HeaderMap,
+    body: RequestBody,
+) -> ClientBody {
     headers.remove(CONTENT_LENGTH);
     headers.remove(TRANSFER_ENCODING);
     if body.is_end_stream() {
@@ -200,7 +227,10 @@ pub(super) fn client_body(method: &Method, headers: &mut HeaderMap, body: Reques
 /// Validates and normalises the framing headers of a response. If two parsers disagreed on the body length, one would
 /// read part of the body as the next response (response smuggling).
 pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Response<Reply>, String> {
-    let has_body = !matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+    let has_body = !matches!(
+        response.status(),
+        StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED
+    );
     let is_http_11 = response.version() == Version::HTTP_11;
     let headers = response.headers_mut();
     let codings: Vec<&HeaderValue> = headers.get_all(TRANSFER_ENCODING).iter().collect();
@@ -211,9 +241,16 @@ pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Respons
         }
         _ => return Err(format!("unsupported transfer encoding: {codings:?}")),
     }
-    let Some(length) = headers.get(CONTENT_LENGTH).cloned() else { return Ok(response) };
+    let Some(length) = headers.get(CONTENT_LENGTH).cloned() else {
+        return Ok(response);
+    };
     let is_number = !length.is_empty() && length.as_bytes().iter().all(u8::is_ascii_digit);
-    if !is_number || headers.get_all(CONTENT_LENGTH).iter().any(|other| *other != length) {
+    if !is_number
+        || headers
+            .get_all(CONTENT_LENGTH)
+            .iter()
+            .any(|other| *other != length)
+    {
         return Err(format!("bad Content-Length {length:?}"));
     }
     if has_body {
@@ -268,19 +305,30 @@ fn needs_content_type(headers: &HeaderMap) -> bool {
 
 /// Sets `Content-Type` to text or binary, based on the first chunk of the body.
 async fn sniff_content_type(mut body: Reply, headers: &mut HeaderMap) -> Result<Body, BodyError> {
-    let Some(first) = body.frame().await.transpose()? else { return Ok(Body::empty()) };
+    let Some(first) = body.frame().await.transpose()? else {
+        return Ok(Body::empty());
+    };
     let first = first.into_data().unwrap_or_default();
-    let is_binary =
-        first.iter().take(512).any(|byte| matches!(byte, 0..=8 | 0x0b | 0x0e..=0x1a | 0x1c..=0x1f));
-    let kind = if is_binary { "application/octet-stream" } else { "text/plain; charset=utf-8" };
+    let is_binary = first
+        .iter()
+        .take(512)
+        .any(|byte| matches!(byte, 0..=8 | 0x0b | 0x0e..=0x1a | 0x1c..=0x1f));
+    let kind = if is_binary {
+        "application/octet-stream"
+    } else {
+        "text/plain; charset=utf-8"
+    };
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     Ok(Body::upstream_behind(&first, body))
 }
 
 /// Decompresses a gzip body that the proxy requested but the client did not.
 fn decompress(body: Reply) -> Frames {
-    let gzip =
-        GzipBody { body: Some(BodyStream::new(body)), decoder: GzDecoder::new(Vec::new()), last: None };
+    let gzip = GzipBody {
+        body: Some(BodyStream::new(body)),
+        decoder: GzDecoder::new(Vec::new()),
+        last: None,
+    };
     let frames = futures::stream::try_unfold(gzip, |mut gzip| async move {
         // Yield so that the headers are sent first. Corrupt data then aborts the body, not the entire response.
         tokio::task::yield_now().await;
@@ -334,11 +382,16 @@ pub(super) fn frames(headers: &HeaderMap, body: Reply) -> Frames {
 }
 
 fn is_gzip(headers: &HeaderMap) -> bool {
-    headers.get(CONTENT_ENCODING).is_some_and(|coding| coding.as_bytes().eq_ignore_ascii_case(b"gzip"))
+    headers
+        .get(CONTENT_ENCODING)
+        .is_some_and(|coding| coding.as_bytes().eq_ignore_ascii_case(b"gzip"))
 }
 
 fn bad_gateway(cause: &str) -> Response {
-    with_status(StatusCode::BAD_GATEWAY, &format!("cannot relay the request to the IPFS daemon: {cause}"))
+    with_status(
+        StatusCode::BAD_GATEWAY,
+        &format!("cannot relay the request to the IPFS daemon: {cause}"),
+    )
 }
 
 /// Removes the standard hop-by-hop headers and those listed in `Connection`. For `Connection: close` in a response, the
@@ -351,7 +404,11 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
         .flat_map(|value| value.split(','))
         .filter_map(|name| name.trim().parse().ok())
         .collect();
-    for name in listed.iter().filter(|name| **name != HOST).chain(&HOP_BY_HOP) {
+    for name in listed
+        .iter()
+        .filter(|name| **name != HOST)
+        .chain(&HOP_BY_HOP)
+    {
         headers.remove(name);
     }
 }

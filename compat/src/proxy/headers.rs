@@ -7,8 +7,8 @@
 use std::time::{Duration, Instant};
 
 use http::header::{
-    ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, HeaderMap,
-    HeaderName, VARY,
+    ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS,
+    HeaderMap, HeaderName, VARY,
 };
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
@@ -20,7 +20,11 @@ use super::probe::Prober;
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The CORS headers that are copied from the IPFS daemon's response to a preflight request.
-const CORS_HEADERS: [HeaderName; 3] = [ACCESS_CONTROL_ALLOW_ORIGIN, VARY, ACCESS_CONTROL_ALLOW_CREDENTIALS];
+const CORS_HEADERS: [HeaderName; 3] = [
+    ACCESS_CONTROL_ALLOW_ORIGIN,
+    VARY,
+    ACCESS_CONTROL_ALLOW_CREDENTIALS,
+];
 
 /// Fetches the daemon's response headers and caches the static ones.
 pub(super) struct DaemonHeaders {
@@ -42,20 +46,38 @@ struct HeaderCache {
 }
 
 impl DaemonHeaders {
-    pub(super) fn new(prober: Prober, path: &str, extra: &[String], ttl: Duration) -> Result<Self, Error> {
+    pub(super) fn new(
+        prober: Prober,
+        path: &str,
+        extra: &[String],
+        ttl: Duration,
+    ) -> Result<Self, Error> {
         let mut names = vec![ACCESS_CONTROL_EXPOSE_HEADERS];
         for name in extra {
             names.push(name.parse().map_err(|_| Error::HeaderName(name.clone()))?);
         }
-        let path = if path.starts_with('/') { path.to_string() } else { format!("/{path}") };
-        Ok(Self { prober, path, names, ttl, cache: Mutex::default() })
+        let path = if path.starts_with('/') {
+            path.to_string()
+        } else {
+            format!("/{path}")
+        };
+        Ok(Self {
+            prober,
+            path,
+            names,
+            ttl,
+            cache: Mutex::default(),
+        })
     }
 
     /// Returns the headers for an intercepted response, given the daemon's response to the preflight.
     pub(super) async fn for_response(&self, preflight: Option<&HeaderMap>) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for name in CORS_HEADERS {
-            for value in preflight.iter().flat_map(|preflight| preflight.get_all(&name)) {
+            for value in preflight
+                .iter()
+                .flat_map(|preflight| preflight.get_all(&name))
+            {
                 headers.append(name.clone(), value.clone());
             }
         }
@@ -74,14 +96,19 @@ impl DaemonHeaders {
     async fn extracted(&self) -> HeaderMap {
         let stale = {
             let cache = self.cache.lock();
-            let is_fresh = cache.extracted_at.is_some_and(|at| self.ttl.is_zero() || at.elapsed() < self.ttl);
+            let is_fresh = cache
+                .extracted_at
+                .is_some_and(|at| self.ttl.is_zero() || at.elapsed() < self.ttl);
             let is_in_backoff = cache.failed_at.is_some_and(|at| at.elapsed() < RETRY_AFTER);
             if is_fresh || is_in_backoff {
                 return cache.headers.clone();
             }
             cache.headers.clone()
         };
-        let response = self.prober.send(Method::POST, &self.path, HeaderMap::new()).await;
+        let response = self
+            .prober
+            .send(Method::POST, &self.path, HeaderMap::new())
+            .await;
         let mut cache = self.cache.lock();
         let Some(response) = response else {
             cache.failed_at = Some(Instant::now());
@@ -95,7 +122,10 @@ impl DaemonHeaders {
         }
         cache.extracted_at = Some(Instant::now());
         cache.failed_at = None;
-        cache.was_refused = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        cache.was_refused = matches!(
+            response.status(),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
+        );
         cache.headers.clone()
     }
 }
@@ -103,12 +133,16 @@ impl DaemonHeaders {
 /// Removes the CORS headers if the command's path argument has a space, a control character or an invalid `%` escape.
 /// The Go implementation omits them in that case, because its preflight request to the daemon has an invalid URL.
 pub(super) fn match_go_for_path_argument(headers: &mut HeaderMap, argument: &str) {
-    let is_escape =
-        |rest: &str| rest.get(..2).is_some_and(|hex| hex.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    let is_escape = |rest: &str| {
+        rest.get(..2)
+            .is_some_and(|hex| hex.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    };
     if !argument.split('%').skip(1).all(is_escape)
         || argument.contains(|c: char| c == ' ' || c.is_ascii_control())
     {
-        CORS_HEADERS.iter().for_each(|name| _ = headers.remove(name));
+        CORS_HEADERS
+            .iter()
+            .for_each(|name| _ = headers.remove(name));
     }
 }
 
@@ -125,8 +159,12 @@ mod tests {
     async fn kubo(rules: Vec<Rule>) -> (FakeKubo, DaemonHeaders) {
         let kubo = FakeKubo::start().await.unwrap();
         kubo.set_rules(rules);
-        let daemon = Client::new(listen::endpoint(&parse_multiaddr(kubo.multiaddr()).unwrap()).unwrap());
-        (kubo, DaemonHeaders::new(Prober::new(daemon), "/own", &[], TTL).unwrap())
+        let daemon =
+            Client::new(listen::endpoint(&parse_multiaddr(kubo.multiaddr()).unwrap()).unwrap());
+        (
+            kubo,
+            DaemonHeaders::new(Prober::new(daemon), "/own", &[], TTL).unwrap(),
+        )
     }
 
     fn exposes() -> Rule {
@@ -136,7 +174,9 @@ mod tests {
 
     async fn exposed(headers: &DaemonHeaders) -> Option<String> {
         let found = headers.for_response(None).await;
-        found.get(ACCESS_CONTROL_EXPOSE_HEADERS).map(|value| value.to_str().unwrap().to_string())
+        found
+            .get(ACCESS_CONTROL_EXPOSE_HEADERS)
+            .map(|value| value.to_str().unwrap().to_string())
     }
 
     #[tokio::test]
@@ -151,11 +191,19 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(exposed(&headers).await.as_deref(), Some("X"));
         }
-        assert_eq!(kubo.saw("/own").len(), 2, "cached headers are not fetched again");
+        assert_eq!(
+            kubo.saw("/own").len(),
+            2,
+            "cached headers are not fetched again"
+        );
         let ttl_ago = Instant::now().checked_sub(TTL);
         headers.cache.lock().extracted_at = ttl_ago;
         kubo.set_rules(vec![Rule::new("POST /own", vec![])]);
-        assert_eq!(exposed(&headers).await.as_deref(), Some("X"), "stale headers are kept after a failure");
+        assert_eq!(
+            exposed(&headers).await.as_deref(),
+            Some("X"),
+            "stale headers are kept after a failure"
+        );
         assert_eq!(kubo.saw("/own").len(), 3);
     }
 

@@ -33,12 +33,18 @@ pub(super) struct Daemons<'a> {
 impl<'a> Daemons<'a> {
     /// Returns the daemons of all trusted peers that are online, starting with this peer's.
     pub(super) fn all(api: &'a dyn ClusterApi) -> Self {
-        Self { api, peers: api.daemon_peers() }
+        Self {
+            api,
+            peers: api.daemon_peers(),
+        }
     }
 
     /// Returns the daemons of the other trusted peers that are online.
     pub(super) fn others(api: &'a dyn ClusterApi) -> Self {
-        Self { api, peers: api.daemon_peers().into_iter().skip(1).collect() }
+        Self {
+            api,
+            peers: api.daemon_peers().into_iter().skip(1).collect(),
+        }
     }
 
     /// Returns the output of a command on one daemon. The command's failure becomes an error.
@@ -55,31 +61,57 @@ impl<'a> Daemons<'a> {
         peer: PeerId,
         command: &str,
     ) -> Result<T> {
-        let first = documents(self.output(peer, command).await?).try_next().await?;
-        first.ok_or_else(|| Error::internal(format!("the IPFS daemon gave no output for {command}")))
+        let first = documents(self.output(peer, command).await?)
+            .try_next()
+            .await?;
+        first
+            .ok_or_else(|| Error::internal(format!("the IPFS daemon gave no output for {command}")))
     }
 
     async fn succeeds(&self, peer: PeerId, command: &str, limit: Duration) -> bool {
-        let run = async { self.output(peer, command).await?.try_for_each(|_| future::ok(())).await };
+        let run = async {
+            self.output(peer, command)
+                .await?
+                .try_for_each(|_| future::ok(()))
+                .await
+        };
         matches!(timeout(limit, run).await, Ok(Ok(())))
     }
 
-    async fn all_that_succeed(&self, peers: &[PeerId], command: &str, limit: Duration) -> Vec<PeerId> {
-        let results = future::join_all(peers.iter().map(|peer| self.succeeds(*peer, command, limit))).await;
-        peers.iter().zip(results).filter(|(_, has_succeeded)| *has_succeeded).map(|(peer, _)| *peer).collect()
+    async fn all_that_succeed(
+        &self,
+        peers: &[PeerId],
+        command: &str,
+        limit: Duration,
+    ) -> Vec<PeerId> {
+        let results = future::join_all(
+            peers
+                .iter()
+                .map(|peer| self.succeeds(*peer, command, limit)),
+        )
+        .await;
+        peers
+            .iter()
+            .zip(results)
+            .filter(|(_, has_succeeded)| *has_succeeded)
+            .map(|(peer, _)| *peer)
+            .collect()
     }
 
     /// Returns the first daemon that responds.
     pub(super) async fn any(&self) -> Option<PeerId> {
-        self.first_that_succeeds(self.peers.clone(), "version").await
+        self.first_that_succeeds(self.peers.clone(), "version")
+            .await
     }
 
     async fn first_that_succeeds(&self, peers: Vec<PeerId>, command: &str) -> Option<PeerId> {
         let tried = stream::iter(peers)
             .then(|peer| async move { (peer, self.succeeds(peer, command, LOOKUP_TIMEOUT).await) });
-        Box::pin(tried.filter_map(|(peer, has_succeeded)| future::ready(has_succeeded.then_some(peer))))
-            .next()
-            .await
+        Box::pin(
+            tried.filter_map(|(peer, has_succeeded)| future::ready(has_succeeded.then_some(peer))),
+        )
+        .next()
+        .await
     }
 
     /// Returns a daemon that has pinned `pin`. The allocated peers are asked first.
@@ -91,7 +123,9 @@ impl<'a> Daemons<'a> {
 
     /// Like [`Self::one_with_pin`], but gives the daemons time to catch up with a pin that has just been made.
     pub(super) async fn wait_for_one_with_pin(&self, pin: &Pin) -> Option<PeerId> {
-        let age = Time::now().unix_nanos().saturating_sub(pin.timestamp.unix_nanos());
+        let age = Time::now()
+            .unix_nanos()
+            .saturating_sub(pin.timestamp.unix_nanos());
         let until = Instant::now()
             + NEW_PIN_TIMEOUT.saturating_sub(Duration::from_nanos(u64::try_from(age).unwrap_or(0)));
         loop {
@@ -104,13 +138,16 @@ impl<'a> Daemons<'a> {
 
     /// Returns all daemons that have pinned `pin`.
     pub(super) async fn all_with_pin(&self, pin: &Pin) -> Vec<PeerId> {
-        self.all_that_succeed(&self.peers, &pin_lookup(pin), LOOKUP_TIMEOUT).await
+        self.all_that_succeed(&self.peers, &pin_lookup(pin), LOOKUP_TIMEOUT)
+            .await
     }
 
     /// Returns the daemon that is best suited to read a content path. It is `None` if no daemon has the root block.
     pub(super) async fn holder_of(&self, path: &str) -> Option<PeerId> {
         // An IPNS name has no root block, and any daemon can resolve it.
-        let Some(root) = root_of(path) else { return self.any().await };
+        let Some(root) = root_of(path) else {
+            return self.any().await;
+        };
         if let Ok(pin) = self.api.allocation(root).await
             && pin.max_depth != 0
             && let Some(peer) = self.one_with_pin(&pin).await
@@ -118,11 +155,16 @@ impl<'a> Daemons<'a> {
             return Some(peer);
         }
         let has_root = format!("block/stat?arg={root}&offline=true");
-        let peers = self.all_that_succeed(&self.peers, &has_root, LOOKUP_TIMEOUT).await;
+        let peers = self
+            .all_that_succeed(&self.peers, &has_root, LOOKUP_TIMEOUT)
+            .await;
         let has_dag = format!("dag/stat?arg={root}&progress=false&offline=true");
         let complete = match peers.len() {
             0 | 1 => Vec::new(),
-            _ => self.all_that_succeed(&peers, &has_dag, COMPLETENESS_TIMEOUT).await,
+            _ => {
+                self.all_that_succeed(&peers, &has_dag, COMPLETENESS_TIMEOUT)
+                    .await
+            }
         };
         complete.first().or(peers.first()).copied()
     }
@@ -131,17 +173,23 @@ impl<'a> Daemons<'a> {
     async fn resolve(&self, path: &str, is_offline: bool) -> Option<Result<Cid>> {
         // Without `cid-base`, the daemon would convert the result to the CID version of the path's root. With it, Kubo 0.40
         // converts to version 1 unless it is told not to.
-        let options = format!("offline={is_offline}&cid-base=base58btc&upgrade-cidv0-in-output=false");
+        let options =
+            format!("offline={is_offline}&cid-base=base58btc&upgrade-cidv0-in-output=false");
         let command = format!("resolve?arg={}&{options}", query_escape(path));
-        let holder = if is_offline { self.holder_of(path).await } else { None };
+        let holder = if is_offline {
+            self.holder_of(path).await
+        } else {
+            None
+        };
         let peer = match holder {
             Some(peer) => peer,
             None => self.any().await?,
         };
         let resolved = self.document::<Resolved>(peer, &command).await;
         Some(resolved.and_then(|Resolved { path }| {
-            root_of(&path)
-                .ok_or_else(|| Error::internal(format!("the IPFS daemon resolved a path to {path:?}")))
+            root_of(&path).ok_or_else(|| {
+                Error::internal(format!("the IPFS daemon resolved a path to {path:?}"))
+            })
         }))
     }
 }
@@ -154,38 +202,61 @@ struct Resolved {
 }
 
 fn pin_lookup(pin: &Pin) -> String {
-    format!("pin/ls?arg={}&type={}", pin.cid, if pin.max_depth == 0 { "direct" } else { "recursive" })
+    format!(
+        "pin/ls?arg={}&type={}",
+        pin.cid,
+        if pin.max_depth == 0 {
+            "direct"
+        } else {
+            "recursive"
+        }
+    )
 }
 
 /// Returns the CID with which a content path starts. The prefix `/ipfs/` is optional.
 fn root_of(path: &str) -> Option<Cid> {
-    let rest = path.strip_prefix("/ipfs/").or_else(|| path.strip_prefix("/ipld/")).unwrap_or(path);
+    let rest = path
+        .strip_prefix("/ipfs/")
+        .or_else(|| path.strip_prefix("/ipld/"))
+        .unwrap_or(path);
     parse_cid(rest.trim_start_matches('/').split('/').next()?).ok()
 }
 
 /// Resolves a content path as the REST API does, or with another daemon while this peer's is down.
 pub(super) async fn resolve(api: &dyn ClusterApi, path: &str) -> Result<Cid> {
     match api.resolve(path).await {
-        Err(cause) if daemon_message(&cause.message).is_none() => {
-            Daemons::others(api).resolve(path, false).await.unwrap_or(Err(cause))
-        }
+        Err(cause) if daemon_message(&cause.message).is_none() => Daemons::others(api)
+            .resolve(path, false)
+            .await
+            .unwrap_or(Err(cause)),
         resolved => resolved,
     }
 }
 
 /// Resolves a content path as Kubo's pin commands do. With `is_offline`, no daemon downloads blocks for it.
-pub(super) async fn resolve_like_kubo(api: &dyn ClusterApi, path: &str, is_offline: bool) -> Result<Cid> {
+pub(super) async fn resolve_like_kubo(
+    api: &dyn ClusterApi,
+    path: &str,
+    is_offline: bool,
+) -> Result<Cid> {
     if let Some(root) = root_of(path).filter(|_| path.trim_matches('/').matches('/').count() <= 1) {
         return Ok(root);
     }
     api.on_read();
     let resolved = Daemons::all(api).resolve(path, is_offline).await;
     resolved.unwrap_or_else(|| {
-        Err(Error::internal(format!("cannot resolve {path}: no IPFS daemon of the cluster responds")))
+        Err(Error::internal(format!(
+            "cannot resolve {path}: no IPFS daemon of the cluster responds"
+        )))
     })
 }
 
 /// Returns the daemon's own words from an error of the cluster, or `None` if the daemon did not send that error.
 pub(super) fn daemon_message(message: &str) -> Option<&str> {
-    Some(message.strip_prefix("IPFS error (")?.split_once(" Message: ")?.1)
+    Some(
+        message
+            .strip_prefix("IPFS error (")?
+            .split_once(" Message: ")?
+            .1,
+    )
 }

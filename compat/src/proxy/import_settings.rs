@@ -27,7 +27,10 @@ pub(super) struct ImportSettings {
 
 impl ImportSettings {
     pub(super) const fn new(daemon: OwnCalls) -> Self {
-        Self { daemon, last: Mutex::new(None) }
+        Self {
+            daemon,
+            last: Mutex::new(None),
+        }
     }
 
     /// Reads the settings at startup. Outside `kubo` mode they are not applied, so a difference is logged.
@@ -40,7 +43,9 @@ impl ImportSettings {
                  settings, set api.ipfsproxy.mode to \"kubo\"",
                 keys.join(", ")
             ),
-            Err(cause) => debug!(target: "ipfsproxy", "cannot read the daemon's Import settings: {cause}"),
+            Err(cause) => {
+                debug!(target: "ipfsproxy", "cannot read the daemon's Import settings: {cause}")
+            }
         }
     }
 
@@ -61,7 +66,10 @@ impl ImportSettings {
             return Ok(last);
         }
         let daemons = Daemons::others(api);
-        let peer = daemons.any().await.ok_or_else(|| unknown(&"no daemon of the cluster responds"))?;
+        let peer = daemons
+            .any()
+            .await
+            .ok_or_else(|| unknown(&"no daemon of the cluster responds"))?;
         match daemons.document::<Value>(peer, COMMAND).await {
             Err(cause) if is_absent(&cause.message) => Ok(ImportDefaults::default()),
             section => ImportDefaults::parse(&section.map_err(|cause| unknown(&cause))?["Value"]),
@@ -75,11 +83,10 @@ impl ImportSettings {
                 .get("Value")
                 .cloned()
                 .unwrap_or_default()),
-            Err(CallError::Failed(StatusCode::NOT_FOUND | StatusCode::INTERNAL_SERVER_ERROR, message))
-                if is_absent(&message) =>
-            {
-                Ok(Value::Null)
-            }
+            Err(CallError::Failed(
+                StatusCode::NOT_FOUND | StatusCode::INTERNAL_SERVER_ERROR,
+                message,
+            )) if is_absent(&message) => Ok(Value::Null),
             Err(cause) => Err(cause.to_string()),
         }
     }

@@ -14,6 +14,8 @@ pub(super) fn streamed(
 ) -> Response {
     let mut response = Response::new(Body::frames(Coalesce::new(frames.boxed())));
     *response.status_mut() = StatusCode::OK;
-    response.headers_mut().insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
+    response
+        .headers_mut()
+        .insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
     response
 }

@@ -139,7 +139,11 @@ struct Shared {
 impl Proxy {
     /// Creates a proxy in front of the daemon named in `config`. Intercepted commands go to `api`. Relative paths in
     /// `config` are resolved against `base_dir`.
-    pub fn new(config: &config::Proxy, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
+    pub fn new(
+        config: &config::Proxy,
+        base_dir: &Path,
+        api: Arc<dyn ClusterApi>,
+    ) -> Result<Self, Error> {
         Self::with_daemon(config, base_dir, api, &Daemon::default())
     }
 
@@ -150,7 +154,9 @@ impl Proxy {
         api: Arc<dyn ClusterApi>,
         rules: &Daemon,
     ) -> Result<Self, Error> {
-        let tls = config.tls_paths(base_dir).map(|(certificate, key)| tls::Server::load(&certificate, &key));
+        let tls = config
+            .tls_paths(base_dir)
+            .map(|(certificate, key)| tls::Server::load(&certificate, &key));
         let tls = tls.transpose().map_err(Error::Https)?;
         let guard = access_control::guard(config, rules, &api);
         let node = config.node_multiaddress.clone();
@@ -160,8 +166,11 @@ impl Proxy {
         }
         let daemon = Client::new(endpoint);
         let log_path = config.log_path(base_dir);
-        let log = AccessLog::open(log_path.as_deref(), Facility::Proxy)
-            .map_err(|source| Error::Log { path: log_path.unwrap_or_default(), source })?;
+        let log =
+            AccessLog::open(log_path.as_deref(), Facility::Proxy).map_err(|source| Error::Log {
+                path: log_path.unwrap_or_default(),
+                source,
+            })?;
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
         let prober = Prober::new(daemon.clone());
@@ -189,7 +198,13 @@ impl Proxy {
         });
         let (dispatcher, is_open) = (Dispatcher::new(Arc::clone(&shared)), guard.is_open());
         let handler: Handler = Arc::new(move |request, peer| dispatcher.handle(request, peer));
-        let handler = log.layer(access_control::layer(handler, config, rules, guard, shared.api.admission()));
+        let handler = log.layer(access_control::layer(
+            handler,
+            config,
+            rules,
+            guard,
+            shared.api.admission(),
+        ));
         let mut options = ConnOptions {
             read_header_timeout: config.read_header_timeout.to_std(),
             read_timeout: config.read_timeout.to_std(),
@@ -203,7 +218,14 @@ impl Proxy {
             // Kubo cancels a command as soon as its client closes the connection, for example after Ctrl-C.
             options.half_closed_grace = std::time::Duration::from_millis(100);
         }
-        Ok(Self { shared, handler, options, tls, is_open, layer: None })
+        Ok(Self {
+            shared,
+            handler,
+            options,
+            tls,
+            is_open,
+            layer: None,
+        })
     }
 
     /// Probes the daemon until it is known whether it requires a secret. Without this call, if the daemon goes down
@@ -211,7 +233,10 @@ impl Proxy {
     /// Then reads the daemon's `Import` settings, and warns if `add` does not follow them.
     pub async fn learn_daemon_rules(self) {
         self.shared.verdicts.get_first_verdict().await;
-        self.shared.import_settings.learn(self.shared.is_kubo_mode).await;
+        self.shared
+            .import_settings
+            .learn(self.shared.is_kubo_mode)
+            .await;
     }
 
     /// Wraps the proxy's handler in the middleware `layer`.
@@ -263,7 +288,10 @@ impl Proxy {
 
 /// Merges the response headers. In rising precedence: the daemon's, the proxy's defaults, the handler's.
 fn with_headers(mut headers: HeaderMap, mut response: Response) -> Response {
-    headers.insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static("application/json"));
+    headers.insert(
+        http::header::CONTENT_TYPE,
+        http::HeaderValue::from_static("application/json"),
+    );
     headers.insert(http::header::SERVER, http::HeaderValue::from_static(SERVER));
     let mut own = std::mem::take(response.headers_mut());
     // An upper cluster recognises the proxy by its `Server` header.

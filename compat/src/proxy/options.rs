@@ -10,7 +10,11 @@ use crate::rpc::reply::Failure;
 
 /// Returns the first non-empty value among an option's names, or `""`.
 pub(super) fn text<'a>(query: &'a Query, names: &[&str]) -> &'a str {
-    names.iter().map(|name| query.get(name)).find(|value| !value.is_empty()).unwrap_or_default()
+    names
+        .iter()
+        .map(|name| query.get(name))
+        .find(|value| !value.is_empty())
+        .unwrap_or_default()
 }
 
 /// Parses a boolean option that affects what is stored. Invalid or repeated values are rejected with Kubo's message.
@@ -29,25 +33,40 @@ pub(super) fn switch(query: &Query, names: &[&str]) -> Result<Option<bool>, Stri
             }
             Some((first, _)) => {
                 let (first, key) = (quote(first), quote(key));
-                return Err(format!("duplicate command options were provided ({first} and {key})"));
+                return Err(format!(
+                    "duplicate command options were provided ({first} and {key})"
+                ));
             }
         }
     }
-    let Some((key, value)) = found else { return Ok(None) };
-    let unreadable =
-        || format!("could not convert value {} to type \"bool\" (for option \"-{key}\")", quote(value));
+    let Some((key, value)) = found else {
+        return Ok(None);
+    };
+    let unreadable = || {
+        format!(
+            "could not convert value {} to type \"bool\" (for option \"-{key}\")",
+            quote(value)
+        )
+    };
     parse_switch(value).map(Some).ok_or_else(unreadable)
 }
 
 /// Parses a boolean option that affects only the output. As in the Go implementation, an invalid value is false.
 pub(super) fn is_on(query: &Query, names: &[&str]) -> bool {
-    names.iter().any(|name| query.contains(name) && parse_switch(query.get(name)) == Some(true))
+    names
+        .iter()
+        .any(|name| query.contains(name) && parse_switch(query.get(name)) == Some(true))
 }
 
 /// Parses a boolean option that the Go implementation compares with the string `true`. Unlike in [`is_on`], the value
 /// `1` counts as false, which Go's clients rely on. The option is also false if any of its names is set to false.
 pub(super) fn is_on_strict(query: &Query, names: &[&str]) -> bool {
-    let given = || names.iter().filter(|name| query.contains(name)).map(|name| query.get(name));
+    let given = || {
+        names
+            .iter()
+            .filter(|name| query.contains(name))
+            .map(|name| query.get(name))
+    };
     given().any(|value| value != "1" && parse_switch(value) == Some(true))
         && !given().any(|value| parse_switch(value) == Some(false))
 }
@@ -57,8 +76,8 @@ pub(super) fn deadline(query: &Query) -> Result<Option<Instant>, Failure> {
     match query.get("timeout") {
         "" => Ok(None),
         text => {
-            let limit =
-                Duration::parse(text).map_err(|cause| Failure::new(format!("invalid timeout: {cause}")))?;
+            let limit = Duration::parse(text)
+                .map_err(|cause| Failure::new(format!("invalid timeout: {cause}")))?;
             Ok(Instant::now().checked_add(limit.to_std()))
         }
     }
@@ -67,7 +86,9 @@ pub(super) fn deadline(query: &Query) -> Result<Option<Instant>, Failure> {
 /// Rewrites a boolean option to its long name and to `true` or `false`. An invalid value is kept, so that it is
 /// rejected later.
 pub(super) fn normalize_bool(query: &mut Query, names: &[&str]) {
-    let Some(given) = names.iter().find(|name| query.contains(name)) else { return };
+    let Some(given) = names.iter().find(|name| query.contains(name)) else {
+        return;
+    };
     if let Some(is_on) = parse_switch(query.get(given)) {
         query.set(names[0], is_on.to_string());
     } else if *given != names[0] {
@@ -83,7 +104,15 @@ mod tests {
     #[test]
     fn boolean_options_are_parsed_as_in_kubo() {
         let unpin = |raw: &str| switch(&Query::parse(raw), &["unpin", "u"]);
-        for raw in ["unpin=false", "unpin=False", "unpin=FALSE", "unpin=fAlSe", "unpin=f", "unpin=0", "u=F"] {
+        for raw in [
+            "unpin=false",
+            "unpin=False",
+            "unpin=FALSE",
+            "unpin=fAlSe",
+            "unpin=f",
+            "unpin=0",
+            "u=F",
+        ] {
             assert_eq!(unpin(raw), Ok(Some(false)), "{raw}");
         }
         for raw in ["unpin", "unpin=", "unpin=True", "unpin=T", "unpin=1", "u"] {
@@ -116,6 +145,8 @@ mod tests {
         ] {
             assert_eq!(is_on_strict(&Query::parse(raw), names), expected, "{raw}");
         }
-        assert!(is_on(&Query::parse("stream=1"), names) && !is_on(&Query::parse("stream=x&s=0"), names));
+        assert!(
+            is_on(&Query::parse("stream=1"), names) && !is_on(&Query::parse("stream=x&s=0"), names)
+        );
     }
 }

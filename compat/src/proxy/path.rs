@@ -25,8 +25,14 @@ mod tests {
             (format!("ipfs://{CID}/a%20b"), format!("/ipfs/{CID}/a%20b")),
             (format!("IPFS:{CID}"), format!("/ipfs/{CID}")),
             (format!("{CID}/ipfs:a"), format!("/ipfs/{CID}/ipfs:a")),
-            ("ipNs://Example.org/x/".to_string(), "/ipns/Example.org/x/".to_string()),
-            ("/ipns/docs.ipfs.tech/x".to_string(), "/ipns/docs.ipfs.tech/x".to_string()),
+            (
+                "ipNs://Example.org/x/".to_string(),
+                "/ipns/Example.org/x/".to_string(),
+            ),
+            (
+                "/ipns/docs.ipfs.tech/x".to_string(),
+                "/ipns/docs.ipfs.tech/x".to_string(),
+            ),
         ] {
             assert_eq!(parse(&text), Ok(path));
         }
@@ -35,8 +41,14 @@ mod tests {
     #[test]
     fn invalid_path_errors_match_go() {
         let too_short = "path does not have enough components";
-        assert_eq!(parse("").unwrap_err(), format!("invalid path \"\": {too_short}"));
-        assert_eq!(parse("foo").unwrap_err(), format!("invalid path \"foo\": {too_short}"));
+        assert_eq!(
+            parse("").unwrap_err(),
+            format!("invalid path \"\": {too_short}")
+        );
+        assert_eq!(
+            parse("foo").unwrap_err(),
+            format!("invalid path \"foo\": {too_short}")
+        );
         assert_eq!(
             parse(&format!("ipfs/{CID}")).unwrap_err(),
             format!("invalid path \"ipfs/{CID}\": {too_short}")
@@ -45,9 +57,18 @@ mod tests {
             parse(&format!("http://{CID}")).unwrap_err(),
             format!("invalid path \"http://{CID}\": {too_short}")
         );
-        assert_eq!(parse("/foo/bar").unwrap_err(), "invalid path \"/foo/bar\": unknown namespace: \"foo\"");
+        assert_eq!(
+            parse("/foo/bar").unwrap_err(),
+            "invalid path \"/foo/bar\": unknown namespace: \"foo\""
+        );
         let error = parse("/ipfs/foo").unwrap_err();
-        assert!(error.starts_with("invalid path \"/ipfs/foo\": invalid cid: "), "{error}");
-        assert_eq!(parse("<b>&\"").unwrap_err(), format!("invalid path \"<b>&\\\"\": {too_short}"));
+        assert!(
+            error.starts_with("invalid path \"/ipfs/foo\": invalid cid: "),
+            "{error}"
+        );
+        assert_eq!(
+            parse("<b>&\"").unwrap_err(),
+            format!("invalid path \"<b>&\\\"\": {too_short}")
+        );
     }
 }

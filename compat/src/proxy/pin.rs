@@ -32,11 +32,16 @@ struct Pins {
 
 /// Builds a 200 response that lists `cids` as `{"Pins":["…"]}`.
 pub(super) fn pins(cids: &[Cid], encoder: Encoder) -> Response {
-    ok(json::to_vec(&Pins { pins: cids.iter().map(|cid| encoder.text(cid)).collect() }))
+    ok(json::to_vec(&Pins {
+        pins: cids.iter().map(|cid| encoder.text(cid)).collect(),
+    }))
 }
 
 /// Parses the path arguments and the optional `recursive` flag of a request.
-async fn arguments(query: &Query, request: Request) -> Result<(Vec<String>, Option<bool>), Response> {
+async fn arguments(
+    query: &Query,
+    request: Request,
+) -> Result<(Vec<String>, Option<bool>), Response> {
     let paths = args::paths(query, request).await?;
     let recursive = options::switch(query, &["recursive", "r"])
         .map_err(|message| error::with_status(StatusCode::BAD_REQUEST, &message))?;
@@ -54,11 +59,19 @@ pub(super) async fn add(context: &Context, query: &Query, request: Request) -> R
         return error::internal(NOT_UTF8);
     }
     let is_direct = query.get("type") == "direct" || recursive == Some(false);
-    let mode = if is_direct { PinMode::Direct } else { PinMode::Recursive };
+    let mode = if is_direct {
+        PinMode::Direct
+    } else {
+        PinMode::Recursive
+    };
     let mut cids = Vec::with_capacity(paths.len());
     for path in &paths {
         let name = options::text(query, &["name", "n"]).to_string();
-        let options = PinOptions { mode, name, ..PinOptions::default() };
+        let options = PinOptions {
+            mode,
+            name,
+            ..PinOptions::default()
+        };
         let pinned = async {
             let pin = Pin::with_options(resolve(api, path).await?, options);
             api.merge_pin(PinRequest::new(pin, context.requester)).await
@@ -97,7 +110,10 @@ async fn remove(context: &Context, path: &str, recursive: Option<bool>) -> Resul
     }
     match claims::release(context, cid).await {
         // An upper cluster unpins every CID on all of its peers, and tolerates only Kubo's message for a missing pin.
-        Err(cause) if cause.kind == ErrorKind::NotFound && context.requester == Requester::UpperCluster => {
+        Err(cause)
+            if cause.kind == ErrorKind::NotFound
+                && context.requester == Requester::UpperCluster =>
+        {
             Err(Error::internal(NOT_PINNED))
         }
         released => released.map(|()| cid),
@@ -106,7 +122,11 @@ async fn remove(context: &Context, path: &str, recursive: Option<bool>) -> Resul
 
 /// Returns the error response for a request that failed after it had written the pins in `done`.
 fn failure(cause: Error, done: &[Cid]) -> Response {
-    error::from_api(&if done.is_empty() { cause } else { cause.after_other_writes() })
+    error::from_api(&if done.is_empty() {
+        cause
+    } else {
+        cause.after_other_writes()
+    })
 }
 
 /// Fails with Kubo's message if `cid` is pinned recursively. A missing pin is left for the unpin call to report.
@@ -154,7 +174,8 @@ impl Filter {
                 ));
             }
         };
-        let name = Some(options::text(query, &["name", "n"]).to_string()).filter(|name| !name.is_empty());
+        let name =
+            Some(options::text(query, &["name", "n"]).to_string()).filter(|name| !name.is_empty());
         Ok(Self {
             kind,
             shows_names: name.is_some() || options::is_on(query, &["names"]),
@@ -172,7 +193,11 @@ impl Filter {
             Kind::Recursive => !self.streams || mode == PinMode::Recursive,
             Kind::Direct => mode == PinMode::Direct,
         };
-        is_kind && self.name.as_ref().is_none_or(|name| pin.options.name.contains(name.as_str()))
+        is_kind
+            && self
+                .name
+                .as_ref()
+                .is_none_or(|name| pin.options.name.contains(name.as_str()))
     }
 
     /// Returns the type (`recursive` or `direct`) that the `pin/ls` response shows for `pin`.
@@ -185,8 +210,14 @@ impl Filter {
     }
 
     fn line(&self, pin: &Pin) -> Line {
-        let name = Some(&pin.options.name).filter(|name| self.shows_names && !name.is_empty()).cloned();
-        Line { cid: self.encoder.text(&pin.cid), name, kind: self.reported_type(pin) }
+        let name = Some(&pin.options.name)
+            .filter(|name| self.shows_names && !name.is_empty())
+            .cloned();
+        Line {
+            cid: self.encoder.text(&pin.cid),
+            name,
+            kind: self.reported_type(pin),
+        }
     }
 }
 
@@ -225,11 +256,18 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
     };
     let shows_statuses = pin_ls_status::is_requested(query) && filter.streams;
     if args.is_empty() && shows_statuses {
-        return pin_ls_status::all(std::sync::Arc::clone(&context.api), filter.kind == Kind::Direct);
+        return pin_ls_status::all(
+            std::sync::Arc::clone(&context.api),
+            filter.kind == Kind::Direct,
+        );
     }
     if args.is_empty() {
         let pins = api.allocations(PinTypes::ALL);
-        return if filter.streams { stream_all(pins, filter) } else { list_all(pins, &filter).await };
+        return if filter.streams {
+            stream_all(pins, filter)
+        } else {
+            list_all(pins, &filter).await
+        };
     }
     let mut found = Vec::with_capacity(args.len());
     for arg in args {
@@ -239,7 +277,9 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
         }
     }
     if !filter.streams {
-        return ok(document(found.iter().map(|pin| key(&filter, pin)).collect()));
+        return ok(document(
+            found.iter().map(|pin| key(&filter, pin)).collect(),
+        ));
     }
     let mut lines: Vec<Vec<u8>> = Vec::with_capacity(found.len());
     for pin in &found {
@@ -276,7 +316,13 @@ async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, S
 
 fn key(filter: &Filter, pin: &Pin) -> (String, Key) {
     let name = filter.shows_names.then(|| pin.options.name.clone());
-    (filter.encoder.text(&pin.cid), Key { kind: filter.reported_type(pin), name })
+    (
+        filter.encoder.text(&pin.cid),
+        Key {
+            kind: filter.reported_type(pin),
+            name,
+        },
+    )
 }
 
 /// Encodes `{"Keys":{…}}` with the keys sorted and deduplicated.
@@ -312,18 +358,23 @@ async fn list_all(mut pins: Items<Pin>, filter: &Filter) -> Response {
 fn stream_all(pins: Items<Pin>, filter: Filter) -> Response {
     let mut lines = Lines::default();
     let mut trailers = HeaderMap::new();
-    let frames = pins.map(Some).chain(stream::once(async { None })).filter_map(move |pin| {
-        let frame = match pin {
-            Some(Ok(pin)) if filter.matches(&pin) => Some(Frame::data(lines.line(&filter.line(&pin)))),
-            Some(Ok(_)) => None,
-            Some(Err(e)) => {
-                trailers.append(X_STREAM_ERROR, respond::header_safe(&e.message));
-                None
-            }
-            None if trailers.is_empty() => None,
-            None => Some(Frame::trailers(std::mem::take(&mut trailers))),
-        };
-        futures::future::ready(frame.map(Ok::<Frame<Bytes>, BodyError>))
-    });
+    let frames = pins
+        .map(Some)
+        .chain(stream::once(async { None }))
+        .filter_map(move |pin| {
+            let frame = match pin {
+                Some(Ok(pin)) if filter.matches(&pin) => {
+                    Some(Frame::data(lines.line(&filter.line(&pin))))
+                }
+                Some(Ok(_)) => None,
+                Some(Err(e)) => {
+                    trailers.append(X_STREAM_ERROR, respond::header_safe(&e.message));
+                    None
+                }
+                None if trailers.is_empty() => None,
+                None => Some(Frame::trailers(std::mem::take(&mut trailers))),
+            };
+            futures::future::ready(frame.map(Ok::<Frame<Bytes>, BodyError>))
+        });
     streamed(frames)
 }

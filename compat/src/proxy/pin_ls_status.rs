@@ -44,8 +44,17 @@ struct Line {
 impl Line {
     fn new(count: &ReplicaCount, kind: &'static str) -> Self {
         let status = count.verdict();
-        let error = if status == TrackerStatus::PINNED { String::new() } else { count.reason() };
-        Self { cid: count.cid.to_string(), kind, status, error }
+        let error = if status == TrackerStatus::PINNED {
+            String::new()
+        } else {
+            count.reason()
+        };
+        Self {
+            cid: count.cid.to_string(),
+            kind,
+            status,
+            error,
+        }
     }
 }
 
@@ -61,9 +70,18 @@ pub(super) async fn one(
     kind: &'static str,
     query: &Query,
 ) -> Result<Vec<u8>, String> {
-    let purpose = if options::is_on(query, &[VERIFY_OPTION]) { Purpose::Release } else { Purpose::Report };
-    let counts = api.replica_counts(&[cid], purpose).await.map_err(|cause| cause.message)?;
-    let count = counts.first().ok_or_else(|| format!("path '{cid}' is not pinned"))?;
+    let purpose = if options::is_on(query, &[VERIFY_OPTION]) {
+        Purpose::Release
+    } else {
+        Purpose::Report
+    };
+    let counts = api
+        .replica_counts(&[cid], purpose)
+        .await
+        .map_err(|cause| cause.message)?;
+    let count = counts
+        .first()
+        .ok_or_else(|| format!("path '{cid}' is not pinned"))?;
     Ok(json::to_vec(&Line::new(count, kind)))
 }
 
@@ -84,22 +102,32 @@ async fn count(api: Arc<dyn ClusterApi>, info: GlobalPinInfo) -> api::Result<Opt
 
 /// Streams all pins with their statuses. All are reported as recursive, so a list of direct pins is empty.
 pub(super) fn all(api: Arc<dyn ClusterApi>, is_direct: bool) -> Response {
-    let infos =
-        if is_direct { stream::empty().boxed() } else { api.status_all(TrackerStatus::UNDEFINED, false) };
-    let pins = infos.map_ok(move |info| count(Arc::clone(&api), info)).try_buffered(MAX_CONCURRENT);
+    let infos = if is_direct {
+        stream::empty().boxed()
+    } else {
+        api.status_all(TrackerStatus::UNDEFINED, false)
+    };
+    let pins = infos
+        .map_ok(move |info| count(Arc::clone(&api), info))
+        .try_buffered(MAX_CONCURRENT);
     let mut lines = Lines::default();
     let mut trailers = HeaderMap::new();
-    let frames = pins.map(Some).chain(stream::once(async { None })).filter_map(move |item| {
-        let frame = match item {
-            Some(Ok(count)) => count.map(|count| Frame::data(lines.line(&Line::new(&count, "recursive")))),
-            Some(Err(e)) => {
-                trailers.append(X_STREAM_ERROR, respond::header_safe(&e.message));
-                None
-            }
-            None if trailers.is_empty() => None,
-            None => Some(Frame::trailers(std::mem::take(&mut trailers))),
-        };
-        futures::future::ready(frame.map(Ok))
-    });
+    let frames = pins
+        .map(Some)
+        .chain(stream::once(async { None }))
+        .filter_map(move |item| {
+            let frame = match item {
+                Some(Ok(count)) => {
+                    count.map(|count| Frame::data(lines.line(&Line::new(&count, "recursive"))))
+                }
+                Some(Err(e)) => {
+                    trailers.append(X_STREAM_ERROR, respond::header_safe(&e.message));
+                    None
+                }
+                None if trailers.is_empty() => None,
+                None => Some(Frame::trailers(std::mem::take(&mut trailers))),
+            };
+            futures::future::ready(frame.map(Ok))
+        });
     streamed(frames)
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT};
+use http::header::{
+    ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT,
+};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use serde_json::Value;
@@ -26,7 +28,10 @@ pub(super) struct Prober {
 
 impl Prober {
     pub(super) const fn new(daemon: Client) -> Self {
-        Self { daemon, timeout: TIMEOUT }
+        Self {
+            daemon,
+            timeout: TIMEOUT,
+        }
     }
 
     /// Sends a request without a body to the IPFS daemon and returns the response. On an error or timeout, logs it and
@@ -53,20 +58,36 @@ impl Prober {
     ) -> Result<Response<Bytes>, String> {
         let mut request = Request::new(no_body());
         *request.uri_mut() = self.daemon.uri(path).map_err(|e| e.to_string())?;
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
-        request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        request
+            .headers_mut()
+            .insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
+        request
+            .headers_mut()
+            .insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         if method == Method::POST {
-            request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+            request
+                .headers_mut()
+                .insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
         request.headers_mut().extend(headers);
         *request.method_mut() = method;
         let exchange = async {
-            let (head, body) = self.daemon.send(request).await.map_err(|e| e.to_string())?.into_parts();
+            let (head, body) = self
+                .daemon
+                .send(request)
+                .await
+                .map_err(|e| e.to_string())?
+                .into_parts();
             let body = Limited::new(body, MAX_BODY_BYTES).collect().await;
-            Ok(Response::from_parts(head, body.map(|body| body.to_bytes()).unwrap_or_default()))
+            Ok(Response::from_parts(
+                head,
+                body.map(|body| body.to_bytes()).unwrap_or_default(),
+            ))
         };
         let timed_out = || Err(format!("no answer in {:?}", self.timeout));
-        tokio::time::timeout(self.timeout, exchange).await.unwrap_or_else(|_| timed_out())
+        tokio::time::timeout(self.timeout, exchange)
+            .await
+            .unwrap_or_else(|_| timed_out())
     }
 }
 
@@ -94,18 +115,25 @@ impl OwnCalls {
 
     /// Runs a command and returns its output. `command` is the path and query after `/api/v0/`.
     pub(super) async fn call(&self, command: &str, timeout: Duration) -> Result<Bytes, CallError> {
-        let mut headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
+        let mut headers =
+            HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
         headers.extend(self.secret.clone().map(|secret| (AUTHORIZATION, secret)));
-        let prober = Prober { timeout, ..self.prober.clone() };
-        let response = prober.try_send(Method::POST, &format!("/api/v0/{command}"), headers).await;
+        let prober = Prober {
+            timeout,
+            ..self.prober.clone()
+        };
+        let response = prober
+            .try_send(Method::POST, &format!("/api/v0/{command}"), headers)
+            .await;
         let (head, body) = response.map_err(CallError::NoResponse)?.into_parts();
         if head.status == StatusCode::OK {
             return Ok(body);
         }
         let document: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let message = document["Message"]
-            .as_str()
-            .map_or_else(|| String::from_utf8_lossy(&body).trim().to_owned(), str::to_owned);
+        let message = document["Message"].as_str().map_or_else(
+            || String::from_utf8_lossy(&body).trim().to_owned(),
+            str::to_owned,
+        );
         Err(CallError::Failed(head.status, message))
     }
 }

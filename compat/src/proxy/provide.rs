@@ -27,8 +27,13 @@ impl Provide {
     pub(super) fn of(query: &Query) -> Self {
         let waits = is_on(query, &["fast-provide-wait"]);
         // Waiting implies Kubo's default, which is to announce the root.
-        let root = is_on(query, &["fast-provide-root"]) || waits && !query.contains("fast-provide-root");
-        Self { root, dag: is_on(query, &["fast-provide-dag"]), waits }
+        let root =
+            is_on(query, &["fast-provide-root"]) || waits && !query.contains("fast-provide-root");
+        Self {
+            root,
+            dag: is_on(query, &["fast-provide-dag"]),
+            waits,
+        }
     }
 
     /// Returns whether the request asks for any announcement.
@@ -46,8 +51,15 @@ impl Provide {
             for root in roots {
                 // A daemon announces only what it has, so it first fetches the root from the cluster.
                 let announced = async {
-                    daemon.call(&format!("block/stat?arg={root}"), TIMEOUT).await?;
-                    daemon.call(&format!("routing/provide?arg={root}&recursive={}", self.dag), TIMEOUT).await
+                    daemon
+                        .call(&format!("block/stat?arg={root}"), TIMEOUT)
+                        .await?;
+                    daemon
+                        .call(
+                            &format!("routing/provide?arg={root}&recursive={}", self.dag),
+                            TIMEOUT,
+                        )
+                        .await
                 };
                 if let Err(cause) = announced.await {
                     warn!(target: "ipfsproxy", "{root} was not announced immediately: {cause}");
@@ -57,7 +69,10 @@ impl Provide {
         if self.waits {
             work.await;
         } else {
-            context.shared.tasks.spawn(context.shared.stop.clone().run_until_cancelled_owned(work));
+            context
+                .shared
+                .tasks
+                .spawn(context.shared.stop.clone().run_until_cancelled_owned(work));
         }
     }
 }

@@ -72,7 +72,8 @@ impl Put {
     /// a pin would pass for a complete replica, and would make the daemon's garbage collection fail.
     fn needs_fetching(self, query: &Query) -> bool {
         let is_raw = |names: &[&str]| matches!(options::text(query, names), "" | "raw");
-        self == Self::Dag || self == Self::Block && !(is_raw(&["cid-codec"]) && is_raw(&["format", "f"]))
+        self == Self::Dag
+            || self == Self::Block && !(is_raw(&["cid-codec"]) && is_raw(&["format", "f"]))
     }
 
     /// Returns the CID that a line of the daemon's output reports as pinned, if there is one.
@@ -83,13 +84,21 @@ impl Put {
             (Self::Import, text) if is_text => text.split('\t').nth(1).map(str::to_owned),
             (_, text) if is_text => Some(text.to_owned()),
             (Self::Import, _) => {
-                let root = parse_line::<Line>(line)?.root.filter(|root| root.pin_error_msg.is_empty());
+                let root = parse_line::<Line>(line)?
+                    .root
+                    .filter(|root| root.pin_error_msg.is_empty());
                 root.and_then(|root| root.cid).map(|link| link.cid)
             }
             (Self::Block, _) => Some(parse_line::<Line>(line)?.key.unwrap_or_default()),
-            (Self::Dag, _) => Some(parse_line::<Line>(line)?.cid.map(|link| link.cid).unwrap_or_default()),
+            (Self::Dag, _) => Some(
+                parse_line::<Line>(line)?
+                    .cid
+                    .map(|link| link.cid)
+                    .unwrap_or_default(),
+            ),
         };
-        cid.map(|cid| parse_cid(&cid).map_err(api::Error::internal)).transpose()
+        cid.map(|cid| parse_cid(&cid).map_err(api::Error::internal))
+            .transpose()
     }
 }
 
@@ -123,7 +132,10 @@ impl Pinner {
                 let message = format!(
                     "option \"encoding\" is not supported with the value {other:?} for a command that pins; use json or text"
                 );
-                return Err(Box::new(error::with_status(StatusCode::BAD_REQUEST, &message)));
+                return Err(Box::new(error::with_status(
+                    StatusCode::BAD_REQUEST,
+                    &message,
+                )));
             }
         };
         let is_silent = is_text && put == Put::Import && options::is_on(&query, &["silent"]);
@@ -136,36 +148,61 @@ impl Pinner {
         }
         // The daemon rejects invalid values itself.
         let upgrades = options::switch(&query, &[UPGRADE]).ok();
-        let encoder = upgrades.and_then(|upgrades| Encoder::new(query.get("cid-base"), upgrades).ok());
+        let encoder =
+            upgrades.and_then(|upgrades| Encoder::new(query.get("cid-base"), upgrades).ok());
         let encoder = encoder.filter(|_| {
-            (is_text || put == Put::Block) && (query.contains("cid-base") || query.contains(UPGRADE))
+            (is_text || put == Put::Block)
+                && (query.contains("cid-base") || query.contains(UPGRADE))
         });
         if encoder.is_some() {
             query.set(UPGRADE, "false");
         }
         if query.encode() != before {
             let target = Uri::try_from(format!("{}?{}", request.uri().path(), query.encode()));
-            *request.uri_mut() = target.map_err(|cause| Box::new(error::internal(&cause.to_string())))?;
+            *request.uri_mut() =
+                target.map_err(|cause| Box::new(error::internal(&cause.to_string())))?;
         }
         let requester = requester(request.headers());
-        if shared.is_cluster.as_ref().is_some_and(|is_cluster| is_cluster()) {
-            let peer =
-                api.daemon_peers().first().and_then(|peer| HeaderValue::try_from(peer.to_string()).ok());
-            request.headers_mut().insert(FROM_CLUSTER, peer.unwrap_or(HeaderValue::from_static("true")));
+        if shared
+            .is_cluster
+            .as_ref()
+            .is_some_and(|is_cluster| is_cluster())
+        {
+            let peer = api
+                .daemon_peers()
+                .first()
+                .and_then(|peer| HeaderValue::try_from(peer.to_string()).ok());
+            request.headers_mut().insert(
+                FROM_CLUSTER,
+                peer.unwrap_or(HeaderValue::from_static("true")),
+            );
         }
         let is_kubo_mode = shared.is_kubo_mode;
-        Ok(Self { api, put, requester, is_kubo_mode, is_text, is_silent, encoder })
+        Ok(Self {
+            api,
+            put,
+            requester,
+            is_kubo_mode,
+            is_text,
+            is_silent,
+            encoder,
+        })
     }
 
     async fn pin(self: Arc<Self>, mut line: Bytes) -> api::Result<Bytes> {
         if let Some(cid) = self.put.pinned_in(&line, self.is_text)? {
-            let request = PinRequest { is_stored: true, ..PinRequest::new(Pin::new(cid), self.requester) };
+            let request = PinRequest {
+                is_stored: true,
+                ..PinRequest::new(Pin::new(cid), self.requester)
+            };
             self.api.merge_pin(request).await?;
             if self.is_kubo_mode {
                 kubo_mode::commit_batch(&*self.api, cid).await;
             }
             if let Some(encoder) = self.encoder {
-                line = String::from_utf8_lossy(&line).replace(&cid.to_string(), &encoder.text(&cid)).into();
+                line = String::from_utf8_lossy(&line)
+                    .replace(&cid.to_string(), &encoder.text(&cid))
+                    .into();
             }
         }
         Ok(if self.is_silent { Bytes::new() } else { line })
@@ -181,20 +218,31 @@ impl Pinner {
         }
         let pinned = output.map_ok(move |line| Arc::clone(&pinner).pin(line));
         // A failure of the daemon is passed on in order, so that the lines before it are pinned and sent first.
-        let mut pinned = pinned.map(|pin| async { pin?.await }).buffered(MAX_CONCURRENT_PINS);
-        let first = pinned.next().await.transpose().map_err(|cause| error::from_api(&cause))?;
-        let frames = stream::iter(first.map(Ok)).chain(pinned).scan(false, |has_failed, line| {
-            let frame = match line {
-                _ if *has_failed => None,
-                Ok(line) => Some(Frame::data(line)),
-                Err(cause) => {
-                    *has_failed = true;
-                    let message = header_safe(&cause.after_other_writes().message);
-                    Some(Frame::trailers(HeaderMap::from_iter([(X_STREAM_ERROR, message)])))
-                }
-            };
-            future::ready(frame.map(Ok::<_, BodyError>))
-        });
+        let mut pinned = pinned
+            .map(|pin| async { pin?.await })
+            .buffered(MAX_CONCURRENT_PINS);
+        let first = pinned
+            .next()
+            .await
+            .transpose()
+            .map_err(|cause| error::from_api(&cause))?;
+        let frames = stream::iter(first.map(Ok))
+            .chain(pinned)
+            .scan(false, |has_failed, line| {
+                let frame = match line {
+                    _ if *has_failed => None,
+                    Ok(line) => Some(Frame::data(line)),
+                    Err(cause) => {
+                        *has_failed = true;
+                        let message = header_safe(&cause.after_other_writes().message);
+                        Some(Frame::trailers(HeaderMap::from_iter([(
+                            X_STREAM_ERROR,
+                            message,
+                        )])))
+                    }
+                };
+                future::ready(frame.map(Ok::<_, BodyError>))
+            });
         Ok(frames.boxed())
     }
 }
@@ -203,15 +251,18 @@ impl Pinner {
 fn data_of(body: Frames) -> Items<Bytes> {
     let data = body.map(|frame| match frame.map(Frame::into_data) {
         Ok(Ok(data)) => Ok(data),
-        Ok(Err(frame)) => match frame.trailers_ref().and_then(|trailers| trailers.get(X_STREAM_ERROR)) {
-            Some(message) if !message.is_empty() => {
-                Err(api::Error::internal(String::from_utf8_lossy(message.as_bytes())))
-            }
+        Ok(Err(frame)) => match frame
+            .trailers_ref()
+            .and_then(|trailers| trailers.get(X_STREAM_ERROR))
+        {
+            Some(message) if !message.is_empty() => Err(api::Error::internal(
+                String::from_utf8_lossy(message.as_bytes()),
+            )),
             _ => Ok(Bytes::new()),
         },
-        Err(cause) => {
-            Err(api::Error::internal(format!("the response of the IPFS daemon was cut off: {cause}")))
-        }
+        Err(cause) => Err(api::Error::internal(format!(
+            "the response of the IPFS daemon was cut off: {cause}"
+        ))),
     });
     data.boxed()
 }
@@ -255,10 +306,14 @@ pub(super) async fn forwarded(
     match pinner.relay(BodyStream::new(body).boxed()).await {
         Ok(frames) => Response::from_parts(head, Body::frames(frames)),
         Err(mut failure) => {
-            let is_cors =
-                |(name, _): &(&http::HeaderName, &HeaderValue)| name.as_str().starts_with("access-control-");
+            let is_cors = |(name, _): &(&http::HeaderName, &HeaderValue)| {
+                name.as_str().starts_with("access-control-")
+            };
             failure.headers_mut().extend(
-                head.headers.iter().filter(is_cors).map(|(name, value)| (name.clone(), value.clone())),
+                head.headers
+                    .iter()
+                    .filter(is_cors)
+                    .map(|(name, value)| (name.clone(), value.clone())),
             );
             failure
         }
@@ -278,7 +333,11 @@ pub(super) async fn like_go(
         Err(refusal) => return *refusal,
     };
     let (mut head, body) = request.into_parts();
-    let uri = match shared.daemon.uri(head.uri.path_and_query().map_or("/", |target| target.as_str())) {
+    let uri = match shared.daemon.uri(
+        head.uri
+            .path_and_query()
+            .map_or("/", |target| target.as_str()),
+    ) {
         Ok(uri) => uri,
         Err(e) => return error::internal(&e.to_string()),
     };
@@ -286,21 +345,29 @@ pub(super) async fn like_go(
     if head.headers.contains_key(USER_AGENT) {
         forward::keep_first_agent(&mut head.headers);
     } else {
-        head.headers.insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
+        head.headers
+            .insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
     }
     add_accept_encoding(&head.method, &mut head.headers);
     let mut outgoing = http::Request::new(client_body(&head.method, &mut head.headers, body));
     *outgoing.method_mut() = head.method;
     *outgoing.uri_mut() = uri;
     *outgoing.headers_mut() = head.headers;
-    let response = shared.daemon.send(outgoing).await.map_err(|e| e.to_string());
+    let response = shared
+        .daemon
+        .send(outgoing)
+        .await
+        .map_err(|e| e.to_string());
     let (head, body) = match response.and_then(forward::frame) {
         Ok(response) => response.into_parts(),
         Err(cause) => return error::internal(&cause),
     };
     let body = forward::frames(&head.headers, body);
     match head.status {
-        StatusCode::OK => pinner.relay(body).await.map_or_else(|failure| failure, streamed),
+        StatusCode::OK => pinner
+            .relay(body)
+            .await
+            .map_or_else(|failure| failure, streamed),
         status => relay_error(status, body).await,
     }
 }
@@ -312,7 +379,9 @@ async fn relay_error(status: StatusCode, mut frames: Frames) -> Response {
         match frames.next().await {
             None => break Body::whole(start),
             Some(Ok(frame)) => {
-                let Ok(data) = frame.into_data() else { continue };
+                let Ok(data) = frame.into_data() else {
+                    continue;
+                };
                 start.extend_from_slice(&data);
                 if start.len() > MAX_BUFFERED_ERROR_BYTES {
                     let start = stream::once(async { Ok(Frame::data(Bytes::from(start))) });

@@ -48,14 +48,21 @@ pub(super) async fn read(
     let (access, uri) = (AccessRequest::new(command, &request), request.uri().clone());
     let raw_query = uri.query().unwrap_or_default();
     if shared.is_kubo_mode && options::is_on(&Query::parse(raw_query), &["offline", "local", "L"]) {
-        let permit = match shared.verdicts.check(AccessRequest::new(command, &request)).await {
+        let permit = match shared
+            .verdicts
+            .check(AccessRequest::new(command, &request))
+            .await
+        {
             Ok(permit) => permit,
             Err(refusal) => return *refusal,
         };
         let (daemons, query) = (Daemons::all(&*shared.api), Query::parse(raw_query));
         let holder = daemons.holder_of(query.get("arg")).await;
         if let Some(holder) = holder.filter(|holder| Some(holder) != daemons.peers.first()) {
-            return with_headers(permit.headers, relay(&shared, holder, command, raw_query).await);
+            return with_headers(
+                permit.headers,
+                relay(&shared, holder, command, raw_query).await,
+            );
         }
     }
     let sent = tokio::select! {
@@ -72,20 +79,31 @@ pub(super) async fn read(
         }
         Err(cause) => cause,
     };
-    let Ok(permit) = shared.verdicts.check(access).await else { return error::daemon_is_down(&cause, "") };
+    let Ok(permit) = shared.verdicts.check(access).await else {
+        return error::daemon_is_down(&cause, "");
+    };
     let query = Query::parse(raw_query);
     let response = match query.get("arg") {
-        "" => error::daemon_is_down(&cause, "; another peer can serve only arguments that are in the URL"),
+        "" => error::daemon_is_down(
+            &cause,
+            "; another peer can serve only arguments that are in the URL",
+        ),
         path => match Daemons::others(&*shared.api).holder_of(path).await {
             Some(holder) => relay(&shared, holder, command, raw_query).await,
-            None => error::daemon_is_down(&cause, &format!(", and no other trusted peer can serve {path:?}")),
+            None => error::daemon_is_down(
+                &cause,
+                &format!(", and no other trusted peer can serve {path:?}"),
+            ),
         },
     };
     with_headers(permit.headers, response)
 }
 
 /// Repeats the access check of a request that the daemon has not responded to, and yields the result if it is allowed.
-fn repeated_checks<'a>(shared: &'a Shared, access: &'a AccessRequest) -> impl Stream<Item = Permit> + 'a {
+fn repeated_checks<'a>(
+    shared: &'a Shared,
+    access: &'a AccessRequest,
+) -> impl Stream<Item = Permit> + 'a {
     let checks = stream::unfold(FIRST_CHECK_AFTER, move |pause| async move {
         tokio::time::sleep(pause).await;
         // The check is boxed, because few requests get here.
@@ -97,14 +115,23 @@ fn repeated_checks<'a>(shared: &'a Shared, access: &'a AccessRequest) -> impl St
 
 /// Resolves with another peer that has the requested content, once this peer's daemon hangs or has failed to fetch it.
 /// Kubo occasionally never receives a block that it has asked a connected daemon for.
-async fn wait_for_stall(shared: &Shared, access: &AccessRequest, raw_query: &str) -> (Permit, PeerId) {
+async fn wait_for_stall(
+    shared: &Shared,
+    access: &AccessRequest,
+    raw_query: &str,
+) -> (Permit, PeerId) {
     let mut checks = pin!(repeated_checks(shared, access));
     while let Some(permit) = checks.next().await {
         let (all, query) = (Daemons::all(&*shared.api), Query::parse(raw_query));
         let own = all.peers.first().copied();
-        let asked = if permit.is_daemon_up { all } else { Daemons::others(&*shared.api) };
-        if let Some(holder) =
-            Box::pin(asked.holder_of(query.get("arg"))).await.filter(|holder| Some(*holder) != own)
+        let asked = if permit.is_daemon_up {
+            all
+        } else {
+            Daemons::others(&*shared.api)
+        };
+        if let Some(holder) = Box::pin(asked.holder_of(query.get("arg")))
+            .await
+            .filter(|holder| Some(*holder) != own)
         {
             return (permit, holder);
         }
@@ -119,10 +146,13 @@ async fn relay(shared: &Shared, holder: PeerId, command: &str, raw_query: &str) 
         Ok(DaemonResponse::Output { headers, body }) => {
             (headers, Reply::Long(body.map_err(Failure::from).boxed()))
         }
-        Ok(DaemonResponse::Failure(message)) => (HeaderMap::new(), Reply::Failure(Failure::new(message))),
+        Ok(DaemonResponse::Failure(message)) => {
+            (HeaderMap::new(), Reply::Failure(Failure::new(message)))
+        }
         Err(cause) => {
-            let message =
-                format!("the IPFS daemon of peer {holder}, which has the content, cannot be asked: {cause}");
+            let message = format!(
+                "the IPFS daemon of peer {holder}, which has the content, cannot be asked: {cause}"
+            );
             return error::with_status(StatusCode::BAD_GATEWAY, &message);
         }
     };
@@ -137,8 +167,9 @@ async fn relay(shared: &Shared, holder: PeerId, command: &str, raw_query: &str) 
 /// version before many other commands.
 pub(super) async fn version(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Response {
     let access = AccessRequest::new("/api/v0/version", &request);
-    let mut hangs =
-        pin!(repeated_checks(&shared, &access).filter(|permit| future::ready(!permit.is_daemon_up)));
+    let mut hangs = pin!(
+        repeated_checks(&shared, &access).filter(|permit| future::ready(!permit.is_daemon_up))
+    );
     let headers = tokio::select! {
         biased;
         sent = shared.forward.try_send(request, &peer) => match sent {

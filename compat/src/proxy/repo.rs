@@ -31,7 +31,14 @@ pub(super) async fn stat(shared: &Shared, query: &Query, request: Request) -> Re
     let (head, _) = request.into_parts();
     let is_human = options::text(query, &["encoding", "enc"]) == "text";
     let raw_query = head.uri.query().filter(|_| !is_human);
-    match sum(shared, options::is_on(query, &["size-only", "s"]), raw_query, &head.headers).await {
+    match sum(
+        shared,
+        options::is_on(query, &["size-only", "s"]),
+        raw_query,
+        &head.headers,
+    )
+    .await
+    {
         Ok(stat) => ok(json::to_vec(&stat)),
         Err(e) => reply::from_api(&e),
     }
@@ -54,7 +61,11 @@ pub(super) async fn sum(
         }
     };
     let (sum, details) = tokio::join!(shared.api.repo_stat(), details);
-    sum.map(|sum| RepoStat { repo_size: sum.repo_size, storage_max: sum.storage_max, details })
+    sum.map(|sum| RepoStat {
+        repo_size: sum.repo_size,
+        storage_max: sum.storage_max,
+        details,
+    })
 }
 
 /// Fetches the local daemon's repository details. Returns empty details if the request fails.
@@ -64,21 +75,34 @@ async fn details_of_daemon(
     secret: Option<&HeaderValue>,
 ) -> RepoDetails {
     let exchange = async {
-        let target =
-            format!("/api/v0/repo/stat{}", raw_query.map_or_else(String::new, |query| format!("?{query}")));
-        let mut request = http::Request::post(shared.daemon.uri(&target).map_err(|e| e.to_string())?)
-            .header(CONTENT_LENGTH, "0")
-            .header(USER_AGENT, "Go-http-client/1.1")
-            .body(no_body())
+        let target = format!(
+            "/api/v0/repo/stat{}",
+            raw_query.map_or_else(String::new, |query| format!("?{query}"))
+        );
+        let mut request =
+            http::Request::post(shared.daemon.uri(&target).map_err(|e| e.to_string())?)
+                .header(CONTENT_LENGTH, "0")
+                .header(USER_AGENT, "Go-http-client/1.1")
+                .body(no_body())
+                .map_err(|e| e.to_string())?;
+        request
+            .headers_mut()
+            .extend(secret.map(|secret| (AUTHORIZATION, secret.clone())));
+        let response = shared
+            .daemon
+            .send(request)
+            .await
             .map_err(|e| e.to_string())?;
-        request.headers_mut().extend(secret.map(|secret| (AUTHORIZATION, secret.clone())));
-        let response = shared.daemon.send(request).await.map_err(|e| e.to_string())?;
-        let body =
-            Limited::new(response.into_body(), MAX_STAT_BYTES).collect().await.map_err(|e| e.to_string())?;
+        let body = Limited::new(response.into_body(), MAX_STAT_BYTES)
+            .collect()
+            .await
+            .map_err(|e| e.to_string())?;
         serde_json::from_slice(&body.to_bytes()).map_err(|e| e.to_string())
     };
     let timed_out = || Err(format!("no answer in {LOCAL_STAT_TIMEOUT:?}"));
-    let details = tokio::time::timeout(LOCAL_STAT_TIMEOUT, exchange).await.unwrap_or_else(|_| timed_out());
+    let details = tokio::time::timeout(LOCAL_STAT_TIMEOUT, exchange)
+        .await
+        .unwrap_or_else(|_| timed_out());
     details.unwrap_or_else(|e: String| {
         error!(target: "ipfsproxy", "cannot ask the daemon for repo/stat: {e}");
         RepoDetails::default()
@@ -95,15 +119,27 @@ pub(super) async fn gc(api: &dyn ClusterApi, query: &Query) -> Response {
     let mut lines = Lines::default();
     let mut frames = Vec::new();
     let mut errors = String::new();
-    for key in result.peer_map.into_values().flat_map(|peer| peer.keys.unwrap_or_default()) {
+    for key in result
+        .peer_map
+        .into_values()
+        .flat_map(|peer| peer.keys.unwrap_or_default())
+    {
         let failed = !key.error.is_empty();
-        let cid = key.key.filter(|_| !failed).map(|cid: Cid| Link { cid: cid.to_string() });
+        let cid = key.key.filter(|_| !failed).map(|cid: Cid| Link {
+            cid: cid.to_string(),
+        });
         if failed && !shows_errors {
             errors.push_str(&key.error);
             errors.push_str("; ");
         }
-        let error = if shows_errors { key.error } else { String::new() };
-        frames.push(Ok(Frame::data(lines.line(&RemovedBlock { key: cid, error }))));
+        let error = if shows_errors {
+            key.error
+        } else {
+            String::new()
+        };
+        frames.push(Ok(Frame::data(
+            lines.line(&RemovedBlock { key: cid, error }),
+        )));
     }
     if !errors.is_empty() {
         let mut trailers = HeaderMap::new();
@@ -114,6 +150,9 @@ pub(super) async fn gc(api: &dyn ClusterApi, query: &Query) -> Response {
 }
 
 fn with_trailer_header(mut response: Response) -> Response {
-    response.headers_mut().insert(http::header::TRAILER, HeaderValue::from_static("X-Stream-Error"));
+    response.headers_mut().insert(
+        http::header::TRAILER,
+        HeaderValue::from_static("X-Stream-Error"),
+    );
     response
 }

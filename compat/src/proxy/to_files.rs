@@ -15,9 +15,18 @@ use crate::types::Cid;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Links `roots` at `path`, or under their names if `path` ends with a slash.
-pub(super) async fn link(context: &Context, path: &str, roots: &[(String, Cid)]) -> Result<(), String> {
+pub(super) async fn link(
+    context: &Context,
+    path: &str,
+    roots: &[(String, Cid)],
+) -> Result<(), String> {
     context.api.on_mfs_write(MfsWrite::Starting).await;
-    let linked = link_all(&context.shared.own_calls, if path.is_empty() { "/" } else { path }, roots).await;
+    let linked = link_all(
+        &context.shared.own_calls,
+        if path.is_empty() { "/" } else { path },
+        roots,
+    )
+    .await;
     context.api.on_mfs_write(MfsWrite::Finished).await;
     linked.map_err(|cause| format!("to-files: {cause}"))
 }
@@ -28,7 +37,9 @@ async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Res
             .call(&format!("files/stat?arg={}", query_escape(path)), TIMEOUT)
             .await
             .map_err(|cause| cause.to_string())?;
-        Ok::<_, String>(serde_json::from_slice::<Value>(&stat).is_ok_and(|stat| stat["Type"] == "directory"))
+        Ok::<_, String>(
+            serde_json::from_slice::<Value>(&stat).is_ok_and(|stat| stat["Type"] == "directory"),
+        )
     };
     for (n_linked, (name, cid)) in roots.iter().enumerate() {
         if name.is_empty() {
@@ -39,13 +50,17 @@ async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Res
         };
         let (shown, parent) = (quote(path), if parent.is_empty() { "/" } else { parent });
         if n_linked > 0 && !last.is_empty() {
-            return Err(format!("MFS destination is a file: only one entry can be copied to {shown}"));
+            return Err(format!(
+                "MFS destination is a file: only one entry can be copied to {shown}"
+            ));
         }
         let target = match (last, is_directory(parent).await) {
             ("", Ok(true)) => format!("{path}{name}"),
             ("", Ok(false)) => return Err(format!("MFS destination {shown} is not a directory")),
             ("", Err(cause)) => {
-                return Err(format!("MFS destination directory {shown} does not exist: {cause}"));
+                return Err(format!(
+                    "MFS destination directory {shown} does not exist: {cause}"
+                ));
             }
             (_, Ok(_)) => path.to_owned(),
             (_, Err(cause)) => {
@@ -55,10 +70,17 @@ async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Res
                 ));
             }
         };
-        if let Err(cause) =
-            daemon.call(&format!("files/cp?arg=/ipfs/{cid}&arg={}", query_escape(&target)), TIMEOUT).await
+        if let Err(cause) = daemon
+            .call(
+                &format!("files/cp?arg=/ipfs/{cid}&arg={}", query_escape(&target)),
+                TIMEOUT,
+            )
+            .await
         {
-            let (cause, prefix) = (cause.to_string(), format!("cp: cannot put node in path {target}: "));
+            let (cause, prefix) = (
+                cause.to_string(),
+                format!("cp: cannot put node in path {target}: "),
+            );
             return Err(format!(
                 "cannot put node in path {}: {}",
                 quote(&target),

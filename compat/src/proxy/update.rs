@@ -26,7 +26,10 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn update(context: &Context, query: &Query) -> super::Response {
     let mut args = query.get_all("arg");
     let Some(from) = args.next() else {
-        return reply::with_status(StatusCode::BAD_REQUEST, "argument \"from-path\" is required");
+        return reply::with_status(
+            StatusCode::BAD_REQUEST,
+            "argument \"from-path\" is required",
+        );
     };
     let Some(to) = args.next() else {
         return reply::with_status(StatusCode::BAD_REQUEST, "argument \"to-path\" is required");
@@ -52,11 +55,20 @@ pub(super) async fn update(context: &Context, query: &Query) -> super::Response 
     }
 }
 
-async fn perform(context: &Context, from: &str, to: &str, keeps: bool) -> crate::api::Result<(Cid, Cid)> {
+async fn perform(
+    context: &Context,
+    from: &str,
+    to: &str,
+    keeps: bool,
+) -> crate::api::Result<(Cid, Cid)> {
     let Context { api, requester, .. } = context;
     let (from, to) = (resolve(&**api, from).await?, resolve(&**api, to).await?);
-    let options = PinOptions { pin_update: Some(from).filter(|from| *from != to), ..PinOptions::default() };
-    api.merge_pin(PinRequest::new(Pin::with_options(to, options), *requester)).await?;
+    let options = PinOptions {
+        pin_update: Some(from).filter(|from| *from != to),
+        ..PinOptions::default()
+    };
+    api.merge_pin(PinRequest::new(Pin::with_options(to, options), *requester))
+        .await?;
     if keeps || from == to {
         return Ok((from, to));
     }
@@ -80,7 +92,9 @@ async fn perform(context: &Context, from: &str, to: &str, keeps: bool) -> crate:
         }
         None => api.release_pin_after(from, to, *requester).await,
     };
-    released.map(|()| (from, to)).map_err(crate::api::Error::after_other_writes)
+    released
+        .map(|()| (from, to))
+        .map_err(crate::api::Error::after_other_writes)
 }
 
 /// Waits until a pin may take the place of another. Returns `Some(true)` once it has its minimum of replicas,
@@ -89,7 +103,9 @@ pub(super) async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> O
     let until = Instant::now() + timeout;
     let mut pause = INITIAL_POLL_INTERVAL;
     loop {
-        let counts = timeout_at(until, api.replica_counts(&[cid], Purpose::Release)).await.ok()?;
+        let counts = timeout_at(until, api.replica_counts(&[cid], Purpose::Release))
+            .await
+            .ok()?;
         if let Ok([count]) = counts.as_deref() {
             if count.has(Threshold::Minimum) {
                 return Some(true);

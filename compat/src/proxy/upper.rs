@@ -35,11 +35,12 @@ pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";
 /// Returns who has sent a request. The Go implementation does not identify itself, but unlike ordinary clients it sends
 /// an empty `Content-Type` header with requests that have no body. ipfs-cluster-rs does the same.
 pub(super) fn requester(headers: &HeaderMap) -> Requester {
-    let is_go_client =
-        headers.get(http::header::USER_AGENT).is_some_and(|agent| agent == "Go-http-client/1.1");
+    let is_go_client = headers
+        .get(http::header::USER_AGENT)
+        .is_some_and(|agent| agent == "Go-http-client/1.1");
     let content_type = headers.get(CONTENT_TYPE).map(|value| value.as_bytes());
-    let is_peer =
-        content_type.is_some_and(|value| value.is_empty() || value.ends_with(ROOTS_BOUNDARY.as_bytes()));
+    let is_peer = content_type
+        .is_some_and(|value| value.is_empty() || value.ends_with(ROOTS_BOUNDARY.as_bytes()));
     match is_go_client && is_peer || headers.contains_key(FROM_CLUSTER) {
         true => Requester::UpperCluster,
         false => Requester::User,
@@ -62,7 +63,11 @@ pub(super) struct AnonymousUpper {
 
 impl Default for AnonymousUpper {
     fn default() -> Self {
-        Self { started_at: Instant::now(), seen_at: Mutex::default(), runs: Mutex::default() }
+        Self {
+            started_at: Instant::now(),
+            seen_at: Mutex::default(),
+            runs: Mutex::default(),
+        }
     }
 }
 

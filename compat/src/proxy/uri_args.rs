@@ -47,7 +47,11 @@ pub(super) fn rewrite(request: &mut Request) {
 /// Returns `None` if there is nothing to rewrite.
 fn rewritten(uri: &Uri) -> Option<Uri> {
     // Every URI has a colon, which may be escaped.
-    let query = uri.query().filter(|query| [":", "%3A", "%3a"].iter().any(|colon| query.contains(colon)))?;
+    let query = uri.query().filter(|query| {
+        [":", "%3A", "%3a"]
+            .iter()
+            .any(|colon| query.contains(colon))
+    })?;
     let path = mux::decoded_path(uri);
     let command = std::str::from_utf8(&path).ok()?.strip_prefix("/api/v0/")?;
     let mut n_left = match command {
@@ -85,10 +89,22 @@ mod tests {
     #[test]
     fn only_content_path_arguments_are_rewritten() {
         for (given, expected) in [
-            ("cat?arg=ipfs://Qm/a&offset=1", Some("cat?arg=/ipfs/Qm/a&offset=1")),
-            ("cat?%61rg=IPNS%3aexample.org/%FF+x", Some("cat?arg=/ipns/example.org/%FF+x")),
-            ("pin/update?arg=Qm&name=ipfs:x&arg=ipfs:Qn", Some("pin/update?arg=Qm&name=ipfs:x&arg=/ipfs/Qn")),
-            ("files/cp?arg=ipfs://Qm&arg=ipfs:x", Some("files/cp?arg=/ipfs/Qm&arg=ipfs:x")),
+            (
+                "cat?arg=ipfs://Qm/a&offset=1",
+                Some("cat?arg=/ipfs/Qm/a&offset=1"),
+            ),
+            (
+                "cat?%61rg=IPNS%3aexample.org/%FF+x",
+                Some("cat?arg=/ipns/example.org/%FF+x"),
+            ),
+            (
+                "pin/update?arg=Qm&name=ipfs:x&arg=ipfs:Qn",
+                Some("pin/update?arg=Qm&name=ipfs:x&arg=/ipfs/Qn"),
+            ),
+            (
+                "files/cp?arg=ipfs://Qm&arg=ipfs:x",
+                Some("files/cp?arg=/ipfs/Qm&arg=ipfs:x"),
+            ),
             ("files/cp?arg=/a&arg=ipfs:x", None),
             ("files/rm?arg=ipfs://Qm", None),
             ("config?arg=Key&arg=ipfs://Qm", None),
@@ -101,7 +117,10 @@ mod tests {
     #[test]
     fn every_read_command_is_rewritten() {
         for path in crate::proxy::reads::PATHS {
-            assert!(ALL_ARGS.contains(&path.trim_start_matches("/api/v0/")), "{path}");
+            assert!(
+                ALL_ARGS.contains(&path.trim_start_matches("/api/v0/")),
+                "{path}"
+            );
         }
     }
 }

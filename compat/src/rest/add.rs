@@ -43,10 +43,15 @@ pub(super) async fn add(call: Call) -> Answer {
             api::import_unpinnable(&*call.api, params, options, upload)
         }
         "" | "replace" => call.api.import(params, options, upload),
-        "merge" => call.api.merge_import(params, options, LocalBlocks::IfAllocated, upload),
+        "merge" => call
+            .api
+            .merge_import(params, options, LocalBlocks::IfAllocated, upload),
         "keep" => call.api.import_keeping_options(params, options, upload),
         other => {
-            let message = format!("parameter existing must be replace, merge or keep, not {}", quote(other));
+            let message = format!(
+                "parameter existing must be replace, merge or keep, not {}",
+                quote(other)
+            );
             return Err(Failure::bad_request(message));
         }
     };
@@ -64,7 +69,10 @@ pub(super) async fn add(call: Call) -> Answer {
     } else {
         // A client error that occurs before the first result gets a normal error response. So does any other error, if
         // a reverse proxy would drop the trailer.
-        let hides_errors = head.extensions.get::<Relay>().is_some_and(|relay| relay.hides_errors);
+        let hides_errors = head
+            .extensions
+            .get::<Relay>()
+            .is_some_and(|relay| relay.hides_errors);
         match outputs.next().await {
             Some(Err(error)) if hides_errors || error.kind == ErrorKind::BadRequest => {
                 return Err(error.into());
@@ -81,9 +89,16 @@ pub(super) async fn add(call: Call) -> Answer {
 }
 
 /// Builds a response that streams the results of an add request. Any error is reported in the HTTP trailer.
-fn streamed(first: Option<Option<api::Result<AddedOutput>>>, outputs: Items<AddedOutput>) -> Response {
-    let mut response =
-        HttpResponse::new(Body::frames(Outputs { first, outputs, lines: Lines::default(), is_done: false }));
+fn streamed(
+    first: Option<Option<api::Result<AddedOutput>>>,
+    outputs: Items<AddedOutput>,
+) -> Response {
+    let mut response = HttpResponse::new(Body::frames(Outputs {
+        first,
+        outputs,
+        lines: Lines::default(),
+        is_done: false,
+    }));
     let headers = response.headers_mut();
     headers.insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
     headers.insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
@@ -105,7 +120,11 @@ async fn buffered(mut outputs: Items<AddedOutput>, limit: usize) -> Answer {
             Err(error) if error.kind == ErrorKind::BadRequest => return Err(error.into()),
             Err(error) => {
                 let is_forbidden = error.status() == StatusCode::FORBIDDEN;
-                let status = if is_forbidden { error.status() } else { StatusCode::INTERNAL_SERVER_ERROR };
+                let status = if is_forbidden {
+                    error.status()
+                } else {
+                    StatusCode::INTERNAL_SERVER_ERROR
+                };
                 return Ok(respond::document(status, document(status, &error.message)));
             }
         }
@@ -139,7 +158,8 @@ impl futures::Stream for Outputs {
             Some(Ok(output)) => Some(Ok(Frame::data(this.lines.line(&output)))),
             Some(Err(error)) => {
                 this.is_done = true;
-                let trailers = HeaderMap::from_iter([(X_STREAM_ERROR, header_safe(&error.message))]);
+                let trailers =
+                    HeaderMap::from_iter([(X_STREAM_ERROR, header_safe(&error.message))]);
                 Some(Ok(Frame::trailers(trailers)))
             }
             None => {
@@ -157,7 +177,10 @@ mod tests {
     #[tokio::test]
     async fn buffered_response_is_bounded() {
         let outputs = |n: usize| {
-            let output = AddedOutput { name: "n".repeat(100), ..AddedOutput::default() };
+            let output = AddedOutput {
+                name: "n".repeat(100),
+                ..AddedOutput::default()
+            };
             futures::stream::iter(vec![Ok(output); n]).boxed()
         };
         assert!(buffered(outputs(8), 1000).await.is_ok());

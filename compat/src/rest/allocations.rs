@@ -14,7 +14,11 @@ pub(super) async fn allocations(call: Call) -> Answer {
         .ok_or_else(|| Failure::bad_request("invalid filter value"))?;
     // A request with `local` (a parameter of `GET /pins`) gets every pin, as from the Go implementation. Its search,
     // sort and page parameters are ignored.
-    let query = if call.query.get("local").is_empty() { query::of(&call)? } else { None };
+    let query = if call.query.get("local").is_empty() {
+        query::of(&call)?
+    } else {
+        None
+    };
     match query {
         Some(query) => query::pins(call, query, types).await,
         None => Ok(respond::stream(call.api.allocations(types), document).await),

@@ -16,7 +16,10 @@ const MAX_RUN_ID_BYTES: usize = 64;
 
 fn api(call: &Call) -> Result<Arc<dyn ArchiveApi>, Error> {
     let message = "this peer keeps no record of archives";
-    call.api.archive().ok_or_else(|| Error { kind: ErrorKind::NotFound, message: message.into() })
+    call.api.archive().ok_or_else(|| Error {
+        kind: ErrorKind::NotFound,
+        message: message.into(),
+    })
 }
 
 /// Handles `GET /archive`.
@@ -28,10 +31,14 @@ pub(super) async fn state(call: Call) -> Answer {
 /// Handles `PUT /archive/runs/{run}`.
 pub(super) async fn record_run(call: Call) -> Answer {
     let (id, is_good) = (call.params.get("run").to_owned(), call.flag("good")?);
-    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
+    let is_plain = id
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
     if id.len() > MAX_RUN_ID_BYTES || !is_plain || !id.starts_with(|c: char| c.is_ascii_digit()) {
         let shown = quote(&excerpt(&id));
-        return Err(Failure::bad_request(format!("{shown} is not the ID of a run; see \"archive ls\"")));
+        return Err(Failure::bad_request(format!(
+            "{shown} is not the ID of a run; see \"archive ls\""
+        )));
     }
     let api = api(&call)?;
     api.record_run(&id, is_good).await?;

@@ -6,7 +6,8 @@
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{
-    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS,
+    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
+    X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderValue, Method, StatusCode};
 use http_body::Frame;
@@ -36,7 +37,9 @@ pub(super) async fn content(call: Call) -> Answer {
         // A cached response would outlast the revocation of a token.
         (CACHE_CONTROL, "no-store"),
     ] {
-        response.headers_mut().insert(name, HeaderValue::from_static(value));
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
     }
     Ok(response)
 }
@@ -46,7 +49,9 @@ async fn answer(call: Call) -> Answer {
     let format = call.query.get("format");
     for (parameter, needed) in [("blocks", "car"), ("limit", "ls"), ("from", "tree")] {
         if call.query.contains(parameter) && format != needed {
-            return Err(Failure::bad_request(format!("parameter {parameter} needs format={needed}")));
+            return Err(Failure::bad_request(format!(
+                "parameter {parameter} needs format={needed}"
+            )));
         }
     }
     let name = match call.query.get("filename") {
@@ -57,25 +62,53 @@ async fn answer(call: Call) -> Answer {
         "" => return file(call, path, name).await,
         "ls" => return list(call, path).await,
         "stat" => {
-            return Ok(respond::json(StatusCode::OK, &call.api.content_stat(&path).await.map_err(failure)?));
+            return Ok(respond::json(
+                StatusCode::OK,
+                &call.api.content_stat(&path).await.map_err(failure)?,
+            ));
         }
         "tree" => {
             let from = position(call.query.get("from"))?;
             let body = body(call.api.content_tree(&path, &from).await.map_err(failure)?).await?;
-            return Ok(attachment(Response::new(body), CAR, &[&name[..], b".car"].concat()));
+            return Ok(attachment(
+                Response::new(body),
+                CAR,
+                &[&name[..], b".car"].concat(),
+            ));
         }
-        "tar" => (ContentFormat::Tar { name: name.clone() }, "application/x-tar", ".tar"),
+        "tar" => (
+            ContentFormat::Tar { name: name.clone() },
+            "application/x-tar",
+            ".tar",
+        ),
         "car" if call.query.contains("blocks") => (blocks(call.query.get("blocks"))?, CAR, ".car"),
         "car" => (ContentFormat::Car, CAR, ".car"),
         "raw" => (ContentFormat::Raw, BINARY, ".bin"),
         other => {
-            let message = format!("the format must be stat, ls, tar, car, tree or raw, not {}", quote(other));
+            let message = format!(
+                "the format must be stat, ls, tar, car, tree or raw, not {}",
+                quote(other)
+            );
             return Err(Failure::bad_request(message));
         }
     };
-    let body = body(call.api.content_read(&path, format).await.map_err(failure)?).await?;
-    let extension = if name.ends_with(extension.as_bytes()) { "" } else { extension };
-    Ok(attachment(Response::new(body), media_type, &[&name, extension.as_bytes()].concat()))
+    let body = body(
+        call.api
+            .content_read(&path, format)
+            .await
+            .map_err(failure)?,
+    )
+    .await?;
+    let extension = if name.ends_with(extension.as_bytes()) {
+        ""
+    } else {
+        extension
+    };
+    Ok(attachment(
+        Response::new(body),
+        media_type,
+        &[&name, extension.as_bytes()].concat(),
+    ))
 }
 
 /// Parses a decoded request path. The router's parameter cannot be used, because names need not be UTF-8.
@@ -86,22 +119,32 @@ fn path(decoded: &[u8]) -> Result<ContentPath, Failure> {
 }
 
 fn cid(text: &str) -> Result<crate::types::Cid, Failure> {
-    parse_cid(text).map_err(|cause| Failure::bad_request(format!("{} is not a CID: {cause}", quote(text))))
+    parse_cid(text)
+        .map_err(|cause| Failure::bad_request(format!("{} is not a CID: {cause}", quote(text))))
 }
 
 fn blocks(list: &str) -> Result<ContentFormat, Failure> {
     let cids = list.split(',').map(cid).collect::<Result<Vec<_>, _>>()?;
     if cids.len() > MAX_BLOCKS_PER_REQUEST {
-        let message = format!("blocks has {} CIDs, and the limit is {MAX_BLOCKS_PER_REQUEST}", cids.len());
+        let message = format!(
+            "blocks has {} CIDs, and the limit is {MAX_BLOCKS_PER_REQUEST}",
+            cids.len()
+        );
         return Err(Failure::bad_request(message));
     }
     Ok(ContentFormat::Blocks(cids))
 }
 
 fn position(text: &str) -> Result<Vec<u32>, Failure> {
-    text.split_terminator('.').map(str::parse).collect::<Result<_, _>>().map_err(|_| {
-        Failure::bad_request(format!("from must be link numbers with dots between them, not {}", quote(text)))
-    })
+    text.split_terminator('.')
+        .map(str::parse)
+        .collect::<Result<_, _>>()
+        .map_err(|_| {
+            Failure::bad_request(format!(
+                "from must be link numbers with dots between them, not {}",
+                quote(text)
+            ))
+        })
 }
 
 async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
@@ -116,39 +159,69 @@ async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
     let body = if call.request.method() == Method::HEAD {
         Body::frames(stream::empty())
     } else {
-        let format =
-            ContentFormat::File { offset: part.range.start, length: Some(part.range.end - part.range.start) };
-        body(call.api.content_read(&path, format).await.map_err(failure)?).await?
+        let format = ContentFormat::File {
+            offset: part.range.start,
+            length: Some(part.range.end - part.range.start),
+        };
+        body(
+            call.api
+                .content_read(&path, format)
+                .await
+                .map_err(failure)?,
+        )
+        .await?
     };
     let mut response = attachment(part.into_response(body), BINARY, &name);
-    response.headers_mut().extend(HeaderValue::try_from(etag).map(|etag| (ETAG, etag)));
+    response
+        .headers_mut()
+        .extend(HeaderValue::try_from(etag).map(|etag| (ETAG, etag)));
     Ok(response)
 }
 
 async fn list(call: Call, path: ContentPath) -> Answer {
     let limit = match call.query.get("limit") {
         "" => usize::MAX,
-        text => text.parse().ok().filter(|limit| *limit > 0).ok_or_else(|| {
-            Failure::bad_request(format!("the limit must be a positive number, not {}", quote(text)))
-        })?,
+        text => text
+            .parse()
+            .ok()
+            .filter(|limit| *limit > 0)
+            .ok_or_else(|| {
+                Failure::bad_request(format!(
+                    "the limit must be a positive number, not {}",
+                    quote(text)
+                ))
+            })?,
     };
-    let entries = call.api.content_list(&path).await.map_err(failure)?.take(limit);
+    let entries = call
+        .api
+        .content_list(&path)
+        .await
+        .map_err(failure)?
+        .take(limit);
     if prefers(call.request.headers(), STREAM_END) {
         return Ok(respond::stream(entries.boxed(), document).await);
     }
     let mut lines = Lines::default();
-    let mut response = Response::new(body(entries.map_ok(move |entry| lines.line(&entry)).boxed()).await?);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    let mut response =
+        Response::new(body(entries.map_ok(move |entry| lines.line(&entry)).boxed()).await?);
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(response)
 }
 
 /// Waits for the first piece, so that an early failure still gets a status. A later one aborts the response.
 async fn body(mut pieces: Items<Bytes>) -> Result<Body, Failure> {
-    let Some(first) = pieces.try_next().await.map_err(failure)? else { return Ok(Body::empty()) };
-    let frames = stream::iter([Ok(first)]).chain(pieces).map_ok(Frame::data).map_err(|cause| {
-        warn!(target: "restapi", "aborting a download: {cause}");
-        cause.into()
-    });
+    let Some(first) = pieces.try_next().await.map_err(failure)? else {
+        return Ok(Body::empty());
+    };
+    let frames = stream::iter([Ok(first)])
+        .chain(pieces)
+        .map_ok(Frame::data)
+        .map_err(|cause| {
+            warn!(target: "restapi", "aborting a download: {cause}");
+            cause.into()
+        });
     Ok(Body::frames(frames))
 }
 
@@ -156,17 +229,29 @@ async fn body(mut pieces: Items<Bytes>) -> Result<Body, Failure> {
 fn attachment(mut response: Response, media_type: &'static str, name: &[u8]) -> Response {
     let name = mux::lossy(name);
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_. ".contains(c);
-    let plain: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();
+    let plain: String = name
+        .chars()
+        .map(|c| if is_plain(c) { c } else { '_' })
+        .collect();
     let mut value = format!("attachment; filename=\"{plain}\"");
     if plain != name {
-        value += &format!("; filename*=UTF-8''{}", percent_encode(name.as_bytes(), NON_ALPHANUMERIC));
+        value += &format!(
+            "; filename*=UTF-8''{}",
+            percent_encode(name.as_bytes(), NON_ALPHANUMERIC)
+        );
     }
     let value = HeaderValue::try_from(value).unwrap_or(HeaderValue::from_static("attachment"));
     response.headers_mut().insert(CONTENT_DISPOSITION, value);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
     response
 }
 
 fn failure(error: api::Error) -> Failure {
-    if error.message == CONTENT_DENIED { Failure::gone(error.message) } else { error.into() }
+    if error.message == CONTENT_DENIED {
+        Failure::gone(error.message)
+    } else {
+        error.into()
+    }
 }

@@ -19,17 +19,26 @@ pub(super) struct Failure {
 impl Failure {
     /// Returns the 400 error for a malformed request.
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
-        Self { status: StatusCode::BAD_REQUEST, message: message.into() }
+        Self {
+            status: StatusCode::BAD_REQUEST,
+            message: message.into(),
+        }
     }
 
     /// Returns the 410 Gone error, for requested data that the peer has already discarded.
     pub(super) fn gone(message: impl Into<String>) -> Self {
-        Self { status: StatusCode::GONE, message: message.into() }
+        Self {
+            status: StatusCode::GONE,
+            message: message.into(),
+        }
     }
 
     /// Returns the 401 error for `POST /token` when no credentials are configured.
     pub(super) fn no_credentials() -> Self {
-        Self { status: StatusCode::UNAUTHORIZED, message: "unauthorized".into() }
+        Self {
+            status: StatusCode::UNAUTHORIZED,
+            message: "unauthorized".into(),
+        }
     }
 
     /// Replaces the message if a lack of space is the reason.
@@ -48,7 +57,10 @@ impl Failure {
 
 impl From<api::Error> for Failure {
     fn from(error: api::Error) -> Self {
-        Self { status: error.status(), message: error.message }
+        Self {
+            status: error.status(),
+            message: error.message,
+        }
     }
 }
 
@@ -66,7 +78,10 @@ pub(super) fn document(status: StatusCode, message: &str) -> Bytes {
 
 /// Returns the JSON body of an error, terminated by a line feed.
 pub(super) fn unlogged_document(status: StatusCode, message: &str) -> Bytes {
-    let mut document = json::to_vec(&Document { code: status.as_u16(), message });
+    let mut document = json::to_vec(&Document {
+        code: status.as_u16(),
+        message,
+    });
     document.push(b'\n');
     document.into()
 }

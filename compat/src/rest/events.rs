@@ -58,7 +58,11 @@ pub(super) async fn about(call: Call) -> Answer {
         Some(Caller::Token(session)) => Some(session.token.scope.as_str()),
         _ => None,
     };
-    let hosts = call.cluster().file_info().map(|files| files.public_hosts()).unwrap_or_default();
+    let hosts = call
+        .cluster()
+        .file_info()
+        .map(|files| files.public_hosts())
+        .unwrap_or_default();
     let about = AboutResponse {
         scope,
         hosts,
@@ -76,9 +80,15 @@ pub(super) async fn events(call: Call) -> Answer {
         .map_err(Failure::bad_request)?;
     let headers = call.request.headers();
     let requested = id("parameter after", query.get("after"))?;
-    let resumed = headers.get(LAST_EVENT_ID).map_or("", |value| value.to_str().unwrap_or("?"));
+    let resumed = headers
+        .get(LAST_EVENT_ID)
+        .map_or("", |value| value.to_str().unwrap_or("?"));
     let resumed = id("header Last-Event-ID", resumed)?;
-    let form = if wants_sse(headers) { EventForm::Sse } else { EventForm::Lines };
+    let form = if wants_sse(headers) {
+        EventForm::Sse
+    } else {
+        EventForm::Lines
+    };
 
     // `EventSource` reconnects to its original URL, so the header is newer than the parameter and takes precedence.
     let feed = call.api.events(resumed.or(requested)).await?;
@@ -90,7 +100,11 @@ pub(super) async fn events(call: Call) -> Answer {
             feed.after
         )));
     }
-    let kind = if feed.is_gone { EventKind::Missed } else { EventKind::Alive };
+    let kind = if feed.is_gone {
+        EventKind::Missed
+    } else {
+        EventKind::Alive
+    };
     let first = encode_marker(kind, feed.after, form);
     let reader = Reader {
         batches: feed.batches,
@@ -100,7 +114,8 @@ pub(super) async fn events(call: Call) -> Answer {
         heartbeat_at: Instant::now() + HEARTBEAT_INTERVAL,
     };
     let frames = stream::once(async move { first }).chain(stream::unfold(reader, Reader::next));
-    let mut response = http::Response::new(Body::frames(frames.map(|bytes| Ok(Frame::data(bytes)))));
+    let mut response =
+        http::Response::new(Body::frames(frames.map(|bytes| Ok(Frame::data(bytes)))));
     response.extensions_mut().insert(Subscription);
     let headers = response.headers_mut();
     let media_type = match form {
@@ -123,9 +138,18 @@ fn id(what: &str, text: &str) -> Result<Option<u64>, Failure> {
 }
 
 fn wants_sse(headers: &HeaderMap) -> bool {
-    let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let accepted = headers
+        .get_all(ACCEPT)
+        .iter()
+        .filter_map(|value| value.to_str().ok());
     let mut types = accepted.flat_map(|value| value.split(','));
-    types.any(|item| item.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(EVENT_STREAM))
+    types.any(|item| {
+        item.split(';')
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .eq_ignore_ascii_case(EVENT_STREAM)
+    })
 }
 
 /// Encodes a heartbeat or `missed` event, which is sent only to this subscriber.

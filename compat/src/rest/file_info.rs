@@ -19,7 +19,10 @@ const MAX_CIDS: usize = 100;
 
 /// Returns the API. An implementation without it responds like a peer that lacks the routes.
 fn api(call: &Call) -> Result<Arc<dyn FileInfoApi>, Error> {
-    call.api.file_info().ok_or_else(|| Error { message: "not found".into(), ..Error::not_found() })
+    call.api.file_info().ok_or_else(|| Error {
+        message: "not found".into(),
+        ..Error::not_found()
+    })
 }
 
 /// Handles `GET /files`: lists pins with their sizes, kinds and file names.
@@ -40,7 +43,9 @@ pub(super) async fn list(call: Call) -> Answer {
     let pages = stream::try_unfold(Some(query), move |query| {
         let api = Arc::clone(&api);
         async move {
-            let Some(mut query) = query else { return Ok(None) };
+            let Some(mut query) = query else {
+                return Ok(None);
+            };
             let page = api.find_files(query.clone()).await?;
             let next = page.next.map(|cursor| {
                 query.pins.cursor = cursor;
@@ -60,7 +65,8 @@ async fn of_cids(call: &Call, query: &FileQuery) -> Answer {
         )));
     }
     let parse = |text: &str| {
-        let refused = |cause| Failure::bad_request(format!("invalid CID {}: {cause}", quote(&excerpt(text))));
+        let refused =
+            |cause| Failure::bad_request(format!("invalid CID {}: {cause}", quote(&excerpt(text))));
         parse_cid(text).map_err(refused)
     };
     let cids = texts.into_iter().map(parse).collect::<Result<_, _>>()?;
@@ -89,13 +95,19 @@ pub(super) async fn rename(call: Call) -> Answer {
         )));
     }
     let is_altered = call.query.is_altered(|key| key == "name");
-    if let Some(name) = names.iter().find(|name| name.len() > MAX_FILE_NAME_BYTES || is_altered) {
+    if let Some(name) = names
+        .iter()
+        .find(|name| name.len() > MAX_FILE_NAME_BYTES || is_altered)
+    {
         return Err(Failure::bad_request(format!(
             "invalid file name {}: it must be UTF-8 of at most {MAX_FILE_NAME_BYTES} bytes",
             quote(&excerpt(name))
         )));
     }
-    Ok(respond::json(StatusCode::OK, &api(&call)?.set_file_names(cid, &names).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &api(&call)?.set_file_names(cid, &names).await?,
+    ))
 }
 
 /// Handles `GET /health/capacity`: returns the raw and the usable capacity.
@@ -103,8 +115,14 @@ pub(super) async fn capacity(call: Call) -> Answer {
     let replicas = match call.query.get("replication") {
         "" => None,
         text => Some(text.parse().ok().filter(|n| *n > 0).ok_or_else(|| {
-            Failure::bad_request(format!("invalid replication {}: it must be a positive number", quote(text)))
+            Failure::bad_request(format!(
+                "invalid replication {}: it must be a positive number",
+                quote(text)
+            ))
         })?),
     };
-    Ok(respond::json(StatusCode::OK, &api(&call)?.capacity(replicas).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &api(&call)?.capacity(replicas).await?,
+    ))
 }

@@ -22,7 +22,10 @@ pub(super) async fn ready(call: Call) -> Answer {
         return Ok(respond::empty_json(StatusCode::NO_CONTENT));
     };
     let status = StatusCode::SERVICE_UNAVAILABLE;
-    Ok(respond::document(status, unlogged_document(status, &reason.message)))
+    Ok(respond::document(
+        status,
+        unlogged_document(status, &reason.message),
+    ))
 }
 
 /// Handles `POST /health/assume-synced`: makes a peer that has never received the pinset treat its own as complete.
@@ -33,7 +36,10 @@ pub(super) async fn assume_synced(call: Call) -> Answer {
 
 /// Handles `GET /health/graph`: returns the connections among cluster peers and among their IPFS daemons.
 pub(super) async fn graph(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.connect_graph().await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.connect_graph().await?,
+    ))
 }
 
 /// Handles `GET /health/alerts`: lists this peer's alerts about expired metrics.
@@ -48,7 +54,10 @@ pub(super) async fn bandwidth(call: Call) -> Answer {
 
 /// Handles `GET /health/raft`: returns the state of the Raft log and membership.
 pub(super) async fn raft(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.raft_health().await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.raft_health().await?,
+    ))
 }
 
 /// Handles `GET /health/summary`: returns the cluster's health and the peer's key figures in one document. An
@@ -58,18 +67,39 @@ pub(super) async fn summary(call: Call) -> Answer {
     let archived_at = async { archive?.archived_at().await };
     let (health, archived_at) = tokio::join!(call.api.health_summary(), archived_at);
     let health = match health {
-        Ok(health) => HealthReport { health, archived_at },
+        Ok(health) => HealthReport {
+            health,
+            archived_at,
+        },
         Err(error) if error.kind == ErrorKind::NotFound => {
-            return Ok(respond::json(StatusCode::OK, &call.api.summary().await.map_err(|_| error)?));
+            return Ok(respond::json(
+                StatusCode::OK,
+                &call.api.summary().await.map_err(|_| error)?,
+            ));
         }
         Err(error) => return Err(error.into()),
     };
-    let Ok(Summary { consensus, members, queued, pinning, errors, next_recover, pins: _ }) =
-        call.api.summary().await
+    let Ok(Summary {
+        consensus,
+        members,
+        queued,
+        pinning,
+        errors,
+        next_recover,
+        pins: _,
+    }) = call.api.summary().await
     else {
         return Ok(respond::json(StatusCode::OK, &health));
     };
-    let document = SummaryDocument { health, consensus, members, queued, pinning, errors, next_recover };
+    let document = SummaryDocument {
+        health,
+        consensus,
+        members,
+        queued,
+        pinning,
+        errors,
+        next_recover,
+    };
     Ok(respond::json(StatusCode::OK, &document))
 }
 
@@ -100,15 +130,24 @@ pub(super) async fn activity(call: Call) -> Answer {
 
 /// Handles `GET /monitor/metrics`: lists the names of the known metrics.
 pub(super) async fn metric_names(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.metric_names().await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.metric_names().await?,
+    ))
 }
 
 /// Handles `GET /monitor/metrics/{name}`: returns each peer's latest value of that metric.
 pub(super) async fn metrics(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.metrics(call.params.get("name")).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.metrics(call.params.get("name")).await?,
+    ))
 }
 
 /// Handles `POST /ipfs/gc`: runs garbage collection on the IPFS daemons.
 pub(super) async fn repo_gc(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.repo_gc(call.is_local()).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.repo_gc(call.is_local()).await?,
+    ))
 }

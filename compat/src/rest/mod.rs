@@ -67,7 +67,12 @@ struct WholeCluster(Arc<dyn ClusterApi>);
 impl Call {
     /// Returns the API from which to read facts that every caller may know.
     fn cluster(&self) -> Arc<dyn ClusterApi> {
-        Arc::clone(self.request.extensions().get::<WholeCluster>().map_or(&self.api, |whole| &whole.0))
+        Arc::clone(
+            self.request
+                .extensions()
+                .get::<WholeCluster>()
+                .map_or(&self.api, |whole| &whole.0),
+        )
     }
 
     /// Returns whether only this peer is queried. As in Go, this requires exactly `local=true`.
@@ -182,9 +187,17 @@ const ROUTES: [(&str, &str, Endpoint); 77] = [
     ("POST", "/pins/recover", Endpoint::RecoverAll),
     ("GET", "/pins/{hash}", Endpoint::Status),
     ("POST", "/pins/{hash}", Endpoint::Pin),
-    ("POST", "/pins/{keyType:ipfs|ipns|ipld}/{path:.*}", Endpoint::PinPath),
+    (
+        "POST",
+        "/pins/{keyType:ipfs|ipns|ipld}/{path:.*}",
+        Endpoint::PinPath,
+    ),
     ("DELETE", "/pins/{hash}", Endpoint::Unpin),
-    ("DELETE", "/pins/{keyType:ipfs|ipns|ipld}/{path:.*}", Endpoint::UnpinPath),
+    (
+        "DELETE",
+        "/pins/{keyType:ipfs|ipns|ipld}/{path:.*}",
+        Endpoint::UnpinPath,
+    ),
     ("POST", "/ipfs/gc", Endpoint::RepoGc),
     ("GET", "/health/graph", Endpoint::Graph),
     ("GET", "/health/alerts", Endpoint::Alerts),
@@ -216,8 +229,16 @@ const ROUTES: [(&str, &str, Endpoint); 77] = [
     ("GET", "/moves", Endpoint::Moves),
     ("DELETE", "/moves", Endpoint::CancelMoves),
     ("DELETE", "/moves/{hash}", Endpoint::CancelMoves),
-    ("POST", "/peers/{peer}/maintenance", Endpoint::BeginMaintenance),
-    ("DELETE", "/peers/{peer}/maintenance", Endpoint::EndMaintenance),
+    (
+        "POST",
+        "/peers/{peer}/maintenance",
+        Endpoint::BeginMaintenance,
+    ),
+    (
+        "DELETE",
+        "/peers/{peer}/maintenance",
+        Endpoint::EndMaintenance,
+    ),
     ("GET", "/peers/maintenance", Endpoint::Maintenance),
     ("GET", "/peers/{peer}/safe-to-stop", Endpoint::SafeToStop),
     ("GET", "/tokens", Endpoint::Tokens),
@@ -258,19 +279,21 @@ impl Endpoint {
             Health | Ready => return Permission::Public,
             Files | File | Capacity | Replicas => Scope::Read,
             RenameFile => Scope::Write,
-            Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph | Alerts
-            | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary | Fetching
-            | MissingPeers | Audit | Activity | Orphans | Drained | Events | About | Moves | Maintenance
-            | SafeToStop | Backup | Content | Claims | Removed => Scope::Read,
+            Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph
+            | Alerts | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary
+            | Fetching | MissingPeers | Audit | Activity | Orphans | Drained | Events | About
+            | Moves | Maintenance | SafeToStop | Backup | Content | Claims | Removed => Scope::Read,
             Archive => Scope::Read,
             RecordRun => Scope::Write,
             Names | Name => Scope::Read,
             Publish | Rollback | RemoveName => Scope::Write,
             Add | Pin | PinPath => Scope::Add,
-            Unpin | UnpinPath | Edit | Recover | RecoverAll | Move | Restore | RestoreRecent => Scope::Write,
-            PeerAdd | PeerRemove | RepoGc | RemoveOrphans | Drain | Undrain | Rebalance | CancelMoves
-            | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken | RevokeToken | RestoreMfs
-            | AssumeSynced | Forget | RestoreArchived => Scope::Admin,
+            Unpin | UnpinPath | Edit | Recover | RecoverAll | Move | Restore | RestoreRecent => {
+                Scope::Write
+            }
+            PeerAdd | PeerRemove | RepoGc | RemoveOrphans | Drain | Undrain | Rebalance
+            | CancelMoves | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken
+            | RevokeToken | RestoreMfs | AssumeSynced | Forget | RestoreArchived => Scope::Admin,
         })
     }
 
@@ -299,7 +322,8 @@ impl Endpoint {
             Self::Metrics => health::metrics(call).boxed(),
             Self::MetricNames => health::metric_names(call).boxed(),
             Self::Token => {
-                async move { auth::token(&call.request).ok_or_else(Failure::no_credentials) }.boxed()
+                async move { auth::token(&call.request).ok_or_else(Failure::no_credentials) }
+                    .boxed()
             }
             Self::Health => health::alive(call).boxed(),
             Self::Ready => health::ready(call).boxed(),
@@ -351,7 +375,9 @@ impl Endpoint {
             Self::Backup => allocations::backup(call).boxed(),
             Self::Events => events::events(call).boxed(),
             Self::About => events::about(call).boxed(),
-            Self::OpenApi => async { Ok(respond::document(StatusCode::OK, openapi::REST.json())) }.boxed(),
+            Self::OpenApi => {
+                async { Ok(respond::document(StatusCode::OK, openapi::REST.json())) }.boxed()
+            }
         }
     }
 }
@@ -365,11 +391,21 @@ impl Rest {
     pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
-            let server::Call { params, query, mut request } = call;
-            request.extensions_mut().insert(WholeCluster(Arc::clone(&api)));
+            let server::Call {
+                params,
+                query,
+                mut request,
+            } = call;
+            request
+                .extensions_mut()
+                .insert(WholeCluster(Arc::clone(&api)));
             let (cluster, is_write) = (Arc::clone(&api), request.method() == http::Method::POST);
-            let answer =
-                endpoint.answer(Call { api: Caller::api_for(&request, &api), params, query, request });
+            let answer = endpoint.answer(Call {
+                api: Caller::api_for(&request, &api),
+                params,
+                query,
+                request,
+            });
             async move {
                 match answer.await {
                     Ok(response) => response,
@@ -381,8 +417,20 @@ impl Rest {
         });
         let front: Option<Layer> = config.ui.then_some(ui::layer);
         let document = error::document;
-        let site = Site { facility: Facility::RestApi, routes: &ROUTES, answer, document, front };
-        Ok(Self(Server::with_permissions(config, base_dir, site, cluster, Self::permissions())?))
+        let site = Site {
+            facility: Facility::RestApi,
+            routes: &ROUTES,
+            answer,
+            document,
+            front,
+        };
+        Ok(Self(Server::with_permissions(
+            config,
+            base_dir,
+            site,
+            cluster,
+            Self::permissions(),
+        )?))
     }
 }
 

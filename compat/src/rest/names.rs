@@ -34,50 +34,88 @@ pub(super) async fn get(call: Call) -> Answer {
 
 /// Handles `POST /names/{name}`: adds a version, which is either the uploaded files or the parameter `cid`.
 pub(super) async fn publish(call: Call) -> Answer {
-    let Call { api, params, query, request } = call;
-    let keep = query.contains("keep").then(|| query.get("keep").parse()).transpose().map_err(|_| {
-        Failure::bad_request(format!("keep must be from 1 to {MAX_KEEP}, not {}", quote(query.get("keep"))))
-    })?;
+    let Call {
+        api,
+        params,
+        query,
+        request,
+    } = call;
+    let keep = query
+        .contains("keep")
+        .then(|| query.get("keep").parse())
+        .transpose()
+        .map_err(|_| {
+            Failure::bad_request(format!(
+                "keep must be from 1 to {MAX_KEEP}, not {}",
+                quote(query.get("keep"))
+            ))
+        })?;
     if !PinOptions::can_be_stored(&query) {
         return Err(Failure::bad_request(NOT_UTF8));
     }
     let content = if query.contains("cid") {
         let cid = parse_cid(query.get("cid")).map_err(|cause| {
-            Failure::bad_request(format!("parameter cid is {}: {cause}", quote(query.get("cid"))))
+            Failure::bad_request(format!(
+                "parameter cid is {}: {cause}",
+                quote(query.get("cid"))
+            ))
         })?;
         let mut options = PinOptions::from_query(&query).map_err(Failure::bad_request)?;
         resolve_allocations(&*api, &query, &mut options).await?;
         Publication::Cid(Box::new(Pin::with_options(cid, options)))
     } else {
         let (head, body) = request.into_parts();
-        let (upload, _) = Multipart::new(&head.headers, body)
-            .map_err(|cause| Failure::bad_request(format!("send files or the parameter cid: {cause}")))?;
+        let (upload, _) = Multipart::new(&head.headers, body).map_err(|cause| {
+            Failure::bad_request(format!("send files or the parameter cid: {cause}"))
+        })?;
         let mut add = AddParams::from_query(&query).map_err(Failure::bad_request)?;
         let options = rest_options(&query, &mut add).map_err(Failure::bad_request)?;
         resolve_allocations(&*api, &query, &mut add.options).await?;
         Publication::Upload(Box::new(add), options, Box::new(upload))
     };
-    Ok(respond::json(StatusCode::OK, &api.names()?.publish(params.get("name"), keep, content).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &api.names()?
+            .publish(params.get("name"), keep, content)
+            .await?,
+    ))
 }
 
 /// Handles `POST /names/{name}/rollback`: makes an earlier version current.
 pub(super) async fn rollback(call: Call) -> Answer {
     let version = version(&call)?;
-    Ok(respond::json(StatusCode::OK, &call.api.names()?.rollback(call.params.get("name"), version).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call
+            .api
+            .names()?
+            .rollback(call.params.get("name"), version)
+            .await?,
+    ))
 }
 
 /// Handles `DELETE /names/{name}`: releases all versions, or one.
 pub(super) async fn remove(call: Call) -> Answer {
     let version = version(&call)?;
-    Ok(respond::json(StatusCode::OK, &call.api.names()?.remove(call.params.get("name"), version).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call
+            .api
+            .names()?
+            .remove(call.params.get("name"), version)
+            .await?,
+    ))
 }
 
 /// Returns the parameter `version`. Others are rejected, so that a misspelling cannot remove every version.
 fn version(call: &Call) -> Result<Option<&str>, Failure> {
     match call.query.iter().find(|(key, _)| *key != "version") {
-        Some((key, _)) => {
-            Err(Failure::bad_request(format!("unknown parameter {key:?}; there is only version")))
-        }
-        None => Ok(call.query.contains("version").then(|| call.query.get("version"))),
+        Some((key, _)) => Err(Failure::bad_request(format!(
+            "unknown parameter {key:?}; there is only version"
+        ))),
+        None => Ok(call
+            .query
+            .contains("version")
+            .then(|| call.query.get("version"))),
     }
 }

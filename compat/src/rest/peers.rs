@@ -33,23 +33,37 @@ pub(super) async fn list(call: Call) -> Answer {
 
 /// Handles `GET /peers/missing`: lists the members that have stopped sending pings.
 pub(super) async fn missing(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.missing_peers().await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.missing_peers().await?,
+    ))
 }
 
 /// Handles `POST /peers`: adds a peer to the cluster.
 pub(super) async fn add(call: Call) -> Answer {
     let bad_body = || Failure::bad_request("error decoding request body");
-    let Ok(body) = Limited::new(call.request.into_body(), MAX_BODY_BYTES).collect().await else {
+    let Ok(body) = Limited::new(call.request.into_body(), MAX_BODY_BYTES)
+        .collect()
+        .await
+    else {
         // Close the connection, so that the rest of the body is not parsed as a new request.
         let mut response = bad_body().into_response();
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
         return Ok(response);
     };
     // As in Go, anything after the first JSON value is ignored.
-    let first = serde_json::Deserializer::from_slice(&body.to_bytes()).into_iter::<AddPeer>().next();
+    let first = serde_json::Deserializer::from_slice(&body.to_bytes())
+        .into_iter::<AddPeer>()
+        .next();
     let request = first.and_then(Result::ok).ok_or_else(bad_body)?;
-    let peer = parse_peer_id(&request.peer_id).map_err(|_| Failure::bad_request("error decoding peer_id"))?;
-    Ok(respond::json(StatusCode::OK, &call.api.peer_add(peer).await?))
+    let peer = parse_peer_id(&request.peer_id)
+        .map_err(|_| Failure::bad_request("error decoding peer_id"))?;
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.peer_add(peer).await?,
+    ))
 }
 
 /// Handles `DELETE /peers/{peer}`: removes a peer from the cluster.
@@ -102,10 +116,13 @@ impl<'de> Visitor<'de> for AddPeerVisitor {
 /// Handles `POST /ipfs/mfs/restore`: copies the replicated MFS of a peer into this peer's daemon.
 pub(super) async fn restore_mfs(call: Call) -> Answer {
     match call.query.get("peer") {
-        "" => {
-            Err(Failure::bad_request("parameter peer is missing: the name of the peer whose MFS is restored"))
-        }
-        peer => Ok(respond::json(StatusCode::OK, &call.api.restore_mfs(peer).await?)),
+        "" => Err(Failure::bad_request(
+            "parameter peer is missing: the name of the peer whose MFS is restored",
+        )),
+        peer => Ok(respond::json(
+            StatusCode::OK,
+            &call.api.restore_mfs(peer).await?,
+        )),
     }
 }
 
@@ -117,7 +134,10 @@ mod tests {
     fn body_parsing_matches_go() {
         let cases = [
             (r#"{"peer_id":"a"}"#, Some("a")),
-            (r#"{"PEER_ID":"a","x":[1],"peer_id":"b"} trailing"#, Some("b")),
+            (
+                r#"{"PEER_ID":"a","x":[1],"peer_id":"b"} trailing"#,
+                Some("b"),
+            ),
             (r#"{"peer_id":null}"#, Some("")),
             ("null", Some("")),
             ("{}", Some("")),
@@ -128,7 +148,9 @@ mod tests {
             (r#"{"peer_id":"a""#, None),
         ];
         for (body, expected) in cases {
-            let first = serde_json::Deserializer::from_str(body).into_iter::<AddPeer>().next();
+            let first = serde_json::Deserializer::from_str(body)
+                .into_iter::<AddPeer>()
+                .next();
             let peer = first.and_then(Result::ok).map(|request| request.peer_id);
             assert_eq!(peer.as_deref(), expected, "{body}");
         }

@@ -32,7 +32,11 @@ pub(super) async fn pin(call: Call) -> Answer {
     check_utf8(&call)?;
     resolve_allocations(&*call.api, &call.query, &mut options).await?;
     let (expire_at, factors) = (options.expire_at, options.factors());
-    Ok(written(call.api.pin(Pin::with_options(cid, options)).await?, expire_at, factors))
+    Ok(written(
+        call.api.pin(Pin::with_options(cid, options)).await?,
+        expire_at,
+        factors,
+    ))
 }
 
 /// Handles `PATCH /pins/{hash}`: changes selected options of an existing pin.
@@ -57,7 +61,11 @@ pub(super) async fn pin_path(call: Call) -> Answer {
     check_utf8(&call)?;
     resolve_allocations(&*call.api, &call.query, &mut options).await?;
     let (expire_at, factors) = (options.expire_at, options.factors());
-    Ok(written(call.api.pin_path(&path, options).await?, expire_at, factors))
+    Ok(written(
+        call.api.pin_path(&path, options).await?,
+        expire_at,
+        factors,
+    ))
 }
 
 /// Handles `DELETE /pins/{keyType}/{path}`: unpins the CID that an IPFS path resolves to.
@@ -69,7 +77,10 @@ pub(super) async fn unpin_path(call: Call) -> Answer {
 
 /// Handles `GET /pins/{hash}/claims`: lists the parties that need a pin.
 pub(super) async fn claims(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.allocation(cid(&call)?).await?.claims()))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.allocation(cid(&call)?).await?.claims(),
+    ))
 }
 
 /// Handles `GET /ipfs/orphans`: lists pins on IPFS daemons that the pinset does not allocate to the daemon's peer.
@@ -80,7 +91,11 @@ pub(super) async fn orphans(call: Call) -> Answer {
 /// Handles `DELETE /ipfs/orphans[/{hash}]`: removes pins that the cluster created on an IPFS daemon but no longer
 /// allocates to the daemon's peer.
 pub(super) async fn remove_orphans(call: Call) -> Answer {
-    let cid = if call.params.get("hash").is_empty() { None } else { Some(cid(&call)?) };
+    let cid = if call.params.get("hash").is_empty() {
+        None
+    } else {
+        Some(cid(&call)?)
+    };
     Ok(respond::stream(call.api.remove_orphans(cid, call.is_local()), document).await)
 }
 
@@ -118,7 +133,8 @@ fn path_target(call: &Call) -> Result<(String, PinOptions), Failure> {
 /// Validates and normalises an IPFS path as boxo does.
 fn parse_path(namespace: &str, rest: &str) -> Result<String, String> {
     let full_path = format!("/{namespace}/{rest}");
-    let path = ContentPath::parse(&full_path, parse_cid).map_err(|error| format!("invalid path {error}"))?;
+    let path = ContentPath::parse(&full_path, parse_cid)
+        .map_err(|error| format!("invalid path {error}"))?;
     Ok(path.to_string())
 }
 
@@ -137,7 +153,10 @@ mod tests {
             (
                 "ipfs",
                 "abc".into(),
-                Err(r#"invalid path "/ipfs/abc": invalid cid: selected encoding not supported"#.into()),
+                Err(
+                    r#"invalid path "/ipfs/abc": invalid cid: selected encoding not supported"#
+                        .into(),
+                ),
             ),
             (
                 "ipns",

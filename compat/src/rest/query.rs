@@ -13,8 +13,8 @@ use super::{Answer, Call};
 use crate::api::{ClusterApi, Error, Items, Result};
 use crate::http::respond::{self, X_FILTERED, X_NEXT_CURSOR};
 use crate::types::{
-    Cid, Document, FileQuery, GlobalPinInfo, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, PinTypes, Shortlist,
-    TrackerStatus,
+    Cid, Document, FileQuery, GlobalPinInfo, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, PinTypes,
+    Shortlist, TrackerStatus,
 };
 
 /// Number of pins read from the pinset at a time while streaming a list that has no limit.
@@ -37,29 +37,62 @@ pub(super) fn of(call: &Call) -> std::result::Result<Option<PinQuery>, Failure> 
 
 /// Handles `GET /allocations` with a query.
 pub(super) async fn pins(call: Call, query: PinQuery, types: PinTypes) -> Answer {
-    let (source, query) = (Source { api: call.api, candidates: None }, PinQuery { types, ..query });
+    let (source, query) = (
+        Source {
+            api: call.api,
+            candidates: None,
+        },
+        PinQuery { types, ..query },
+    );
     if query.limit.is_some() {
         let page = source.page(query).await?;
         return Ok(page_response(stream_of(page.items), page.next).await);
     }
-    Ok(page_response(source.every_page(query).map_ok(stream_of).try_flatten().boxed(), None).await)
+    Ok(page_response(
+        source
+            .every_page(query)
+            .map_ok(stream_of)
+            .try_flatten()
+            .boxed(),
+        None,
+    )
+    .await)
 }
 
 /// Handles `GET /pins` with a query, returning the statuses of the matching pins.
 pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerStatus) -> Answer {
     let (is_local, api) = (call.is_local(), call.api);
-    let source =
-        Source { candidates: candidates(&*api, &query, filter, is_local).await?, api: Arc::clone(&api) };
+    let source = Source {
+        candidates: candidates(&*api, &query, filter, is_local).await?,
+        api: Arc::clone(&api),
+    };
     let infos_of = move |pins: Vec<Pin>| statuses_of(Arc::clone(&api), &pins, filter, is_local);
     let Some(limit) = query.limit else {
-        return Ok(page_response(source.every_page(query).map_ok(infos_of).try_flatten().boxed(), None).await);
+        return Ok(page_response(
+            source
+                .every_page(query)
+                .map_ok(infos_of)
+                .try_flatten()
+                .boxed(),
+            None,
+        )
+        .await);
     };
     let (mut infos, mut n_scanned) = (Vec::<Result<GlobalPinInfo>>::new(), 0);
     loop {
-        let page = source.page(PinQuery { limit: Some(limit - infos.len()), ..query.clone() }).await?;
+        let page = source
+            .page(PinQuery {
+                limit: Some(limit - infos.len()),
+                ..query.clone()
+            })
+            .await?;
         n_scanned += page.items.len();
         infos.extend(infos_of(page.items).collect::<Vec<_>>().await);
-        let n_excess_bytes: usize = infos.iter().flatten().map(GlobalPinInfo::excess_bytes).sum();
+        let n_excess_bytes: usize = infos
+            .iter()
+            .flatten()
+            .map(GlobalPinInfo::excess_bytes)
+            .sum();
         let has_space = infos.len() < limit && n_excess_bytes < MAX_PAGE_EXCESS_BYTES;
         match page.next {
             Some(cursor) if has_space && n_scanned < MAX_SCANNED_PINS => query.cursor = cursor,
@@ -80,19 +113,30 @@ async fn candidates(
     // The shortcut of listing CIDs by status does not work in two cases: that list omits the pins of unreachable peers
     // (`cluster_error`), and a text search has its own result order.
     let is_common = filter.matches(TrackerStatus::PINNED.union(TrackerStatus::REMOTE));
-    if is_common || filter == TrackerStatus::CLUSTER_ERROR || (!query.text.is_empty() && query.sort.is_none())
+    if is_common
+        || filter == TrackerStatus::CLUSTER_ERROR
+        || (!query.text.is_empty() && query.sort.is_none())
     {
         return Ok(None);
     }
     // Listing CIDs by status usually reads only the pin trackers' tables. For `unexpectedly_unpinned` it needs the IPFS
     // daemon's full pin list, so it pays off only if the query matches more pins.
-    let threshold =
-        if filter.matches(TrackerStatus::UNEXPECTEDLY_UNPINNED) { MAX_SCANNED_PINS } else { PAGE_PINS };
-    let first = PinQuery { limit: Some(threshold), cursor: String::new(), ..query.clone() };
+    let threshold = if filter.matches(TrackerStatus::UNEXPECTEDLY_UNPINNED) {
+        MAX_SCANNED_PINS
+    } else {
+        PAGE_PINS
+    };
+    let first = PinQuery {
+        limit: Some(threshold),
+        cursor: String::new(),
+        ..query.clone()
+    };
     if api.find_pins(first).await?.next.is_none() {
         return Ok(None);
     }
-    let listed = api.status_all(filter, is_local).try_filter_map(|info| future::ok(info.cid));
+    let listed = api
+        .status_all(filter, is_local)
+        .try_filter_map(|info| future::ok(info.cid));
     let cids: Vec<Cid> = listed.take(MAX_CANDIDATES).try_collect().await?;
     Ok((cids.len() < MAX_CANDIDATES).then(|| cids.into()))
 }
@@ -104,13 +148,18 @@ fn statuses_of(
     filter: TrackerStatus,
     is_local: bool,
 ) -> Items<GlobalPinInfo> {
-    let batches: Vec<Vec<Cid>> =
-        pins.chunks(BATCH_PINS).map(|pins| pins.iter().map(|pin| pin.cid).collect()).collect();
+    let batches: Vec<Vec<Cid>> = pins
+        .chunks(BATCH_PINS)
+        .map(|pins| pins.iter().map(|pin| pin.cid).collect())
+        .collect();
     let infos = stream::iter(batches).then(move |cids| {
         let api = Arc::clone(&api);
         async move { stream::iter(api.statuses(&cids, is_local).await) }
     });
-    infos.flatten().try_filter_map(move |info| future::ok(filtered(info, filter))).boxed()
+    infos
+        .flatten()
+        .try_filter_map(move |info| future::ok(filtered(info, filter)))
+        .boxed()
 }
 
 /// Keeps only the peers whose status matches `filter`, as `status_all` does. Returns `None` if no peer remains.
@@ -135,7 +184,9 @@ struct Source {
 
 impl Source {
     async fn page(&self, query: PinQuery) -> Result<Page<Pin>> {
-        let Some(candidates) = &self.candidates else { return self.api.find_pins(query).await };
+        let Some(candidates) = &self.candidates else {
+            return self.api.find_pins(query).await;
+        };
         let mut shortlist = Shortlist::new(&query).map_err(Error::bad_request)?;
         if let Some(api) = self.api.file_info() {
             let conditions = FileQuery::from(query.clone());
@@ -165,8 +216,16 @@ impl Source {
         let pages = stream::try_unfold(Some(query.cursor.clone()), move |cursor| {
             let (source, query) = (self.clone(), query.clone());
             async move {
-                let Some(cursor) = cursor else { return Ok(None) };
-                let page = source.page(PinQuery { limit: Some(PAGE_PINS), cursor, ..query }).await?;
+                let Some(cursor) = cursor else {
+                    return Ok(None);
+                };
+                let page = source
+                    .page(PinQuery {
+                        limit: Some(PAGE_PINS),
+                        cursor,
+                        ..query
+                    })
+                    .await?;
                 Ok(Some((page.items, page.next)))
             }
         });
@@ -179,7 +238,9 @@ pub(super) async fn page_response<T: Document + Send + 'static>(
     next: Option<String>,
 ) -> respond::Response {
     let mut response = respond::stream(items, document).await;
-    response.headers_mut().insert(X_FILTERED, HeaderValue::from_static("true"));
+    response
+        .headers_mut()
+        .insert(X_FILTERED, HeaderValue::from_static("true"));
     if let Some(next) = next.and_then(|next| HeaderValue::try_from(next).ok()) {
         response.headers_mut().insert(X_NEXT_CURSOR, next);
     }

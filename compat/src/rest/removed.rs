@@ -15,20 +15,29 @@ use crate::types::RemovedPin;
 pub(super) async fn list(call: Call) -> Answer {
     let has_files = call.flag("files")?;
     let records = call.api.removed_pins(since(&call)?);
-    let shown =
-        records.map_ok(move |record| RemovedPin { file: record.file.filter(|_| has_files), ..record });
+    let shown = records.map_ok(move |record| RemovedPin {
+        file: record.file.filter(|_| has_files),
+        ..record
+    });
     Ok(respond::stream(shown.boxed(), document).await)
 }
 
 /// Handles `POST /removed/{hash}/restore`: restores one pin.
 pub(super) async fn restore(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.restore_pin(cid(&call)?).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.restore_pin(cid(&call)?).await?,
+    ))
 }
 
 /// Handles `POST /removed/restore`: restores the pins that were removed recently.
 pub(super) async fn restore_recent(call: Call) -> Answer {
     let missing = || Failure::bad_request("parameter since is missing; give a duration such as 1h");
-    Ok(respond::stream(call.api.restore_pins(since(&call)?.ok_or_else(missing)?), document).await)
+    Ok(respond::stream(
+        call.api.restore_pins(since(&call)?.ok_or_else(missing)?),
+        document,
+    )
+    .await)
 }
 
 /// Handles `DELETE /removed/{hash}`: makes all members forget a removed pin.
@@ -40,11 +49,14 @@ pub(super) async fn forget(call: Call) -> Answer {
 fn since(call: &Call) -> Result<Option<Duration>, Failure> {
     match (call.query.get("since"), call.query.contains("since")) {
         (_, false) => Ok(None),
-        (text, true) => crate::types::parse_span(text).filter(|span| span.0 > 0).map(Some).ok_or_else(|| {
-            Failure::bad_request(format!(
-                "parameter since must be a positive duration such as 1h, not {}",
-                quote(text)
-            ))
-        }),
+        (text, true) => crate::types::parse_span(text)
+            .filter(|span| span.0 > 0)
+            .map(Some)
+            .ok_or_else(|| {
+                Failure::bad_request(format!(
+                    "parameter since must be a positive duration such as 1h, not {}",
+                    quote(text)
+                ))
+            }),
     }
 }

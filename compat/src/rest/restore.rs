@@ -23,15 +23,26 @@ pub(super) async fn restore(call: Call) -> Answer {
         while let Some(chunk) = upload.read().await? {
             json.extend_from_slice(&chunk);
             if json.len() > MAX_PIN_BYTES {
-                return Err(Failure::bad_request(format!("the pin has more than {MAX_PIN_BYTES} bytes")));
+                return Err(Failure::bad_request(format!(
+                    "the pin has more than {MAX_PIN_BYTES} bytes"
+                )));
             }
         }
     }
-    let pin: Pin = serde_json::from_slice(&json)
-        .map_err(|cause| Failure::bad_request(format!("the first part must be a pin in JSON: {cause}")))?;
+    let pin: Pin = serde_json::from_slice(&json).map_err(|cause| {
+        Failure::bad_request(format!("the first part must be a pin in JSON: {cause}"))
+    })?;
     let car = upload.next_entry().await?;
-    let car = car.map(|entry| Box::new(Peeked { entry: Some(entry), upload }) as Box<dyn Upload>);
-    Ok(respond::json(StatusCode::OK, &call.api.restore_archived(pin, car).await?))
+    let car = car.map(|entry| {
+        Box::new(Peeked {
+            entry: Some(entry),
+            upload,
+        }) as Box<dyn Upload>
+    });
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.restore_archived(pin, car).await?,
+    ))
 }
 
 /// An upload whose next entry has been read already.

@@ -23,7 +23,10 @@ pub(super) async fn status_all(call: Call) -> Answer {
     let other = call.query.get("differ");
     if !other.is_empty() {
         let invalid = |error| {
-            Failure::bad_request(format!("invalid differ {}: {error}", quote(&crate::types::excerpt(other))))
+            Failure::bad_request(format!(
+                "invalid differ {}: {error}",
+                quote(&crate::types::excerpt(other))
+            ))
         };
         let peer = parse_peer_id(other).map_err(invalid)?;
         return Ok(respond::stream(call.api.differing(peer), document).await);
@@ -51,7 +54,11 @@ async fn status_cids(call: &Call, cids: &str) -> Answer {
         .buffer_unordered(MAX_CONCURRENT)
         // A token with the scope `own` gets no status of a CID that it has not pinned.
         .filter(|status| {
-            future::ready(!status.as_ref().is_err_and(|cause| cause.kind == ErrorKind::NotFound))
+            future::ready(
+                !status
+                    .as_ref()
+                    .is_err_and(|cause| cause.kind == ErrorKind::NotFound),
+            )
         })
         .boxed();
     Ok(respond::stream(items, document).await)
@@ -64,13 +71,22 @@ fn parse_cids(text: &str) -> Result<Vec<Cid>, Failure> {
 
 /// Handles `GET /replicas`: counts the replicas of some pins.
 pub(super) async fn replicas(call: Call) -> Answer {
-    let purpose = if call.flag("verify")? { Purpose::Release } else { Purpose::Report };
+    let purpose = if call.flag("verify")? {
+        Purpose::Release
+    } else {
+        Purpose::Report
+    };
     let cids = parse_cids(call.query.get("cids"))?;
     if cids.len() > MAX_COUNTED_PINS {
         let n_cids = cids.len();
-        return Err(Failure::bad_request(format!("cids has {n_cids} CIDs; send at most {MAX_COUNTED_PINS}")));
+        return Err(Failure::bad_request(format!(
+            "cids has {n_cids} CIDs; send at most {MAX_COUNTED_PINS}"
+        )));
     }
-    Ok(respond::json(StatusCode::OK, &call.api.replica_counts(&cids, purpose).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.replica_counts(&cids, purpose).await?,
+    ))
 }
 
 /// Handles `GET /pins/{hash}`: returns the status of one pin on each peer.
@@ -92,9 +108,15 @@ pub(super) async fn fetching(call: Call) -> Answer {
     if call.flag("percent")?
         && let Some(api) = call.api.file_info()
     {
-        return Ok(respond::json(StatusCode::OK, &api.fetch_percentages(cid).await?));
+        return Ok(respond::json(
+            StatusCode::OK,
+            &api.fetch_percentages(cid).await?,
+        ));
     }
-    Ok(respond::json(StatusCode::OK, &call.api.fetching(cid).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.fetching(cid).await?,
+    ))
 }
 
 /// Handles `POST /pins/{hash}/recover`: retries the CID's failed pin or unpin operation.

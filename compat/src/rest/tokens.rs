@@ -25,7 +25,10 @@ struct Created {
 
 /// Handles `GET /tokens`: lists the scoped access tokens.
 pub(super) async fn list(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.listed_tokens().await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.listed_tokens().await?,
+    ))
 }
 
 /// Handles `POST /tokens`: creates a scoped access token.
@@ -38,15 +41,27 @@ pub(super) async fn create(call: Call) -> Answer {
             "unknown parameter {key:?}; there are name, scope, publish and expire-in"
         )));
     }
-    let publish: Vec<String> =
-        query.get_all("publish").flat_map(|names| names.split(',')).map(str::to_owned).collect();
+    let publish: Vec<String> = query
+        .get_all("publish")
+        .flat_map(|names| names.split(','))
+        .map(str::to_owned)
+        .collect();
     if !publish.is_empty() && query.contains("scope") {
-        return Err(Failure::bad_request("a token has either a scope or names to publish; give one of them"));
+        return Err(Failure::bad_request(
+            "a token has either a scope or names to publish; give one of them",
+        ));
     }
     let own = query.get("scope") == crate::types::OWN_SCOPE;
-    let scope = if publish.is_empty() && !own { query.get("scope") } else { Scope::Read.as_str() };
+    let scope = if publish.is_empty() && !own {
+        query.get("scope")
+    } else {
+        Scope::Read.as_str()
+    };
     let request = TokenRequest::parse(query.get("name"), scope, query.get("expire-in"));
-    let (request, creator) = (request.map_err(Failure::bad_request)?, Caller::creator(&call.request));
+    let (request, creator) = (
+        request.map_err(Failure::bad_request)?,
+        Caller::creator(&call.request),
+    );
     let mut created = match publish.is_empty() {
         true if own => call.api.create_own_token(request, &creator).await?,
         true => call.api.create_token_as(request, &creator).await?,
@@ -58,11 +73,24 @@ pub(super) async fn create(call: Call) -> Answer {
         }
     };
     if Caller::of(&call.request).is_none() {
-        let separator = if created.warning.is_empty() { "" } else { "; also, " };
+        let separator = if created.warning.is_empty() {
+            ""
+        } else {
+            "; also, "
+        };
         created.warning = format!("{OPEN_API}{separator}{}", created.warning);
     }
-    let mut response = respond::json(StatusCode::OK, &Created { created, publish, own });
-    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    let mut response = respond::json(
+        StatusCode::OK,
+        &Created {
+            created,
+            publish,
+            own,
+        },
+    );
+    response
+        .headers_mut()
+        .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
 }
 
@@ -70,5 +98,8 @@ pub(super) async fn create(call: Call) -> Answer {
 pub(super) async fn revoke(call: Call) -> Answer {
     // A client that revokes its own token must learn whether the other peers have stored the revocation.
     Cutoff::lift(&call.request);
-    Ok(respond::json(StatusCode::OK, &call.api.revoke_token(call.params.get("token")).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.revoke_token(call.params.get("token")).await?,
+    ))
 }

@@ -85,7 +85,8 @@ pub(super) fn layer(handler: Handler) -> Handler {
 }
 
 fn serve_asset(request: &Request) -> Option<Response> {
-    if !matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().scheme().is_some() {
+    if !matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().scheme().is_some()
+    {
         return None;
     }
     match request.uri().path() {
@@ -94,22 +95,34 @@ fn serve_asset(request: &Request) -> Option<Response> {
         path => {
             let name = path.strip_prefix(UI_PREFIX)?;
             let name = if name.is_empty() { "index.html" } else { name };
-            ASSETS.iter().find(|asset| asset.name == name).map(Asset::respond)
+            ASSETS
+                .iter()
+                .find(|asset| asset.name == name)
+                .map(Asset::respond)
         }
     }
 }
 
 /// Returns whether `Accept` lists `text/html`, which browsers send and API clients do not.
 fn wants_html(headers: &HeaderMap) -> bool {
-    let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    accepted.flat_map(|value| value.split([',', ';'])).any(|item| item.trim() == "text/html")
+    let accepted = headers
+        .get_all(ACCEPT)
+        .iter()
+        .filter_map(|value| value.to_str().ok());
+    accepted
+        .flat_map(|value| value.split([',', ';']))
+        .any(|item| item.trim() == "text/html")
 }
 
 fn redirect() -> Response {
     let mut response = respond::empty(StatusCode::TEMPORARY_REDIRECT);
     // The location is relative, so that it stays below the path prefix of a reverse proxy.
-    response.headers_mut().insert(LOCATION, HeaderValue::from_static("ui/"));
-    response.headers_mut().insert(VARY, HeaderValue::from_static("Accept"));
+    response
+        .headers_mut()
+        .insert(LOCATION, HeaderValue::from_static("ui/"));
+    response
+        .headers_mut()
+        .insert(VARY, HeaderValue::from_static("Accept"));
     response
 }
 
@@ -124,8 +137,14 @@ impl Asset {
             (HeaderName::from_static("content-security-policy"), POLICY),
             (HeaderName::from_static("x-content-type-options"), "nosniff"),
             (HeaderName::from_static("referrer-policy"), "no-referrer"),
-            (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
-            (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
+            (
+                HeaderName::from_static("cross-origin-opener-policy"),
+                "same-origin",
+            ),
+            (
+                HeaderName::from_static("cross-origin-resource-policy"),
+                "same-origin",
+            ),
         ] {
             headers.insert(name, HeaderValue::from_static(value));
         }
@@ -147,9 +166,14 @@ mod tests {
             .unwrap()
             .map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let files: BTreeSet<String> = files.filter(|name| name != "jsconfig.json").collect();
-        assert_eq!(files, ASSETS.iter().map(|asset| asset.name.to_owned()).collect());
+        assert_eq!(
+            files,
+            ASSETS.iter().map(|asset| asset.name.to_owned()).collect()
+        );
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
-        ASSETS.iter().for_each(|asset| gzip.write_all(asset.content.as_bytes()).unwrap());
+        ASSETS
+            .iter()
+            .for_each(|asset| gzip.write_all(asset.content.as_bytes()).unwrap());
         let n_bytes = gzip.finish().unwrap().len();
         assert!(n_bytes < 200 << 10, "{n_bytes}");
     }
@@ -163,7 +187,10 @@ mod tests {
                     || line.contains("`https://${host}/")
                     || line.contains("`https://${publicHost}/");
                 let location = format!("{}:{}: {line}", asset.name, n + 1);
-                assert!(is_name || !(line.contains("http://") || line.contains("https://")), "{location}");
+                assert!(
+                    is_name || !(line.contains("http://") || line.contains("https://")),
+                    "{location}"
+                );
                 for word in [
                     "innerHTML",
                     "outerHTML",

@@ -65,8 +65,16 @@ impl AddRequest {
     /// Reads the options of a call to [`ADD`]. `base` supplies what only a cluster has: the pin options, `shard`,
     /// `local`, `format`, `stream_channels`, `no_pin` and a trickle layout.
     pub fn parse(call: &Call, defaults: &ImportDefaults, base: AddParams) -> Result<Self, Failure> {
-        let names = ADD.options.iter().map(|option| option.names[0]).filter(|name| call.has(name));
-        let given = Given(names.map(|name| (name, call.text(name).to_owned())).collect());
+        let names = ADD
+            .options
+            .iter()
+            .map(|option| option.names[0])
+            .filter(|name| call.has(name));
+        let given = Given(
+            names
+                .map(|name| (name, call.text(name).to_owned()))
+                .collect(),
+        );
         let (params, import) = given.resolve(defaults, base).map_err(Failure::new)?;
         let output = Output {
             encoder: call.encoder()?,
@@ -75,19 +83,34 @@ impl AddRequest {
             hash: params.hash.to_lowercase(),
         };
         let owned = |name: &str| given.text(name).map(str::to_owned);
-        Ok(Self { params, import, pin_name: owned("pin-name"), to_files: owned("to-files"), output })
+        Ok(Self {
+            params,
+            import,
+            pin_name: owned("pin-name"),
+            to_files: owned("to-files"),
+            output,
+        })
     }
 }
 
 /// Reads the [`REST_OPTIONS`] of `POST /add`, and adjusts `params` to them. `mode` is a file mode only if it starts with
 /// a digit, because it also names the pin mode.
 pub fn rest_options(query: &Query, params: &mut AddParams) -> Result<ImportOptions, String> {
-    if let Some(name) = ["to-files", "cid-base"].into_iter().find(|name| !query.get(name).is_empty()) {
-        return Err(format!("{name} is not supported by the REST API; use the IPFS proxy"));
+    if let Some(name) = ["to-files", "cid-base"]
+        .into_iter()
+        .find(|name| !query.get(name).is_empty())
+    {
+        return Err(format!(
+            "{name} is not supported by the REST API; use the IPFS proxy"
+        ));
     }
     let mut own = Query::parse("");
     for name in REST_OPTIONS.into_iter().filter(|name| query.contains(name)) {
-        if name != "mode" || query.get(name).starts_with(|first: char| first.is_ascii_digit()) {
+        if name != "mode"
+            || query
+                .get(name)
+                .starts_with(|first: char| first.is_ascii_digit())
+        {
             own.set(name, query.get(name));
         }
     }
@@ -104,7 +127,10 @@ struct Given(Vec<(&'static str, String)>);
 
 impl Given {
     fn text(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
+        self.0
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, value)| value.as_str())
     }
 
     fn optional_flag(&self, name: &str) -> Option<bool> {
@@ -125,20 +151,29 @@ impl Given {
         defaults: &ImportDefaults,
         mut params: AddParams,
     ) -> Result<(AddParams, ImportOptions), String> {
-        if let Some(name) = ["nocopy", "fscache"].into_iter().find(|name| self.flag(name)) {
+        if let Some(name) = ["nocopy", "fscache"]
+            .into_iter()
+            .find(|name| self.flag(name))
+        {
             return Err(format!(
                 "{name} is not supported, because there is no filestore; add the files without it"
             ));
         }
         let text = |name: &str, default: &str| {
-            self.text(name).filter(|value| !value.is_empty()).unwrap_or(default).to_owned()
+            self.text(name)
+                .filter(|value| !value.is_empty())
+                .unwrap_or(default)
+                .to_owned()
         };
         params.chunker = text("chunker", &defaults.chunker);
         params.hash = text("hash", &defaults.hash);
         params.wrap_with_directory = self.flag("wrap-with-directory");
         params.progress = self.flag("progress");
         params.no_copy = false;
-        if self.optional_flag("trickle").unwrap_or(defaults.layout == Layout::Trickle) {
+        if self
+            .optional_flag("trickle")
+            .unwrap_or(defaults.layout == Layout::Trickle)
+        {
             params.layout = Layout::Trickle;
         }
         let is_sha256 = params.hash.eq_ignore_ascii_case("sha2-256");
@@ -154,13 +189,19 @@ impl Given {
         import.full_progress_paths = params.progress && !params.wrap_with_directory;
         if import.only_hash {
             // With `only-hash`, Kubo does not apply the link limit or the request's fanout to a root directory.
-            import.root_directory = Some(DirectoryLimits { max_links: None, ..defaults.directories });
+            import.root_directory = Some(DirectoryLimits {
+                max_links: None,
+                ..defaults.directories
+            });
         }
         let pins = self.flag("pin") && !import.only_hash;
         params.no_pin |= !pins;
         if let Some(name) = self.text("pin-name") {
             if name.len() > MAX_PIN_NAME_BYTES {
-                return Err(format!("pin name is {} bytes (max {MAX_PIN_NAME_BYTES} bytes)", name.len()));
+                return Err(format!(
+                    "pin name is {} bytes (max {MAX_PIN_NAME_BYTES} bytes)",
+                    name.len()
+                ));
             }
             if params.options.name.is_empty() {
                 params.options.name = name.to_owned();
@@ -201,16 +242,23 @@ impl Given {
         if import.preserve_mode || import.preserve_mtime || is_set("mode") || is_set("mtime") {
             if asks_for_raw_leaves {
                 return Err(
-                    "raw-leaves can't be used with UnixFS metadata like mode or modification time".into()
+                    "raw-leaves can't be used with UnixFS metadata like mode or modification time"
+                        .into(),
                 );
             }
             params.raw_leaves = false;
         }
         import.metadata = self.metadata()?;
         let positive = |number: i64| usize::try_from(number).ok().filter(|number| *number > 0);
-        if let Some(links) = self.number("max-file-links").or(defaults.max_file_links).and_then(positive) {
+        if let Some(links) = self
+            .number("max-file-links")
+            .or(defaults.max_file_links)
+            .and_then(positive)
+        {
             if !(2..=MAX_FILE_LINKS).contains(&links) {
-                return Err(format!("max-file-links is {links}, not 2 to {MAX_FILE_LINKS}"));
+                return Err(format!(
+                    "max-file-links is {links}, not 2 to {MAX_FILE_LINKS}"
+                ));
             }
             import.max_file_links = links;
         }
@@ -221,11 +269,19 @@ impl Given {
             import.directories.hamt_fanout = DirectoryLimits::check_fanout(fanout)?;
         }
         if params.format == Format::Car {
-            let switches =
-                ["inline", "preserve-mode", "preserve-mtime"].into_iter().filter(|name| self.flag(name));
-            let numbers = ["max-file-links", "max-directory-links", "max-hamt-fanout", "mode", "mtime"];
-            if let Some(name) =
-                switches.chain(numbers.into_iter().filter(|name| self.text(name).is_some())).next()
+            let switches = ["inline", "preserve-mode", "preserve-mtime"]
+                .into_iter()
+                .filter(|name| self.flag(name));
+            let numbers = [
+                "max-file-links",
+                "max-directory-links",
+                "max-hamt-fanout",
+                "mode",
+                "mtime",
+            ];
+            if let Some(name) = switches
+                .chain(numbers.into_iter().filter(|name| self.text(name).is_some()))
+                .next()
             {
                 return Err(format!(
                     "{name} cannot be used with format=car, because a CAR file has finished blocks"
@@ -237,25 +293,37 @@ impl Given {
 
     fn inline_limit(&self) -> Result<Option<usize>, String> {
         match self.number("inline-limit").filter(|_| self.flag("inline")) {
-            Some(limit) if limit > KUBO_MAX_INLINE => {
-                Err(format!("inline-limit {limit} exceeds maximum allowed size of {KUBO_MAX_INLINE} bytes"))
-            }
-            Some(limit) if limit > MAX_INLINE => {
-                Err(format!("inline-limit {limit} is not supported; use at most {MAX_INLINE} bytes"))
-            }
+            Some(limit) if limit > KUBO_MAX_INLINE => Err(format!(
+                "inline-limit {limit} exceeds maximum allowed size of {KUBO_MAX_INLINE} bytes"
+            )),
+            Some(limit) if limit > MAX_INLINE => Err(format!(
+                "inline-limit {limit} is not supported; use at most {MAX_INLINE} bytes"
+            )),
             limit => Ok(limit.and_then(|limit| usize::try_from(limit).ok())),
         }
     }
 
     fn metadata(&self) -> Result<FileMetadata, String> {
-        let unsigned =
-            |name: &str| self.number(name).and_then(|number| u32::try_from(number).ok()).unwrap_or(0);
+        let unsigned = |name: &str| {
+            self.number(name)
+                .and_then(|number| u32::try_from(number).ok())
+                .unwrap_or(0)
+        };
         let mtime = match (self.number("mtime").unwrap_or(0), unsigned("mtime-nsecs")) {
             (0, 0) => None,
-            (0, _) => return Err(r#"option "mtime-nsecs" requires "mtime" to be provided as well"#.into()),
-            (_, 1_000_000_000..) => return Err("mtime nanoseconds must be in range [1, 999999999]".into()),
+            (0, _) => {
+                return Err(
+                    r#"option "mtime-nsecs" requires "mtime" to be provided as well"#.into(),
+                );
+            }
+            (_, 1_000_000_000..) => {
+                return Err("mtime nanoseconds must be in range [1, 999999999]".into());
+            }
             time => Some(time),
         };
-        Ok(FileMetadata { mode: unsigned("mode"), mtime })
+        Ok(FileMetadata {
+            mode: unsigned("mode"),
+            mtime,
+        })
     }
 }

@@ -41,11 +41,17 @@ pub type Files = Multipart<RequestBody>;
 
 impl Call {
     /// Parses a request for a command. The error is the message for a 400 response.
-    pub fn parse(signature: &Signature, arg: Option<&str>, request: Request) -> Result<Self, String> {
+    pub fn parse(
+        signature: &Signature,
+        arg: Option<&str>,
+        request: Request,
+    ) -> Result<Self, String> {
         let raw_query = request.uri().query().unwrap_or_default();
         let (mut query, paths) = (Query::parse(raw_query), Query::parse_paths(raw_query));
         query.remove(PATH_OPTION);
-        paths.get_all(PATH_OPTION).for_each(|path| query.add(PATH_OPTION, path));
+        paths
+            .get_all(PATH_OPTION)
+            .for_each(|path| query.add(PATH_OPTION, path));
         let (head, body) = request.into_parts();
         let mut args: Vec<String> = arg.map(str::to_owned).into_iter().collect();
         args.extend(paths.get_all("arg").map(str::to_owned));
@@ -54,7 +60,11 @@ impl Call {
             .headers
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/form-data"));
-        let n_texts = signature.args.iter().filter(|arg| arg.kind != ArgKind::File && arg.required).count();
+        let n_texts = signature
+            .args
+            .iter()
+            .filter(|arg| arg.kind != ArgKind::File && arg.required)
+            .count();
         for (at, wanted) in signature.args.iter().filter(|arg| arg.required).enumerate() {
             match wanted.kind {
                 ArgKind::File if !is_form => {
@@ -69,12 +79,21 @@ impl Call {
                 }
             }
         }
-        Ok(Self { args, options, headers: head.headers, body, deadline: None })
+        Ok(Self {
+            args,
+            options,
+            headers: head.headers,
+            body,
+            deadline: None,
+        })
     }
 
     /// Returns the value of an option, its default, or an empty string if it has neither.
     pub fn text(&self, name: &str) -> &str {
-        self.options.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value.as_str())
+        self.options
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map_or("", |(_, value)| value.as_str())
     }
 
     /// Returns whether an option was given or has a default.
@@ -84,7 +103,10 @@ impl Call {
 
     /// Returns a boolean option, or `None` if it was not given and has no default.
     pub fn optional_flag(&self, name: &str) -> Option<bool> {
-        self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_switch(value))
+        self.options
+            .iter()
+            .find(|(known, _)| *known == name)
+            .and_then(|(_, value)| parse_switch(value))
     }
 
     /// Returns a boolean option, or false if it was not given and has no default.
@@ -94,7 +116,10 @@ impl Call {
 
     /// Returns the value of the request option `name` as an integer.
     pub fn number(&self, name: &str) -> Option<i64> {
-        self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_int(value))
+        self.options
+            .iter()
+            .find(|(known, _)| *known == name)
+            .and_then(|(_, value)| parse_int(value))
     }
 
     /// Returns whether the client waits for `100 Continue` before it sends the body.
@@ -123,14 +148,17 @@ impl Call {
         if !self.has("timeout") {
             return Ok(None);
         }
-        let limit =
-            GoDuration::parse(self.text("timeout")).map_err(|cause| Failure::request(cause.to_string()))?;
+        let limit = GoDuration::parse(self.text("timeout"))
+            .map_err(|cause| Failure::request(cause.to_string()))?;
         Ok(Some(limit.to_std()))
     }
 
     /// Returns the CID encoder that the `cid-base` and `upgrade-cidv0-in-output` options select.
     pub fn encoder(&self) -> Result<Encoder, Failure> {
-        Encoder::new(self.text("cid-base"), self.optional_flag("upgrade-cidv0-in-output"))
+        Encoder::new(
+            self.text("cid-base"),
+            self.optional_flag("upgrade-cidv0-in-output"),
+        )
     }
 
     /// Opens the multipart body of the request.
@@ -145,7 +173,10 @@ impl Call {
         let mut files = self.files()?;
         while let Some(entry) = files.next_entry().await.map_err(failed)? {
             if entry.kind == EntryKind::File {
-                return content(&mut files, limit, || format!("{what} has at most {limit} bytes")).await;
+                return content(&mut files, limit, || {
+                    format!("{what} has at most {limit} bytes")
+                })
+                .await;
             }
         }
         Ok(Bytes::new())
@@ -159,14 +190,21 @@ impl Call {
             return Ok(args);
         }
         let body = std::mem::replace(&mut self.body, RequestBody::from(Bytes::new()));
-        let Ok((mut files, _)) = Multipart::new(&self.headers, body) else { return Ok(args) };
+        let Ok((mut files, _)) = Multipart::new(&self.headers, body) else {
+            return Ok(args);
+        };
         if files.next_entry().await.map_err(failed)?.is_none() {
             return Ok(args);
         }
         let error_message = || format!("more than {MAX_BODY_ARG} bytes of arguments in the body");
         let text = content(&mut files, MAX_BODY_ARG, error_message).await?;
         let text = byte_text::from_bytes(&text);
-        args.extend(text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
+        args.extend(
+            text.lines()
+                .map(str::trim)
+                .filter(|line| !line.is_empty())
+                .map(str::to_owned),
+        );
         Ok(args)
     }
 }
@@ -194,21 +232,35 @@ pub fn failed(cause: api::Error) -> Failure {
 
 /// Parses an integer whose prefix selects the base, as in Go: `0x`, `0b`, and `0o` or `0` for octal.
 pub(super) fn parse_int(text: &str) -> Option<i64> {
-    let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
+    let (sign, digits) = text
+        .strip_prefix('-')
+        .map_or((1, text), |digits| (-1, digits));
     let digits = digits.to_ascii_lowercase();
-    let prefixed = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)].into_iter().find_map(|(prefix, radix)| {
-        Some((digits.strip_prefix(prefix).filter(|rest| !rest.is_empty())?, radix))
-    });
+    let prefixed = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)]
+        .into_iter()
+        .find_map(|(prefix, radix)| {
+            Some((
+                digits
+                    .strip_prefix(prefix)
+                    .filter(|rest| !rest.is_empty())?,
+                radix,
+            ))
+        });
     let (digits, radix) = prefixed.unwrap_or((&digits, 10));
     i64::try_from(sign * i128::from(u64::from_str_radix(digits, radix).ok()?)).ok()
 }
 
 /// Validates the options in a query, keys them by canonical name, and adds the defaults of absent options.
-pub(super) fn options(signature: &Signature, query: &Query) -> Result<Vec<(&'static str, String)>, String> {
+pub(super) fn options(
+    signature: &Signature,
+    query: &Query,
+) -> Result<Vec<(&'static str, String)>, String> {
     let mut found: Vec<(&'static str, String)> = Vec::new();
     for (key, _) in query.iter() {
         let all = signature.options.iter().chain(GLOBAL);
-        let Some(option) = all.into_iter().find(|option| option.names.contains(&key)) else { continue };
+        let Some(option) = all.into_iter().find(|option| option.names.contains(&key)) else {
+            continue;
+        };
         let name = option.names[0];
         if found.iter().any(|(known, _)| *known == name) {
             continue;
@@ -224,7 +276,9 @@ pub(super) fn options(signature: &Signature, query: &Query) -> Result<Vec<(&'sta
         check(option, key, value)?;
         if option.treatment == Treatment::Unsupported && !is_default(option, value) {
             let (name, value) = (quote(name), quote(value));
-            return Err(format!("option {name} is not supported with the value {value}; leave it out"));
+            return Err(format!(
+                "option {name} is not supported with the value {value}; leave it out"
+            ));
         }
         found.push((name, values.join(",")));
     }
@@ -246,15 +300,25 @@ fn is_default(option: &Opt, value: &str) -> bool {
 fn check(option: &Opt, key: &str, value: &str) -> Result<(), String> {
     let (kind, is_valid) = match option.kind {
         Kind::Bool => ("bool", parse_switch(value).is_some()),
-        Kind::Int => ("int", parse_int(value).is_some_and(|number| i32::try_from(number).is_ok())),
+        Kind::Int => (
+            "int",
+            parse_int(value).is_some_and(|number| i32::try_from(number).is_ok()),
+        ),
         Kind::Int64 => ("int64", parse_int(value).is_some()),
-        Kind::Uint => ("uint", parse_int(value).is_some_and(|number| u32::try_from(number).is_ok())),
+        Kind::Uint => (
+            "uint",
+            parse_int(value).is_some_and(|number| u32::try_from(number).is_ok()),
+        ),
         Kind::Text | Kind::Texts => ("string", true),
     };
     if is_valid {
         return Ok(());
     }
-    let value = if value.is_empty() { "empty value".to_owned() } else { format!("value {}", quote(value)) };
+    let value = if value.is_empty() {
+        "empty value".to_owned()
+    } else {
+        format!("value {}", quote(value))
+    };
     Err(format!(
         "could not convert {value} to type {} (for option {})",
         quote(kind),

@@ -1,7 +1,8 @@
 //! The signatures of the commands that both the IPFS proxy and the embedded node implement.
 
 use super::signature::{
-    Kind, Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg, text, uint,
+    Kind, Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg,
+    text, uint,
 };
 
 /// A new root is always queued for announcement at once.
@@ -135,23 +136,38 @@ pub const PIN_RM: Signature = Signature {
 pub const PIN_UPDATE: Signature = Signature {
     path: "pin/update",
     args: &[arg("from-path"), arg("to-path")],
-    options: &[default_true(&["unpin"]), PROVIDE_ROOT, PROVIDE_DAG, PROVIDE_WAIT],
+    options: &[
+        default_true(&["unpin"]),
+        PROVIDE_ROOT,
+        PROVIDE_DAG,
+        PROVIDE_WAIT,
+    ],
 };
 
 /// The signature of `pin/verify`.
-pub const PIN_VERIFY: Signature =
-    Signature { path: "pin/verify", args: &[], options: &[bool(&["verbose"]), bool(&["quiet", "q"])] };
+pub const PIN_VERIFY: Signature = Signature {
+    path: "pin/verify",
+    args: &[],
+    options: &[bool(&["verbose"]), bool(&["quiet", "q"])],
+};
 
 /// The signature of `repo/gc`.
 pub const REPO_GC: Signature = Signature {
     path: "repo/gc",
     args: &[],
-    options: &[bool(&["stream-errors"]), bool(&["quiet", "q"]).client_side(), bool(&["silent"])],
+    options: &[
+        bool(&["stream-errors"]),
+        bool(&["quiet", "q"]).client_side(),
+        bool(&["silent"]),
+    ],
 };
 
 /// The signature of `repo/stat`.
 pub const REPO_STAT: Signature = Signature {
     path: "repo/stat",
     args: &[],
-    options: &[bool(&["size-only", "s"]), bool(&["human", "H"]).client_side()],
+    options: &[
+        bool(&["size-only", "s"]),
+        bool(&["human", "H"]).client_side(),
+    ],
 };

@@ -31,7 +31,9 @@ const BASES: [(&str, Base); 20] = [
 
 /// Looks up a multibase encoding by its name or its prefix character.
 pub fn base(name: &str) -> Option<Base> {
-    let found = BASES.iter().find(|(known, base)| *known == name || name.chars().eq([base.code()]));
+    let found = BASES
+        .iter()
+        .find(|(known, base)| *known == name || name.chars().eq([base.code()]));
     found.map(|(_, base)| *base)
 }
 
@@ -46,24 +48,32 @@ impl Encoder {
     /// Returns an encoder that writes CIDs in the version and encoding of `cid`, which is the text of a CID.
     pub fn like(cid: &str) -> Self {
         let found = BASES.iter().find(|(_, base)| cid.starts_with(base.code()));
-        Self { base: found.map(|(_, base)| (*base, true)) }
+        Self {
+            base: found.map(|(_, base)| (*base, true)),
+        }
     }
 
     /// Creates the encoder for the values of `cid-base`, which may be empty, and `upgrade-cidv0-in-output`.
     pub fn new(name: &str, upgrades: Option<bool>) -> Result<Self, Failure> {
         if name.is_empty() {
-            return Ok(Self { base: (upgrades == Some(true)).then_some((Base::Base32Lower, true)) });
+            return Ok(Self {
+                base: (upgrades == Some(true)).then_some((Base::Base32Lower, true)),
+            });
         }
-        let base =
-            base(name).ok_or_else(|| Failure::new(format!("unsupported multibase encoding: {name}")))?;
-        Ok(Self { base: Some((base, upgrades.unwrap_or(base != Base::Base58Btc))) })
+        let base = base(name)
+            .ok_or_else(|| Failure::new(format!("unsupported multibase encoding: {name}")))?;
+        Ok(Self {
+            base: Some((base, upgrades.unwrap_or(base != Base::Base58Btc))),
+        })
     }
 
     /// Formats the CID of a link. `long` has the original bytes if the CID is too long for [`Cid`].
     pub fn link(self, cid: &Cid, long: Option<&[u8]>) -> String {
         match long {
             None => self.text(cid),
-            Some(long) => multibase::encode(self.base.map_or(Base::Base32Lower, |(base, _)| base), long),
+            Some(long) => {
+                multibase::encode(self.base.map_or(Base::Base32Lower, |(base, _)| base), long)
+            }
         }
     }
 
@@ -91,7 +101,12 @@ mod tests {
         for (name, base) in BASES {
             let text = Encoder::new(name, None).unwrap().text(&cid);
             assert_eq!(parse_cid(&text), Ok(cid), "{name}");
-            assert_eq!(Encoder::new(&base.code().to_string(), None).unwrap().text(&cid), text);
+            assert_eq!(
+                Encoder::new(&base.code().to_string(), None)
+                    .unwrap()
+                    .text(&cid),
+                text
+            );
             assert_eq!(Encoder::like(&text).text(&cid), text);
         }
         for name in ["base8", "base10", "h", "R", "identity", "\0"] {

@@ -8,8 +8,8 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, stream};
 use http::StatusCode;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_EXPOSE_HEADERS, ALLOW, CONTENT_TYPE, HeaderMap, HeaderName,
-    HeaderValue, SERVER, TRAILER, VARY, X_CONTENT_TYPE_OPTIONS,
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_EXPOSE_HEADERS, ALLOW, CONTENT_TYPE, HeaderMap,
+    HeaderName, HeaderValue, SERVER, TRAILER, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::body::Frame;
 use serde::Serialize;
@@ -19,7 +19,8 @@ use crate::go::json;
 use crate::http::respond::{self, Body, BodyError, Response, X_STREAM_ERROR};
 use crate::types::kubo::KuboError;
 
-const EXPOSED: HeaderValue = HeaderValue::from_static("X-Stream-Output, X-Chunked-Output, X-Content-Length");
+const EXPOSED: HeaderValue =
+    HeaderValue::from_static("X-Stream-Output, X-Chunked-Output, X-Content-Length");
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
 const X_STREAM_OUTPUT: HeaderName = HeaderName::from_static("x-stream-output");
 const X_CONTENT_LENGTH: HeaderName = HeaderName::from_static("x-content-length");
@@ -72,17 +73,26 @@ impl Failure {
     /// Creates a failure with status 500, which Kubo uses for most errors.
     pub fn new(message: impl Into<String>) -> Self {
         // The message may quote a path from the arguments.
-        Self { message: crate::byte_text::printable(&message.into()), kind: FailureKind::Server }
+        Self {
+            message: crate::byte_text::printable(&message.into()),
+            kind: FailureKind::Server,
+        }
     }
 
     /// Creates the failure for a malformed request.
     pub fn request(message: impl Into<String>) -> Self {
-        Self { message: message.into(), kind: FailureKind::Request }
+        Self {
+            message: message.into(),
+            kind: FailureKind::Request,
+        }
     }
 
     /// Creates the failure for options that contradict each other.
     pub fn client(message: impl Into<String>) -> Self {
-        Self { message: message.into(), kind: FailureKind::Client }
+        Self {
+            message: message.into(),
+            kind: FailureKind::Client,
+        }
     }
 
     /// Creates the failure for a call that exceeded its `timeout` option.
@@ -94,7 +104,9 @@ impl Failure {
     fn into_text_response(self) -> Response {
         let mut response = failed(&self);
         if self.kind != FailureKind::Request {
-            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+            response
+                .headers_mut()
+                .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
             *response.body_mut() = Body::whole(self.message);
         }
         response
@@ -114,7 +126,10 @@ impl From<crate::api::Error> for Failure {
         } else {
             FailureKind::Server
         };
-        Self { message: cause.message, kind }
+        Self {
+            message: cause.message,
+            kind,
+        }
     }
 }
 
@@ -135,7 +150,10 @@ pub fn enclosed(
         let separator: &[u8] = if at > 0 { b"," } else { b"" };
         Ok(Bytes::from([separator, &member?].concat()))
     });
-    stream::iter([Ok(opening.into())]).chain(members).chain(stream::iter([Ok(closing.into())])).boxed()
+    stream::iter([Ok(opening.into())])
+        .chain(members)
+        .chain(stream::iter([Ok(closing.into())]))
+        .boxed()
 }
 
 impl Reply {
@@ -151,14 +169,18 @@ impl Reply {
         while let Some(piece) = pieces.next().await {
             collected.extend_from_slice(&piece?);
             if collected.len() > MAX_COLLECTED_BYTES {
-                return Ok(Self::Long(stream::iter([Ok(collected.into())]).chain(pieces).boxed()));
+                return Ok(Self::Long(
+                    stream::iter([Ok(collected.into())]).chain(pieces).boxed(),
+                ));
             }
         }
         Ok(Self::One(collected.into()))
     }
 
     /// Creates a response that streams newline-delimited JSON documents.
-    pub fn many<T: Serialize>(items: impl Stream<Item = Result<T, Failure>> + Send + 'static) -> Self {
+    pub fn many<T: Serialize>(
+        items: impl Stream<Item = Result<T, Failure>> + Send + 'static,
+    ) -> Self {
         Self::Many(items.map(|item| item.map(|item| line(&item))).boxed())
     }
 
@@ -174,7 +196,9 @@ impl Reply {
             Err(failure) => return failure.into_text_response(),
         };
         if response.status() == StatusCode::OK {
-            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+            response
+                .headers_mut()
+                .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
         }
         response
     }
@@ -184,16 +208,23 @@ impl Reply {
     pub async fn into_response(self, deadline: Option<Instant>) -> Response {
         match self {
             Self::Failure(failure) => failed(&failure),
-            Self::One(document) => chunks("application/json", stream::iter([Ok(Frame::data(document))])),
+            Self::One(document) => chunks(
+                "application/json",
+                stream::iter([Ok(Frame::data(document))]),
+            ),
             Self::Long(pieces) => match await_first_chunk(pieces, deadline).await {
                 Ok(pieces) => chunks("application/json", frames(pieces)),
                 Err(failure) => failed(&failure),
             },
-            Self::Text(kind, text) => chunks(kind, stream::iter([Ok(Frame::data(Bytes::from(text)))])),
+            Self::Text(kind, text) => {
+                chunks(kind, stream::iter([Ok(Frame::data(Bytes::from(text)))]))
+            }
             Self::Many(lines) => match await_first_chunk(lines, deadline).await {
                 Ok(lines) => {
                     let mut response = chunks("application/json", frames(lines));
-                    response.headers_mut().insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
+                    response
+                        .headers_mut()
+                        .insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
                     response
                 }
                 Err(failure) => failed(&failure),
@@ -202,9 +233,13 @@ impl Reply {
                 Ok(pieces) => {
                     let pieces = pieces.flat_map(|piece| stream::iter(split(piece))).boxed();
                     let mut response = chunks(kind, frames(pieces));
-                    response.headers_mut().insert(X_STREAM_OUTPUT, HeaderValue::from_static("1"));
+                    response
+                        .headers_mut()
+                        .insert(X_STREAM_OUTPUT, HeaderValue::from_static("1"));
                     if let Some(length) = length {
-                        response.headers_mut().insert(X_CONTENT_LENGTH, length.into());
+                        response
+                            .headers_mut()
+                            .insert(X_CONTENT_LENGTH, length.into());
                     }
                     response
                 }
@@ -231,10 +266,12 @@ fn split(piece: Result<Bytes, Failure>) -> Vec<Result<Bytes, Failure>> {
 /// Applies the deadline to a stream and awaits its first chunk, so that an early failure can set the status.
 async fn await_first_chunk(lines: Lines, deadline: Option<Instant>) -> Result<Lines, Failure> {
     let mut lines = match deadline {
-        Some(deadline) => {
-            WithDeadline { lines, limit: Box::pin(tokio::time::sleep_until(deadline)), is_expired: false }
-                .boxed()
+        Some(deadline) => WithDeadline {
+            lines,
+            limit: Box::pin(tokio::time::sleep_until(deadline)),
+            is_expired: false,
         }
+        .boxed(),
         None => lines,
     };
     match lines.next().await {
@@ -312,7 +349,10 @@ fn failed(failure: &Failure) -> Response {
         FailureKind::Server => (StatusCode::INTERNAL_SERVER_ERROR, 0),
     };
     let document = line(&KuboError::new(&failure.message, code));
-    let mut response = chunks("application/json", stream::iter([Ok(Frame::data(document))]));
+    let mut response = chunks(
+        "application/json",
+        stream::iter([Ok(Frame::data(document))]),
+    );
     *response.status_mut() = status;
     response
 }
@@ -322,7 +362,10 @@ pub fn plain(status: StatusCode, message: &str) -> Response {
     let mut response = Response::new(Body::whole(format!("{message}\n")));
     *response.status_mut() = status;
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    headers.insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("text/plain; charset=utf-8"),
+    );
     headers.insert(VARY, HeaderValue::from_static("Origin"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
@@ -344,6 +387,8 @@ pub fn options(response: &mut Response, is_preflight: bool) {
 pub fn empty() -> Response {
     let mut response = respond::empty(StatusCode::OK);
     response.headers_mut().insert(SERVER, server());
-    response.headers_mut().insert(VARY, HeaderValue::from_static("Origin"));
+    response
+        .headers_mut()
+        .insert(VARY, HeaderValue::from_static("Origin"));
     response
 }

@@ -76,43 +76,73 @@ pub struct Opt {
 impl Opt {
     /// Declares an option that the handler reads.
     pub const fn new(names: &'static [&'static str], kind: Kind, default: &'static str) -> Self {
-        Self { names, kind, default, treatment: Treatment::Handled }
+        Self {
+            names,
+            kind,
+            default,
+            treatment: Treatment::Handled,
+        }
     }
 
     /// Marks the option as [`Treatment::ClientSide`].
     pub const fn client_side(self) -> Self {
-        Self { treatment: Treatment::ClientSide, ..self }
+        Self {
+            treatment: Treatment::ClientSide,
+            ..self
+        }
     }
 
     /// Marks the option as [`Treatment::Satisfied`].
     pub const fn satisfied(self) -> Self {
-        Self { treatment: Treatment::Satisfied, ..self }
+        Self {
+            treatment: Treatment::Satisfied,
+            ..self
+        }
     }
 
     /// Marks the option as [`Treatment::Unsupported`].
     pub const fn unsupported(self) -> Self {
-        Self { treatment: Treatment::Unsupported, ..self }
+        Self {
+            treatment: Treatment::Unsupported,
+            ..self
+        }
     }
 }
 
 /// Declares a required argument in the query.
 pub const fn arg(name: &'static str) -> Arg {
-    Arg { name, required: true, kind: ArgKind::Text }
+    Arg {
+        name,
+        required: true,
+        kind: ArgKind::Text,
+    }
 }
 
 /// Declares a required argument that may also be sent in the body.
 pub const fn arg_or_body(name: &'static str) -> Arg {
-    Arg { name, required: true, kind: ArgKind::TextOrBody }
+    Arg {
+        name,
+        required: true,
+        kind: ArgKind::TextOrBody,
+    }
 }
 
 /// Declares an optional argument in the query.
 pub const fn optional_arg(name: &'static str) -> Arg {
-    Arg { name, required: false, kind: ArgKind::Text }
+    Arg {
+        name,
+        required: false,
+        kind: ArgKind::Text,
+    }
 }
 
 /// Declares a required file argument.
 pub const fn file(name: &'static str) -> Arg {
-    Arg { name, required: true, kind: ArgKind::File }
+    Arg {
+        name,
+        required: true,
+        kind: ArgKind::File,
+    }
 }
 
 /// Declares a boolean option without a default.

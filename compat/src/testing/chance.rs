@@ -11,7 +11,10 @@ impl Chance {
     }
 
     /// Returns a random number in `0..n`.
-    #[allow(clippy::cast_possible_truncation, reason = "truncation keeps the value random")]
+    #[allow(
+        clippy::cast_possible_truncation,
+        reason = "truncation keeps the value random"
+    )]
     pub fn below(&mut self, n: usize) -> usize {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
@@ -33,7 +36,10 @@ pub fn histories(name: &str, n: u64, run: impl Fn(u64) + Sync) {
     let number = |what: &str| {
         let variable = format!("{name}_{what}");
         let text = std::env::var(&variable).ok()?;
-        Some(text.parse::<u64>().unwrap_or_else(|_| panic!("{variable} is not a number: {text:?}")))
+        Some(
+            text.parse::<u64>()
+                .unwrap_or_else(|_| panic!("{variable} is not a number: {text:?}")),
+        )
     };
     let run = |seed| {
         let _hint = ReplayHint { name, seed };
@@ -62,7 +68,10 @@ struct ReplayHint<'a> {
 impl Drop for ReplayHint<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("to replay this history, run the test with {}_SEED={}", self.name, self.seed);
+            eprintln!(
+                "to replay this history, run the test with {}_SEED={}",
+                self.name, self.seed
+            );
         }
     }
 }

@@ -33,5 +33,8 @@ impl Drop for SimulatedClock {
 /// Returns the simulated time, if a simulation runs on this thread.
 pub(crate) fn now() -> Option<Time> {
     let elapsed = STARTED_AT.get()?.elapsed();
-    Some(Time::from_unix(START_SECS + elapsed.as_secs().cast_signed(), elapsed.subsec_nanos()))
+    Some(Time::from_unix(
+        START_SECS + elapsed.as_secs().cast_signed(),
+        elapsed.subsec_nanos(),
+    ))
 }

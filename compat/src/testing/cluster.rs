@@ -18,10 +18,11 @@ use super::events::EventLog;
 use crate::api::{ClusterApi, EntryKind, Error, EventFeed, Items, Result, Upload, composed_why};
 use crate::go::time::Time;
 use crate::types::{
-    Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain, GlobalPinInfo,
-    GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsId, IpfsRepoStat, Metric, Multiaddr,
-    Orphan, PeerId, Pin, PinAtRisk, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions, PinTypes, RepoGc,
-    Summary, TrackerStatus, Version, Why, parse_cid, parse_multiaddr, parse_peer_id,
+    Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain,
+    GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsId,
+    IpfsRepoStat, Metric, Multiaddr, Orphan, PeerId, Pin, PinAtRisk, PinInfo, PinInfoShort,
+    PinMode, PinMove, PinOptions, PinTypes, RepoGc, Summary, TrackerStatus, Version, Why,
+    parse_cid, parse_multiaddr, parse_peer_id,
 };
 
 /// Id of the cluster peer in the recorded fixtures.
@@ -105,7 +106,11 @@ impl FakeCluster {
     }
 
     /// Records a call to `method` and streams the items that `find` selects from the current state.
-    fn items<T: Send + 'static>(&self, method: &str, find: impl FnOnce(&State) -> Vec<T>) -> Items<T> {
+    fn items<T: Send + 'static>(
+        &self,
+        method: &str,
+        find: impl FnOnce(&State) -> Vec<T>,
+    ) -> Items<T> {
         let items: Vec<Result<T>> = match self.begin_call(method) {
             Ok(state) => {
                 let late = state.late_failures.get(method).cloned().map(Err);
@@ -117,7 +122,9 @@ impl FakeCluster {
     }
 
     fn addrs(port: u16, peer: &PeerId) -> Vec<Multiaddr> {
-        parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{port}/p2p/{peer}")).into_iter().collect()
+        parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{port}/p2p/{peer}"))
+            .into_iter()
+            .collect()
     }
 
     fn own_id(&self) -> Id {
@@ -148,7 +155,11 @@ impl FakeCluster {
             peername: "peer0".into(),
             ipfs_peer_id: Some(self.ipfs),
             ipfs_peer_addresses: vec![],
-            status: if pin.is_some() { TrackerStatus::PINNED } else { TrackerStatus::UNPINNED },
+            status: if pin.is_some() {
+                TrackerStatus::PINNED
+            } else {
+                TrackerStatus::UNPINNED
+            },
             timestamp: pin.map_or_else(Time::now, |pin| pin.timestamp),
             error: String::new(),
             attempt_count: 0,
@@ -181,17 +192,26 @@ impl FakeCluster {
     /// Validates a pin, allocates it and stores it in the pinset.
     fn submit(&self, state: &mut State, mut pin: Pin) -> Result<Pin> {
         let options = &mut pin.options;
-        for factor in [&mut options.replication_factor_min, &mut options.replication_factor_max] {
+        for factor in [
+            &mut options.replication_factor_min,
+            &mut options.replication_factor_max,
+        ] {
             if *factor == 0 {
                 *factor = -1;
             }
         }
-        options.check_factors().and_then(|()| options.check_expiry()).map_err(Error::internal)?;
+        options
+            .check_factors()
+            .and_then(|()| options.check_expiry())
+            .map_err(Error::internal)?;
         if let Some(source) = options.pin_update.filter(|source| *source != pin.cid) {
             let source = state.pins.get(&source).ok_or_else(Error::not_found)?;
             let name = std::mem::take(&mut options.name);
             let expire_at = options.expire_at;
-            *options = PinOptions { pin_update: Some(source.cid), ..source.options.clone() };
+            *options = PinOptions {
+                pin_update: Some(source.cid),
+                ..source.options.clone()
+            };
             if !name.is_empty() {
                 options.name = name;
             }
@@ -201,8 +221,10 @@ impl FakeCluster {
             pin.max_depth = source.max_depth;
         }
         let is_direct = pin.max_depth == 0;
-        if let Some(existing) =
-            state.pins.get(&pin.cid).filter(|existing| is_direct && existing.max_depth != 0)
+        if let Some(existing) = state
+            .pins
+            .get(&pin.cid)
+            .filter(|existing| is_direct && existing.max_depth != 0)
         {
             let mode = |pin: &Pin| PinMode::from_depth(pin.max_depth).as_str();
             return Err(Error::internal(format!(
@@ -219,14 +241,23 @@ impl FakeCluster {
                 pin.options.replication_factor_max
             )));
         }
-        pin.allocations = Some(if n_needed == -1 { vec![] } else { vec![self.peer] });
+        pin.allocations = Some(if n_needed == -1 {
+            vec![]
+        } else {
+            vec![self.peer]
+        });
         state.pins.insert(pin.cid, normalize(&pin));
         Ok(pin)
     }
 
     fn resolve_path(state: &State, path: &str) -> Result<Cid> {
-        let bare = path.strip_prefix("/ipfs/").or_else(|| path.strip_prefix("/ipld/"));
-        match bare.and_then(|cid| parse_cid(cid).ok()).or_else(|| state.paths.get(path).copied()) {
+        let bare = path
+            .strip_prefix("/ipfs/")
+            .or_else(|| path.strip_prefix("/ipld/"));
+        match bare
+            .and_then(|cid| parse_cid(cid).ok())
+            .or_else(|| state.paths.get(path).copied())
+        {
             Some(cid) => Ok(cid),
             None => Err(Error::internal(format!(
                 "IPFS error (resolve?arg={}). Code: 500. Message: could not resolve name",
@@ -247,12 +278,24 @@ fn normalize(pin: &Pin) -> Pin {
     let never = pin.options.expire_at.is_zero();
     let options = PinOptions {
         user_allocations: None,
-        expire_at: if never { Time::ZERO } else { pin.options.expire_at.truncate_to_secs().local() },
-        metadata: pin.options.metadata.clone().filter(|metadata| !metadata.is_empty()),
+        expire_at: if never {
+            Time::ZERO
+        } else {
+            pin.options.expire_at.truncate_to_secs().local()
+        },
+        metadata: pin
+            .options
+            .metadata
+            .clone()
+            .filter(|metadata| !metadata.is_empty()),
         origins: Some(pin.options.origins.clone().unwrap_or_default()),
         ..pin.options.clone()
     };
-    Pin { options, timestamp: pin.timestamp.truncate_to_secs(), ..pin.clone() }
+    Pin {
+        options,
+        timestamp: pin.timestamp.truncate_to_secs(),
+        ..pin.clone()
+    }
 }
 
 #[async_trait]
@@ -262,23 +305,34 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn version(&self) -> Result<Version> {
-        self.begin_call("version").map(|_| Version { version: "1.1.6".into() })
+        self.begin_call("version").map(|_| Version {
+            version: "1.1.6".into(),
+        })
     }
 
     fn peers(&self) -> Items<Id> {
         self.items("peers", |state| {
-            [self.own_id()].into_iter().chain(state.members.iter().cloned()).collect()
+            [self.own_id()]
+                .into_iter()
+                .chain(state.members.iter().cloned())
+                .collect()
         })
     }
 
     async fn peer_add(&self, peer: PeerId) -> Result<Id> {
         let _state = self.begin_call("peer_add")?;
-        if peer == self.peer { Ok(self.own_id()) } else { Err(Error::internal("routing: not found")) }
+        if peer == self.peer {
+            Ok(self.own_id())
+        } else {
+            Err(Error::internal("routing: not found"))
+        }
     }
 
     async fn peer_rm(&self, _: PeerId) -> Result<()> {
         let _state = self.begin_call("peer_rm")?;
-        Err(Error::internal("crdt consensus component cannot remove peers"))
+        Err(Error::internal(
+            "crdt consensus component cannot remove peers",
+        ))
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
@@ -287,7 +341,10 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        self.begin_call("unpin")?.pins.remove(&cid).ok_or_else(Error::not_found)
+        self.begin_call("unpin")?
+            .pins
+            .remove(&cid)
+            .ok_or_else(Error::not_found)
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
@@ -309,12 +366,21 @@ impl ClusterApi for FakeCluster {
 
     fn allocations(&self, types: PinTypes) -> Items<Pin> {
         self.items("allocations", |state| {
-            state.pins.values().filter(|pin| types.matches(pin.pin_type)).cloned().collect()
+            state
+                .pins
+                .values()
+                .filter(|pin| types.matches(pin.pin_type))
+                .cloned()
+                .collect()
         })
     }
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
-        self.begin_call("allocation")?.pins.get(&cid).cloned().ok_or_else(Error::not_found)
+        self.begin_call("allocation")?
+            .pins
+            .get(&cid)
+            .cloned()
+            .ok_or_else(Error::not_found)
     }
 
     async fn status(&self, cid: Cid, is_local: bool) -> Result<GlobalPinInfo> {
@@ -324,8 +390,12 @@ impl ClusterApi for FakeCluster {
 
     fn status_all(&self, filter: TrackerStatus, is_local: bool) -> Items<GlobalPinInfo> {
         self.items("status_all", |state| {
-            let cids: BTreeSet<Cid> =
-                state.pins.keys().chain(state.status_overrides.keys()).copied().collect();
+            let cids: BTreeSet<Cid> = state
+                .pins
+                .keys()
+                .chain(state.status_overrides.keys())
+                .copied()
+                .collect();
             cids.into_iter()
                 .map(|cid| self.info(state, cid, is_local))
                 .filter(|info| info.matches(filter))
@@ -347,9 +417,15 @@ impl ClusterApi for FakeCluster {
 
     async fn repo_gc(&self, _: bool) -> Result<GlobalRepoGc> {
         let _state = self.begin_call("repo_gc")?;
-        let gc =
-            RepoGc { peer: self.peer, peername: "peer0".into(), keys: Some(vec![]), error: String::new() };
-        Ok(GlobalRepoGc { peer_map: BTreeMap::from([(self.peer.to_string(), gc)]) })
+        let gc = RepoGc {
+            peer: self.peer,
+            peername: "peer0".into(),
+            keys: Some(vec![]),
+            error: String::new(),
+        };
+        Ok(GlobalRepoGc {
+            peer_map: BTreeMap::from([(self.peer.to_string(), gc)]),
+        })
     }
 
     async fn repo_stat(&self) -> Result<IpfsRepoStat> {
@@ -379,7 +455,12 @@ impl ClusterApi for FakeCluster {
 
     async fn metrics(&self, name: &str) -> Result<Vec<Metric>> {
         let state = self.begin_call("metrics")?;
-        Ok(state.metrics.iter().filter(|metric| metric.name == name).cloned().collect())
+        Ok(state
+            .metrics
+            .iter()
+            .filter(|metric| metric.name == name)
+            .cloned()
+            .collect())
     }
 
     async fn why(&self, cid: Cid) -> Result<Why> {
@@ -392,16 +473,26 @@ impl ClusterApi for FakeCluster {
 
     async fn summary(&self) -> Result<Summary> {
         let refused = || Error::internal("a summary is not offered by this peer");
-        self.begin_call("summary")?.summary.clone().ok_or_else(refused)
+        self.begin_call("summary")?
+            .summary
+            .clone()
+            .ok_or_else(refused)
     }
 
     async fn health_summary(&self) -> Result<HealthSummary> {
-        self.begin_call("health_summary")?.health.clone().ok_or_else(Error::no_health_summary)
+        self.begin_call("health_summary")?
+            .health
+            .clone()
+            .ok_or_else(Error::no_health_summary)
     }
 
     async fn metric_names(&self) -> Result<Vec<String>> {
         let state = self.begin_call("metric_names")?;
-        let names: BTreeSet<String> = state.metrics.iter().map(|metric| metric.name.clone()).collect();
+        let names: BTreeSet<String> = state
+            .metrics
+            .iter()
+            .map(|metric| metric.name.clone())
+            .collect();
         Ok(names.into_iter().collect())
     }
 
@@ -409,7 +500,11 @@ impl ClusterApi for FakeCluster {
         self.items("activity", |state| {
             let mut own = Activity::silent(self.peer, "peer0".into(), String::new());
             own.waiting.new = state.pins.len() as u64;
-            if peer.is_empty() || peer == own.peername { vec![own] } else { Vec::new() }
+            if peer.is_empty() || peer == own.peername {
+                vec![own]
+            } else {
+                Vec::new()
+            }
         })
     }
 
@@ -430,14 +525,21 @@ impl ClusterApi for FakeCluster {
     fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
         let other = peer.to_string();
         let all = self.status_all(TrackerStatus::UNDEFINED, false);
-        all.try_filter(move |info| future::ready(!info.agree(PEER, &other))).boxed()
+        all.try_filter(move |info| future::ready(!info.agree(PEER, &other)))
+            .boxed()
     }
 
     fn audit(&self, include_healthy: bool) -> Items<AuditRow> {
         self.items("audit", |state| {
             let now = Time::now();
-            let row = |pin: &Pin| AuditRow::compose(pin, &self.info(state, pin.cid, false), &[], now);
-            state.pins.values().map(row).filter(|row| include_healthy || !row.is_sound()).collect()
+            let row =
+                |pin: &Pin| AuditRow::compose(pin, &self.info(state, pin.cid, false), &[], now);
+            state
+                .pins
+                .values()
+                .map(row)
+                .filter(|row| include_healthy || !row.is_sound())
+                .collect()
         })
     }
 
@@ -445,19 +547,34 @@ impl ClusterApi for FakeCluster {
         let id = self.resolve_peer(peer)?;
         let to = to.map(|to| self.resolve_peer(to)).transpose()?;
         let mut state = self.begin_call("drain")?;
-        let left =
-            state.pins.values().filter(|pin| pin.allocations.iter().flatten().any(|at| *at == id)).count();
+        let left = state
+            .pins
+            .values()
+            .filter(|pin| pin.allocations.iter().flatten().any(|at| *at == id))
+            .count();
         let (since, peername) = (Time::from_unix(1_780_000_000, 0), String::new());
         let (stuck, everywhere, reason) = (0, 0, String::new());
         let left = Some(left as u64);
-        let drain = Drain { id, peername, to, moved_by: self.peer, since, left, stuck, everywhere, reason };
+        let drain = Drain {
+            id,
+            peername,
+            to,
+            moved_by: self.peer,
+            since,
+            left,
+            stuck,
+            everywhere,
+            reason,
+        };
         state.drains.push(drain.clone());
         Ok(drain)
     }
 
     async fn undrain(&self, peer: &str) -> Result<()> {
         let id = self.resolve_peer(peer)?;
-        self.begin_call("undrain")?.drains.retain(|drain| drain.id != id);
+        self.begin_call("undrain")?
+            .drains
+            .retain(|drain| drain.id != id);
         Ok(())
     }
 
@@ -474,12 +591,21 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
-        let (to, from) = (self.resolve_peer(to)?, from.map(|from| self.resolve_peer(from)).transpose()?);
+        let (to, from) = (
+            self.resolve_peer(to)?,
+            from.map(|from| self.resolve_peer(from)).transpose()?,
+        );
         let mut state = self.begin_call("move_pin")?;
         let pin = state.pins.get_mut(&cid).ok_or_else(Error::not_found)?;
         let from = from.unwrap_or(self.peer);
         pin.allocations = Some(vec![to]);
-        Ok(PinMove { cid, name: pin.options.name.clone(), from, to, bytes: None })
+        Ok(PinMove {
+            cid,
+            name: pin.options.name.clone(),
+            from,
+            to,
+            bytes: None,
+        })
     }
 
     fn rebalance(&self, _: bool, _: Option<u64>) -> Items<PinMove> {
@@ -495,22 +621,25 @@ impl ClusterApi for FakeCluster {
         let failure = self.begin_call("add").err();
         let late = self.lock().late_failures.get("add").cloned();
         let fake = self.clone();
-        stream::unfold((upload, failure, late, false), move |(mut upload, failure, late, is_done)| {
-            let (fake, params) = (fake.clone(), params.clone());
-            async move {
-                if is_done {
-                    return None;
+        stream::unfold(
+            (upload, failure, late, false),
+            move |(mut upload, failure, late, is_done)| {
+                let (fake, params) = (fake.clone(), params.clone());
+                async move {
+                    if is_done {
+                        return None;
+                    }
+                    if let Some(error) = failure {
+                        return Some((Err(error), (upload, None, late, true)));
+                    }
+                    match fake.add_entry(&params, upload.as_mut()).await {
+                        Ok(Some(output)) => Some((Ok(output), (upload, None, late, false))),
+                        Ok(None) => late.map(|error| (Err(error), (upload, None, None, true))),
+                        Err(error) => Some((Err(error), (upload, None, late, true))),
+                    }
                 }
-                if let Some(error) = failure {
-                    return Some((Err(error), (upload, None, late, true)));
-                }
-                match fake.add_entry(&params, upload.as_mut()).await {
-                    Ok(Some(output)) => Some((Ok(output), (upload, None, late, false))),
-                    Ok(None) => late.map(|error| (Err(error), (upload, None, None, true))),
-                    Err(error) => Some((Err(error), (upload, None, late, true))),
-                }
-            }
-        })
+            },
+        )
         .boxed()
     }
 
@@ -532,7 +661,9 @@ impl ClusterApi for FakeCluster {
     ) -> Items<ImportEvent> {
         params.no_pin |= options.only_hash;
         let wraps = params.wrap_with_directory;
-        self.add(params, upload).map(move |output| Ok(ImportEvent::of_add(output?, wraps))).boxed()
+        self.add(params, upload)
+            .map(move |output| Ok(ImportEvent::of_add(output?, wraps)))
+            .boxed()
     }
 }
 
@@ -541,14 +672,19 @@ impl FakeCluster {
     fn resolve_peer(&self, text: &str) -> Result<PeerId> {
         match text {
             "peer0" => Ok(self.peer),
-            text => {
-                parse_peer_id(text).map_err(|_| Error::bad_request(format!("no member is called {text}")))
-            }
+            text => parse_peer_id(text)
+                .map_err(|_| Error::bad_request(format!("no member is called {text}"))),
         }
     }
 
-    async fn add_entry(&self, params: &AddParams, upload: &mut dyn Upload) -> Result<Option<AddedOutput>> {
-        let Some(entry) = upload.next_entry().await? else { return Ok(None) };
+    async fn add_entry(
+        &self,
+        params: &AddParams,
+        upload: &mut dyn Upload,
+    ) -> Result<Option<AddedOutput>> {
+        let Some(entry) = upload.next_entry().await? else {
+            return Ok(None);
+        };
         let mut content = match entry.kind {
             EntryKind::Symlink(target) => target,
             EntryKind::File | EntryKind::Directory => vec![],
@@ -558,13 +694,20 @@ impl FakeCluster {
             size += piece.len() as u64;
             content.extend(piece.iter().take(32usize.saturating_sub(content.len())));
         }
-        let hash = multihash::Multihash::wrap(0, &content).map_err(|e| Error::internal(e.to_string()))?;
+        let hash =
+            multihash::Multihash::wrap(0, &content).map_err(|e| Error::internal(e.to_string()))?;
         let cid = Cid::new_v1(RAW, hash);
         if !params.no_pin {
             let mut state = self.lock();
             self.submit(&mut state, Pin::with_options(cid, params.options.clone()))?;
         }
         let name = String::from_utf8_lossy(&entry.path).into_owned();
-        Ok(Some(AddedOutput { name, cid: Some(cid), bytes: 0, size, allocations: vec![self.peer] }))
+        Ok(Some(AddedOutput {
+            name,
+            cid: Some(cid),
+            bytes: 0,
+            size,
+            allocations: vec![self.peer],
+        }))
     }
 }

@@ -16,10 +16,17 @@ pub fn kubo_commands() -> Vec<KuboCommand> {
         lines.map(|line| line.split_once(' ').unwrap_or((line, "")))
     };
     let command = |path: &'static str| {
-        let is_inherited = |from: &str| from == "/" || format!("{path}/").starts_with(&format!("{from}/"));
+        let is_inherited =
+            |from: &str| from == "/" || format!("{path}/").starts_with(&format!("{from}/"));
         let options = lines().rev().filter(|(from, _)| is_inherited(from));
         let options = options.flat_map(|(_, options)| options.split_whitespace());
-        KuboCommand { path, options: options.map(|names| names.split(',').collect()).collect() }
+        KuboCommand {
+            path,
+            options: options.map(|names| names.split(',').collect()).collect(),
+        }
     };
-    lines().filter(|(path, _)| *path != "/").map(|(path, _)| command(path)).collect()
+    lines()
+        .filter(|(path, _)| *path != "/")
+        .map(|(path, _)| command(path))
+        .collect()
 }

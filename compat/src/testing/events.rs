@@ -21,24 +21,34 @@ struct LogState {
 
 impl LogState {
     fn last_id(&self) -> u64 {
-        self.batches.last().and_then(|batch| batch.last_id()).unwrap_or(self.truncated_through)
+        self.batches
+            .last()
+            .and_then(|batch| batch.last_id())
+            .unwrap_or(self.truncated_through)
     }
 
     fn next_after(&self, after: u64) -> Option<Arc<EventBatch>> {
-        self.batches.iter().find(|batch| batch.last_id().is_some_and(|id| id > after)).cloned()
+        self.batches
+            .iter()
+            .find(|batch| batch.last_id().is_some_and(|id| id > after))
+            .cloned()
     }
 }
 
 impl EventLog {
     /// Appends a batch of events. Their ids must be greater than all earlier ids.
     pub fn add(&self, events: Vec<Event>) {
-        self.0.send_modify(|state| state.batches.push(Arc::new(EventBatch::new(events))));
+        self.0
+            .send_modify(|state| state.batches.push(Arc::new(EventBatch::new(events))));
     }
 
     /// Discards all events, as if they had expired from the log.
     pub fn forget(&self) {
         self.0.send_modify(|state| {
-            *state = LogState { truncated_through: state.last_id(), batches: Vec::new() }
+            *state = LogState {
+                truncated_through: state.last_id(),
+                batches: Vec::new(),
+            }
         });
     }
 
@@ -57,11 +67,18 @@ impl EventLog {
         let is_gone = after.is_some_and(|after| after < truncated_through || after > last);
         let after = after.filter(|_| !is_gone).unwrap_or(last);
         let batches = stream::unfold((updates, after), |(mut updates, after)| async move {
-            let next =
-                updates.wait_for(|state| state.next_after(after).is_some()).await.ok()?.next_after(after)?;
+            let next = updates
+                .wait_for(|state| state.next_after(after).is_some())
+                .await
+                .ok()?
+                .next_after(after)?;
             let last = next.last_id()?;
             Some((next, (updates, last)))
         });
-        EventFeed { after, is_gone, batches: batches.boxed() }
+        EventFeed {
+            after,
+            is_gone,
+            batches: batches.boxed(),
+        }
     }
 }

@@ -67,7 +67,10 @@ impl Recording {
 
     /// Serialises the recording as JSON with one step per line.
     pub fn to_text(&self) -> String {
-        let bare = Self { steps: Vec::new(), ..self.clone() };
+        let bare = Self {
+            steps: Vec::new(),
+            ..self.clone()
+        };
         let head = serde_json::to_string(&bare).unwrap_or_default();
         let head = head.strip_suffix("]}").unwrap_or(&head);
         let steps: Vec<String> = self
@@ -174,7 +177,11 @@ pub struct Step {
 impl Step {
     /// Creates a step for a request without a body.
     pub fn request(method: &str, target: &str) -> Self {
-        Self { method: method.into(), target: target.into(), ..Self::default() }
+        Self {
+            method: method.into(),
+            target: target.into(),
+            ..Self::default()
+        }
     }
 
     /// Returns the response that is expected from ipfs-cluster-rs.
@@ -186,7 +193,11 @@ impl Step {
     pub fn title(&self) -> String {
         match &self.raw {
             Some(raw) => {
-                format!("{}: raw {:?}", self.no, String::from_utf8_lossy(&raw.bytes()).lines().next())
+                format!(
+                    "{}: raw {:?}",
+                    self.no,
+                    String::from_utf8_lossy(&raw.bytes()).lines().next()
+                )
             }
             None => format!("{}: {} {}", self.no, self.method, self.target),
         }
@@ -269,7 +280,10 @@ impl Data {
             return self.clone();
         }
         let bytes = self.bytes();
-        Self::Digest { bytes: bytes.len(), sha256: hex::encode(Sha256::digest(&bytes)) }
+        Self::Digest {
+            bytes: bytes.len(),
+            sha256: hex::encode(Sha256::digest(&bytes)),
+        }
     }
 
     fn is_empty(&self) -> bool {
@@ -278,7 +292,11 @@ impl Data {
 
     /// Converts the data to a digest if it is too large to be stored in a fixture.
     pub fn kept(self) -> Self {
-        if self.bytes().len() > Self::MAX_STORED_BYTES { self.digest() } else { self }
+        if self.bytes().len() > Self::MAX_STORED_BYTES {
+            self.digest()
+        } else {
+            self
+        }
     }
 }
 
@@ -345,7 +363,8 @@ impl Answer {
         if !self.chunks.is_empty() {
             self.body = Data::default();
         }
-        self.headers.retain(|(name, _)| !compare::is_uncompared(name));
+        self.headers
+            .retain(|(name, _)| !compare::is_uncompared(name));
     }
 }
 
@@ -378,10 +397,16 @@ pub struct DaemonRequest {
 impl DaemonRequest {
     /// Encodes the daemon's response as raw HTTP.
     pub fn reply(&self) -> Vec<u8> {
-        let mut reply =
-            format!("HTTP/1.1 {}\r\n{}\r\n\r\n", self.status, self.headers.join("\r\n")).into_bytes();
-        let is_chunked =
-            self.headers.iter().any(|line| line.eq_ignore_ascii_case("transfer-encoding: chunked"));
+        let mut reply = format!(
+            "HTTP/1.1 {}\r\n{}\r\n\r\n",
+            self.status,
+            self.headers.join("\r\n")
+        )
+        .into_bytes();
+        let is_chunked = self
+            .headers
+            .iter()
+            .any(|line| line.eq_ignore_ascii_case("transfer-encoding: chunked"));
         if !is_chunked {
             reply.extend(self.body.bytes());
             return reply;
@@ -392,7 +417,11 @@ impl DaemonRequest {
             reply.extend(chunk);
             reply.extend(b"\r\n");
         }
-        let trailers: String = self.trailers.iter().map(|line| format!("{line}\r\n")).collect();
+        let trailers: String = self
+            .trailers
+            .iter()
+            .map(|line| format!("{line}\r\n"))
+            .collect();
         reply.extend(format!("0\r\n{trailers}\r\n").into_bytes());
         reply
     }
@@ -411,7 +440,10 @@ mod tests {
         let recording: Recording = serde_json::from_str(text).unwrap();
         assert_eq!(recording.to_text(), text);
         let random = recording.steps[1].raw.as_ref().unwrap().bytes();
-        assert_eq!((random.len(), &random[..32]), (40, &Sha256::digest("s:0")[..]));
+        assert_eq!(
+            (random.len(), &random[..32]),
+            (40, &Sha256::digest("s:0")[..])
+        );
     }
 
     #[test]

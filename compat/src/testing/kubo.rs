@@ -67,12 +67,17 @@ impl Rule {
     /// Creates a rule for requests whose `METHOD TARGET` contains `pattern`. In the pattern, `.*` matches any text.
     pub fn new(pattern: &str, send: Vec<Part>) -> Self {
         let matches = pattern.split(".*").map(str::to_owned).collect();
-        Self { matches, times: None, send }
+        Self {
+            matches,
+            times: None,
+            send,
+        }
     }
 
     /// Creates a rule that responds with `status` and a JSON body that has a `Content-Length`.
     pub fn reply(pattern: &str, status: &str, body: &str) -> Self {
-        let head = format!("HTTP/1.1 {status}\r\nContent-Type: application/json\r\nConnection: close\r\n");
+        let head =
+            format!("HTTP/1.1 {status}\r\nContent-Type: application/json\r\nConnection: close\r\n");
         let reply = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
         Self::new(pattern, vec![Part::Bytes(reply.into_bytes())])
     }
@@ -97,9 +102,16 @@ impl Rule {
     /// Creates a rule that replays one recorded exchange from `fixtures/kubo`. The format is `{"request", "status",
     /// "headers", "chunks" | "body"}`.
     pub fn recorded(exchange: &Value) -> Option<Self> {
-        let headers: Option<Vec<&str>> = exchange["headers"].as_array()?.iter().map(Value::as_str).collect();
-        let mut reply =
-            format!("HTTP/1.1 {}\r\n{}\r\n\r\n", exchange["status"].as_str()?, headers?.join("\r\n"));
+        let headers: Option<Vec<&str>> = exchange["headers"]
+            .as_array()?
+            .iter()
+            .map(Value::as_str)
+            .collect();
+        let mut reply = format!(
+            "HTTP/1.1 {}\r\n{}\r\n\r\n",
+            exchange["status"].as_str()?,
+            headers?.join("\r\n")
+        );
         if let Some(body) = exchange["body"].as_str() {
             reply.push_str(body);
         } else {
@@ -109,7 +121,10 @@ impl Rule {
             }
             reply.push_str("0\r\n\r\n");
         }
-        Some(Self::new(exchange["request"].as_str()?, vec![Part::Bytes(reply.into_bytes())]))
+        Some(Self::new(
+            exchange["request"].as_str()?,
+            vec![Part::Bytes(reply.into_bytes())],
+        ))
     }
 
     /// Returns all bytes that the rule sends, ignoring pauses.
@@ -141,20 +156,25 @@ impl Rule {
             });
         }
         let mut parsed = Self::new(rule["match"].as_str()?, send);
-        parsed.times = rule["times"].as_u64().and_then(|times| usize::try_from(times).ok());
+        parsed.times = rule["times"]
+            .as_u64()
+            .and_then(|times| usize::try_from(times).ok());
         Some(parsed)
     }
 
     fn is_match(&self, line: &str) -> bool {
         let mut rest = line;
         self.times != Some(0)
-            && self.matches.iter().all(|text| match rest.find(text.as_str()) {
-                Some(at) => {
-                    rest = &rest[at + text.len()..];
-                    true
-                }
-                None => false,
-            })
+            && self
+                .matches
+                .iter()
+                .all(|text| match rest.find(text.as_str()) {
+                    Some(at) => {
+                        rest = &rest[at + text.len()..];
+                        true
+                    }
+                    None => false,
+                })
     }
 }
 
@@ -166,7 +186,10 @@ pub fn header_rules() -> Vec<Rule> {
                    Content-Type: application/json\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}";
     vec![
         Rule::new("OPTIONS ", vec![Part::Bytes(preflight.into_bytes())]),
-        Rule::new("POST /api/v0/version", vec![Part::Bytes(version.as_bytes().to_vec())]),
+        Rule::new(
+            "POST /api/v0/version",
+            vec![Part::Bytes(version.as_bytes().to_vec())],
+        ),
     ]
 }
 
@@ -211,12 +234,24 @@ impl FakeKubo {
     async fn listen(address: &str) -> io::Result<Self> {
         let listener = bind(address).await?;
         let multiaddr = listener.local_addr().to_string();
-        let state = State { repo_size: 20_220, storage_max: 10_000_000_000, ..State::default() };
+        let state = State {
+            repo_size: 20_220,
+            storage_max: 10_000_000_000,
+            ..State::default()
+        };
         let n_seen = watch::Sender::new(0);
-        let shared = Arc::new(Shared { stop: CancellationToken::new(), state: Mutex::new(state), n_seen });
+        let shared = Arc::new(Shared {
+            stop: CancellationToken::new(),
+            state: Mutex::new(state),
+            n_seen,
+        });
         let mut tasks = JoinSet::new();
         tasks.spawn(accept(listener, Arc::clone(&shared)));
-        Ok(Self { multiaddr, shared, tasks })
+        Ok(Self {
+            multiaddr,
+            shared,
+            tasks,
+        })
     }
 
     /// Stops the daemon and waits until its listener and all connections are closed.
@@ -232,7 +267,10 @@ impl FakeKubo {
 
     /// Listens on the same address again after [`Self::go_offline`].
     pub async fn go_online(&mut self) -> io::Result<()> {
-        self.tasks.spawn(accept(bind(&self.multiaddr).await?, Arc::clone(&self.shared)));
+        self.tasks.spawn(accept(
+            bind(&self.multiaddr).await?,
+            Arc::clone(&self.shared),
+        ));
         Ok(())
     }
 
@@ -287,7 +325,9 @@ impl FakeKubo {
 
     /// Sets the path that the `resolve` command returns for `path`.
     pub fn set_path(&self, path: &str, resolved: &str) {
-        self.state().paths.insert(path.to_owned(), resolved.to_owned());
+        self.state()
+            .paths
+            .insert(path.to_owned(), resolved.to_owned());
     }
 
     /// Sets the sizes that the `repo/stat` command reports.
@@ -303,12 +343,22 @@ impl FakeKubo {
 
     /// Returns the request lines (`METHOD TARGET`) that contain `text`, in order of arrival.
     pub fn saw(&self, text: &str) -> Vec<String> {
-        self.state().seen.iter().map(|seen| &seen.line).filter(|line| line.contains(text)).cloned().collect()
+        self.state()
+            .seen
+            .iter()
+            .map(|seen| &seen.line)
+            .filter(|line| line.contains(text))
+            .cloned()
+            .collect()
     }
 
     /// Counts the requests whose request line contains `text`.
     pub fn n_requests(&self, text: &str) -> usize {
-        self.state().seen.iter().filter(|seen| seen.line.contains(text)).count()
+        self.state()
+            .seen
+            .iter()
+            .filter(|seen| seen.line.contains(text))
+            .count()
     }
 
     /// Waits until `n` request lines contain `text` and returns them. On timeout, panics with a list of all requests.
@@ -322,7 +372,10 @@ impl FakeKubo {
             }
         };
         if tokio::time::timeout(WAIT_TIMEOUT, wait).await.is_err() {
-            panic!("fewer than {n} requests with {text:?} came in {WAIT_TIMEOUT:?}: {:?}", self.saw(""));
+            panic!(
+                "fewer than {n} requests with {text:?} came in {WAIT_TIMEOUT:?}: {:?}",
+                self.saw("")
+            );
         }
         self.saw(text)
     }
@@ -411,7 +464,8 @@ async fn read_request<S: AsyncRead + AsyncWrite + Unpin>(
     let header = |name: &str| {
         head.lines().skip(1).find_map(|line| {
             let (key, value) = line.split_once(':')?;
-            key.eq_ignore_ascii_case(name).then(|| value.trim().to_owned())
+            key.eq_ignore_ascii_case(name)
+                .then(|| value.trim().to_owned())
         })
     };
     if header("expect").is_some() {
@@ -433,11 +487,18 @@ async fn read_request<S: AsyncRead + AsyncWrite + Unpin>(
         body = read_exact(socket, buffer, length).await?;
     }
     let mut words = head.split(' ');
-    let line = format!("{} {}", words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let line = format!(
+        "{} {}",
+        words.next().unwrap_or_default(),
+        words.next().unwrap_or_default()
+    );
     Ok(Some(Seen { line, head, body }))
 }
 
-async fn read_more<S: AsyncRead + Unpin>(socket: &mut S, buffer: &mut Vec<u8>) -> io::Result<usize> {
+async fn read_more<S: AsyncRead + Unpin>(
+    socket: &mut S,
+    buffer: &mut Vec<u8>,
+) -> io::Result<usize> {
     if buffer.len() > MAX_REQUEST_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
@@ -445,7 +506,10 @@ async fn read_more<S: AsyncRead + Unpin>(socket: &mut S, buffer: &mut Vec<u8>) -
     socket.read_buf(buffer).await
 }
 
-async fn read_line<S: AsyncRead + Unpin>(socket: &mut S, buffer: &mut Vec<u8>) -> io::Result<String> {
+async fn read_line<S: AsyncRead + Unpin>(
+    socket: &mut S,
+    buffer: &mut Vec<u8>,
+) -> io::Result<String> {
     loop {
         if let Some(at) = find(buffer, b"\r\n") {
             let line = String::from_utf8_lossy(&buffer[..at]).into_owned();
@@ -472,7 +536,9 @@ async fn read_exact<S: AsyncRead + Unpin>(
 }
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
-    bytes.windows(wanted.len()).position(|window| window == wanted)
+    bytes
+        .windows(wanted.len())
+        .position(|window| window == wanted)
 }
 
 #[cfg(test)]
@@ -482,21 +548,30 @@ mod tests {
     use super::*;
 
     /// Substrings that identify recorded requests which the fake cannot reproduce, because it does not track DAG links.
-    const NEEDS_A_DAG: &[&str] =
-        &["type=indirect", "arg=QmbSb6EFBiVTGUppGuvZhxSfTSuAcXGMZhWaMmv1CtU4qE ", "max-depth"];
+    const NEEDS_A_DAG: &[&str] = &[
+        "type=indirect",
+        "arg=QmbSb6EFBiVTGUppGuvZhxSfTSuAcXGMZhWaMmv1CtU4qE ",
+        "max-depth",
+    ];
 
     fn exchanges(text: &str) -> Vec<Value> {
-        serde_json::from_str::<Value>(text).unwrap().as_array().unwrap().clone()
+        serde_json::from_str::<Value>(text)
+            .unwrap()
+            .as_array()
+            .unwrap()
+            .clone()
     }
 
     /// Sends a request and reads the response until `n_bytes` have arrived or the daemon stops sending.
     async fn send_request(kubo: &FakeKubo, line: &str, n_bytes: usize) -> String {
         let mut socket = TcpStream::connect(kubo.authority()).await.unwrap();
-        let request = format!("{line} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+        let request =
+            format!("{line} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
         socket.write_all(request.as_bytes()).await.unwrap();
         let mut reply = Vec::new();
         while reply.len() < n_bytes {
-            let read = tokio::time::timeout(Duration::from_secs(2), socket.read_buf(&mut reply)).await;
+            let read =
+                tokio::time::timeout(Duration::from_secs(2), socket.read_buf(&mut reply)).await;
             if !matches!(read, Ok(Ok(1..))) {
                 break;
             }
@@ -507,17 +582,28 @@ mod tests {
     #[tokio::test]
     async fn pin_responses_match_the_kubo_recording() {
         let kubo = FakeKubo::start().await.unwrap();
-        kubo.set_pinned("QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn", "recursive");
+        kubo.set_pinned(
+            "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn",
+            "recursive",
+        );
         let mut n_compared = 0;
         for exchange in exchanges(include_str!("../../../fixtures/kubo/pins.json")) {
             let line = exchange["request"].as_str().unwrap();
             let expected = String::from_utf8(Rule::recorded(&exchange).unwrap().bytes()).unwrap();
             // Kubo's listing of all pin types includes indirect pins, which the fake does not track.
             let lists_all_types = line.ends_with("pin/ls") || line.ends_with("pin/ls?stream=true");
-            if lists_all_types || NEEDS_A_DAG.iter().any(|text| format!("{line} ").contains(text)) {
+            if lists_all_types
+                || NEEDS_A_DAG
+                    .iter()
+                    .any(|text| format!("{line} ").contains(text))
+            {
                 send_request(&kubo, line, 1).await;
             } else {
-                assert_eq!(send_request(&kubo, line, expected.len()).await, expected, "{line}");
+                assert_eq!(
+                    send_request(&kubo, line, expected.len()).await,
+                    expected,
+                    "{line}"
+                );
                 n_compared += 1;
             }
         }
@@ -529,9 +615,14 @@ mod tests {
         let kubo = FakeKubo::start().await.unwrap();
         kubo.set_repo(20_221, 10_000_000_000);
         let block = "bafkreifwvggzz2nc3ekjfch2hx2c2n34hzbhg6x5zwxxctrtycqqbniqma";
-        kubo.state().blocks.insert(block.into(), b"alpha\n".to_vec());
+        kubo.state()
+            .blocks
+            .insert(block.into(), b"alpha\n".to_vec());
         let resolved = "/ipfs/QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP";
-        kubo.set_path("/ipfs/QmQRiXcmgocXXUZHXdndiE9LSKM45YJnCFsyjjPmg2p8MN/a.txt", resolved);
+        kubo.set_path(
+            "/ipfs/QmQRiXcmgocXXUZHXdndiE9LSKM45YJnCFsyjjPmg2p8MN/a.txt",
+            resolved,
+        );
         let files = [
             include_str!("../../../fixtures/kubo/node.json"),
             include_str!("../../../fixtures/kubo/blocks.json"),
@@ -539,14 +630,24 @@ mod tests {
         ];
         for exchange in files.iter().flat_map(|text| exchanges(text)) {
             let line = exchange["request"].as_str().unwrap();
-            if ["/id", "swarm/connect", "config/show", "block/put", "repo/gc"]
-                .iter()
-                .any(|text| line.contains(text))
+            if [
+                "/id",
+                "swarm/connect",
+                "config/show",
+                "block/put",
+                "repo/gc",
+            ]
+            .iter()
+            .any(|text| line.contains(text))
             {
                 continue;
             }
             let expected = String::from_utf8(Rule::recorded(&exchange).unwrap().bytes()).unwrap();
-            assert_eq!(send_request(&kubo, line, expected.len()).await, expected, "{line}");
+            assert_eq!(
+                send_request(&kubo, line, expected.len()).await,
+                expected,
+                "{line}"
+            );
         }
     }
 }

@@ -1,5 +1,8 @@
 //! Sample peer ids and pins for tests.
-#![allow(clippy::unwrap_used, reason = "any 32-byte SHA-256 digest is a valid peer id")]
+#![allow(
+    clippy::unwrap_used,
+    reason = "any 32-byte SHA-256 digest is a valid peer id"
+)]
 
 use crate::types::{Cid, PeerId, Pin};
 

@@ -1,5 +1,9 @@
 //! Serves one HTTP API on top of a fake cluster and sends test requests to it.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests call this, and a failed test may panic")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "tests call this, and a failed test may panic"
+)]
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -36,7 +40,9 @@ impl Served {
     /// Starts the REST API.
     pub async fn rest(config: &HttpApi) -> Self {
         Self::start(|api, listeners, stop| {
-            Rest::new(config, Path::new("."), api).unwrap().serve(listeners, stop)
+            Rest::new(config, Path::new("."), api)
+                .unwrap()
+                .serve(listeners, stop)
         })
         .await
     }
@@ -44,7 +50,9 @@ impl Served {
     /// Starts the Pinning Service API.
     pub async fn pinsvc(config: &HttpApi) -> Self {
         Self::start(|api, listeners, stop| {
-            PinSvc::new(config, Path::new("."), api).unwrap().serve(listeners, stop)
+            PinSvc::new(config, Path::new("."), api)
+                .unwrap()
+                .serve(listeners, stop)
         })
         .await
     }
@@ -52,7 +60,9 @@ impl Served {
     /// Starts the IPFS proxy.
     pub async fn proxy(config: &config::Proxy) -> Self {
         Self::start(|api, listeners, stop| {
-            Proxy::new(config, Path::new("."), api).unwrap().serve(listeners, stop)
+            Proxy::new(config, Path::new("."), api)
+                .unwrap()
+                .serve(listeners, stop)
         })
         .await
     }
@@ -63,8 +73,16 @@ impl Served {
         let fake = FakeCluster::new();
         let (listener, addr) = listen().await;
         let mut serving = JoinSet::new();
-        serving.spawn(serve(Arc::new(fake.clone()), vec![listener], CancellationToken::new()));
-        Self { addr, fake, _serving: serving }
+        serving.spawn(serve(
+            Arc::new(fake.clone()),
+            vec![listener],
+            CancellationToken::new(),
+        ));
+        Self {
+            addr,
+            fake,
+            _serving: serving,
+        }
     }
 
     /// Sends the request of a step and returns the response. Panics on an I/O error or a timeout.
@@ -80,13 +98,27 @@ impl Served {
     /// Creates a REST client that is connected to this server.
     pub async fn client(&self) -> RestClient {
         let host = parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{}", self.addr.port())).unwrap();
-        RestClient::new(Options { hosts: vec![host], ..Options::default() }).await.unwrap()
+        RestClient::new(Options {
+            hosts: vec![host],
+            ..Options::default()
+        })
+        .await
+        .unwrap()
     }
 }
 
 /// Binds a listener to an ephemeral loopback port.
 pub async fn listen() -> (Listener, SocketAddr) {
-    let listener = Listener::bind(&parse_multiaddr("/ip4/127.0.0.1/tcp/0").unwrap()).await.unwrap();
-    let port = listener.local_addr().to_string().rsplit('/').next().unwrap().parse().unwrap();
+    let listener = Listener::bind(&parse_multiaddr("/ip4/127.0.0.1/tcp/0").unwrap())
+        .await
+        .unwrap();
+    let port = listener
+        .local_addr()
+        .to_string()
+        .rsplit('/')
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap();
     (listener, SocketAddr::from(([127, 0, 0, 1], port)))
 }

@@ -32,20 +32,33 @@ pub fn program_of(variable: &str) -> Option<OsString> {
 
 fn record_skip(why: &str) -> io::Result<()> {
     let program = std::env::current_exe()?;
-    let target = program.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    let target = target.rsplit_once('-').map_or(target.as_str(), |(name, _hash)| name);
+    let target = program
+        .file_stem()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .into_owned();
+    let target = target
+        .rsplit_once('-')
+        .map_or(target.as_str(), |(name, _hash)| name);
     let thread = std::thread::current();
     let line = format!("{why}\t{target}: {}\n", thread.name().unwrap_or("a test"));
     let dir = records_dir(&program);
     fs::create_dir_all(&dir)?;
     let path = dir.join(parent_id().to_string());
     // Each line is appended with a single write, so that lines from different threads do not interleave.
-    OpenOptions::new().create(true).append(true).open(path)?.write_all(line.as_bytes())
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(path)?
+        .write_all(line.as_bytes())
 }
 
 /// Returns the directory in which skipped tests are recorded. It is next to the directory of the test executables.
 fn records_dir(program: &Path) -> PathBuf {
-    program.parent().unwrap_or(program).with_file_name("skipped")
+    program
+        .parent()
+        .unwrap_or(program)
+        .with_file_name("skipped")
 }
 
 /// Returns the tests that this run skipped, grouped by reason. Deletes the records of this run and of finished runs.
@@ -60,10 +73,14 @@ pub fn take_skipped() -> io::Result<BTreeMap<String, BTreeSet<String>>> {
         let run = entry.file_name();
         let is_own = run.to_str() == Some(&parent_id().to_string());
         if is_own {
-            for (why, test) in
-                fs::read_to_string(entry.path())?.lines().filter_map(|line| line.split_once('\t'))
+            for (why, test) in fs::read_to_string(entry.path())?
+                .lines()
+                .filter_map(|line| line.split_once('\t'))
             {
-                skipped.entry(why.to_owned()).or_default().insert(test.to_owned());
+                skipped
+                    .entry(why.to_owned())
+                    .or_default()
+                    .insert(test.to_owned());
             }
         }
         if is_own || !Path::new("/proc").join(&run).exists() {

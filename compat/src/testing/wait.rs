@@ -15,7 +15,9 @@ const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// Awaits `future`. If it takes longer than [`LIMIT`], panics with a message that includes `what`.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(LIMIT, future).await.unwrap_or_else(|_| panic!("not within {LIMIT:?}: {what}"))
+    tokio::time::timeout(LIMIT, future)
+        .await
+        .unwrap_or_else(|_| panic!("not within {LIMIT:?}: {what}"))
 }
 
 /// Polls a condition until it is true. After [`LIMIT`], returns an error that includes `what`.

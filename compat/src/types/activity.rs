@@ -12,7 +12,10 @@ use crate::go::time::Time;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Activity {
     /// ID of the peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub peer: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -34,7 +37,14 @@ pub struct Activity {
 impl Activity {
     /// Creates the entry for a peer that did not respond.
     pub fn silent(peer: PeerId, peername: String, error: String) -> Self {
-        Self { peer, peername, error, fetching: Vec::new(), waiting: Waiting::default(), next_retry: None }
+        Self {
+            peer,
+            peername,
+            error,
+            fetching: Vec::new(),
+            waiting: Waiting::default(),
+            next_retry: None,
+        }
     }
 }
 

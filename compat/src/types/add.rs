@@ -113,7 +113,10 @@ impl AddParams {
         // `pin-update` and `mode` do not apply to an add. They are parsed only so that invalid values fail as in Go.
         options.pin_update = None;
         options.mode = PinMode::Recursive;
-        let mut params = Self { options, ..Self::default() };
+        let mut params = Self {
+            options,
+            ..Self::default()
+        };
         params.layout = match query.get("layout") {
             "" | "balanced" => Layout::Balanced,
             "trickle" => Layout::Trickle,
@@ -137,7 +140,8 @@ impl AddParams {
         params.progress = parse_bool(query, "progress", false)?;
         params.cid_version = parse_int("cid-version", query.get("cid-version"))?.unwrap_or(0);
         // As in Kubo, a non-default hash function implies CIDv1.
-        let is_version_1 = params.cid_version > 0 || !params.hash.eq_ignore_ascii_case(DEFAULT_HASH);
+        let is_version_1 =
+            params.cid_version > 0 || !params.hash.eq_ignore_ascii_case(DEFAULT_HASH);
         params.raw_leaves = parse_bool(query, "raw-leaves", is_version_1)?;
         params.stream_channels = parse_bool(query, "stream-channels", true)?;
         params.no_copy = parse_bool(query, "nocopy", false)?;
@@ -221,8 +225,20 @@ struct AddedOutputJson {
 
 impl From<AddedOutputJson> for AddedOutput {
     fn from(json: AddedOutputJson) -> Self {
-        let AddedOutputJson { name, cid, bytes, size, allocations } = json;
-        Self { name, cid, bytes, size, allocations: allocations.unwrap_or_default() }
+        let AddedOutputJson {
+            name,
+            cid,
+            bytes,
+            size,
+            allocations,
+        } = json;
+        Self {
+            name,
+            cid,
+            bytes,
+            size,
+            allocations: allocations.unwrap_or_default(),
+        }
     }
 }
 
@@ -257,18 +273,31 @@ mod tests {
     fn parameter_defaults_match_go() -> Result<(), String> {
         let params = parse("")?;
         assert!(params.stream_channels && !params.raw_leaves && !params.shard);
-        assert_eq!((params.chunker.as_str(), params.hash.as_str()), ("size-262144", "sha2-256"));
+        assert_eq!(
+            (params.chunker.as_str(), params.hash.as_str()),
+            ("size-262144", "sha2-256")
+        );
         assert_eq!(params.options.shard_size, 0);
         assert_eq!(parse("shard=t")?.options.shard_size, DEFAULT_SHARD_SIZE);
-        assert_eq!(parse("shard=t&shard-size=")?.options.shard_size, DEFAULT_SHARD_SIZE);
+        assert_eq!(
+            parse("shard=t&shard-size=")?.options.shard_size,
+            DEFAULT_SHARD_SIZE
+        );
         assert_eq!(parse("shard=t&shard-size=0")?.options.shard_size, 0);
-        assert!(parse("cid-version=1")?.raw_leaves && !parse("cid-version=1&raw-leaves=F")?.raw_leaves);
+        assert!(
+            parse("cid-version=1")?.raw_leaves && !parse("cid-version=1&raw-leaves=F")?.raw_leaves
+        );
         assert!(parse("hash=sha1")?.raw_leaves && !parse("hash=sha1&raw-leaves=F")?.raw_leaves);
         assert!(!parse("hash=SHA2-256")?.raw_leaves);
         assert!(!parse("stream-channels=0")?.stream_channels);
-        let params = parse("mode=direct&pin-update=QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM&name=x")?;
+        let params =
+            parse("mode=direct&pin-update=QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM&name=x")?;
         assert_eq!(
-            (params.options.mode, params.options.pin_update, params.options.name.as_str()),
+            (
+                params.options.mode,
+                params.options.pin_update,
+                params.options.name.as_str()
+            ),
             (PinMode::Recursive, None, "x")
         );
         let again = AddParams::from_query(&params.to_query())?;
@@ -285,7 +314,10 @@ mod tests {
             ("local=yes", "parameter local invalid"),
             ("recursive=2", "parameter recursive invalid"),
             ("hidden=tRue", "parameter hidden invalid"),
-            ("wrap-with-directory=x", "parameter wrap-with-directory invalid"),
+            (
+                "wrap-with-directory=x",
+                "parameter wrap-with-directory invalid",
+            ),
             ("shard=x", "parameter shard invalid"),
             ("progress=x", "parameter progress invalid"),
             ("cid-version=x", "parameter cid-version invalid"),
@@ -293,7 +325,10 @@ mod tests {
             ("stream-channels=x", "parameter stream-channels invalid"),
             ("nocopy=x", "parameter nocopy invalid"),
             ("no-pin=x", "parameter no-pin invalid"),
-            ("pin-update=x", "error decoding update option parameter: invalid cid: cid too short"),
+            (
+                "pin-update=x",
+                "error decoding update option parameter: invalid cid: cid too short",
+            ),
         ];
         for (input, expected) in cases {
             assert_eq!(parse(input).err().as_deref(), Some(expected), "{input}");
@@ -302,10 +337,24 @@ mod tests {
 
     #[test]
     fn empty_fields_of_an_output_are_left_out() {
-        let mut output = AddedOutput { name: "f".into(), bytes: 5, ..AddedOutput::default() };
-        assert_eq!(json::to_string(&output), r#"{"name":"f","cid":null,"bytes":5}"#);
-        output = AddedOutput { name: "f".into(), size: 7, ..AddedOutput::default() };
-        assert_eq!(json::to_string(&output), r#"{"name":"f","cid":null,"size":7}"#);
+        let mut output = AddedOutput {
+            name: "f".into(),
+            bytes: 5,
+            ..AddedOutput::default()
+        };
+        assert_eq!(
+            json::to_string(&output),
+            r#"{"name":"f","cid":null,"bytes":5}"#
+        );
+        output = AddedOutput {
+            name: "f".into(),
+            size: 7,
+            ..AddedOutput::default()
+        };
+        assert_eq!(
+            json::to_string(&output),
+            r#"{"name":"f","cid":null,"size":7}"#
+        );
         assert_eq!(
             serde_json::from_str::<AddedOutput>(r#"{"name":"f","cid":null,"size":7}"#).ok(),
             Some(output)

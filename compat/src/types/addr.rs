@@ -33,7 +33,10 @@ fn check_multiaddr_length(text: &str) -> Result<(), String> {
 }
 
 fn parse_error(text: &str, error: &str) -> String {
-    format!("failed to parse multiaddr {}: {error}", quote(&excerpt(text)))
+    format!(
+        "failed to parse multiaddr {}: {error}",
+        quote(&excerpt(text))
+    )
 }
 
 /// Parses a multiaddress without a length limit. This takes linear time, because the components that are slow to decode
@@ -64,7 +67,9 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
         };
         if name == "unix" {
             // A Unix path consumes all remaining components.
-            let path = parts.by_ref().fold(first.to_string(), |path, part| path + "/" + part);
+            let path = parts
+                .by_ref()
+                .fold(first.to_string(), |path, part| path + "/" + part);
             if path.is_empty() {
                 return Err(format!(
                     "failed to validate multiaddr {}: invalid value \"/\" for protocol unix: byte slice too short: 1",
@@ -76,7 +81,10 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
         }
         let name = if name == "ipfs" { "p2p" } else { name };
         let protocol = parse_value(name, first).map_err(|error| {
-            failed(format!("invalid value {} for protocol {name}: {error}", quote(&excerpt(first))))
+            failed(format!(
+                "invalid value {} for protocol {name}: {error}",
+                quote(&excerpt(first))
+            ))
         })?;
         addr.push(protocol);
     }
@@ -181,9 +189,9 @@ fn parse_value(name: &str, value: &str) -> Result<Protocol<'static>, String> {
             None => return Err(format!("invalid URL escape in {}", quote(value))),
         },
         // Other protocols are parsed by the `multiaddr` crate, whose error messages differ from Go's.
-        _ => {
-            Protocol::from_str_parts([name, value].into_iter()).map_err(|error| error.to_string())?.acquire()
-        }
+        _ => Protocol::from_str_parts([name, value].into_iter())
+            .map_err(|error| error.to_string())?
+            .acquire(),
     })
 }
 
@@ -200,7 +208,11 @@ fn parse_uint(value: &str, max: u64) -> Result<u64, String> {
     if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(failed("invalid syntax"));
     }
-    value.parse().ok().filter(|n| *n <= max).ok_or_else(|| failed("value out of range"))
+    value
+        .parse()
+        .ok()
+        .filter(|n| *n <= max)
+        .ok_or_else(|| failed("value out of range"))
 }
 
 fn parse_p2p(value: &str) -> Result<PeerId, String> {
@@ -215,7 +227,10 @@ fn parse_p2p(value: &str) -> Result<PeerId, String> {
         *cid.hash()
     };
     if hash.code() == 0x12 && hash.size() != 32 {
-        return Err(format!("invalid digest length {} for sha256 addr: expected 32", hash.size()));
+        return Err(format!(
+            "invalid digest length {} for sha256 addr: expected 32",
+            hash.size()
+        ));
     }
     PeerId::from_multihash(hash).map_err(|hash| unusable_hash(&hash))
 }
@@ -278,7 +293,9 @@ pub(super) fn deserialize_addrs<'de, D: Deserializer<'de>>(
         parse_any_length(text)
             .map_err(|error| D::Error::custom(check_multiaddr_length(text).err().unwrap_or(error)))
     };
-    texts.map(|texts| texts.iter().map(parse).collect()).transpose()
+    texts
+        .map(|texts| texts.iter().map(parse).collect())
+        .transpose()
 }
 
 #[cfg(test)]
@@ -291,25 +308,40 @@ mod tests {
     fn addresses_print_as_they_were_written() {
         let cases = [
             ("/ip4/127.0.0.1/tcp/9096", "/ip4/127.0.0.1/tcp/9096"),
-            ("/ip4/::ffff:1.2.3.4/udp/1/quic-v1/", "/ip4/1.2.3.4/udp/1/quic-v1"),
+            (
+                "/ip4/::ffff:1.2.3.4/udp/1/quic-v1/",
+                "/ip4/1.2.3.4/udp/1/quic-v1",
+            ),
             ("/ip6/::1/tcp/0/ws", "/ip6/::1/tcp/0/ws"),
             ("/ip6/1.2.3.4/tcp/1", "/ip6/::ffff:1.2.3.4/tcp/1"),
-            ("/dns4/a.b/tcp/443/tls/sni/x/http", "/dns4/a.b/tcp/443/tls/sni/x/http"),
+            (
+                "/dns4/a.b/tcp/443/tls/sni/x/http",
+                "/dns4/a.b/tcp/443/tls/sni/x/http",
+            ),
             ("/unix/run/a b/sock", "/unix/run/a b/sock"),
             ("/memory/12", "/memory/12"),
-            ("/dns/x/tcp/1/http-path/a%2Fb", "/dns/x/tcp/1/http-path/a%2Fb"),
+            (
+                "/dns/x/tcp/1/http-path/a%2Fb",
+                "/dns/x/tcp/1/http-path/a%2Fb",
+            ),
         ];
         for (input, expected) in cases {
             assert_eq!(
                 parse_multiaddr(input).map(|addr| AddrText(&addr).to_string()),
                 Ok(expected.to_string())
             );
-            assert_eq!(parse_multiaddr(input).map(|addr| addr.to_string()), Ok(expected.to_string()));
+            assert_eq!(
+                parse_multiaddr(input).map(|addr| addr.to_string()),
+                Ok(expected.to_string())
+            );
         }
         for name in ["p2p", "ipfs"] {
             let text = format!("/ip4/1.2.3.4/tcp/1/{name}/{PEER}/p2p-circuit");
             let expected = format!("/ip4/1.2.3.4/tcp/1/p2p/{PEER}/p2p-circuit");
-            assert_eq!(parse_multiaddr(&text).map(|addr| AddrText(&addr).to_string()), Ok(expected));
+            assert_eq!(
+                parse_multiaddr(&text).map(|addr| AddrText(&addr).to_string()),
+                Ok(expected)
+            );
         }
     }
 
@@ -319,8 +351,14 @@ mod tests {
             ("x", r#"failed to parse multiaddr "x": must begin with /"#),
             ("", r#"failed to parse multiaddr "": empty multiaddr"#),
             ("//", r#"failed to parse multiaddr "": empty multiaddr"#),
-            ("/x/1", r#"failed to parse multiaddr "/x/1": unknown protocol x"#),
-            ("/ip4", r#"failed to parse multiaddr "/ip4": unexpected end of multiaddr"#),
+            (
+                "/x/1",
+                r#"failed to parse multiaddr "/x/1": unknown protocol x"#,
+            ),
+            (
+                "/ip4",
+                r#"failed to parse multiaddr "/ip4": unexpected end of multiaddr"#,
+            ),
             (
                 "/ip4/1.2.3/tcp/1",
                 r#"failed to parse multiaddr "/ip4/1.2.3/tcp/1": invalid value "1.2.3" for protocol ip4: failed to parse ip4 addr: 1.2.3"#,

@@ -6,8 +6,8 @@ use super::misc::or_default;
 use super::peer::deserialize_some_peer;
 use super::why::{read_cid, write_cid, write_peer};
 use super::{
-    Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinInfoShort, PinType, Replica, Retention, TrackerStatus,
-    parse_peer_id,
+    Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinInfoShort, PinType, Replica, Retention,
+    TrackerStatus, parse_peer_id,
 };
 use crate::go::time::Time;
 
@@ -43,7 +43,10 @@ pub struct AuditRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditPeer {
     /// ID of the peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub peer: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -68,7 +71,9 @@ impl AuditPeer {
         let offline = missing.iter().find(|offline| offline.id == peer);
         Self {
             peer,
-            peername: offline.map(|offline| offline.peername.clone()).unwrap_or_default(),
+            peername: offline
+                .map(|offline| offline.peername.clone())
+                .unwrap_or_default(),
             status: TrackerStatus::CLUSTER_ERROR,
             error: if offline.is_some() {
                 "the peer is offline"
@@ -116,7 +121,9 @@ impl AuditRow {
         }
         let (mut n_allocated, mut n_unwanted) = (0, 0);
         for (id, short) in info.peer_map.iter() {
-            let Ok(peer) = parse_peer_id(id) else { continue };
+            let Ok(peer) = parse_peer_id(id) else {
+                continue;
+            };
             let replica = Replica::of(short);
             if !pin.is_remote(&peer) {
                 n_allocated += 1;
@@ -136,7 +143,10 @@ impl AuditRow {
             true => missing.iter().map(|offline| offline.id).collect(),
             false => pin.allocations.clone().unwrap_or_default(),
         };
-        for peer in silent.into_iter().filter(|peer| !info.peer_map.contains_key(&peer.to_string())) {
+        for peer in silent
+            .into_iter()
+            .filter(|peer| !info.peer_map.contains_key(&peer.to_string()))
+        {
             n_allocated += 1;
             row.peers.push(AuditPeer::silent(peer, missing));
         }
@@ -188,7 +198,10 @@ mod tests {
 
     fn pin(min: i64, max: i64, peers: &[PeerId]) -> Pin {
         let mut pin = Pin::new(CID.parse().unwrap());
-        (pin.options.replication_factor_min, pin.options.replication_factor_max) = (min, max);
+        (
+            pin.options.replication_factor_min,
+            pin.options.replication_factor_max,
+        ) = (min, max);
         pin.allocations = Some(peers.to_vec());
         pin
     }
@@ -215,7 +228,14 @@ mod tests {
     /// Returns `min`, `max`, `held`, `missing`, `surplus` and the number of listed peers.
     fn figures(pin: &Pin, rows: &[(PeerId, TrackerStatus)], missing: &[MissingPeer]) -> [u64; 6] {
         let row = AuditRow::compose(pin, &info(rows), missing, Time::now());
-        [row.min, row.max, row.held, row.missing, row.surplus, row.peers.len() as u64]
+        [
+            row.min,
+            row.max,
+            row.held,
+            row.missing,
+            row.surplus,
+            row.peers.len() as u64,
+        ]
     }
 
     #[test]
@@ -223,27 +243,62 @@ mod tests {
         const PINNED: TrackerStatus = TrackerStatus::PINNED;
         const REMOTE: TrackerStatus = TrackerStatus::REMOTE;
         let [a, b, c, d] = [(); 4].map(|()| PeerId::random());
-        let offline = [MissingPeer { id: d, peername: "d".into(), missing_since: Time::now() }];
+        let offline = [MissingPeer {
+            id: d,
+            peername: "d".into(),
+            missing_since: Time::now(),
+        }];
         let two = pin(1, 2, &[a, b]);
-        assert_eq!(figures(&two, &[(a, PINNED), (b, PINNED), (c, REMOTE)], &offline), [1, 2, 2, 0, 0, 0]);
-        assert_eq!(figures(&two, &[(a, PINNED), (b, TrackerStatus::PIN_ERROR)], &[]), [1, 2, 1, 1, 0, 1]);
+        assert_eq!(
+            figures(&two, &[(a, PINNED), (b, PINNED), (c, REMOTE)], &offline),
+            [1, 2, 2, 0, 0, 0]
+        );
+        assert_eq!(
+            figures(&two, &[(a, PINNED), (b, TrackerStatus::PIN_ERROR)], &[]),
+            [1, 2, 1, 1, 0, 1]
+        );
         // An allocated peer is offline, and an unallocated peer cannot remove its replica.
         let moved = pin(2, 2, &[a, d]);
         let rows = [(a, PINNED), (b, TrackerStatus::UNPIN_ERROR)];
         assert_eq!(figures(&moved, &rows, &offline), [2, 2, 2, 1, 1, 2]);
         // Having fewer allocations than the maximum is fine, but fewer than the minimum counts as missing.
-        assert_eq!(figures(&pin(1, 3, &[a]), &[(a, PINNED)], &[]), [1, 3, 1, 0, 0, 0]);
-        assert_eq!(figures(&pin(2, 3, &[a]), &[(a, PINNED)], &[]), [2, 3, 1, 1, 0, 0]);
-        assert_eq!(figures(&pin(1, 1, &[a, b]), &[(a, PINNED), (b, PINNED)], &[]), [1, 1, 2, 0, 1, 0]);
-        assert_eq!(figures(&pin(-1, -1, &[]), &[(a, PINNED), (b, PINNED)], &offline), [3, 3, 2, 1, 0, 1]);
+        assert_eq!(
+            figures(&pin(1, 3, &[a]), &[(a, PINNED)], &[]),
+            [1, 3, 1, 0, 0, 0]
+        );
+        assert_eq!(
+            figures(&pin(2, 3, &[a]), &[(a, PINNED)], &[]),
+            [2, 3, 1, 1, 0, 0]
+        );
+        assert_eq!(
+            figures(&pin(1, 1, &[a, b]), &[(a, PINNED), (b, PINNED)], &[]),
+            [1, 1, 2, 0, 1, 0]
+        );
+        assert_eq!(
+            figures(&pin(-1, -1, &[]), &[(a, PINNED), (b, PINNED)], &offline),
+            [3, 3, 2, 1, 0, 1]
+        );
         // A pin that was imported without a type needs its replicas too.
-        let untyped = Pin { pin_type: PinType::Bad, ..pin(1, 1, &[a]) };
-        assert_eq!(figures(&untyped, &[(a, TrackerStatus::PIN_ERROR)], &[]), [1, 1, 0, 1, 0, 1]);
+        let untyped = Pin {
+            pin_type: PinType::Bad,
+            ..pin(1, 1, &[a])
+        };
+        assert_eq!(
+            figures(&untyped, &[(a, TrackerStatus::PIN_ERROR)], &[]),
+            [1, 1, 0, 1, 0, 1]
+        );
         let mut expired = two.clone();
         expired.options.expire_at = Time::from_unix_nanos(1);
-        assert_eq!(figures(&expired, &[(a, PINNED), (b, REMOTE)], &[]), [1, 2, 1, 0, 0, 1]);
+        assert_eq!(
+            figures(&expired, &[(a, PINNED), (b, REMOTE)], &[]),
+            [1, 2, 1, 0, 0, 1]
+        );
         let row = AuditRow::compose(&moved, &info(&rows), &offline, Time::now());
-        let named: Vec<_> = row.peers.iter().map(|peer| (peer.peer, peer.missing_since.is_some())).collect();
+        let named: Vec<_> = row
+            .peers
+            .iter()
+            .map(|peer| (peer.peer, peer.missing_since.is_some()))
+            .collect();
         assert_eq!(named, [(b, false), (d, true)]);
         assert_eq!(row.peers[1].peername, "d");
     }
@@ -251,12 +306,18 @@ mod tests {
     #[test]
     fn rows_survive_a_round_trip() {
         let [a, b] = [(); 2].map(|()| PeerId::random());
-        let row =
-            AuditRow::compose(&pin(2, 2, &[a, b]), &info(&[(a, TrackerStatus::PINNED)]), &[], Time::now());
+        let row = AuditRow::compose(
+            &pin(2, 2, &[a, b]),
+            &info(&[(a, TrackerStatus::PINNED)]),
+            &[],
+            Time::now(),
+        );
         let text = crate::go::json::to_string(&row);
         assert_eq!(serde_json::from_str::<AuditRow>(&text).unwrap(), row);
         assert!(
-            text.starts_with(&format!(r#"{{"cid":"{CID}","name":"","min":2,"max":2,"held":1,"missing":1"#)),
+            text.starts_with(&format!(
+                r#"{{"cid":"{CID}","name":"","min":2,"max":2,"held":1,"missing":1"#
+            )),
             "{text}"
         );
     }

@@ -26,7 +26,10 @@ pub struct Text {
 
 impl Text {
     pub(crate) const fn new() -> Self {
-        Self { bytes: [0; TEXT_LEN], len: 0 }
+        Self {
+            bytes: [0; TEXT_LEN],
+            len: 0,
+        }
     }
 
     fn push(&mut self, byte: u8) {
@@ -70,7 +73,9 @@ impl Text {
         let mut limbs = [0u32; 24];
         let n_limbs = rest.len().div_ceil(4).min(limbs.len());
         for (limb, chunk) in limbs[..n_limbs].iter_mut().rev().zip(rest.rchunks(4)) {
-            *limb = chunk.iter().fold(0, |limb, byte| limb << 8 | u32::from(*byte));
+            *limb = chunk
+                .iter()
+                .fold(0, |limb, byte| limb << 8 | u32::from(*byte));
         }
         // Repeated division yields the least significant digit first.
         let mut digits = [0u8; 144];
@@ -91,7 +96,11 @@ impl Text {
             }
             n_digits = (n_digits + 5).min(digits.len());
         }
-        let n_leading = digits[..n_digits].iter().rev().take_while(|digit| **digit == 0).count();
+        let n_leading = digits[..n_digits]
+            .iter()
+            .rev()
+            .take_while(|digit| **digit == 0)
+            .count();
         for digit in digits[..n_digits - n_leading].iter().rev() {
             self.push(BASE58_BTC[usize::from(*digit)]);
         }
@@ -113,10 +122,16 @@ const ID_STARTS: &[u8] = b"\x0009fFbBcCvVtTkKzZmMuUQ1";
 pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
     // The length limit applies only to text that could be a CID or peer ID. Text with another ASCII prefix is rejected
     // without decoding, so it gets Go's error message at any length.
-    if text.first().is_some_and(|first| !first.is_ascii() || ID_STARTS.contains(first)) {
+    if text
+        .first()
+        .is_some_and(|first| !first.is_ascii() || ID_STARTS.contains(first))
+    {
         check_id_length(text)?;
     }
-    let prefix = text.utf8_chunks().next().and_then(|chunk| chunk.valid().chars().next());
+    let prefix = text
+        .utf8_chunks()
+        .next()
+        .and_then(|chunk| chunk.valid().chars().next());
     let Some(prefix) = prefix else {
         return Err("selected encoding not supported".into());
     };
@@ -153,7 +168,10 @@ fn decode_base58_with(text: &[u8], alphabet: &[u8; 58]) -> Result<Vec<u8>, Strin
     let digit = |byte: u8| match alphabet.iter().position(|c| *c == byte) {
         Some(digit) => Ok(digit as u32),
         None if byte > 127 => Err("high-bit set on invalid digit".to_string()),
-        None => Err(format!("invalid base58 digit ({})", quote_char(char::from(byte)))),
+        None => Err(format!(
+            "invalid base58 digit ({})",
+            quote_char(char::from(byte))
+        )),
     };
     let n_zeros = text.iter().take_while(|byte| **byte == alphabet[0]).count();
     from_digits(&text[n_zeros..], n_zeros, 58, digit)
@@ -164,11 +182,17 @@ fn decode_base36(text: &[u8]) -> Result<Vec<u8>, String> {
         return Err("can not decode zero-length string".into());
     }
     // Go iterates over runes, so its error shows the entire invalid character instead of one byte.
-    if let Some(bad) = String::from_utf8_lossy(text).chars().find(|c| !c.is_ascii_alphanumeric()) {
+    if let Some(bad) = String::from_utf8_lossy(text)
+        .chars()
+        .find(|c| !c.is_ascii_alphanumeric())
+    {
         return Err(format!("invalid base36 character ({})", quote_char(bad)));
     }
-    let digit =
-        |byte: u8| char::from(byte).to_digit(36).ok_or_else(|| "invalid base36 character".to_string());
+    let digit = |byte: u8| {
+        char::from(byte)
+            .to_digit(36)
+            .ok_or_else(|| "invalid base36 character".to_string())
+    };
     let n_zeros = text.iter().take_while(|byte| **byte == b'0').count();
     from_digits(&text[n_zeros..], n_zeros, 36, digit)
 }
@@ -199,7 +223,13 @@ fn from_digits(
         }
     }
     let mut out = vec![0; n_zeros];
-    out.extend(limbs.iter().rev().flat_map(|limb| limb.to_be_bytes()).skip_while(|byte| *byte == 0));
+    out.extend(
+        limbs
+            .iter()
+            .rev()
+            .flat_map(|limb| limb.to_be_bytes())
+            .skip_while(|byte| *byte == 0),
+    );
     Ok(out)
 }
 
@@ -222,17 +252,20 @@ fn decode_binary(text: &[u8]) -> Result<Vec<u8>, String> {
 
 fn decode_hex(text: &[u8]) -> Result<Vec<u8>, String> {
     let digit = |byte: u8| {
-        char::from(byte).to_digit(16).map(|digit| digit as u8).ok_or_else(|| {
-            let c = char::from(byte);
-            let shown = quote_char(c);
-            // Go's `%#U` format includes the character only if it is printable.
-            let shown = if shown.contains('\\') && c != '\\' && c != '\'' {
-                String::new()
-            } else {
-                format!(" '{c}'")
-            };
-            format!("encoding/hex: invalid byte: U+{byte:04X}{shown}")
-        })
+        char::from(byte)
+            .to_digit(16)
+            .map(|digit| digit as u8)
+            .ok_or_else(|| {
+                let c = char::from(byte);
+                let shown = quote_char(c);
+                // Go's `%#U` format includes the character only if it is printable.
+                let shown = if shown.contains('\\') && c != '\\' && c != '\'' {
+                    String::new()
+                } else {
+                    format!(" '{c}'")
+                };
+                format!("encoding/hex: invalid byte: U+{byte:04X}{shown}")
+            })
     };
     let mut out = Vec::with_capacity(text.len() / 2);
     for pair in text.chunks(2) {
@@ -251,7 +284,11 @@ fn is_line_end(byte: &u8) -> bool {
 
 fn decode_base32(text: &[u8], alphabet: &[u8; 32], padded: bool) -> Result<Vec<u8>, String> {
     let corrupt = |at: usize| Err(format!("illegal base32 data at input byte {at}"));
-    let text: Vec<u8> = text.iter().copied().filter(|byte| !is_line_end(byte)).collect();
+    let text: Vec<u8> = text
+        .iter()
+        .copied()
+        .filter(|byte| !is_line_end(byte))
+        .collect();
     let mut out = Vec::with_capacity(text.len() * 5 / 8 + 1);
     for (group, chunk) in text.chunks(8).enumerate() {
         let start = group * 8;
@@ -270,7 +307,10 @@ fn decode_base32(text: &[u8], alphabet: &[u8; 32], padded: bool) -> Result<Vec<u
                 }
                 break;
             }
-            let Some(digit) = alphabet.iter().position(|c| *c == byte.to_ascii_lowercase()) else {
+            let Some(digit) = alphabet
+                .iter()
+                .position(|c| *c == byte.to_ascii_lowercase())
+            else {
                 return corrupt(start + i);
             };
             bits = bits << 5 | digit as u64;
@@ -359,7 +399,11 @@ fn decode_emoji(text: &[u8]) -> Result<Vec<u8>, String> {
     for (at, c) in text.char_indices() {
         match multibase::decode(format!("🚀{c}")) {
             Ok((_, bytes)) => out.extend(bytes),
-            Err(_) => return Err(format!("illegal base256emoji data at input byte {at}, char: '{c}'")),
+            Err(_) => {
+                return Err(format!(
+                    "illegal base256emoji data at input byte {at}, char: '{c}'"
+                ));
+            }
         }
     }
     Ok(out)
@@ -372,8 +416,14 @@ mod tests {
     #[test]
     fn every_base_agrees_with_the_multibase_crate() -> Result<(), multibase::Error> {
         use multibase::Base;
-        let inputs: Vec<Vec<u8>> =
-            (0..60).map(|n| (0..n).map(|i| (i * 37 + n * 11) as u8).skip(n % 3).collect()).collect();
+        let inputs: Vec<Vec<u8>> = (0..60)
+            .map(|n| {
+                (0..n)
+                    .map(|i| (i * 37 + n * 11) as u8)
+                    .skip(n % 3)
+                    .collect()
+            })
+            .collect();
         let bases = [
             Base::Base2,
             Base::Base16Lower,
@@ -400,7 +450,10 @@ mod tests {
                 assert_eq!(decode(text.as_bytes()), Ok(input.clone()), "{text}");
             }
         }
-        for input in inputs.iter().chain([&vec![0, 0, 0], &vec![0, 0, 1], &vec![255; 90]]) {
+        for input in inputs
+            .iter()
+            .chain([&vec![0, 0, 0], &vec![0, 0, 1], &vec![255; 90]])
+        {
             let mut text = Text::new();
             text.push_base58(input);
             assert_eq!(*text, *Base::Base58Btc.encode(input));
@@ -428,11 +481,21 @@ mod tests {
             ("ma", "illegal base64 data at input byte 0"),
             ("Maa", "illegal base64 data at input byte 0"),
             ("k*", "invalid base36 character ('*')"),
-            ("🚀a", "illegal base256emoji data at input byte 0, char: 'a'"),
-            ("012", "error while conversion: strconv.ParseInt: parsing \"00000012\": invalid syntax"),
+            (
+                "🚀a",
+                "illegal base256emoji data at input byte 0, char: 'a'",
+            ),
+            (
+                "012",
+                "error while conversion: strconv.ParseInt: parsing \"00000012\": invalid syntax",
+            ),
         ];
         for (input, expected) in cases {
-            assert_eq!(decode(input.as_bytes()), Err(expected.to_string()), "{input}");
+            assert_eq!(
+                decode(input.as_bytes()),
+                Err(expected.to_string()),
+                "{input}"
+            );
         }
     }
 }

@@ -24,7 +24,10 @@ impl Capacity {
     /// Computes the capacity from each peer's used bytes and storage limit.
     pub fn new(disks: &[(u64, u64)], replicas: u64) -> Self {
         let totals: Vec<u64> = disks.iter().map(|(_, total)| *total).collect();
-        let free: Vec<u64> = disks.iter().map(|(used, total)| total.saturating_sub(*used)).collect();
+        let free: Vec<u64> = disks
+            .iter()
+            .map(|(used, total)| total.saturating_sub(*used))
+            .collect();
         Self {
             peers: disks.len() as u64,
             replicas,
@@ -47,7 +50,12 @@ fn usable(mut sizes: Vec<u64>, replicas: u64) -> u64 {
         return 0;
     }
     sizes.sort_unstable_by(|a, b| b.cmp(a));
-    (1..=replicas).rev().enumerate().map(|(n, n_left)| sum(&sizes[n..]) / n_left).min().unwrap_or(0)
+    (1..=replicas)
+        .rev()
+        .enumerate()
+        .map(|(n, n_left)| sum(&sizes[n..]) / n_left)
+        .min()
+        .unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -64,9 +72,16 @@ mod tests {
             (vec![10, 20], u64::MAX, 0),
             (vec![], 0, 0),
         ] {
-            assert_eq!(usable(sizes.clone(), replicas), expected, "{sizes:?} with {replicas}");
+            assert_eq!(
+                usable(sizes.clone(), replicas),
+                expected,
+                "{sizes:?} with {replicas}"
+            );
         }
         let capacity = Capacity::new(&[(120, 100), (40, 100)], 2);
-        assert_eq!((capacity.raw_free_bytes, capacity.usable_free_bytes), (60, 0));
+        assert_eq!(
+            (capacity.raw_free_bytes, capacity.usable_free_bytes),
+            (60, 0)
+        );
     }
 }

@@ -29,7 +29,8 @@ pub fn max_block_bytes(cid: &Cid) -> usize {
     /// The empty wantlist, and the headers of the fields that hold the block and its CID prefix.
     const FRAMING_BYTES: usize = 14;
     // The prefix spells out the version and the codec even for CIDv0.
-    let prefix_bytes = Cid::new_v1(cid.codec(), *cid.hash()).encoded_len() - cid.hash().digest().len();
+    let prefix_bytes =
+        Cid::new_v1(cid.codec(), *cid.hash()).encoded_len() - cid.hash().digest().len();
     (4 << 20) - FRAMING_BYTES - prefix_bytes
 }
 
@@ -40,19 +41,27 @@ pub(super) fn parse_general(text: &[u8]) -> Result<Cid, String> {
         return Err(invalid("cid too short".into()));
     }
     if text.len() == 46 && text.starts_with(b"Qm") {
-        let bytes = base::decode_base58(text).map_err(|_| invalid("input isn't valid multihash".into()))?;
+        let bytes =
+            base::decode_base58(text).map_err(|_| invalid("input isn't valid multihash".into()))?;
         let (hash, len) = read_multihash(&bytes).map_err(invalid)?;
         if len != bytes.len() {
             return Err(invalid(inconsistent_length(&hash, len)));
         }
-        return Cid::new_v0(hash)
-            .map_err(|_| invalid(format!("invalid hash for cidv0 {}-{}", hash.code(), hash.size())));
+        return Cid::new_v0(hash).map_err(|_| {
+            invalid(format!(
+                "invalid hash for cidv0 {}-{}",
+                hash.code(),
+                hash.size()
+            ))
+        });
     }
     let bytes = base::decode(text).map_err(invalid)?;
     // Go repeats the `invalid cid:` prefix if the text decodes but the binary CID is invalid.
     let (cid, len) = read_cid(&bytes).map_err(|error| invalid(invalid(error)))?;
     if len != bytes.len() {
-        return Err(invalid("trailing bytes in data buffer passed to cid Cast".into()));
+        return Err(invalid(
+            "trailing bytes in data buffer passed to cid Cast".into(),
+        ));
     }
     Ok(cid)
 }
@@ -81,7 +90,9 @@ fn read_cid(bytes: &[u8]) -> Result<(Cid, usize), String> {
     }
     let (version, rest) = read_varint(bytes)?;
     if version != 1 {
-        return Err(format!("expected 1 as the cid version number, got: {version}"));
+        return Err(format!(
+            "expected 1 as the cid version number, got: {version}"
+        ));
     }
     let (codec, rest) = read_varint(rest)?;
     let (hash, len) = read_multihash(rest)?;
@@ -105,12 +116,18 @@ pub(super) fn read_multihash(bytes: &[u8]) -> Result<(multihash::Multihash<64>, 
 }
 
 pub(super) fn inconsistent_length(hash: &multihash::Multihash<64>, found: usize) -> String {
-    format!("multihash length inconsistent: expected {}; got {found}", hash.size())
+    format!(
+        "multihash length inconsistent: expected {}; got {found}",
+        hash.size()
+    )
 }
 
 fn wrap(code: u64, digest: &[u8]) -> Result<multihash::Multihash<64>, String> {
     multihash::Multihash::wrap(code, digest).map_err(|_| {
-        format!("digests of more than {MAX_DIGEST_BYTES} bytes are not supported, got {}", digest.len())
+        format!(
+            "digests of more than {MAX_DIGEST_BYTES} bytes are not supported, got {}",
+            digest.len()
+        )
     })
 }
 
@@ -145,7 +162,9 @@ impl Serialize for CidJson<'_> {
 }
 
 /// Deserialises a CID string or `null`.
-pub(super) fn deserialize_cid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Cid>, D::Error> {
+pub(super) fn deserialize_cid<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Cid>, D::Error> {
     match Option::<std::borrow::Cow<str>>::deserialize(deserializer)? {
         Some(text) => parse_cid(&text).map(Some).map_err(D::Error::custom),
         None => Ok(None),
@@ -161,11 +180,23 @@ mod tests {
     #[test]
     fn all_forms_of_a_cid_are_read_and_printed_canonically() {
         let cases = [
-            ("BAFKREIARDPF2HBLD7FYVFDCQ2GQFDGG4JFFZWWAUR5HT3UUBB57UEQRA4M", V1),
+            (
+                "BAFKREIARDPF2HBLD7FYVFDCQ2GQFDGG4JFFZWWAUR5HT3UUBB57UEQRA4M",
+                V1,
+            ),
             ("zb2rhXo4hw8PS9PCf5b6b6TWYWiZkbcrBUjBkanmZQo3RYfgW", V1),
-            ("f01551220111bcba38563f971528c50d1a05198dc494b9b58148f4f3dd2810f7f424220e3", V1),
-            ("F01551220111BCBA38563F971528C50D1A05198DC494B9B58148F4F3DD2810F7F424220E3", V1),
-            ("k2cwue92r6mdqrbywjcrzgawdx1skgq5pip64pkvyzonhhno09n02kmb", V1),
+            (
+                "f01551220111bcba38563f971528c50d1a05198dc494b9b58148f4f3dd2810f7f424220e3",
+                V1,
+            ),
+            (
+                "F01551220111BCBA38563F971528C50D1A05198DC494B9B58148F4F3DD2810F7F424220E3",
+                V1,
+            ),
+            (
+                "k2cwue92r6mdqrbywjcrzgawdx1skgq5pip64pkvyzonhhno09n02kmb",
+                V1,
+            ),
             ("uAVUSIBEby6OFY_lxUoxQ0aBRmNxJS5tYFI9PPdKBD39CQiDj", V1),
             (
                 "QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM",
@@ -194,23 +225,68 @@ mod tests {
             ("x", "invalid cid: cid too short"),
             ("abc", "invalid cid: selected encoding not supported"),
             ("Qm", "invalid cid: selected encoding not supported"),
-            ("QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3N0", "invalid cid: input isn't valid multihash"),
-            ("bafy", "invalid cid: invalid cid: varints malformed, could not reach the end"),
-            ("bafkreif", "invalid cid: invalid cid: length greater than remaining number of bytes in buffer"),
-            ("bb", "invalid cid: invalid cid: varints malformed, could not reach the end"),
+            (
+                "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3N0",
+                "invalid cid: input isn't valid multihash",
+            ),
+            (
+                "bafy",
+                "invalid cid: invalid cid: varints malformed, could not reach the end",
+            ),
+            (
+                "bafkreif",
+                "invalid cid: invalid cid: length greater than remaining number of bytes in buffer",
+            ),
+            (
+                "bb",
+                "invalid cid: invalid cid: varints malformed, could not reach the end",
+            ),
             ("zz0", "invalid cid: invalid base58 digit ('0')"),
-            ("f02551220", "invalid cid: invalid cid: expected 1 as the cid version number, got: 2"),
-            ("f0155122", "invalid cid: encoding/hex: odd length hex string"),
-            ("f00", "invalid cid: invalid cid: expected 1 as the cid version number, got: 0"),
-            ("k0", "invalid cid: invalid cid: expected 1 as the cid version number, got: 0"),
-            ("mAVUSIA", "invalid cid: invalid cid: length greater than remaining number of bytes in buffer"),
+            (
+                "f02551220",
+                "invalid cid: invalid cid: expected 1 as the cid version number, got: 2",
+            ),
+            (
+                "f0155122",
+                "invalid cid: encoding/hex: odd length hex string",
+            ),
+            (
+                "f00",
+                "invalid cid: invalid cid: expected 1 as the cid version number, got: 0",
+            ),
+            (
+                "k0",
+                "invalid cid: invalid cid: expected 1 as the cid version number, got: 0",
+            ),
+            (
+                "mAVUSIA",
+                "invalid cid: invalid cid: length greater than remaining number of bytes in buffer",
+            ),
             ("é", "invalid cid: selected encoding not supported"),
-            ("\0\0", "invalid cid: invalid cid: expected 1 as the cid version number, got: 0"),
-            ("f015500", "invalid cid: invalid cid: multihash too short. must be >= 2 bytes"),
-            ("f1220", "invalid cid: invalid cid: expected 1 as the cid version number, got: 18"),
-            ("f122000", "invalid cid: invalid cid: not enough bytes for cid v0"),
-            ("f018000", "invalid cid: invalid cid: varint not minimally encoded"),
-            ("f01808080808080808080", "invalid cid: invalid cid: varints larger than uint63 not supported"),
+            (
+                "\0\0",
+                "invalid cid: invalid cid: expected 1 as the cid version number, got: 0",
+            ),
+            (
+                "f015500",
+                "invalid cid: invalid cid: multihash too short. must be >= 2 bytes",
+            ),
+            (
+                "f1220",
+                "invalid cid: invalid cid: expected 1 as the cid version number, got: 18",
+            ),
+            (
+                "f122000",
+                "invalid cid: invalid cid: not enough bytes for cid v0",
+            ),
+            (
+                "f018000",
+                "invalid cid: invalid cid: varint not minimally encoded",
+            ),
+            (
+                "f01808080808080808080",
+                "invalid cid: invalid cid: varints larger than uint63 not supported",
+            ),
             (
                 "f01551220000000000000000000000000000000000000000000000000000000000000000000",
                 "invalid cid: trailing bytes in data buffer passed to cid Cast",

@@ -87,7 +87,8 @@ fn parse_v1(digits: &[u8]) -> Option<Cid> {
     // The layout is: version, codec (one or two bytes), hash code, digest length, digest.
     let mut bytes = [0u8; 5 + DIGEST_LEN];
     let n_bytes = digits.len() * 5 / 8;
-    if !(bytes.len() - 1..=bytes.len()).contains(&n_bytes) || matches!(digits.len() % 8, 1 | 3 | 6) {
+    if !(bytes.len() - 1..=bytes.len()).contains(&n_bytes) || matches!(digits.len() % 8, 1 | 3 | 6)
+    {
         return None;
     }
     for (slot, group) in bytes.chunks_mut(5).zip(digits.chunks(8)) {
@@ -132,7 +133,9 @@ mod tests {
     fn digest(n: u64) -> [u8; 32] {
         let mut state = n;
         std::array::from_fn(|_| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (state >> 56) as u8
         })
     }
@@ -147,7 +150,10 @@ mod tests {
                 assert_eq!(parse(text.as_bytes()), Some(cid), "{text}");
                 assert_eq!(parse_general(text.as_bytes()), Ok(cid));
                 let upper = format!("b{}", text[1..].to_uppercase());
-                assert_eq!(parse(upper.as_bytes()).ok_or_else(String::new), parse_general(upper.as_bytes()));
+                assert_eq!(
+                    parse(upper.as_bytes()).ok_or_else(String::new),
+                    parse_general(upper.as_bytes())
+                );
             }
             let cid = Cid::new_v0(hash).unwrap();
             assert_eq!(parse(cid.to_string().as_bytes()), Some(cid));
@@ -161,15 +167,27 @@ mod tests {
         let v0 = Cid::new_v0(hash(&digest(2)).unwrap()).unwrap().to_string();
         for text in [v0, v1] {
             for at in 0..text.len() {
-                for byte in [b'0', b'1', b'2', b'7', b'=', b'Z', b'a', b'z', b'l', b'\n', 0xff] {
+                for byte in [
+                    b'0', b'1', b'2', b'7', b'=', b'Z', b'a', b'z', b'l', b'\n', 0xff,
+                ] {
                     let mut damaged = text.clone().into_bytes();
                     damaged[at] = byte;
                     if let Some(cid) = parse(&damaged) {
-                        assert_eq!(parse_general(&damaged), Ok(cid), "{}", damaged.escape_ascii());
+                        assert_eq!(
+                            parse_general(&damaged),
+                            Ok(cid),
+                            "{}",
+                            damaged.escape_ascii()
+                        );
                     }
                     damaged.truncate(at);
                     if let Some(cid) = parse(&damaged) {
-                        assert_eq!(parse_general(&damaged), Ok(cid), "{}", damaged.escape_ascii());
+                        assert_eq!(
+                            parse_general(&damaged),
+                            Ok(cid),
+                            "{}",
+                            damaged.escape_ascii()
+                        );
                     }
                 }
             }

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{
-    Party, PartyKind, PeerId, Pin, PinOptions, PinType, multiaddr_text, parse_multiaddr, parse_peer_id,
+    Party, PartyKind, PeerId, Pin, PinOptions, PinType, multiaddr_text, parse_multiaddr,
+    parse_peer_id,
 };
 use crate::go::time::Time;
 
@@ -26,7 +27,8 @@ pub const REVIEW_EXPIRY: &str = "expiry";
 
 /// Returns whether a metadata key is the mark of a claim. Other keys that begin with [`CLAIM_PREFIX`] belong to clients.
 pub fn is_mark(key: &str) -> bool {
-    key.strip_prefix(CLAIM_PREFIX).is_some_and(super::party::is_known)
+    key.strip_prefix(CLAIM_PREFIX)
+        .is_some_and(super::party::is_known)
 }
 
 /// Returns whether an entry in the metadata of a pin with marks belongs to the cluster.
@@ -122,7 +124,9 @@ impl Claim {
             PartyKind::Secret => format!("the proxy secret {id:?}"),
             PartyKind::UpperCluster => format!("an upper cluster ({id})"),
             PartyKind::Mfs => format!("the MFS of {}", self.peername),
-            PartyKind::MfsLink => format!("the MFS of {}, until its root is replicated", self.peername),
+            PartyKind::MfsLink => {
+                format!("the MFS of {}, until its root is replicated", self.peername)
+            }
             PartyKind::Successor => format!("its successor {id}, until that is replicated"),
             PartyKind::Upload => "a sharded upload that has not finished".to_owned(),
             PartyKind::Name => match id.split('/').collect::<Vec<_>>()[..] {
@@ -142,7 +146,11 @@ impl Claim {
             expires: (!options.expire_at.is_zero()).then(|| options.expire_at.unix()),
             name: own.map(|own| own.name.clone()),
             metadata: own.and_then(|own| own.metadata.clone()).unwrap_or_default(),
-            origins: own.iter().flat_map(|own| own.origins.iter().flatten()).map(multiaddr_text).collect(),
+            origins: own
+                .iter()
+                .flat_map(|own| own.origins.iter().flatten())
+                .map(multiaddr_text)
+                .collect(),
             supersedes: self.supersedes.clone(),
             peers: self.peers.iter().map(ToString::to_string).collect(),
             since: self.since.map(|since| since.unix()),
@@ -165,23 +173,40 @@ impl Claim {
         }
         let Ok(mark) = serde_json::from_str::<Mark>(value) else {
             // In the marks of earlier releases, only the users have an expiry.
-            claim.options = PinOptions { expire_at: Time::ZERO, ..shown.clone() };
+            claim.options = PinOptions {
+                expire_at: Time::ZERO,
+                ..shown.clone()
+            };
             return (claim, true);
         };
         let can_lead = mark.name.is_none();
         claim.supersedes = mark.supersedes;
         claim.since = mark.since.map(|seconds| Time::from_unix(seconds, 0));
         if let Some(review) = mark.review {
-            shown.metadata.get_or_insert_default().insert(REVIEW_KEY.to_owned(), review);
+            shown
+                .metadata
+                .get_or_insert_default()
+                .insert(REVIEW_KEY.to_owned(), review);
         }
-        claim.peers = mark.peers.iter().filter_map(|peer| parse_peer_id(peer).ok()).collect();
+        claim.peers = mark
+            .peers
+            .iter()
+            .filter_map(|peer| parse_peer_id(peer).ok())
+            .collect();
         claim.options = PinOptions {
             replication_factor_min: mark.min,
             replication_factor_max: mark.max,
-            expire_at: mark.expires.map_or(Time::ZERO, |seconds| Time::from_unix(seconds, 0)),
+            expire_at: mark
+                .expires
+                .map_or(Time::ZERO, |seconds| Time::from_unix(seconds, 0)),
             name: mark.name.unwrap_or_default(),
             metadata: Some(mark.metadata).filter(|metadata| !metadata.is_empty()),
-            origins: Some(mark.origins.iter().filter_map(|origin| parse_multiaddr(origin).ok()).collect()),
+            origins: Some(
+                mark.origins
+                    .iter()
+                    .filter_map(|origin| parse_multiaddr(origin).ok())
+                    .collect(),
+            ),
             shard_size: shown.shard_size,
             ..claim.options
         };
@@ -197,8 +222,14 @@ impl Serialize for Claim {
         out.serialize_field("kind", &self.party.kind())?;
         out.serialize_field("description", &self.describe())?;
         out.serialize_field("name", &self.options.name)?;
-        out.serialize_field("replication_factor_min", &self.options.replication_factor_min)?;
-        out.serialize_field("replication_factor_max", &self.options.replication_factor_max)?;
+        out.serialize_field(
+            "replication_factor_min",
+            &self.options.replication_factor_min,
+        )?;
+        out.serialize_field(
+            "replication_factor_max",
+            &self.options.replication_factor_max,
+        )?;
         out.serialize_field("expire_at", &self.options.expire_at)?;
         out.serialize_field("metadata", &self.options.metadata)?;
         out.end()
@@ -217,18 +248,35 @@ fn has_peername(party: &Party) -> bool {
 
 /// Returns the replication factors that satisfy both pairs. -1 means every peer.
 pub fn larger_factors(a: (i64, i64), b: (i64, i64)) -> (i64, i64) {
-    if a.1 < 0 || b.1 < 0 { (-1, -1) } else { (a.0.max(b.0), a.1.max(b.1)) }
+    if a.1 < 0 || b.1 < 0 {
+        (-1, -1)
+    } else {
+        (a.0.max(b.0), a.1.max(b.1))
+    }
 }
 
 /// Returns the later of two expiry times. The zero time, which means never, is the latest.
 pub fn later_expiry(a: Time, b: Time) -> Time {
-    if a.is_zero() || b.is_zero() { Time::ZERO } else { a.max(b) }
+    if a.is_zero() || b.is_zero() {
+        Time::ZERO
+    } else {
+        a.max(b)
+    }
 }
 
 /// Returns the replication factors and the expiry time that satisfy all claims.
 fn join(claims: &[Claim]) -> ((i64, i64), Time) {
-    let expire_at = claims.iter().map(|claim| claim.options.expire_at).reduce(later_expiry);
-    (claims.iter().map(Claim::factors).fold((0, 0), larger_factors), expire_at.unwrap_or(Time::ZERO))
+    let expire_at = claims
+        .iter()
+        .map(|claim| claim.options.expire_at)
+        .reduce(later_expiry);
+    (
+        claims
+            .iter()
+            .map(Claim::factors)
+            .fold((0, 0), larger_factors),
+        expire_at.unwrap_or(Time::ZERO),
+    )
 }
 
 impl PinOptions {
@@ -258,11 +306,19 @@ impl Pin {
         let mut shown = self.options.clone();
         shown.clear_owners();
         let read = |(key, value): (&str, &str)| {
-            Claim::read(Party(key[CLAIM_PREFIX.len()..].to_owned()), value, &mut shown)
+            Claim::read(
+                Party(key[CLAIM_PREFIX.len()..].to_owned()),
+                value,
+                &mut shown,
+            )
         };
         let mut claims: Vec<(Claim, bool)> = self.options.owners().map(read).collect();
         claims.sort_by_key(|(claim, can_lead)| {
-            (claim.party.kind() != PartyKind::Users, !can_lead, claim.options.name != shown.name)
+            (
+                claim.party.kind() != PartyKind::Users,
+                !can_lead,
+                claim.options.name != shown.name,
+            )
         });
         let mut claims: Vec<Claim> = claims.into_iter().map(|(claim, _)| claim).collect();
         // A peer that does not know claims changes only the pin's own options. Such a change belongs to the lead claim.
@@ -270,7 +326,9 @@ impl Pin {
         // The mark of an MFS root has no space for options, so replicas that no other claim explains are its own.
         if factors != shown.factors()
             && larger_factors(factors, shown.factors()) == shown.factors()
-            && let Some(root) = claims.iter_mut().find(|claim| claim.party.kind() == PartyKind::Mfs)
+            && let Some(root) = claims
+                .iter_mut()
+                .find(|claim| claim.party.kind() == PartyKind::Mfs)
         {
             factors = shown.factors();
             root.options.set_factors(factors);
@@ -291,12 +349,24 @@ impl Pin {
     /// that of the users, or else the first that is not internal, or else the first.
     pub fn set_claims(&mut self, mut claims: Vec<Claim>) {
         claims.sort_by_key(|claim| {
-            (claim.party.kind() != PartyKind::Users, claim.party.is_internal(), has_peername(&claim.party))
+            (
+                claim.party.kind() != PartyKind::Users,
+                claim.party.is_internal(),
+                has_peername(&claim.party),
+            )
         });
         let Some(lead) = claims.first() else { return };
         let (factors, expire_at) = join(&claims);
-        let factors = if factors == (0, 0) { self.options.factors() } else { factors };
-        self.options = PinOptions { mode: self.options.mode, expire_at, ..lead.options.clone() };
+        let factors = if factors == (0, 0) {
+            self.options.factors()
+        } else {
+            factors
+        };
+        self.options = PinOptions {
+            mode: self.options.mode,
+            expire_at,
+            ..lead.options.clone()
+        };
         self.options.set_factors(factors);
         let is_alone = claims.len() == 1;
         if is_alone && lead.party.kind() == PartyKind::Users {
@@ -318,9 +388,15 @@ impl Pin {
             };
             metadata.insert(format!("{CLAIM_PREFIX}{}", claim.party), value);
         }
-        if claims.iter().any(|claim| claim.party.kind() == PartyKind::Successor) {
+        if claims
+            .iter()
+            .any(|claim| claim.party.kind() == PartyKind::Successor)
+        {
             metadata.insert(REVIEW_KEY.to_owned(), REVIEW_SUCCESSOR.to_owned());
-        } else if claims.iter().any(|claim| claim.options.expire_at != expire_at) {
+        } else if claims
+            .iter()
+            .any(|claim| claim.options.expire_at != expire_at)
+        {
             metadata.insert(REVIEW_KEY.to_owned(), REVIEW_EXPIRY.to_owned());
         }
     }
@@ -328,7 +404,8 @@ impl Pin {
     /// Returns whether the pin is a part of a sharded pin, or has only claims of the cluster itself. Clients of Kubo's
     /// API and of the Pinning Service API do not see such a pin.
     pub fn is_internal(&self) -> bool {
-        let is_internal = |(key, _): (&str, &str)| Party(key[CLAIM_PREFIX.len()..].to_owned()).is_internal();
+        let is_internal =
+            |(key, _): (&str, &str)| Party(key[CLAIM_PREFIX.len()..].to_owned()).is_internal();
         !matches!(self.pin_type, PinType::Data | PinType::Meta)
             || self.options.has_marks() && self.options.owners().all(is_internal)
     }

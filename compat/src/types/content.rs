@@ -22,25 +22,39 @@ pub struct ContentPath {
 impl ContentPath {
     /// Creates the path of `relative`, which has slashes between its names, below `root`.
     pub fn below(root: Cid, relative: &[u8]) -> Self {
-        let names = relative.split(|byte| *byte == b'/').filter(|name| !matches!(*name, b"" | b"."));
-        Self { root, segments: names.map(<[u8]>::to_vec).collect() }
+        let names = relative
+            .split(|byte| *byte == b'/')
+            .filter(|name| !matches!(*name, b"" | b"."));
+        Self {
+            root,
+            segments: names.map(<[u8]>::to_vec).collect(),
+        }
     }
 
     /// Returns the path of the entry `name` of this directory.
     #[must_use]
     pub fn join(&self, name: &[u8]) -> Self {
-        Self { root: self.root, segments: [&self.segments[..], &[name.to_vec()]].concat() }
+        Self {
+            root: self.root,
+            segments: [&self.segments[..], &[name.to_vec()]].concat(),
+        }
     }
 
     /// Returns the last name, or the CID if there is none.
     pub fn name(&self) -> Vec<u8> {
-        self.segments.last().cloned().unwrap_or_else(|| self.root.to_string().into_bytes())
+        self.segments
+            .last()
+            .cloned()
+            .unwrap_or_else(|| self.root.to_string().into_bytes())
     }
 }
 
 impl From<Cid> for ContentPath {
     fn from(root: Cid) -> Self {
-        Self { root, segments: Vec::new() }
+        Self {
+            root,
+            segments: Vec::new(),
+        }
     }
 }
 
@@ -48,7 +62,9 @@ impl From<Cid> for ContentPath {
 impl fmt::Display for ContentPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.root)?;
-        self.segments.iter().try_for_each(|name| write!(f, "/{}", path_escape_raw(name)))
+        self.segments
+            .iter()
+            .try_for_each(|name| write!(f, "/{}", path_escape_raw(name)))
     }
 }
 
@@ -80,8 +96,20 @@ pub struct ContentEntry {
 impl ContentEntry {
     /// Creates an entry without a target, a mode or a modification time.
     pub fn new(name: &[u8], cid: Cid, kind: FileKind, size: u64) -> Self {
-        let (name, segment) = (String::from_utf8_lossy(name).into_owned(), path_escape_raw(name));
-        Self { name, segment, cid, kind, size, target: None, mode: None, mtime: None }
+        let (name, segment) = (
+            String::from_utf8_lossy(name).into_owned(),
+            path_escape_raw(name),
+        );
+        Self {
+            name,
+            segment,
+            cid,
+            kind,
+            size,
+            target: None,
+            mode: None,
+            mtime: None,
+        }
     }
 
     /// Returns the exact bytes of the name.
@@ -91,7 +119,9 @@ impl ContentEntry {
 
     /// Returns the exact bytes of a symbolic link's target.
     pub fn target_bytes(&self) -> Option<Vec<u8>> {
-        self.target.as_deref().map(|target| percent_encoding::percent_decode_str(target).collect())
+        self.target
+            .as_deref()
+            .map(|target| percent_encoding::percent_decode_str(target).collect())
     }
 
     /// Fails with advice for the user unless the entry is a file.
@@ -100,7 +130,9 @@ impl ContentEntry {
             FileKind::File => return Ok(()),
             FileKind::Directory => "a directory; list it, or download it as a whole",
             FileKind::Symlink => "a symbolic link; list it to see its target",
-            FileKind::Other | FileKind::Unknown => "not UnixFS; the REST API sends it with format=car",
+            FileKind::Other | FileKind::Unknown => {
+                "not UnixFS; the REST API sends it with format=car"
+            }
         };
         Err(format!("{:?} is {advice}", self.name))
     }

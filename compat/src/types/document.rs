@@ -12,8 +12,8 @@ use super::addr::with_addr_text;
 use super::cid::cid_text;
 use super::peer::with_peer_text;
 use super::{
-    Activity, AddedOutput, AuditRow, Cid, GlobalPinInfo, Id, Multiaddr, Orphan, PeerId, Pin, PinInfoShort,
-    PinMove, TrackerStatus,
+    Activity, AddedOutput, AuditRow, Cid, GlobalPinInfo, Id, Multiaddr, Orphan, PeerId, Pin,
+    PinInfoShort, PinMove, TrackerStatus,
 };
 use crate::go::json::{self, write_str};
 use crate::go::time::Time;
@@ -125,7 +125,11 @@ fn write_short(out: &mut Vec<u8>, short: &PinInfoShort) {
     out.extend_from_slice(b",\"attempt_count\":");
     write_uint(out, short.attempt_count);
     out.extend_from_slice(b",\"priority_pin\":");
-    out.extend_from_slice(if short.priority_pin { b"true" } else { b"false" });
+    out.extend_from_slice(if short.priority_pin {
+        b"true"
+    } else {
+        b"false"
+    });
     if let Some(retained) = &short.retained {
         out.extend_from_slice(b",\"retained\":");
         json::write_into(out, retained);
@@ -147,22 +151,30 @@ fn write_time(out: &mut Vec<u8>, time: Time) {
 }
 
 fn write_cid(out: &mut Vec<u8>, cid: Option<&Cid>) {
-    let Some(cid) = cid else { return out.extend_from_slice(b"null") };
+    let Some(cid) = cid else {
+        return out.extend_from_slice(b"null");
+    };
     out.push(b'"');
     out.extend_from_slice(cid_text(cid).as_bytes());
     out.push(b'"');
 }
 
 fn write_peers(out: &mut Vec<u8>, peers: Option<&[PeerId]>) {
-    write_list(out, peers, |out, peer| with_peer_text(peer, |text| write_str(out, text)));
+    write_list(out, peers, |out, peer| {
+        with_peer_text(peer, |text| write_str(out, text))
+    });
 }
 
 fn write_addrs(out: &mut Vec<u8>, addrs: Option<&[Multiaddr]>) {
-    write_list(out, addrs, |out, addr| with_addr_text(addr, |text| write_str(out, text)));
+    write_list(out, addrs, |out, addr| {
+        with_addr_text(addr, |text| write_str(out, text))
+    });
 }
 
 fn write_list<T>(out: &mut Vec<u8>, items: Option<&[T]>, write: impl Fn(&mut Vec<u8>, &T)) {
-    let Some(items) = items else { return out.extend_from_slice(b"null") };
+    let Some(items) = items else {
+        return out.extend_from_slice(b"null");
+    };
     out.push(b'[');
     for (i, item) in items.iter().enumerate() {
         if i > 0 {
@@ -174,7 +186,9 @@ fn write_list<T>(out: &mut Vec<u8>, items: Option<&[T]>, write: impl Fn(&mut Vec
 }
 
 fn write_metadata(out: &mut Vec<u8>, metadata: Option<&BTreeMap<String, String>>) {
-    let Some(metadata) = metadata else { return out.extend_from_slice(b"null") };
+    let Some(metadata) = metadata else {
+        return out.extend_from_slice(b"null");
+    };
     out.push(b'{');
     for (i, (key, value)) in metadata.iter().enumerate() {
         if i > 0 {
@@ -218,27 +232,56 @@ mod tests {
         "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt",
         "QmUZ13osndQ5uL4tPWHXe3iBgBgq9gfewcBMSCAuMBsDJ6",
     ];
-    const TEXTS: [&str; 8] =
-        ["", "plain", "12345678\"", "<a>&b", "\u{1}\t\n\\", "é\u{2028}\u{2029}ß", "\u{7f}", "tail\u{1f}"];
+    const TEXTS: [&str; 8] = [
+        "",
+        "plain",
+        "12345678\"",
+        "<a>&b",
+        "\u{1}\t\n\\",
+        "é\u{2028}\u{2029}ß",
+        "\u{7f}",
+        "tail\u{1f}",
+    ];
 
     fn assert_matches_serde<T: Document>(value: &T) {
         let mut written = b"before".to_vec();
         value.write_json(&mut written);
-        assert_eq!(String::from_utf8(written).unwrap(), format!("before{}", json::to_string(value)));
+        assert_eq!(
+            String::from_utf8(written).unwrap(),
+            format!("before{}", json::to_string(value))
+        );
     }
 
     fn times() -> [Time; 3] {
-        [Time::ZERO, Time::from_unix(1_790_000_000, 120_000_000), Time::from_unix(-5, 1)]
+        [
+            Time::ZERO,
+            Time::from_unix(1_790_000_000, 120_000_000),
+            Time::from_unix(-5, 1),
+        ]
     }
 
     #[test]
     fn pins_are_written_as_serde_writes_them() {
-        let cids = ["QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq", "bafkqab3uoj2xg5dfmq"]
-            .map(|text| parse_cid(text).unwrap());
-        let peers: Vec<PeerId> = PEERS.iter().map(|text| parse_peer_id(text).unwrap()).collect();
-        let addrs =
-            vec![parse_multiaddr("/ip4/1.2.3.4/tcp/1").unwrap(), parse_multiaddr("/dns4/a/tcp/2").unwrap()];
-        let types = [PinType::Bad, PinType::Data, PinType::Meta, PinType::ClusterDag, PinType::Shard];
+        let cids = [
+            "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq",
+            "bafkqab3uoj2xg5dfmq",
+        ]
+        .map(|text| parse_cid(text).unwrap());
+        let peers: Vec<PeerId> = PEERS
+            .iter()
+            .map(|text| parse_peer_id(text).unwrap())
+            .collect();
+        let addrs = vec![
+            parse_multiaddr("/ip4/1.2.3.4/tcp/1").unwrap(),
+            parse_multiaddr("/dns4/a/tcp/2").unwrap(),
+        ];
+        let types = [
+            PinType::Bad,
+            PinType::Data,
+            PinType::Meta,
+            PinType::ClusterDag,
+            PinType::Shard,
+        ];
         for n in 0..40 {
             let mut pin = Pin::new(cids[n % 2]);
             pin.pin_type = types[n % 5];
@@ -253,7 +296,10 @@ mod tests {
             pin.options.user_allocations = (n % 4 == 0).then(|| peers.clone());
             pin.options.expire_at = times()[(n + 1) % 3];
             pin.options.metadata = (n % 5 != 0).then(|| {
-                TEXTS[..n % 8].iter().map(|text| (text.to_string(), TEXTS[n % 8].to_string())).collect()
+                TEXTS[..n % 8]
+                    .iter()
+                    .map(|text| (text.to_string(), TEXTS[n % 8].to_string()))
+                    .collect()
             });
             pin.options.pin_update = (n % 2 == 0).then_some(cids[0]);
             pin.options.origins = [None, Some(vec![]), Some(addrs.clone())][n % 3].clone();

@@ -15,8 +15,15 @@ const META_PREFIX: &str = "meta-";
 const REMOVE_META: &str = "remove-meta";
 
 /// The query parameters of an edit, apart from those for metadata.
-const PARAMETERS: [&str; 7] =
-    ["name", "replication", "replication-min", "replication-max", "expire-at", "expire-in", "origins"];
+const PARAMETERS: [&str; 7] = [
+    "name",
+    "replication",
+    "replication-min",
+    "replication-max",
+    "expire-at",
+    "expire-in",
+    "origins",
+];
 
 /// A partial update of a pin's options. Fields that are `None` leave the option unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -38,14 +45,21 @@ pub struct PinEdit {
 impl PinEdit {
     /// Returns the expiry time and the replication factors that the edit asks for. They are zero if it does not.
     pub fn requested(&self) -> (Time, (i64, i64)) {
-        let factors = (self.replication_factor_min.unwrap_or(0), self.replication_factor_max.unwrap_or(0));
+        let factors = (
+            self.replication_factor_min.unwrap_or(0),
+            self.replication_factor_max.unwrap_or(0),
+        );
         (self.expire_at.unwrap_or(Time::ZERO), factors)
     }
 
     /// Parses an edit from a query. An empty value clears the name, expiry or origins. Unknown parameters are an error.
     pub fn from_query(query: &Query) -> Result<Self, String> {
-        let is_metadata = |key: &str| key.strip_prefix(META_PREFIX).is_some_and(|key| !key.is_empty());
-        let is_known = |key: &str| PARAMETERS.contains(&key) || key == REMOVE_META || is_metadata(key);
+        let is_metadata = |key: &str| {
+            key.strip_prefix(META_PREFIX)
+                .is_some_and(|key| !key.is_empty())
+        };
+        let is_known =
+            |key: &str| PARAMETERS.contains(&key) || key == REMOVE_META || is_metadata(key);
         if let Some((key, _)) = query.iter().find(|(key, _)| !is_known(key)) {
             return Err(format!(
                 "an edit cannot change {}: it takes {}, meta-… and {REMOVE_META}",
@@ -54,7 +68,11 @@ impl PinEdit {
             ));
         }
         let factor = |name: &str| {
-            let name = if query.contains("replication") { "replication" } else { name };
+            let name = if query.contains("replication") {
+                "replication"
+            } else {
+                name
+            };
             if !query.contains(name) {
                 return Ok(None);
             }
@@ -72,7 +90,11 @@ impl PinEdit {
                 metadata.insert(key.to_owned(), Some(value.to_owned()));
             }
         }
-        let origins = query.get("origins").split(',').filter(|origin| !origin.is_empty()).map(parse_origin);
+        let origins = query
+            .get("origins")
+            .split(',')
+            .filter(|origin| !origin.is_empty())
+            .map(parse_origin);
         Ok(Self {
             name: query.contains("name").then(|| query.get("name").to_owned()),
             replication_factor_min: factor("replication-min")?,
@@ -82,7 +104,11 @@ impl PinEdit {
                 false => None,
             },
             metadata,
-            origins: if query.contains("origins") { Some(origins.collect::<Result<_, _>>()?) } else { None },
+            origins: if query.contains("origins") {
+                Some(origins.collect::<Result<_, _>>()?)
+            } else {
+                None
+            },
         })
     }
 
@@ -99,7 +125,14 @@ impl PinEdit {
             query.set("replication-max", factor.to_string());
         }
         if let Some(expire_at) = self.expire_at {
-            query.set("expire-at", if expire_at.is_zero() { String::new() } else { expire_at.to_string() });
+            query.set(
+                "expire-at",
+                if expire_at.is_zero() {
+                    String::new()
+                } else {
+                    expire_at.to_string()
+                },
+            );
         }
         for (key, value) in &self.metadata {
             match value {
@@ -108,7 +141,14 @@ impl PinEdit {
             }
         }
         if let Some(origins) = &self.origins {
-            query.set("origins", origins.iter().map(multiaddr_text).collect::<Vec<_>>().join(","));
+            query.set(
+                "origins",
+                origins
+                    .iter()
+                    .map(multiaddr_text)
+                    .collect::<Vec<_>>()
+                    .join(","),
+            );
         }
         query
     }
@@ -123,17 +163,27 @@ impl PinEdit {
         if let Some(name) = &self.name {
             options.name.clone_from(name);
         }
-        options.replication_factor_min =
-            self.replication_factor_min.unwrap_or(options.replication_factor_min);
-        options.replication_factor_max =
-            self.replication_factor_max.unwrap_or(options.replication_factor_max);
+        options.replication_factor_min = self
+            .replication_factor_min
+            .unwrap_or(options.replication_factor_min);
+        options.replication_factor_max = self
+            .replication_factor_max
+            .unwrap_or(options.replication_factor_max);
         options.expire_at = self.expire_at.unwrap_or(options.expire_at);
         for (key, value) in &self.metadata {
             match value {
-                Some(value) => {
-                    drop(options.metadata.get_or_insert_default().insert(key.clone(), value.clone()))
-                }
-                None => drop(options.metadata.as_mut().and_then(|metadata| metadata.remove(key))),
+                Some(value) => drop(
+                    options
+                        .metadata
+                        .get_or_insert_default()
+                        .insert(key.clone(), value.clone()),
+                ),
+                None => drop(
+                    options
+                        .metadata
+                        .as_mut()
+                        .and_then(|metadata| metadata.remove(key)),
+                ),
             }
         }
         if self.origins.is_some() {
@@ -157,19 +207,52 @@ mod tests {
             replication_factor_min: 2,
             replication_factor_max: 3,
             expire_at: Time::from_unix(9_000_000_000, 0),
-            metadata: Some([("a".to_owned(), "1".to_owned()), ("b".to_owned(), "2".to_owned())].into()),
+            metadata: Some(
+                [
+                    ("a".to_owned(), "1".to_owned()),
+                    ("b".to_owned(), "2".to_owned()),
+                ]
+                .into(),
+            ),
             ..PinOptions::default()
         };
         let before = options.clone();
         read("").unwrap().apply(&mut options);
         assert!(options.equals(&before) && read("").unwrap().is_empty());
-        read("replication-max=5&meta-c=3&remove-meta=a&remove-meta=nosuch").unwrap().apply(&mut options);
-        assert_eq!((options.replication_factor_min, options.replication_factor_max), (2, 5));
-        assert_eq!(options.metadata.clone().unwrap().into_keys().collect::<String>(), "bc");
-        assert_eq!((options.name.as_str(), options.expire_at), ("docs", before.expire_at));
-        read("name=&expire-at=&replication=1").unwrap().apply(&mut options);
+        read("replication-max=5&meta-c=3&remove-meta=a&remove-meta=nosuch")
+            .unwrap()
+            .apply(&mut options);
+        assert_eq!(
+            (
+                options.replication_factor_min,
+                options.replication_factor_max
+            ),
+            (2, 5)
+        );
+        assert_eq!(
+            options
+                .metadata
+                .clone()
+                .unwrap()
+                .into_keys()
+                .collect::<String>(),
+            "bc"
+        );
+        assert_eq!(
+            (options.name.as_str(), options.expire_at),
+            ("docs", before.expire_at)
+        );
+        read("name=&expire-at=&replication=1")
+            .unwrap()
+            .apply(&mut options);
         assert_eq!((options.name.as_str(), options.expire_at), ("", Time::ZERO));
-        assert_eq!((options.replication_factor_min, options.replication_factor_max), (1, 1));
+        assert_eq!(
+            (
+                options.replication_factor_min,
+                options.replication_factor_max
+            ),
+            (1, 1)
+        );
     }
 
     #[test]
@@ -178,9 +261,20 @@ mod tests {
         let all = format!(
             "name=a%26b&replication-min=-1&replication-max=-1&expire-at=2100-01-01T00:00:00Z&meta-k=&remove-meta=x&remove-meta=y&origins={origin}"
         );
-        for query in [all.as_str(), "", "name=", "expire-at=", "origins=", "replication-min=0"] {
+        for query in [
+            all.as_str(),
+            "",
+            "name=",
+            "expire-at=",
+            "origins=",
+            "replication-min=0",
+        ] {
             let edit = read(query).unwrap();
-            assert_eq!(PinEdit::from_query(&edit.to_query()).unwrap(), edit, "{query}");
+            assert_eq!(
+                PinEdit::from_query(&edit.to_query()).unwrap(),
+                edit,
+                "{query}"
+            );
         }
     }
 
@@ -192,7 +286,10 @@ mod tests {
             ("replication-min=two", "parameter replication-min invalid"),
             ("replication=", "parameter replication has no value"),
             ("expire-in=1ms", "expire-in duration too short"),
-            ("origins=/ip4/1.2.3.4", "multiaddress does not contain peer ID"),
+            (
+                "origins=/ip4/1.2.3.4",
+                "multiaddress does not contain peer ID",
+            ),
         ] {
             let error = read(query).unwrap_err();
             assert!(error.starts_with(expected), "{query}: {error}");

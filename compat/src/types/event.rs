@@ -70,7 +70,10 @@ const KINDS: [(EventKind, &str); 12] = [
 impl EventKind {
     /// Returns the name used in JSON and in queries.
     pub fn name(self) -> &'static str {
-        KINDS.iter().find(|(kind, _)| *kind == self).map_or("unknown", |(_, name)| name)
+        KINDS
+            .iter()
+            .find(|(kind, _)| *kind == self)
+            .map_or("unknown", |(_, name)| name)
     }
 
     /// Returns the names of all known event types.
@@ -79,7 +82,10 @@ impl EventKind {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        KINDS.iter().find(|(_, name)| *name == text).map(|(kind, _)| *kind)
+        KINDS
+            .iter()
+            .find(|(_, name)| *name == text)
+            .map(|(kind, _)| *kind)
     }
 
     /// Returns whether events of this type describe the stream itself. Filters never remove such events.
@@ -170,7 +176,10 @@ pub struct Event {
     pub token: String,
 }
 
-pub(super) fn write_cid<S: Serializer>(cid: &Option<Cid>, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn write_cid<S: Serializer>(
+    cid: &Option<Cid>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     CidJson(cid.as_ref()).serialize(serializer)
 }
 
@@ -178,7 +187,10 @@ fn write_peer<S: Serializer>(peer: &Option<PeerId>, serializer: S) -> Result<S::
     PeerJson(peer.as_ref()).serialize(serializer)
 }
 
-fn write_peers<S: Serializer>(peers: &Option<Vec<PeerId>>, serializer: S) -> Result<S::Ok, S::Error> {
+fn write_peers<S: Serializer>(
+    peers: &Option<Vec<PeerId>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     PeersJson(peers.as_deref()).serialize(serializer)
 }
 
@@ -205,7 +217,10 @@ impl Event {
     /// Creates a heartbeat ([`EventKind::Alive`]) or a notice of missed events ([`EventKind::Missed`]), with the ID to
     /// resume the stream from.
     pub fn mark(kind: EventKind, id: u64) -> Self {
-        Self { id, ..Self::new(kind) }
+        Self {
+            id,
+            ..Self::new(kind)
+        }
     }
 
     /// Creates the event for a pin that was written to the pinset.
@@ -220,7 +235,10 @@ impl Event {
 
     /// Creates the event for a CID that was removed from the pinset.
     pub fn unpinned(cid: Cid) -> Self {
-        Self { cid: Some(cid), ..Self::new(EventKind::Unpinned) }
+        Self {
+            cid: Some(cid),
+            ..Self::new(EventKind::Unpinned)
+        }
     }
 
     /// Creates the event for a change of a pin's allocations.
@@ -241,24 +259,40 @@ impl Event {
             name: truncated(&pin.options.name),
             status: Some(status),
             error: truncated(error),
-            ..Self::new(if has_failed { EventKind::Error } else { EventKind::State })
+            ..Self::new(if has_failed {
+                EventKind::Error
+            } else {
+                EventKind::State
+            })
         }
     }
 
     /// Creates the event for an expired metric.
     pub fn alert(metric: &Metric) -> Self {
-        Self { peer: metric.peer, metric: truncated(&metric.name), ..Self::new(EventKind::Alert) }
+        Self {
+            peer: metric.peer,
+            metric: truncated(&metric.name),
+            ..Self::new(EventKind::Alert)
+        }
     }
 
     /// Creates the event for a write request made with a scoped token.
     pub fn write(token: &str, request: &str) -> Self {
-        Self { name: truncated(request), token: token.to_owned(), ..Self::new(EventKind::Write) }
+        Self {
+            name: truncated(request),
+            token: token.to_owned(),
+            ..Self::new(EventKind::Write)
+        }
     }
 
     /// Sets the peer that the event concerns.
     #[must_use]
     pub fn of(self, peer: PeerId, peername: &str) -> Self {
-        Self { peer: Some(peer), peername: truncated(peername), ..self }
+        Self {
+            peer: Some(peer),
+            peername: truncated(peername),
+            ..self
+        }
     }
 }
 
@@ -286,16 +320,27 @@ impl EventFilter {
         let kind = |text: &str| {
             EventKind::parse(text).ok_or_else(|| {
                 let known = EventKind::names().collect::<Vec<_>>().join(", ");
-                format!("there are no events of type {}; there are {known}", quote(text))
+                format!(
+                    "there are no events of type {}; there are {known}",
+                    quote(text)
+                )
             })
         };
         let cid = |text: &str| {
-            parse_cid(text)
-                .map_err(|cause| format!("error decoding Cid {}: {cause}", quote(&super::excerpt(text))))
+            parse_cid(text).map_err(|cause| {
+                format!(
+                    "error decoding Cid {}: {cause}",
+                    quote(&super::excerpt(text))
+                )
+            })
         };
         let peer = |text: &str| {
-            parse_peer_id(text)
-                .map_err(|cause| format!("error decoding peer {}: {cause}", quote(&super::excerpt(text))))
+            parse_peer_id(text).map_err(|cause| {
+                format!(
+                    "error decoding peer {}: {cause}",
+                    quote(&super::excerpt(text))
+                )
+            })
         };
         Ok(Self {
             kinds: items(kinds).map(kind).collect::<Result<_, _>>()?,
@@ -325,7 +370,9 @@ impl EventFilter {
 }
 
 fn items(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+    text.split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
 }
 
 /// The wire format of an event stream.
@@ -358,7 +405,12 @@ impl EventBatch {
             lines.push(b'\n');
             ends.push(lines.len());
         }
-        Self { events, ends, lines: lines.into(), sse: OnceLock::new() }
+        Self {
+            events,
+            ends,
+            lines: lines.into(),
+            sse: OnceLock::new(),
+        }
     }
 
     /// Decodes a batch from JSON lines. An incomplete last line is ignored.
@@ -370,7 +422,12 @@ impl EventBatch {
             ends.push(end);
             start = end;
         }
-        Ok(Self { events, ends, lines: lines.slice(..start), sse: OnceLock::new() })
+        Ok(Self {
+            events,
+            ends,
+            lines: lines.slice(..start),
+            sse: OnceLock::new(),
+        })
     }
 
     /// Returns the events in order.
@@ -414,7 +471,9 @@ impl EventBatch {
                 continue;
             }
             if form == EventForm::Sse {
-                out.extend_from_slice(format!("id: {}\nevent: {}\ndata: ", event.id, event.kind).as_bytes());
+                out.extend_from_slice(
+                    format!("id: {}\nevent: {}\ndata: ", event.id, event.kind).as_bytes(),
+                );
             }
             out.extend_from_slice(line);
             if form == EventForm::Sse {
@@ -435,7 +494,11 @@ mod tests {
     fn named(id: u64, name: &str) -> Event {
         let mut pin = Pin::new(parse_cid(CID).unwrap());
         pin.options.name = name.into();
-        Event { id, at: Time::from_unix(0, 0), ..Event::pinned(&pin) }
+        Event {
+            id,
+            at: Time::from_unix(0, 0),
+            ..Event::pinned(&pin)
+        }
     }
 
     #[test]
@@ -446,7 +509,9 @@ mod tests {
         let text = std::str::from_utf8(&sse).unwrap();
         let blocks: Vec<&str> = text.split_terminator("\n\n").collect();
         assert_eq!(blocks.len(), 2, "{text}");
-        assert!(blocks[0].starts_with("id: 7\nevent: pinned\ndata: {\"id\":7,") && !text.contains('<'));
+        assert!(
+            blocks[0].starts_with("id: 7\nevent: pinned\ndata: {\"id\":7,") && !text.contains('<')
+        );
         assert_eq!(blocks[0].lines().count(), 3);
         let again = EventBatch::from_lines(batch.lines().clone()).unwrap();
         assert_eq!(again.events(), batch.events());
@@ -456,7 +521,10 @@ mod tests {
     #[test]
     fn unfiltered_batches_are_shared_and_others_are_filtered() {
         let peer: PeerId = PEER.parse().unwrap();
-        let up = Event { id: 9, ..Event::new(EventKind::PeerUp).of(peer, "x") };
+        let up = Event {
+            id: 9,
+            ..Event::new(EventKind::PeerUp).of(peer, "x")
+        };
         let batch = EventBatch::new(vec![named(7, "a"), named(8, "b"), up]);
         let all = EventFilter::default();
         for form in [EventForm::Lines, EventForm::Sse] {
@@ -466,19 +534,27 @@ mod tests {
         let ids = |filter: &EventFilter, after| {
             let lines = batch.encode(EventForm::Lines, filter, after);
             let events = EventBatch::from_lines(lines).unwrap();
-            events.events().iter().map(|event| event.id).collect::<Vec<_>>()
+            events
+                .events()
+                .iter()
+                .map(|event| event.id)
+                .collect::<Vec<_>>()
         };
         assert_eq!((ids(&all, 7), ids(&all, 9)), (vec![8, 9], vec![]));
         let filter = |kinds, cids, peers| EventFilter::parse(kinds, cids, peers).unwrap();
         assert_eq!(ids(&filter("pinned, unpinned", "", ""), 7), [8]);
-        assert_eq!((ids(&filter("", CID, ""), 0), ids(&filter("", "", PEER), 0)), (vec![7, 8], vec![9]));
+        assert_eq!(
+            (ids(&filter("", CID, ""), 0), ids(&filter("", "", PEER), 0)),
+            (vec![7, 8], vec![9])
+        );
     }
 
     #[test]
     fn filter_errors_name_the_invalid_item() {
         let refused = |kinds, cids, peers| EventFilter::parse(kinds, cids, peers).unwrap_err();
         assert!(
-            refused("pinned,x", "", "").starts_with("there are no events of type \"x\"; there are alive, ")
+            refused("pinned,x", "", "")
+                .starts_with("there are no events of type \"x\"; there are alive, ")
         );
         assert!(refused("", "x", "").starts_with("error decoding Cid \"x\": "));
         assert!(refused("", "", "x").starts_with("error decoding peer \"x\": "));
@@ -490,6 +566,9 @@ mod tests {
         let event: Event =
             serde_json::from_str(r#"{"id":1,"type":"moon","at":"2026-05-01T10:00:00Z"}"#).unwrap();
         assert_eq!((event.kind, event.name.as_str()), (EventKind::Unknown, ""));
-        assert_eq!(named(1, &"é".repeat(5000)).name.chars().count(), MAX_TEXT_CHARS + 1);
+        assert_eq!(
+            named(1, &"é".repeat(5000)).name.chars().count(),
+            MAX_TEXT_CHARS + 1
+        );
     }
 }

@@ -51,7 +51,13 @@ impl FileKind {
     pub fn parse(text: &str) -> Result<Self, String> {
         let kind = Self::ALL.into_iter().find(|kind| kind.as_str() == text);
         let known = || Self::ALL.map(Self::as_str).join(", ");
-        kind.ok_or_else(|| format!("invalid kind {}: it must be one of {}", quote(text), known()))
+        kind.ok_or_else(|| {
+            format!(
+                "invalid kind {}: it must be one of {}",
+                quote(text),
+                known()
+            )
+        })
     }
 }
 
@@ -99,7 +105,11 @@ pub struct FilePin {
 impl FilePin {
     /// Returns the pin's name, or the file name if the pin has none.
     pub fn label(&self) -> &str {
-        if self.pin.options.name.is_empty() { &self.file.name } else { &self.pin.options.name }
+        if self.pin.options.name.is_empty() {
+            &self.file.name
+        } else {
+            &self.pin.options.name
+        }
     }
 }
 
@@ -109,7 +119,10 @@ impl Document for FilePin {}
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchPercentage {
     /// ID of the peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub peer: PeerId,
     /// Number of blocks that the daemon has fetched so far.
     pub blocks: u64,
@@ -127,9 +140,17 @@ pub struct FetchPercentage {
 impl FetchPercentage {
     /// Computes the percentage from the sizes.
     pub fn new(peer: PeerId, blocks: u64, bytes: Option<u64>, total_bytes: Option<u64>) -> Self {
-        let share = bytes.zip(total_bytes).and_then(|(n, of)| (u128::from(n) * 100).checked_div(of.into()));
+        let share = bytes
+            .zip(total_bytes)
+            .and_then(|(n, of)| (u128::from(n) * 100).checked_div(of.into()));
         let percent = share.and_then(|share| u8::try_from(share.min(99)).ok());
-        Self { peer, blocks, bytes, total_bytes, percent }
+        Self {
+            peer,
+            blocks,
+            bytes,
+            total_bytes,
+            percent,
+        }
     }
 }
 
@@ -142,10 +163,18 @@ mod tests {
     #[test]
     fn a_file_pin_is_the_json_of_its_pin_with_one_more_key() {
         let pin = Pin::new(parse_cid("QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq").unwrap());
-        let file = FileInfo { name: "a".into(), kind: Some(FileKind::File), ..FileInfo::default() };
+        let file = FileInfo {
+            name: "a".into(),
+            kind: Some(FileKind::File),
+            ..FileInfo::default()
+        };
         let plain = json::to_string(&pin);
-        let text = json::to_string(&FilePin { pin: pin.clone(), file: file.clone() });
-        let added = r#","file":{"name":"a","other_names":[],"kind":"file","size":null,"dag_size":null}}"#;
+        let text = json::to_string(&FilePin {
+            pin: pin.clone(),
+            file: file.clone(),
+        });
+        let added =
+            r#","file":{"name":"a","other_names":[],"kind":"file","size":null,"dag_size":null}}"#;
         assert_eq!(text, format!("{}{added}", plain.strip_suffix('}').unwrap()));
         let read: FilePin = serde_json::from_str(&text).unwrap();
         assert_eq!((json::to_string(&read.pin), read.file), (plain, file));
@@ -153,9 +182,17 @@ mod tests {
 
     #[test]
     fn a_percentage_needs_both_sizes_and_stays_below_100() {
-        let percent = |bytes, total| FetchPercentage::new(PeerId::random(), 1, bytes, total).percent;
+        let percent =
+            |bytes, total| FetchPercentage::new(PeerId::random(), 1, bytes, total).percent;
         assert_eq!(percent(Some(250), Some(1000)), Some(25));
         assert_eq!(percent(Some(u64::MAX), Some(1)), Some(99));
-        assert_eq!([percent(None, Some(1)), percent(Some(1), None), percent(Some(1), Some(0))], [None; 3]);
+        assert_eq!(
+            [
+                percent(None, Some(1)),
+                percent(Some(1), None),
+                percent(Some(1), Some(0))
+            ],
+            [None; 3]
+        );
     }
 }

@@ -46,7 +46,10 @@ pub struct FileQuery {
 
 impl From<PinQuery> for FileQuery {
     fn from(pins: PinQuery) -> Self {
-        Self { pins, ..Self::default() }
+        Self {
+            pins,
+            ..Self::default()
+        }
     }
 }
 
@@ -58,26 +61,39 @@ impl FileQuery {
         }
         let order = query.get("sort");
         let field = order.strip_prefix('-').unwrap_or(order);
-        let sort = FileSort::ALL.into_iter().find(|sort| sort.as_str() == field.replace('-', "_"));
+        let sort = FileSort::ALL
+            .into_iter()
+            .find(|sort| sort.as_str() == field.replace('-', "_"));
         let mut rest = query.clone();
         if sort.is_some() {
             rest.set("sort", if field == order { "cid" } else { "-cid" });
         }
         let name_all_orders = |cause: String| match cause.starts_with("invalid sort") {
-            true => cause.replace(", with an optional", ", size, kind, file_name, with an optional"),
+            true => cause.replace(
+                ", with an optional",
+                ", size, kind, file_name, with an optional",
+            ),
             false => cause,
         };
         let size = |key: &str| match query.get(key) {
             "" => Ok(None),
             text => match text.parse() {
                 Ok(size) => Ok(Some(size)),
-                Err(_) => Err(format!("invalid {key} {}: it must be a number of bytes", quote(text))),
+                Err(_) => Err(format!(
+                    "invalid {key} {}: it must be a number of bytes",
+                    quote(text)
+                )),
             },
         };
         Ok(Self {
-            pins: PinQuery::from_query(&rest).map_err(name_all_orders)?.unwrap_or_default(),
+            pins: PinQuery::from_query(&rest)
+                .map_err(name_all_orders)?
+                .unwrap_or_default(),
             file_name: query.get("file_name").to_owned(),
-            kind: Some(query.get("kind")).filter(|text| !text.is_empty()).map(FileKind::parse).transpose()?,
+            kind: Some(query.get("kind"))
+                .filter(|text| !text.is_empty())
+                .map(FileKind::parse)
+                .transpose()?,
             min_size: size("min_size")?,
             max_size: size("max_size")?,
             sort,
@@ -89,11 +105,17 @@ impl FileQuery {
         let mut query = self.pins.to_query();
         let sign = if self.pins.is_descending { "-" } else { "" };
         let values = [
-            ("file_name", Some(self.file_name.clone()).filter(|name| !name.is_empty())),
+            (
+                "file_name",
+                Some(self.file_name.clone()).filter(|name| !name.is_empty()),
+            ),
             ("kind", self.kind.map(|kind| kind.to_string())),
             ("min_size", self.min_size.map(|size| size.to_string())),
             ("max_size", self.max_size.map(|size| size.to_string())),
-            ("sort", self.sort.map(|sort| format!("{sign}{}", sort.as_str()))),
+            (
+                "sort",
+                self.sort.map(|sort| format!("{sign}{}", sort.as_str())),
+            ),
         ];
         for (key, value) in values {
             if let Some(value) = value {
@@ -113,11 +135,18 @@ impl FileQuery {
 
     /// Returns whether a pin with this content matches all conditions.
     pub fn matches(&self, pin: &Pin, file: &FileInfo) -> bool {
-        let has_text = || file.names().any(|name| PinQuery::has_part(name, &self.pins.text));
+        let has_text = || {
+            file.names()
+                .any(|name| PinQuery::has_part(name, &self.pins.text))
+        };
         (self.file_name.is_empty() || file.names().any(|name| name == self.file_name))
             && self.kind.is_none_or(|kind| file.kind == Some(kind))
-            && self.min_size.is_none_or(|min| file.size.is_some_and(|size| size >= min))
-            && self.max_size.is_none_or(|max| file.size.is_some_and(|size| size <= max))
+            && self
+                .min_size
+                .is_none_or(|min| file.size.is_some_and(|size| size >= min))
+            && self
+                .max_size
+                .is_none_or(|max| file.size.is_some_and(|size| size <= max))
             && (self.pins.matches(pin) || has_text() && self.pins.matches_without_text(pin))
     }
 }
@@ -128,15 +157,22 @@ mod tests {
 
     fn parse(pairs: &[(&str, &str)]) -> Result<FileQuery, String> {
         let mut query = Query::default();
-        pairs.iter().for_each(|(key, value)| query.set(*key, *value));
+        pairs
+            .iter()
+            .for_each(|(key, value)| query.set(*key, *value));
         FileQuery::from_query(&query)
     }
 
     #[test]
     fn a_query_survives_a_round_trip() {
         for sort in ["", "-size", "kind", "file_name", "-file-name", "-created"] {
-            let pairs =
-                [("sort", sort), ("kind", "file"), ("min_size", "0"), ("file_name", "ü"), ("text", "t")];
+            let pairs = [
+                ("sort", sort),
+                ("kind", "file"),
+                ("min_size", "0"),
+                ("file_name", "ü"),
+                ("text", "t"),
+            ];
             let query = parse(&pairs).unwrap();
             assert_eq!(query.pins.is_descending, sort.starts_with('-'));
             assert_eq!(FileQuery::from_query(&query.to_query()), Ok(query));
@@ -146,9 +182,17 @@ mod tests {
     #[test]
     fn an_invalid_value_is_named() {
         for (key, value, expected) in [
-            ("kind", "folder", "invalid kind \"folder\": it must be one of file, directory"),
+            (
+                "kind",
+                "folder",
+                "invalid kind \"folder\": it must be one of file, directory",
+            ),
             ("max_size", "-1", "invalid max_size \"-1\""),
-            ("sort", "x", "invalid sort \"x\": it must be one of cid, name, created, expires, size, kind"),
+            (
+                "sort",
+                "x",
+                "invalid sort \"x\": it must be one of cid, name, created, expires, size, kind",
+            ),
         ] {
             let error = parse(&[(key, value)]).unwrap_err();
             assert!(error.starts_with(expected), "{error}");

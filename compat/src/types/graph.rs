@@ -37,7 +37,11 @@ struct LinksJson<'a>(&'a BTreeMap<String, Vec<PeerId>>);
 
 impl Serialize for LinksJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.iter().map(|(peer, links)| (peer, PeersJson(Some(links)))))
+        serializer.collect_map(
+            self.0
+                .iter()
+                .map(|(peer, links)| (peer, PeersJson(Some(links)))),
+        )
     }
 }
 
@@ -46,7 +50,11 @@ struct DaemonsJson<'a>(&'a BTreeMap<String, PeerId>);
 
 impl Serialize for DaemonsJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.iter().map(|(peer, daemon)| (peer, PeerJson(Some(daemon)))))
+        serializer.collect_map(
+            self.0
+                .iter()
+                .map(|(peer, daemon)| (peer, PeerJson(Some(daemon)))),
+        )
     }
 }
 
@@ -67,16 +75,29 @@ fn deserialize_links<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, Vec<PeerId>>, D::Error> {
     let links = Option::<BTreeMap<String, Option<Vec<PeerText>>>>::deserialize(deserializer)?;
-    let peers =
-        |peers: Option<Vec<PeerText>>| peers.unwrap_or_default().into_iter().map(|peer| peer.0).collect();
-    Ok(links.unwrap_or_default().into_iter().map(|(peer, links)| (peer, peers(links))).collect())
+    let peers = |peers: Option<Vec<PeerText>>| {
+        peers
+            .unwrap_or_default()
+            .into_iter()
+            .map(|peer| peer.0)
+            .collect()
+    };
+    Ok(links
+        .unwrap_or_default()
+        .into_iter()
+        .map(|(peer, links)| (peer, peers(links)))
+        .collect())
 }
 
 fn deserialize_daemons<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, PeerId>, D::Error> {
     let daemons = Option::<BTreeMap<String, PeerText>>::deserialize(deserializer)?;
-    Ok(daemons.unwrap_or_default().into_iter().map(|(peer, daemon)| (peer, daemon.0)).collect())
+    Ok(daemons
+        .unwrap_or_default()
+        .into_iter()
+        .map(|(peer, daemon)| (peer, daemon.0))
+        .collect())
 }
 
 #[cfg(test)]

@@ -46,7 +46,9 @@ impl HealthSummary {
     /// Returns the number of pins that the problems of one kind affect.
     pub fn n_pins_with(&self, kind: ProblemKind) -> u64 {
         let problems = self.problems.iter().filter(|problem| problem.kind == kind);
-        problems.filter_map(|problem| problem.pins).fold(0, u64::saturating_add)
+        problems
+            .filter_map(|problem| problem.pins)
+            .fold(0, u64::saturating_add)
     }
 }
 
@@ -68,7 +70,12 @@ pub enum HealthState {
 
 impl HealthState {
     /// All states.
-    pub const ALL: [Self; 4] = [Self::Healthy, Self::Degraded, Self::DataUnavailable, Self::Unknown];
+    pub const ALL: [Self; 4] = [
+        Self::Healthy,
+        Self::Degraded,
+        Self::DataUnavailable,
+        Self::Unknown,
+    ];
 
     /// Returns the state's name in JSON and in metrics.
     pub const fn as_str(self) -> &'static str {
@@ -118,7 +125,9 @@ pub struct HealthProblem {
 }
 
 /// The kind of a [`HealthProblem`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemKind {
     /// Pins have no replica on a working peer.
@@ -200,7 +209,9 @@ impl fmt::Display for ProblemKind {
 }
 
 /// The urgency of a [`HealthProblem`]. The most urgent sorts first.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Data cannot be read, or the pinset cannot be changed.
@@ -233,7 +244,10 @@ impl fmt::Display for Severity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthPeer {
     /// ID of the peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub id: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -274,7 +288,11 @@ pub(super) fn read_cids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Ve
     struct Example(#[serde(deserialize_with = "deserialize_cid")] Option<Cid>);
 
     let examples = Option::<Vec<Example>>::deserialize(deserializer)?;
-    Ok(examples.into_iter().flatten().filter_map(|example| example.0).collect())
+    Ok(examples
+        .into_iter()
+        .flatten()
+        .filter_map(|example| example.0)
+        .collect())
 }
 
 #[cfg(test)]
@@ -293,7 +311,10 @@ mod tests {
     #[test]
     fn missing_and_unknown_states_are_not_healthy() {
         for text in ["{}", r#"{"state":"excellent","problems":[{"kind":"new"}]}"#] {
-            assert_eq!(serde_json::from_str::<HealthSummary>(text).unwrap().state, HealthState::Unknown);
+            assert_eq!(
+                serde_json::from_str::<HealthSummary>(text).unwrap().state,
+                HealthState::Unknown
+            );
         }
     }
 

@@ -77,7 +77,10 @@ impl Serialize for Id {
         out.serialize_field("id", &PeerJson(self.id.as_ref()))?;
         out.serialize_field("addresses", &AddrsJson(self.addresses.as_deref()))?;
         out.serialize_field("cluster_peers", &PeersJson(self.cluster_peers.as_deref()))?;
-        out.serialize_field("cluster_peers_addresses", &AddrsJson(self.cluster_peers_addresses.as_deref()))?;
+        out.serialize_field(
+            "cluster_peers_addresses",
+            &AddrsJson(self.cluster_peers_addresses.as_deref()),
+        )?;
         out.serialize_field("version", &self.version)?;
         out.serialize_field("commit", &self.commit)?;
         out.serialize_field("rpc_protocol_version", &self.rpc_protocol_version)?;

@@ -49,8 +49,15 @@ impl ImportOptions {
     /// Returns the metadata to store for an entry that was uploaded with the metadata `sent`.
     pub fn stored_metadata(&self, sent: FileMetadata) -> FileMetadata {
         FileMetadata {
-            mode: if self.metadata.mode == 0 && self.preserve_mode { sent.mode } else { self.metadata.mode },
-            mtime: self.metadata.mtime.or(sent.mtime.filter(|_| self.preserve_mtime)),
+            mode: if self.metadata.mode == 0 && self.preserve_mode {
+                sent.mode
+            } else {
+                self.metadata.mode
+            },
+            mtime: self
+                .metadata
+                .mtime
+                .or(sent.mtime.filter(|_| self.preserve_mtime)),
         }
     }
 }
@@ -83,8 +90,12 @@ impl Default for DirectoryLimits {
 impl DirectoryLimits {
     /// Checks a HAMT fanout. The error has Kubo's text.
     pub fn check_fanout(fanout: i64) -> Result<usize, String> {
-        let valid = usize::try_from(fanout).ok().filter(|n| n.is_power_of_two() && (8..=1024).contains(n));
-        valid.ok_or_else(|| format!("HAMT fanout must be a power of 2, between 8 and 1024 (got {fanout})"))
+        let valid = usize::try_from(fanout)
+            .ok()
+            .filter(|n| n.is_power_of_two() && (8..=1024).contains(n));
+        valid.ok_or_else(|| {
+            format!("HAMT fanout must be a power of 2, between 8 and 1024 (got {fanout})")
+        })
     }
 }
 
@@ -150,13 +161,22 @@ pub struct ImportEvent {
 impl ImportEvent {
     /// Creates an event that has no metadata.
     pub fn new(output: AddedOutput, subject: Imported, is_root: bool) -> Self {
-        Self { output, subject, is_root, root_metadata: FileMetadata::default() }
+        Self {
+            output,
+            subject,
+            is_root,
+            root_metadata: FileMetadata::default(),
+        }
     }
 
     /// Converts an event of a plain add. Roots are recognised by their name, which depends on whether the upload is
     /// wrapped in a directory.
     pub fn of_add(output: AddedOutput, wraps: bool) -> Self {
-        let is_top = if wraps { output.name.is_empty() } else { !output.name.contains('/') };
+        let is_top = if wraps {
+            output.name.is_empty()
+        } else {
+            !output.name.contains('/')
+        };
         let is_root = is_top && output.cid.is_some();
         Self::new(output, Imported::Other, is_root)
     }

@@ -18,15 +18,24 @@ pub struct ImportedPin(pub Pin);
 
 impl<'de> Deserialize<'de> for ImportedPin {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let json = PinJson::<Word<PinType>, Word<PinMode>, Option<i64>>::deserialize(AnyCase(deserializer))?;
+        let json = PinJson::<Word<PinType>, Word<PinMode>, Option<i64>>::deserialize(AnyCase(
+            deserializer,
+        ))?;
         let cid = json.cid;
         let refused = |key: &str, word: &str, known: &str| {
             let pin = cid.map_or("a pin without CID".to_owned(), |cid| format!("pin {cid}"));
-            de::Error::custom(format!("{pin}: {key} {} is not known; it can be {known}", quote(word)))
+            de::Error::custom(format!(
+                "{pin}: {key} {} is not known; it can be {known}",
+                quote(word)
+            ))
         };
         let pin_type = match &json.pin_type {
             Some(Word::Unknown(word)) => {
-                return Err(refused("type", word, "pin, meta-pin, clusterdag-pin or shard-pin"));
+                return Err(refused(
+                    "type",
+                    word,
+                    "pin, meta-pin, clusterdag-pin or shard-pin",
+                ));
             }
             Some(Word::Known(pin_type)) => *pin_type,
             None => PinType::Bad,
@@ -36,8 +45,11 @@ impl<'de> Deserialize<'de> for ImportedPin {
             Some(Word::Known(mode)) => Some(*mode),
             None => None,
         };
-        let max_depth = json.max_depth.unwrap_or_else(|| mode.map_or(0, PinMode::to_depth));
-        json.into_pin(pin_type, mode.unwrap_or_default(), max_depth).map(Self)
+        let max_depth = json
+            .max_depth
+            .unwrap_or_else(|| mode.map_or(0, PinMode::to_depth));
+        json.into_pin(pin_type, mode.unwrap_or_default(), max_depth)
+            .map(Self)
     }
 }
 
@@ -71,7 +83,9 @@ impl Named for PinType {
 
 impl Named for PinMode {
     fn named(word: &str) -> Option<Self> {
-        [Self::Recursive, Self::Direct].into_iter().find(|mode| mode.as_str() == word || word.is_empty())
+        [Self::Recursive, Self::Direct]
+            .into_iter()
+            .find(|mode| mode.as_str() == word || word.is_empty())
     }
 }
 
@@ -110,7 +124,10 @@ struct Entries<A>(A);
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for Entries<A> {
     type Error = A::Error;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, A::Error> {
         self.0.next_key_seed(Key(seed))
     }
 
@@ -138,7 +155,9 @@ impl<'de, K: DeserializeSeed<'de>> Visitor<'de> for Key<K> {
 
     fn visit_str<E: de::Error>(self, key: &str) -> Result<K::Value, E> {
         if key.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            return self.0.deserialize(key.to_ascii_lowercase().into_deserializer());
+            return self
+                .0
+                .deserialize(key.to_ascii_lowercase().into_deserializer());
         }
         self.0.deserialize(key.into_deserializer())
     }
@@ -158,11 +177,20 @@ mod tests {
     #[test]
     fn unknown_types_and_modes_are_rejected() {
         for (keys, expected) in [
-            (r#","type":"recursive""#, "type \"recursive\" is not known; it can be pin, meta-pin"),
-            (r#","type":"pin","mode":"indirect""#, "mode \"indirect\" is not known; it can be recursive or"),
+            (
+                r#","type":"recursive""#,
+                "type \"recursive\" is not known; it can be pin, meta-pin",
+            ),
+            (
+                r#","type":"pin","mode":"indirect""#,
+                "mode \"indirect\" is not known; it can be recursive or",
+            ),
         ] {
             let reason = read(keys).unwrap_err();
-            assert!(reason.starts_with(&format!("pin {CID}: {expected}")), "{reason}");
+            assert!(
+                reason.starts_with(&format!("pin {CID}: {expected}")),
+                "{reason}"
+            );
         }
     }
 
@@ -172,12 +200,20 @@ mod tests {
             ("", PinType::Bad, 0),
             (r#","type":null,"mode":null,"more":[1]"#, PinType::Bad, 0),
             (r#","type":"bad-type","max_depth":-1"#, PinType::Bad, -1),
-            (r#","Type":"Meta-Pin","Max_Depth":2,"mode":"recursive""#, PinType::Meta, 2),
+            (
+                r#","Type":"Meta-Pin","Max_Depth":2,"mode":"recursive""#,
+                PinType::Meta,
+                2,
+            ),
             (r#","type":"pin","MODE":"Recursive""#, PinType::Data, -1),
             (r#","type":"pin","mode":"direct""#, PinType::Data, 0),
         ] {
             let pin = read(keys).unwrap();
-            assert_eq!((pin.pin_type, pin.max_depth), (pin_type, max_depth), "{keys}");
+            assert_eq!(
+                (pin.pin_type, pin.max_depth),
+                (pin_type, max_depth),
+                "{keys}"
+            );
         }
         assert_eq!(read(r#","Name":"ä""#).unwrap().options.name, "ä");
     }

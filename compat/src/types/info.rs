@@ -160,7 +160,8 @@ impl PeerMap {
     }
 
     fn search(&self, peer: &str) -> Result<usize, usize> {
-        self.0.binary_search_by(|(known, _)| known.as_str().cmp(peer))
+        self.0
+            .binary_search_by(|(known, _)| known.as_str().cmp(peer))
     }
 }
 
@@ -203,12 +204,17 @@ impl GlobalPinInfo {
 
     /// Inserts one peer's status without changing the pin's fields.
     pub fn add_view(&mut self, peer: &PeerId, short: PinInfoShort) {
-        self.peer_map.insert(with_peer_text(peer, str::to_owned), short);
+        self.peer_map
+            .insert(with_peer_text(peer, str::to_owned), short);
     }
 
     /// Returns whether the status on any peer matches `filter`.
     pub fn matches(&self, filter: TrackerStatus) -> bool {
-        filter == TrackerStatus::UNDEFINED || self.peer_map.values().any(|short| short.status.matches(filter))
+        filter == TrackerStatus::UNDEFINED
+            || self
+                .peer_map
+                .values()
+                .any(|short| short.status.matches(filter))
     }
 }
 
@@ -220,7 +226,10 @@ impl Serialize for PinInfoShort {
             out.serialize_field("ipfs_peer_id", &PeerJson(self.ipfs_peer_id.as_ref()))?;
         }
         if !self.ipfs_peer_addresses.is_empty() {
-            out.serialize_field("ipfs_peer_addresses", &AddrsJson(Some(&self.ipfs_peer_addresses)))?;
+            out.serialize_field(
+                "ipfs_peer_addresses",
+                &AddrsJson(Some(&self.ipfs_peer_addresses)),
+            )?;
         }
         out.serialize_field("status", &self.status)?;
         out.serialize_field("timestamp", &self.timestamp)?;

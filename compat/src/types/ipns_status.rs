@@ -15,7 +15,11 @@ pub struct IpnsStatus {
     /// The IPNS name, such as `k51…`. Empty until the daemon has listed the key.
     pub name: String,
     /// The CID that the peer has last published since it started.
-    #[serde(default, serialize_with = "write_cid", deserialize_with = "deserialize_cid")]
+    #[serde(
+        default,
+        serialize_with = "write_cid",
+        deserialize_with = "deserialize_cid"
+    )]
     pub cid: Option<Cid>,
     /// Why the last attempt failed. Empty if it succeeded.
     pub error: String,

@@ -24,7 +24,11 @@ pub struct KuboError<'a> {
 impl<'a> KuboError<'a> {
     /// Creates an error. `code` is 1 for a client error and 0 for a server error.
     pub const fn new(message: &'a str, code: u8) -> Self {
-        Self { message, code, kind: "error" }
+        Self {
+            message,
+            code,
+            kind: "error",
+        }
     }
 }
 

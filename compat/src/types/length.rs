@@ -22,7 +22,10 @@ pub fn check_id_length(text: impl AsRef<[u8]>) -> Result<(), String> {
 
 pub(super) fn check_length(text: &[u8], limit: usize) -> Result<(), String> {
     if text.len() > limit {
-        return Err(format!("the text has {} bytes, and the limit is {limit}", text.len()));
+        return Err(format!(
+            "the text has {} bytes, and the limit is {limit}",
+            text.len()
+        ));
     }
     Ok(())
 }
@@ -58,7 +61,10 @@ mod tests {
 
     #[track_caller]
     fn check_refused<T>(result: Result<T, impl ToString>, limit: usize) {
-        let error = result.err().map(|error| error.to_string()).expect("the text is rejected");
+        let error = result
+            .err()
+            .map(|error| error.to_string())
+            .expect("the text is rejected");
         assert!(error.len() < 400, "the error has {} bytes", error.len());
         assert!(error.contains(&format!("the limit is {limit}")), "{error}");
     }
@@ -82,25 +88,38 @@ mod tests {
                 for key in ["pin-update", "user-allocations"] {
                     check_refused(PinOptions::from_query(&query(key, &text)), MAX_ID_BYTES);
                 }
-                check_refused(serde_json::from_value::<Pin>(json!({ "cid": text })), MAX_ID_BYTES);
-                check_refused(serde_json::from_value::<Id>(json!({ "id": text })), MAX_ID_BYTES);
+                check_refused(
+                    serde_json::from_value::<Pin>(json!({ "cid": text })),
+                    MAX_ID_BYTES,
+                );
+                check_refused(
+                    serde_json::from_value::<Id>(json!({ "id": text })),
+                    MAX_ID_BYTES,
+                );
             }
         }
     }
 
     #[test]
     fn long_text_of_no_known_base_gets_the_error_of_go() {
-        assert_eq!(parse_cid(&"a".repeat(8000)).unwrap_err(), "invalid cid: selected encoding not supported");
+        assert_eq!(
+            parse_cid(&"a".repeat(8000)).unwrap_err(),
+            "invalid cid: selected encoding not supported"
+        );
     }
 
     #[test]
     fn long_multiaddresses_and_long_ids_in_them_are_refused() {
         for start in ["/p2p/1", "/p2p/z", "/ipfs/Qm", "/certhash/z", "/certhash/k"] {
-            for (n_digits, limit) in [(MAX_ID_BYTES, MAX_ID_BYTES), (1 << 20, MAX_MULTIADDR_BYTES)] {
+            for (n_digits, limit) in [(MAX_ID_BYTES, MAX_ID_BYTES), (1 << 20, MAX_MULTIADDR_BYTES)]
+            {
                 let text = format!("{start}{}", "2".repeat(n_digits));
                 check_refused(parse_multiaddr(&text), limit);
                 check_refused(PinOptions::from_query(&query("origins", &text)), limit);
-                check_refused(serde_json::from_value::<Id>(json!({ "addresses": [text] })), limit);
+                check_refused(
+                    serde_json::from_value::<Id>(json!({ "addresses": [text] })),
+                    limit,
+                );
             }
         }
     }
@@ -118,10 +137,23 @@ mod tests {
     #[test]
     fn longest_valid_inputs_are_within_limits() {
         let inline = Cid::new_v1(0x129, multihash::Multihash::wrap(0, &[0xff; 64]).unwrap());
-        for base in [Base::Base2, Base::Base16Lower, Base::Base36Lower, Base::Base58Btc, Base::Base256Emoji] {
-            assert_eq!(parse_cid(&multibase::encode(base, inline.to_bytes())), Ok(inline), "{base:?}");
+        for base in [
+            Base::Base2,
+            Base::Base16Lower,
+            Base::Base36Lower,
+            Base::Base58Btc,
+            Base::Base256Emoji,
+        ] {
+            assert_eq!(
+                parse_cid(&multibase::encode(base, inline.to_bytes())),
+                Ok(inline),
+                "{base:?}"
+            );
         }
-        assert_eq!(check_id_length(multibase::encode(Base::Base16Lower, [0xff; 128 + 6])), Ok(()));
+        assert_eq!(
+            check_id_length(multibase::encode(Base::Base16Lower, [0xff; 128 + 6])),
+            Ok(())
+        );
         assert_eq!(check_id_length("2".repeat(MAX_ID_BYTES)), Ok(()));
         let file = format!("{inline}/{}", "a".repeat(2 * MAX_ID_BYTES));
         assert_eq!(parse_path(&file), Ok(format!("/ipfs/{file}")));

@@ -41,10 +41,13 @@ pub(super) fn with_text<K: PartialEq + Clone, R>(
 /// Picks a cache slot by hashing eight-byte words with FNV-1a.
 fn slot_index(bytes: &[u8]) -> usize {
     let (words, rest) = bytes.as_chunks::<8>();
-    let words =
-        words.iter().map(|word| u64::from_le_bytes(*word)).chain(rest.iter().map(|byte| u64::from(*byte)));
-    let hash =
-        words.fold(0xcbf2_9ce4_8422_2325, |hash: u64, word| (hash ^ word).wrapping_mul(0x0100_0000_01b3));
+    let words = words
+        .iter()
+        .map(|word| u64::from_le_bytes(*word))
+        .chain(rest.iter().map(|byte| u64::from(*byte)));
+    let hash = words.fold(0xcbf2_9ce4_8422_2325, |hash: u64, word| {
+        (hash ^ word).wrapping_mul(0x0100_0000_01b3)
+    });
     // The high bits of the hash are the best mixed.
     (hash >> 48) as usize % N_SLOTS
 }

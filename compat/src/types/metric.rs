@@ -107,7 +107,10 @@ mod tests {
     #[test]
     fn metric_is_usable_until_it_expires() {
         let now = Time::from_unix(100, 0);
-        let mut metric = Metric { valid: true, ..Metric::default() };
+        let mut metric = Metric {
+            valid: true,
+            ..Metric::default()
+        };
         metric.set_ttl(now, Duration::from_secs(5));
         assert!(!metric.is_discarded_at(now.add(Duration::from_secs(5))));
         assert!(metric.is_discarded_at(now.add(Duration(5_000_000_001))));

@@ -66,8 +66,8 @@ pub use self::capacity::Capacity;
 pub(crate) use self::cid::CidJson;
 pub use self::cid::{Cid, cid_text, max_block_bytes, parse_cid, parse_cid_bytes};
 pub use self::claim::{
-    CLAIM_PREFIX, Claim, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, is_mark, is_reserved, larger_factors,
-    later_expiry, mfs_pin_name,
+    CLAIM_PREFIX, Claim, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, is_mark, is_reserved,
+    larger_factors, later_expiry, mfs_pin_name,
 };
 pub use self::content::{ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST};
 pub use self::document::Document;
@@ -79,16 +79,21 @@ pub use self::file_info::{
 pub use self::file_query::{FileQuery, FileSort};
 pub use self::graph::ConnectGraph;
 pub use self::health::{
-    HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, ProblemKind, Severity,
+    HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, ProblemKind,
+    Severity,
 };
 pub use self::id::{Id, IpfsId};
-pub use self::import::{DirectoryLimits, FileMetadata, ImportEvent, ImportOptions, Imported, SizeEstimation};
+pub use self::import::{
+    DirectoryLimits, FileMetadata, ImportEvent, ImportOptions, Imported, SizeEstimation,
+};
 pub use self::imported::ImportedPin;
 pub use self::info::{GlobalPinInfo, PeerMap, PinInfo, PinInfoShort};
 pub use self::ipns_status::IpnsStatus;
 pub use self::length::{MAX_ID_BYTES, check_id_length, excerpt};
 pub use self::metric::{Alert, Metric};
-pub use self::misc::{Bandwidth, Bandwidths, Block, GlobalRepoGc, IpfsRepoStat, RepoGc, RepoGcKey, Version};
+pub use self::misc::{
+    Bandwidth, Bandwidths, Block, GlobalRepoGc, IpfsRepoStat, RepoGc, RepoGcKey, Version,
+};
 pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::names::{DEFAULT_KEEP, MAX_KEEP, NameVersion, PublishedName, VersionState};
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
@@ -102,8 +107,8 @@ pub use self::peer::{PeerId, parse_peer_id};
 pub use self::pin::{Pin, PinDepth, PinType, PinTypes};
 pub(crate) use self::query::folded;
 pub use self::query::{
-    MAX_PAGE_PINS, NameMatch, Page, PinQuery, PinSort, Shortlist, cid_begins, expires, is_cut, place,
-    sorted_text, sorted_time,
+    MAX_PAGE_PINS, NameMatch, Page, PinQuery, PinSort, Shortlist, cid_begins, expires, is_cut,
+    place, sorted_text, sorted_time,
 };
 pub use self::raft::{RaftHealth, RaftMember};
 pub use self::removed::{ContentState, RemovedPin, RestoredPin};

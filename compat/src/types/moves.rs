@@ -12,16 +12,26 @@ use crate::go::time::Time;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
     /// ID of the drained peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub id: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
     /// The peer that receives the pins. `None` means any eligible peer.
-    #[serde(default, serialize_with = "write_some_peer", deserialize_with = "deserialize_peer")]
+    #[serde(
+        default,
+        serialize_with = "write_some_peer",
+        deserialize_with = "deserialize_peer"
+    )]
     pub to: Option<PeerId>,
     /// The member that carries out the moves.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub moved_by: PeerId,
     /// Time at which the drain started.
     #[serde(default, deserialize_with = "or_default")]
@@ -50,10 +60,16 @@ pub struct PinMove {
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
     /// The peer that gives up its replica.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub from: PeerId,
     /// The peer that receives the replica. It fetches the content before the source releases it.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub to: PeerId,
     /// Size of the content in bytes, if it was determined.
     #[serde(default)]
@@ -66,7 +82,10 @@ pub struct PinMove {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveProgress {
     /// The member that carries out the moves.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub peer: PeerId,
     /// Name of the member. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -91,7 +110,10 @@ pub struct MoveProgress {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
     /// ID of the peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub id: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]

@@ -110,14 +110,17 @@ impl NameVersion {
 
     /// Returns whether two values describe the same version, in whatever state.
     pub fn is_same(&self, other: &Self) -> bool {
-        (&self.name, self.version, &self.id, self.cid) == (&other.name, other.version, &other.id, other.cid)
+        (&self.name, self.version, &self.id, self.cid)
+            == (&other.name, other.version, &other.id, other.cid)
     }
 
     /// Returns the claim that must be activated once the version has its replicas. The current version has one after a
     /// rollback to itself.
     pub fn awaited(&self) -> Option<&VersionClaim> {
         let can_win = matches!(self.state, VersionState::Pending | VersionState::Current);
-        self.claims.first().filter(|claim| can_win && !claim.is_active)
+        self.claims
+            .first()
+            .filter(|claim| can_win && !claim.is_active)
     }
 
     fn active(&self) -> Option<&VersionClaim> {
@@ -127,17 +130,21 @@ impl NameVersion {
     /// Orders past versions by when they were last current. One that never was may have no replicas, so it is lowest.
     /// A rollback that has not taken effect does not count.
     fn worth(&self) -> (bool, u64) {
-        self.active().map_or((false, self.stamp), |claim| (true, claim.stamp))
+        self.active()
+            .map_or((false, self.stamp), |claim| (true, claim.stamp))
     }
 }
 
 impl PublishedName {
     /// Returns the names whose versions are among `pins`, in alphabetical order.
     pub fn from_pins(pins: &[Pin]) -> Vec<Self> {
-        let mut names: BTreeMap<String, BTreeMap<(u64, u64, String), NameVersion>> = BTreeMap::new();
+        let mut names: BTreeMap<String, BTreeMap<(u64, u64, String), NameVersion>> =
+            BTreeMap::new();
         for pin in pins {
             for stored in pin.claims() {
-                let Some(claim) = VersionClaim::of(&stored.party, &pin.cid) else { continue };
+                let Some(claim) = VersionClaim::of(&stored.party, &pin.cid) else {
+                    continue;
+                };
                 let versions = names.entry(claim.name.clone()).or_default();
                 versions
                     .entry((claim.number, claim.id, pin.cid.to_string()))
@@ -145,28 +152,43 @@ impl PublishedName {
                     .or_insert_with(|| NameVersion::new(claim, pin.cid, stored.factors()));
             }
         }
-        names.into_iter().map(|(name, versions)| Self::of(name, versions.into_values().collect())).collect()
+        names
+            .into_iter()
+            .map(|(name, versions)| Self::of(name, versions.into_values().collect()))
+            .collect()
     }
 
     /// Derives the states of versions that are in ascending order. That order decides between equal stamps.
     fn of(name: String, mut versions: Vec<NameVersion>) -> Self {
         for version in &mut versions {
-            version.claims.sort_by_key(|claim| Reverse((claim.stamp, claim.is_active, claim.keep)));
+            version
+                .claims
+                .sort_by_key(|claim| Reverse((claim.stamp, claim.is_active, claim.keep)));
             version.stamp = version.claims.first().map_or(0, |claim| claim.stamp);
         }
-        let active = versions.iter().enumerate().filter_map(|(at, version)| Some((version.active()?, at)));
-        let winner = active.map(|(claim, at)| ((claim.stamp, at), claim.keep)).max();
+        let active = versions
+            .iter()
+            .enumerate()
+            .filter_map(|(at, version)| Some((version.active()?, at)));
+        let winner = active
+            .map(|(claim, at)| ((claim.stamp, at), claim.keep))
+            .max();
         let newest = versions.last().and_then(|version| version.claims.first());
-        let keep = winner.map(|(_, keep)| keep).or(newest.map(|claim| claim.keep)).unwrap_or(DEFAULT_KEEP);
+        let keep = winner
+            .map(|(_, keep)| keep)
+            .or(newest.map(|claim| claim.keep))
+            .unwrap_or(DEFAULT_KEEP);
         if let Some(((stamp, current), _)) = winner {
             (versions[current].stamp, versions[current].state) = (stamp, VersionState::Current);
-            let mut past: Vec<usize> =
-                (0..versions.len()).filter(|&at| (versions[at].stamp, at) < (stamp, current)).collect();
+            let mut past: Vec<usize> = (0..versions.len())
+                .filter(|&at| (versions[at].stamp, at) < (stamp, current))
+                .collect();
             past.sort_unstable_by_key(|&at| Reverse((versions[at].worth(), at)));
             // A version that repeats the content of a worthier one adds nothing to roll back to, so it comes last.
             let mut seen = HashSet::from([versions[current].cid]);
-            let (distinct, repeated): (Vec<usize>, Vec<usize>) =
-                past.into_iter().partition(|&at| seen.insert(versions[at].cid));
+            let (distinct, repeated): (Vec<usize>, Vec<usize>) = past
+                .into_iter()
+                .partition(|&at| seen.insert(versions[at].cid));
             for (at, n_kept) in distinct.into_iter().chain(repeated).zip(1..) {
                 versions[at].state = match versions[at].active() {
                     _ if n_kept >= keep => VersionState::Releasing,
@@ -177,12 +199,20 @@ impl PublishedName {
         }
         let current = winner.map(|((_, at), _)| versions[at].clone());
         versions.reverse();
-        Self { name, keep, current, versions, ipns: None }
+        Self {
+            name,
+            keep,
+            current,
+            versions,
+            ipns: None,
+        }
     }
 
     /// Returns the version with a number or an ID, or the latest version with a CID.
     pub fn version(&self, wanted: &str) -> Result<&NameVersion, String> {
-        let by_cid = parse_cid(wanted).ok().and_then(|cid| self.versions.iter().find(|one| one.cid == cid));
+        let by_cid = parse_cid(wanted)
+            .ok()
+            .and_then(|cid| self.versions.iter().find(|one| one.cid == cid));
         let found: Vec<&NameVersion> = self
             .versions
             .iter()
@@ -191,12 +221,15 @@ impl PublishedName {
         let (name, shown) = (&self.name, quote(&excerpt(wanted)));
         match found[..] {
             [version] => Ok(version),
-            [] => {
-                by_cid.ok_or_else(|| format!("{name} has no version {shown}; `names ls {name}` lists them"))
-            }
+            [] => by_cid.ok_or_else(|| {
+                format!("{name} has no version {shown}; `names ls {name}` lists them")
+            }),
             _ => {
                 let ids: Vec<&str> = found.iter().map(|version| version.id.as_str()).collect();
-                Err(format!("{name} has several versions {shown}; give one of their IDs: {}", ids.join(", ")))
+                Err(format!(
+                    "{name} has several versions {shown}; give one of their IDs: {}",
+                    ids.join(", ")
+                ))
             }
         }
     }
@@ -205,12 +238,23 @@ impl PublishedName {
     /// the one that was current last. Repeated rollbacks therefore go further back. A version with other content than
     /// the current one is preferred, and a rollback that is still pending is repeated.
     pub fn previous(&self) -> Option<&NameVersion> {
-        let earlier = self.versions.iter().skip_while(|one| one.state != VersionState::Current).skip(1);
+        let earlier = self
+            .versions
+            .iter()
+            .skip_while(|one| one.state != VersionState::Current)
+            .skip(1);
         let kept = earlier.filter(|one| !matches!(one.state, VersionState::Releasing));
         let current = self.current.as_ref().map(|current| current.cid);
         kept.min_by_key(|one| {
             let is_pending = one.state == VersionState::Pending;
-            Reverse((Some(one.cid) != current, if is_pending { (true, one.stamp) } else { one.worth() }))
+            Reverse((
+                Some(one.cid) != current,
+                if is_pending {
+                    (true, one.stamp)
+                } else {
+                    one.worth()
+                },
+            ))
         })
     }
 }

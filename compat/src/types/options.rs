@@ -8,7 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::addr::{AddrsJson, multiaddr_peer, multiaddr_text};
 use super::cid::CidJson;
 use super::peer::PeersJson;
-use super::{Cid, Multiaddr, PeerId, PinDepth, check_id_length, parse_cid, parse_multiaddr, parse_peer_id};
+use super::{
+    Cid, Multiaddr, PeerId, PinDepth, check_id_length, parse_cid, parse_multiaddr, parse_peer_id,
+};
 use crate::go::query::Query;
 use crate::go::time::{Duration, Time};
 
@@ -39,7 +41,11 @@ impl PinMode {
 
     /// Parses a mode. As in Go, anything other than `direct` is recursive.
     pub fn parse(text: &str) -> Self {
-        if text == "direct" { Self::Direct } else { Self::Recursive }
+        if text == "direct" {
+            Self::Direct
+        } else {
+            Self::Recursive
+        }
     }
 
     /// Returns the [`PinDepth`] of a new pin with this mode.
@@ -52,7 +58,11 @@ impl PinMode {
 
     /// Returns the mode of a stored pin. Only depth 0 is direct.
     pub const fn from_depth(depth: PinDepth) -> Self {
-        if depth == 0 { Self::Direct } else { Self::Recursive }
+        if depth == 0 {
+            Self::Direct
+        } else {
+            Self::Recursive
+        }
     }
 }
 
@@ -92,7 +102,11 @@ impl PinOptions {
         };
         let both = query.get("replication");
         let factor = |name: &str| {
-            let text = if both.is_empty() { query.get(name) } else { both };
+            let text = if both.is_empty() {
+                query.get(name)
+            } else {
+                both
+            };
             parse_int(name, text)
         };
         options.replication_factor_min = factor("replication-min")?.unwrap_or(0);
@@ -107,7 +121,9 @@ impl PinOptions {
                 .split(',')
                 .try_for_each(check_id_length)
                 .map_err(|error| format!("error decoding user-allocations: {error}"))?;
-            let peers = allocations.split(',').filter_map(|peer| parse_peer_id(peer).ok());
+            let peers = allocations
+                .split(',')
+                .filter_map(|peer| parse_peer_id(peer).ok());
             options.user_allocations = Some(peers.collect());
         }
         options.expire_at = expiry(query)?;
@@ -120,7 +136,12 @@ impl PinOptions {
         }
         let origins = query.get("origins");
         if !origins.is_empty() {
-            options.origins = Some(origins.split(',').map(parse_origin).collect::<Result<_, _>>()?);
+            options.origins = Some(
+                origins
+                    .split(',')
+                    .map(parse_origin)
+                    .collect::<Result<_, _>>()?,
+            );
         }
         Ok(options)
     }
@@ -166,11 +187,19 @@ impl PinOptions {
         query.set("name", &self.name);
         query.set("mode", self.mode.as_str());
         query.set("shard-size", self.shard_size.to_string());
-        query.set("user-allocations", join(self.user_allocations.iter().flatten()));
+        query.set(
+            "user-allocations",
+            join(self.user_allocations.iter().flatten()),
+        );
         if !self.expire_at.is_zero() {
             query.set("expire-at", self.expire_at.to_string());
         }
-        for (key, value) in self.metadata.iter().flatten().filter(|(key, _)| !key.is_empty()) {
+        for (key, value) in self
+            .metadata
+            .iter()
+            .flatten()
+            .filter(|(key, _)| !key.is_empty())
+        {
             query.set(format!("{META_PREFIX}{key}"), value);
         }
         if let Some(cid) = &self.pin_update {
@@ -190,7 +219,14 @@ impl PinOptions {
             peers.sort_unstable();
             peers
         };
-        let addrs = |options: &Self| options.origins.iter().flatten().cloned().collect::<Vec<_>>();
+        let addrs = |options: &Self| {
+            options
+                .origins
+                .iter()
+                .flatten()
+                .cloned()
+                .collect::<Vec<_>>()
+        };
         let (origins, other_origins) = (addrs(self), addrs(other));
         self.name == other.name
             && self.mode == other.mode
@@ -199,16 +235,31 @@ impl PinOptions {
             && self.shard_size == other.shard_size
             && sorted(&self.user_allocations) == sorted(&other.user_allocations)
             && self.expire_at == other.expire_at
-            && self.metadata.iter().flatten().filter(|(key, _)| !key.is_empty()).all(|(key, value)| {
-                other.metadata.iter().flatten().find(|(k, _)| *k == key).map_or("", |(_, v)| v) == value
-            })
+            && self
+                .metadata
+                .iter()
+                .flatten()
+                .filter(|(key, _)| !key.is_empty())
+                .all(|(key, value)| {
+                    other
+                        .metadata
+                        .iter()
+                        .flatten()
+                        .find(|(k, _)| *k == key)
+                        .map_or("", |(_, v)| v)
+                        == value
+                })
             && origins.len() == other_origins.len()
             && origins.iter().all(|origin| other_origins.contains(origin))
     }
 }
 
 fn join<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
+    items
+        .into_iter()
+        .map(|item| item.to_string())
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Parses an integer like Go's `strconv.Atoi`. Empty text yields `None`.
@@ -217,24 +268,31 @@ pub(super) fn parse_int(name: &str, text: &str) -> Result<Option<i64>, String> {
         return Ok(None);
     }
     // Rust's integer parser accepts the same syntax as Go's.
-    text.parse().map(Some).map_err(|_| format!("parameter {name} invalid"))
+    text.parse()
+        .map(Some)
+        .map_err(|_| format!("parameter {name} invalid"))
 }
 
 /// Parses a number like Go's `strconv.ParseUint`, which accepts no sign.
 fn parse_uint(text: &str) -> Option<u64> {
-    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
+    text.bytes()
+        .all(|byte| byte.is_ascii_digit())
+        .then(|| text.parse().ok())
+        .flatten()
 }
 
 pub(super) fn expiry(query: &Query) -> Result<Time, String> {
     let at = query.get("expire-at");
     if !at.is_empty() {
-        return Time::parse_rfc3339(at).map_err(|error| format!("expire-at cannot be parsed: {error}"));
+        return Time::parse_rfc3339(at)
+            .map_err(|error| format!("expire-at cannot be parsed: {error}"));
     }
     let span = query.get("expire-in");
     if span.is_empty() {
         return Ok(Time::ZERO);
     }
-    let span = Duration::parse(span).map_err(|error| format!("expire-in cannot be parsed: {error}"))?;
+    let span =
+        Duration::parse(span).map_err(|error| format!("expire-in cannot be parsed: {error}"))?;
     if span < Duration::from_secs(1) {
         return Err("expire-in duration too short".into());
     }
@@ -245,17 +303,22 @@ fn metadata(query: &Query) -> BTreeMap<String, String> {
     let mut metadata = BTreeMap::new();
     for (key, value) in query.iter() {
         if let Some(key) = key.strip_prefix(META_PREFIX).filter(|key| !key.is_empty()) {
-            metadata.entry(key.to_string()).or_insert_with(|| value.to_string());
+            metadata
+                .entry(key.to_string())
+                .or_insert_with(|| value.to_string());
         }
     }
     metadata
 }
 
 pub(super) fn parse_origin(text: &str) -> Result<Multiaddr, String> {
-    let addr = parse_multiaddr(text).map_err(|error| format!("error decoding multiaddress: {error}"))?;
+    let addr =
+        parse_multiaddr(text).map_err(|error| format!("error decoding multiaddress: {error}"))?;
     match multiaddr_peer(&addr) {
         Some(_) => Ok(addr),
-        None => Err("multiaddress does not contain peer ID: protocol not found in multiaddr".into()),
+        None => {
+            Err("multiaddress does not contain peer ID: protocol not found in multiaddr".into())
+        }
     }
 }
 
@@ -267,7 +330,9 @@ impl Serialize for PinMode {
 
 impl<'de> Deserialize<'de> for PinMode {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self::parse(&std::borrow::Cow::<str>::deserialize(deserializer)?))
+        Ok(Self::parse(&std::borrow::Cow::<str>::deserialize(
+            deserializer,
+        )?))
     }
 }
 
@@ -281,7 +346,10 @@ pub(super) fn serialize_fields<S: SerializeStruct>(
     out.serialize_field("name", &options.name)?;
     out.serialize_field("mode", &options.mode)?;
     out.serialize_field("shard_size", &options.shard_size)?;
-    out.serialize_field("user_allocations", &PeersJson(options.user_allocations.as_deref()))?;
+    out.serialize_field(
+        "user_allocations",
+        &PeersJson(options.user_allocations.as_deref()),
+    )?;
     out.serialize_field("expire_at", &options.expire_at)?;
     out.serialize_field("metadata", &options.metadata)?;
     out.serialize_field("pin_update", &CidJson(options.pin_update.as_ref()))?;

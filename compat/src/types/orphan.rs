@@ -12,13 +12,20 @@ use super::{Cid, PeerId};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Orphan {
     /// CID of the orphaned pin on the IPFS daemon. `None` if the peer could not be queried.
-    #[serde(default, serialize_with = "write_cid", deserialize_with = "deserialize_cid")]
+    #[serde(
+        default,
+        serialize_with = "write_cid",
+        deserialize_with = "deserialize_cid"
+    )]
     pub cid: Option<Cid>,
     /// The name that the pin had while it was in the pinset.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
     /// The peer whose IPFS daemon holds the pin although it is not allocated to that peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub peer: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]

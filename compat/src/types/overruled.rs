@@ -22,12 +22,23 @@ impl Pin {
     /// time or factor was not requested.
     pub fn overruled(&self, expire_at: Time, (min, max): (i64, i64)) -> Vec<Overruled> {
         let (mut found, cid) = (Vec::new(), self.cid);
-        let claims = if self.options.has_marks() { self.claims() } else { Vec::new() };
+        let claims = if self.options.has_marks() {
+            self.claims()
+        } else {
+            Vec::new()
+        };
         for claim in claims {
             let (kept_until, who) = (claim.options.expire_at, claim.describe());
-            let mut overrule =
-                |option, message| found.push(Overruled { option, party: claim.party.clone(), message });
-            if !expire_at.is_zero() && (kept_until.is_zero() || kept_until.unix() > expire_at.unix()) {
+            let mut overrule = |option, message| {
+                found.push(Overruled {
+                    option,
+                    party: claim.party.clone(),
+                    message,
+                })
+            };
+            if !expire_at.is_zero()
+                && (kept_until.is_zero() || kept_until.unix() > expire_at.unix())
+            {
                 let until = if kept_until.is_zero() {
                     "without an expiry".into()
                 } else {
@@ -35,17 +46,24 @@ impl Pin {
                 };
                 overrule(
                     "expire_at",
-                    format!("{cid} will not expire then, because it is also pinned for {who}, {until}"),
+                    format!(
+                        "{cid} will not expire then, because it is also pinned for {who}, {until}"
+                    ),
                 );
             }
             let (joined_min, joined_max) = larger_factors((min, max), claim.factors());
             if min > 0 && joined_min != min || max > 0 && joined_max != max {
                 let (min, max) = claim.factors();
-                let replicas =
-                    if max < 0 { "on every peer".into() } else { format!("with {min} to {max} replicas") };
+                let replicas = if max < 0 {
+                    "on every peer".into()
+                } else {
+                    format!("with {min} to {max} replicas")
+                };
                 overrule(
                     "replication_factor",
-                    format!("{cid} keeps more replicas, because it is also pinned for {who}, {replicas}"),
+                    format!(
+                        "{cid} keeps more replicas, because it is also pinned for {who}, {replicas}"
+                    ),
                 );
             }
         }
@@ -62,14 +80,23 @@ mod tests {
     fn only_requested_options_that_another_claim_exceeds_are_reported() {
         let (soon, later) = (Time::from_unix(100, 0), Time::from_unix(200, 0));
         let claim = |party, expire_at, factors| {
-            let mut options = PinOptions { expire_at, ..PinOptions::default() };
+            let mut options = PinOptions {
+                expire_at,
+                ..PinOptions::default()
+            };
             options.set_factors(factors);
             Claim::new(party, options)
         };
         let mut pin = Pin::new(Cid::default());
-        pin.set_claims(vec![claim(Party::users(), soon, (1, 1)), claim(Party::secret("ci"), later, (1, 3))]);
+        pin.set_claims(vec![
+            claim(Party::users(), soon, (1, 1)),
+            claim(Party::secret("ci"), later, (1, 3)),
+        ]);
         let options = |expire_at, factors| -> Vec<&str> {
-            pin.overruled(expire_at, factors).iter().map(|overruled| overruled.option).collect()
+            pin.overruled(expire_at, factors)
+                .iter()
+                .map(|overruled| overruled.option)
+                .collect()
         };
         assert_eq!(options(soon, (1, 1)), ["expire_at", "replication_factor"]);
         assert_eq!(options(Time::ZERO, (1, 0)), [""; 0]);

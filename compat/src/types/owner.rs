@@ -33,9 +33,14 @@ impl Owner {
         match self {
             Self::User => (USER_KEY.to_owned(), "true".to_owned()),
             Self::UpperCluster(peer) => (format!("{PREFIX}cluster/{peer}"), "true".to_owned()),
-            Self::Mfs { daemon, incarnation, peername } => {
-                (format!("{MFS_PREFIX}{daemon}/{incarnation}"), peername.clone())
-            }
+            Self::Mfs {
+                daemon,
+                incarnation,
+                peername,
+            } => (
+                format!("{MFS_PREFIX}{daemon}/{incarnation}"),
+                peername.clone(),
+            ),
         }
     }
 }
@@ -43,7 +48,11 @@ impl Owner {
 impl PinOptions {
     /// Returns the metadata entries that record owners.
     pub fn owners(&self) -> impl Iterator<Item = (&str, &str)> {
-        let entries = self.metadata.iter().flatten().filter(|(key, _)| is_mark(key));
+        let entries = self
+            .metadata
+            .iter()
+            .flatten()
+            .filter(|(key, _)| is_mark(key));
         entries.map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
@@ -66,7 +75,10 @@ impl PinOptions {
         if self.name.is_empty() {
             self.name.clone_from(&existing.name);
         }
-        let kept = (existing.replication_factor_min, existing.replication_factor_max);
+        let kept = (
+            existing.replication_factor_min,
+            existing.replication_factor_max,
+        );
         // If only one factor is given, the other is adjusted as far as necessary to make a valid pair.
         (self.replication_factor_min, self.replication_factor_max) =
             match (self.replication_factor_min, self.replication_factor_max) {
@@ -83,7 +95,10 @@ impl PinOptions {
             self.origins.clone_from(&existing.origins);
         }
         for (key, value) in existing.metadata.iter().flatten() {
-            self.metadata.get_or_insert_default().entry(key.clone()).or_insert_with(|| value.clone());
+            self.metadata
+                .get_or_insert_default()
+                .entry(key.clone())
+                .or_insert_with(|| value.clone());
         }
     }
 }
@@ -91,7 +106,8 @@ impl PinOptions {
 impl Pin {
     /// Returns whether the cluster's users need this pin.
     pub fn belongs_to_user(&self) -> bool {
-        self.options.owners().next().is_none() || self.options.owners().any(|(key, _)| key == USER_KEY)
+        self.options.owners().next().is_none()
+            || self.options.owners().any(|(key, _)| key == USER_KEY)
     }
 
     /// Returns whether this pin exists only to replicate MFS. Kubo's clients do not expect to see such a pin.
@@ -115,9 +131,22 @@ mod tests {
 
     #[test]
     fn options_that_a_request_omits_are_inherited() {
-        let options = inherited("meta-b=new", "name=n&replication=3&meta-a=1&meta-b=2&expire-in=1h");
-        assert_eq!((options.name.as_str(), options.replication_factor_min), ("n", 3));
-        assert_eq!(options.metadata.unwrap().into_values().collect::<Vec<String>>(), ["1", "new"]);
+        let options = inherited(
+            "meta-b=new",
+            "name=n&replication=3&meta-a=1&meta-b=2&expire-in=1h",
+        );
+        assert_eq!(
+            (options.name.as_str(), options.replication_factor_min),
+            ("n", 3)
+        );
+        assert_eq!(
+            options
+                .metadata
+                .unwrap()
+                .into_values()
+                .collect::<Vec<String>>(),
+            ["1", "new"]
+        );
         assert!(!options.expire_at.is_zero());
         assert_eq!(inherited("name=m", "name=n").name, "m");
     }
@@ -133,7 +162,14 @@ mod tests {
             ("replication-min=-1", "replication=3", (-1, -1)),
         ] {
             let options = inherited(wanted, existing);
-            assert_eq!((options.replication_factor_min, options.replication_factor_max), pair, "{wanted}");
+            assert_eq!(
+                (
+                    options.replication_factor_min,
+                    options.replication_factor_max
+                ),
+                pair,
+                "{wanted}"
+            );
         }
     }
 }

@@ -18,16 +18,26 @@ fn excess_bytes(
     metadata: Option<&BTreeMap<String, String>>,
     origins: Option<&[Multiaddr]>,
 ) -> usize {
-    let metadata = metadata.into_iter().flatten().map(|(key, value)| key.len() + value.len());
+    let metadata = metadata
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| key.len() + value.len());
     let origins = origins.into_iter().flatten().map(Multiaddr::len);
-    let entries: usize = metadata.chain(origins).map(|n_bytes| n_bytes + ENTRY_BYTES).sum();
+    let entries: usize = metadata
+        .chain(origins)
+        .map(|n_bytes| n_bytes + ENTRY_BYTES)
+        .sum();
     (name.len() + entries).saturating_sub(USUAL_PIN_BYTES)
 }
 
 impl Pin {
     /// Returns the memory that the name, metadata and origins take beyond [`USUAL_PIN_BYTES`].
     pub fn excess_bytes(&self) -> usize {
-        excess_bytes(&self.options.name, self.options.metadata.as_ref(), self.options.origins.as_deref())
+        excess_bytes(
+            &self.options.name,
+            self.options.metadata.as_ref(),
+            self.options.origins.as_deref(),
+        )
     }
 }
 
@@ -51,24 +61,38 @@ pub(crate) struct FirstPage<K, T> {
 
 impl<K: Ord, T> FirstPage<K, T> {
     pub(crate) const fn new(limit: usize, is_descending: bool) -> Self {
-        Self { limit, is_descending, items: BTreeMap::new(), n_excess_bytes: 0, cutoff: None }
+        Self {
+            limit,
+            is_descending,
+            items: BTreeMap::new(),
+            n_excess_bytes: 0,
+            cutoff: None,
+        }
     }
 
     pub(crate) fn push(&mut self, key: K, item: T, n_excess_bytes: usize) {
         let is_descending = self.is_descending;
-        if self
-            .cutoff
-            .as_ref()
-            .is_some_and(|cutoff| if is_descending { key <= *cutoff } else { key >= *cutoff })
-        {
+        if self.cutoff.as_ref().is_some_and(|cutoff| {
+            if is_descending {
+                key <= *cutoff
+            } else {
+                key >= *cutoff
+            }
+        }) {
             return;
         }
         self.n_excess_bytes += n_excess_bytes;
-        self.n_excess_bytes -=
-            self.items.insert(key, (item, n_excess_bytes)).map_or(0, |(_, replaced)| replaced);
+        self.n_excess_bytes -= self
+            .items
+            .insert(key, (item, n_excess_bytes))
+            .map_or(0, |(_, replaced)| replaced);
         loop {
             let is_too_long = self.items.len() > self.limit;
-            let last = if is_descending { self.items.first_entry() } else { self.items.last_entry() };
+            let last = if is_descending {
+                self.items.first_entry()
+            } else {
+                self.items.last_entry()
+            };
             let Some(last) = last else { return };
             let n_before_last = self.n_excess_bytes - last.get().1;
             if !is_too_long && n_before_last < MAX_PAGE_EXCESS_BYTES {
@@ -85,7 +109,11 @@ impl<K: Ord, T> FirstPage<K, T> {
 
     /// Returns the selected items in page order.
     pub(crate) fn into_sorted(self) -> Vec<(K, T)> {
-        let mut items: Vec<(K, T)> = self.items.into_iter().map(|(key, (item, _))| (key, item)).collect();
+        let mut items: Vec<(K, T)> = self
+            .items
+            .into_iter()
+            .map(|(key, (item, _))| (key, item))
+            .collect();
         if self.is_descending {
             items.reverse();
         }

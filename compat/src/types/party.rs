@@ -54,9 +54,13 @@ const KINDS: [(&str, PartyKind); 9] = [
 /// Returns whether a text names a party of a known kind.
 pub(super) fn is_known(text: &str) -> bool {
     let kind = text.split_once('/').map(|(kind, _)| kind);
-    KINDS
-        .iter()
-        .any(|(name, known)| if *known == PartyKind::Users { text == *name } else { kind == Some(*name) })
+    KINDS.iter().any(|(name, known)| {
+        if *known == PartyKind::Users {
+            text == *name
+        } else {
+            kind == Some(*name)
+        }
+    })
 }
 
 impl Party {
@@ -67,7 +71,11 @@ impl Party {
 
     /// Returns the party of a token. Tokens that may remove pins belong to the users.
     pub fn of_token(token: &Token) -> Self {
-        if token.scope < Scope::Write { Self(format!("token/{}", token.name)) } else { Self::users() }
+        if token.scope < Scope::Write {
+            Self(format!("token/{}", token.name))
+        } else {
+            Self::users()
+        }
     }
 
     /// Returns the party of a secret that may not remove pins.
@@ -104,7 +112,10 @@ impl Party {
     /// Returns the kind of this party.
     pub fn kind(&self) -> PartyKind {
         let prefix = self.0.split('/').next();
-        KINDS.iter().find(|(known, _)| Some(*known) == prefix).map_or(PartyKind::Other, |(_, kind)| *kind)
+        KINDS
+            .iter()
+            .find(|(known, _)| Some(*known) == prefix)
+            .map_or(PartyKind::Other, |(_, kind)| *kind)
     }
 
     /// Returns what distinguishes this party from others of its kind, such as the name of a token.
@@ -134,7 +145,10 @@ impl Party {
 
     /// Returns whether this party is a part of the cluster itself.
     pub fn is_internal(&self) -> bool {
-        matches!(self.kind(), PartyKind::Mfs | PartyKind::MfsLink | PartyKind::Successor | PartyKind::Upload)
+        matches!(
+            self.kind(),
+            PartyKind::Mfs | PartyKind::MfsLink | PartyKind::Successor | PartyKind::Upload
+        )
     }
 }
 

@@ -20,7 +20,10 @@ pub fn parse_peer_id(text: &str) -> Result<PeerId, String> {
     } else {
         let cid = parse_cid(text).map_err(failed)?;
         if cid.codec() != LIBP2P_KEY {
-            return Err(format!("can't convert CID of type {} to a peer ID", codec_name(cid.codec())));
+            return Err(format!(
+                "can't convert CID of type {} to a peer ID",
+                codec_name(cid.codec())
+            ));
         }
         *cid.hash()
     };
@@ -30,8 +33,8 @@ pub fn parse_peer_id(text: &str) -> Result<PeerId, String> {
 /// Parses a base58 multihash. Error messages match go-multihash's.
 pub(super) fn parse_base58_hash(text: &str) -> Result<multihash::Multihash<64>, String> {
     check_id_length(text)?;
-    let bytes =
-        base::decode_base58(text.as_bytes()).map_err(|_| "input isn't valid multihash".to_string())?;
+    let bytes = base::decode_base58(text.as_bytes())
+        .map_err(|_| "input isn't valid multihash".to_string())?;
     let (hash, len) = read_multihash(&bytes)?;
     if len != bytes.len() {
         return Err(inconsistent_length(&hash, len));
@@ -42,7 +45,10 @@ pub(super) fn parse_base58_hash(text: &str) -> Result<multihash::Multihash<64>, 
 /// Returns the error message for a multihash that is not a valid peer ID.
 pub(super) fn unusable_hash(hash: &multihash::Multihash<64>) -> String {
     match hash.code() {
-        0 => format!("invalid digest length {} for an identity multihash: expected at most 42", hash.size()),
+        0 => format!(
+            "invalid digest length {} for an identity multihash: expected at most 42",
+            hash.size()
+        ),
         code => format!("invalid multihash code {code} expected sha-256 or identity"),
     }
 }
@@ -66,7 +72,9 @@ fn codec_name(codec: u64) -> String {
 /// Formats a peer ID in base58 without allocating.
 pub(crate) fn peer_text(peer: &PeerId) -> Text {
     let mut bytes = [0; 96];
-    let len = AsRef::<multihash::Multihash<64>>::as_ref(peer).write(&mut bytes[..]).unwrap_or(0);
+    let len = AsRef::<multihash::Multihash<64>>::as_ref(peer)
+        .write(&mut bytes[..])
+        .unwrap_or(0);
     let mut text = Text::new();
     text.push_base58(&bytes[..len]);
     text
@@ -87,7 +95,9 @@ pub(super) struct PeerJson<'a>(pub(super) Option<&'a PeerId>);
 
 impl Serialize for PeerJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Some(peer) = self.0 else { return serializer.serialize_str("") };
+        let Some(peer) = self.0 else {
+            return serializer.serialize_str("");
+        };
         with_peer_text(peer, |text| serializer.serialize_str(text))
     }
 }
@@ -115,7 +125,9 @@ pub(super) fn deserialize_peer<'de, D: Deserializer<'de>>(
 }
 
 /// Deserialises a required peer ID.
-pub(super) fn deserialize_some_peer<'de, D: Deserializer<'de>>(deserializer: D) -> Result<PeerId, D::Error> {
+pub(super) fn deserialize_some_peer<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<PeerId, D::Error> {
     deserialize_peer(deserializer)?.ok_or_else(|| D::Error::custom("peer ID is missing"))
 }
 
@@ -154,7 +166,9 @@ mod tests {
     #[test]
     fn cached_peer_texts_are_correct() {
         let peers: Vec<PeerId> = (0..20u8)
-            .map(|n| PeerId::from_multihash(multihash::Multihash::wrap(0x12, &[n; 32]).unwrap()).unwrap())
+            .map(|n| {
+                PeerId::from_multihash(multihash::Multihash::wrap(0x12, &[n; 32]).unwrap()).unwrap()
+            })
             .collect();
         for _ in 0..3 {
             for peer in peers.iter().chain(peers.iter().rev()).chain(&peers[..3]) {
@@ -169,9 +183,18 @@ mod tests {
         let cases = [
             ("", "failed to parse peer ID: invalid cid: cid too short"),
             ("x", "failed to parse peer ID: invalid cid: cid too short"),
-            ("abc", "failed to parse peer ID: invalid cid: selected encoding not supported"),
-            ("Qm", "failed to parse peer ID: length greater than remaining number of bytes in buffer"),
-            ("1", "failed to parse peer ID: multihash too short. must be >= 2 bytes"),
+            (
+                "abc",
+                "failed to parse peer ID: invalid cid: selected encoding not supported",
+            ),
+            (
+                "Qm",
+                "failed to parse peer ID: length greater than remaining number of bytes in buffer",
+            ),
+            (
+                "1",
+                "failed to parse peer ID: multihash too short. must be >= 2 bytes",
+            ),
             ("1O", "failed to parse peer ID: input isn't valid multihash"),
             (
                 "bafkreiardpf2hbld7fyvfdcq2gqfdgg4jffzwwaur5ht3uubb57ueqra4m",

@@ -122,9 +122,17 @@ impl fmt::Display for PinTypes {
         if *self == Self::ALL {
             return f.pad("all");
         }
-        let types = [PinType::Data, PinType::Meta, PinType::ClusterDag, PinType::Shard];
-        let names: Vec<_> =
-            types.into_iter().filter(|t| self.0 & t.bit() != 0).map(PinType::as_str).collect();
+        let types = [
+            PinType::Data,
+            PinType::Meta,
+            PinType::ClusterDag,
+            PinType::Shard,
+        ];
+        let names: Vec<_> = types
+            .into_iter()
+            .filter(|t| self.0 & t.bit() != 0)
+            .map(PinType::as_str)
+            .collect();
         f.pad(&names.join(","))
     }
 }
@@ -179,7 +187,12 @@ impl Pin {
 
     /// Returns whether the pin is not allocated to `peer`.
     pub fn is_remote(&self, peer: &PeerId) -> bool {
-        !self.is_pin_everywhere() && !self.allocations.iter().flatten().any(|allocated| allocated == peer)
+        !self.is_pin_everywhere()
+            && !self
+                .allocations
+                .iter()
+                .flatten()
+                .any(|allocated| allocated == peer)
     }
 
     /// Returns whether the pin has an expiry time that is before `now`.
@@ -217,7 +230,9 @@ impl Serialize for PinType {
 
 impl<'de> Deserialize<'de> for PinType {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self::parse(&std::borrow::Cow::<str>::deserialize(deserializer)?))
+        Ok(Self::parse(&std::borrow::Cow::<str>::deserialize(
+            deserializer,
+        )?))
     }
 }
 
@@ -307,7 +322,10 @@ impl<T, M, D> PinJson<T, M, D> {
 impl<'de> Deserialize<'de> for Pin {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let json = PinJson::<PinType, PinMode, PinDepth>::deserialize(deserializer)?;
-        let (pin_type, mode) = (json.pin_type.unwrap_or(PinType::Bad), json.mode.unwrap_or_default());
+        let (pin_type, mode) = (
+            json.pin_type.unwrap_or(PinType::Bad),
+            json.mode.unwrap_or_default(),
+        );
         let max_depth = json.max_depth;
         json.into_pin(pin_type, mode, max_depth)
     }
@@ -350,7 +368,11 @@ mod tests {
             ("meta-pin,shard-pin", Some(20)),
         ];
         for (input, expected) in cases {
-            assert_eq!(PinTypes::parse(input).map(|types| types.0), expected, "{input}");
+            assert_eq!(
+                PinTypes::parse(input).map(|types| types.0),
+                expected,
+                "{input}"
+            );
         }
         assert!(PinTypes(3).matches(PinType::Data) && !PinTypes(3).matches(PinType::Meta));
         assert_eq!(PinTypes(20).to_string(), "meta-pin,shard-pin");

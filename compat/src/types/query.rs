@@ -31,8 +31,18 @@ const MAX_TEXT_BYTES: usize = 255;
 const TIME_BYTES: usize = 5;
 
 /// The parameters, apart from `meta-*`, that turn a plain listing into a query.
-const KEYS: [&str; 10] =
-    ["name", "match", "text", "peer", "everywhere", "after", "before", "sort", "limit", "cursor"];
+const KEYS: [&str; 10] = [
+    "name",
+    "match",
+    "text",
+    "peer",
+    "everywhere",
+    "after",
+    "before",
+    "sort",
+    "limit",
+    "cursor",
+];
 
 /// How [`PinQuery::name`] is compared with pin names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -100,8 +110,12 @@ pub enum PinSort {
 }
 
 impl PinSort {
-    const NAMES: [(Self, &str); 4] =
-        [(Self::Cid, "cid"), (Self::Name, "name"), (Self::Created, "created"), (Self::Expires, "expires")];
+    const NAMES: [(Self, &str); 4] = [
+        (Self::Cid, "cid"),
+        (Self::Name, "name"),
+        (Self::Created, "created"),
+        (Self::Expires, "expires"),
+    ];
 
     /// Returns the encoded value that `pin` is sorted by, or `None` if the pin lacks the field.
     pub fn value(self, pin: &Pin) -> Option<Vec<u8>> {
@@ -122,7 +136,11 @@ impl PinSort {
 /// Builds a sort key from an encoded value, a zero byte and the CID in base32.
 pub fn place(mut value: Vec<u8>, cid: &Cid) -> Vec<u8> {
     value.push(0);
-    value.extend_from_slice(multibase::Base::Base32Upper.encode(cid.to_bytes()).as_bytes());
+    value.extend_from_slice(
+        multibase::Base::Base32Upper
+            .encode(cid.to_bytes())
+            .as_bytes(),
+    );
     value
 }
 
@@ -147,7 +165,11 @@ pub fn sorted_text(text: &str) -> Vec<u8> {
     let mut letter_bytes = [0; 4];
     for letter in text.chars() {
         // A zero byte terminates the value in a sort key, so it must not occur in the text.
-        let letter = if letter == '\0' { '\u{1}' } else { folded(letter) };
+        let letter = if letter == '\0' {
+            '\u{1}'
+        } else {
+            folded(letter)
+        };
         bytes.extend_from_slice(letter.encode_utf8(&mut letter_bytes).as_bytes());
         if bytes.len() >= MAX_TEXT_BYTES {
             bytes.truncate(MAX_TEXT_BYTES);
@@ -164,7 +186,11 @@ pub const fn is_cut(sorted: &[u8]) -> bool {
 
 /// Encodes a time for sorting, as big-endian Unix seconds.
 pub fn sorted_time(time: Time) -> [u8; TIME_BYTES] {
-    let seconds = if time.is_zero() { 0 } else { time.unix().clamp(0, (1 << (8 * TIME_BYTES)) - 1) };
+    let seconds = if time.is_zero() {
+        0
+    } else {
+        time.unix().clamp(0, (1 << (8 * TIME_BYTES)) - 1)
+    };
     let [_, _, _, rest @ ..] = seconds.to_be_bytes();
     rest
 }
@@ -259,8 +285,9 @@ impl PinQuery {
     pub fn from_query(query: &Query) -> Result<Option<Self>, String> {
         let is_query_key = |key: &str| KEYS.contains(&key) || key.starts_with(META);
         // Empty parameters are ignored, except for `meta-*`, which can search for an empty value.
-        let is_set =
-            |key: &str, value: &str| is_query_key(key) && (!value.is_empty() || key.starts_with(META));
+        let is_set = |key: &str, value: &str| {
+            is_query_key(key) && (!value.is_empty() || key.starts_with(META))
+        };
         if !query.iter().any(|(key, value)| is_set(key, value)) {
             return Ok(None);
         }
@@ -270,18 +297,22 @@ impl PinQuery {
         let known = |names: &[&str]| names.join(", ");
         let matching = match query.get("match") {
             "" => NameMatch::Exact,
-            text => NameMatch::NAMES.iter().find(|(_, name)| *name == text).map(|(of, _)| *of).ok_or_else(
-                || {
+            text => NameMatch::NAMES
+                .iter()
+                .find(|(_, name)| *name == text)
+                .map(|(of, _)| *of)
+                .ok_or_else(|| {
                     format!(
                         "invalid match {}: it must be one of {}",
                         quote(text),
                         known(&NameMatch::NAMES.map(|n| n.1))
                     )
-                },
-            )?,
+                })?,
         };
         let text = query.get("sort");
-        let (is_descending, field) = text.strip_prefix('-').map_or((false, text), |field| (true, field));
+        let (is_descending, field) = text
+            .strip_prefix('-')
+            .map_or((false, text), |field| (true, field));
         let sort = match text {
             "" => None,
             _ => Some(PinSort::NAMES.iter().find(|(_, name)| *name == field).map(|(of, _)| *of).ok_or_else(
@@ -318,21 +349,33 @@ impl PinQuery {
         let is_everywhere = match query.get("everywhere") {
             "" | "false" => false,
             "true" => true,
-            text => return Err(format!("invalid everywhere {}: it must be true or false", quote(text))),
+            text => {
+                return Err(format!(
+                    "invalid everywhere {}: it must be true or false",
+                    quote(text)
+                ));
+            }
         };
         let limit = match query.get("limit") {
             "" => None,
             text => {
-                let limit = text.parse().ok().filter(|limit| (1..=MAX_PAGE_PINS).contains(limit));
+                let limit = text
+                    .parse()
+                    .ok()
+                    .filter(|limit| (1..=MAX_PAGE_PINS).contains(limit));
                 let refused = || {
-                    format!("invalid limit {}: it must be a number from 1 to {MAX_PAGE_PINS}", quote(text))
+                    format!(
+                        "invalid limit {}: it must be a number from 1 to {MAX_PAGE_PINS}",
+                        quote(text)
+                    )
                 };
                 Some(limit.ok_or_else(refused)?)
             }
         };
-        let metadata = query
-            .iter()
-            .filter_map(|(key, value)| key.strip_prefix(META).map(|key| (key.to_owned(), value.to_owned())));
+        let metadata = query.iter().filter_map(|(key, value)| {
+            key.strip_prefix(META)
+                .map(|key| (key.to_owned(), value.to_owned()))
+        });
         let query = Self {
             // The pin type filter is parsed here because the cursor's checksum covers it. On `GET /pins`, `filter`
             // names statuses instead of types, which selects all types.
@@ -368,16 +411,44 @@ impl PinQuery {
             set("match", name.map_or("", |(_, name)| name).to_owned());
         }
         set("text", self.text.clone());
-        set("peer", self.peer.map(|peer| peer.to_string()).unwrap_or_default());
-        set("everywhere", if self.is_everywhere { "true".to_owned() } else { String::new() });
+        set(
+            "peer",
+            self.peer.map(|peer| peer.to_string()).unwrap_or_default(),
+        );
+        set(
+            "everywhere",
+            if self.is_everywhere {
+                "true".to_owned()
+            } else {
+                String::new()
+            },
+        );
         for (key, time) in [("after", self.after), ("before", self.before)] {
-            set(key, if time.is_zero() { String::new() } else { time.to_string() });
+            set(
+                key,
+                if time.is_zero() {
+                    String::new()
+                } else {
+                    time.to_string()
+                },
+            );
         }
         if let Some(sort) = self.sort {
-            let name = PinSort::NAMES.iter().find(|(of, _)| *of == sort).map_or("", |(_, name)| name);
-            set("sort", format!("{}{name}", if self.is_descending { "-" } else { "" }));
+            let name = PinSort::NAMES
+                .iter()
+                .find(|(of, _)| *of == sort)
+                .map_or("", |(_, name)| name);
+            set(
+                "sort",
+                format!("{}{name}", if self.is_descending { "-" } else { "" }),
+            );
         }
-        set("limit", self.limit.map(|limit| limit.to_string()).unwrap_or_default());
+        set(
+            "limit",
+            self.limit
+                .map(|limit| limit.to_string())
+                .unwrap_or_default(),
+        );
         set("cursor", self.cursor.clone());
         for (key, value) in &self.metadata {
             query.set(format!("{META}{key}"), value.clone());
@@ -408,19 +479,33 @@ impl PinQuery {
     /// Returns whether `pin` matches all filters.
     pub fn matches(&self, pin: &Pin) -> bool {
         self.matches_without_text(pin)
-            && self.has_text(Some(&pin.cid), &pin.options.name, pin.options.metadata.as_ref())
+            && self.has_text(
+                Some(&pin.cid),
+                &pin.options.name,
+                pin.options.metadata.as_ref(),
+            )
     }
 
     pub(super) fn matches_without_text(&self, pin: &Pin) -> bool {
         let options = &pin.options;
         self.types.matches(pin.pin_type)
-            && self.holds(&options.name, options.metadata.as_ref(), pin.allocations.as_deref(), pin.timestamp)
+            && self.holds(
+                &options.name,
+                options.metadata.as_ref(),
+                pin.allocations.as_deref(),
+                pin.timestamp,
+            )
     }
 
     /// Returns whether a pin status matches all filters except `types`, which a status does not include.
     pub fn matches_info(&self, info: &GlobalPinInfo) -> bool {
         self.has_text(info.cid.as_ref(), &info.name, info.metadata.as_ref())
-            && self.holds(&info.name, info.metadata.as_ref(), info.allocations.as_deref(), info.created)
+            && self.holds(
+                &info.name,
+                info.metadata.as_ref(),
+                info.allocations.as_deref(),
+                info.created,
+            )
     }
 
     /// Returns whether `text` contains `part`, ignoring case.
@@ -428,7 +513,12 @@ impl PinQuery {
         NameMatch::Ipartial.holds(text, part)
     }
 
-    fn has_text(&self, cid: Option<&Cid>, name: &str, metadata: Option<&BTreeMap<String, String>>) -> bool {
+    fn has_text(
+        &self,
+        cid: Option<&Cid>,
+        name: &str,
+        metadata: Option<&BTreeMap<String, String>>,
+    ) -> bool {
         let has = |text: &str| Self::has_part(text, &self.text);
         self.text.is_empty()
             || has(name)
@@ -449,10 +539,15 @@ impl PinQuery {
         let value = |key: &String| metadata.and_then(|pairs| pairs.get(key));
         (self.after.is_zero() || written_at >= self.after)
             && (self.before.is_zero() || written_at < self.before)
-            && self.peer.is_none_or(|peer| allocations.is_some_and(|peers| peers.contains(&peer)))
+            && self
+                .peer
+                .is_none_or(|peer| allocations.is_some_and(|peers| peers.contains(&peer)))
             && (!self.is_everywhere || allocations.is_none_or(<[PeerId]>::is_empty))
             && (self.name.is_empty() || self.matching.holds(name, &self.name))
-            && self.metadata.iter().all(|(key, wanted)| value(key) == Some(wanted))
+            && self
+                .metadata
+                .iter()
+                .all(|(key, wanted)| value(key) == Some(wanted))
     }
 
     /// Returns the cursor for the page that starts after the sort key `place`.
@@ -472,14 +567,27 @@ impl PinQuery {
             let (checksum, place) = bytes.split_first_chunk::<CHECKSUM_BYTES>()?;
             (*checksum == self.checksum(place)).then(|| place.to_vec())
         });
-        let refused = || format!("invalid cursor {}: it does not belong to this query", quote(&self.cursor));
+        let refused = || {
+            format!(
+                "invalid cursor {}: it does not belong to this query",
+                quote(&self.cursor)
+            )
+        };
         place.map(Some).ok_or_else(refused)
     }
 
     fn checksum(&self, place: &[u8]) -> [u8; CHECKSUM_BYTES] {
-        let query = Self { limit: None, cursor: String::new(), ..self.clone() };
+        let query = Self {
+            limit: None,
+            cursor: String::new(),
+            ..self.clone()
+        };
         let text = format!("{} {}", query.types, query.to_query().encode());
-        let hash = Sha256::new().chain_update(text).chain_update([0]).chain_update(place).finalize();
+        let hash = Sha256::new()
+            .chain_update(text)
+            .chain_update([0])
+            .chain_update(place)
+            .finalize();
         let mut checksum = [0; CHECKSUM_BYTES];
         checksum.copy_from_slice(&hash[..CHECKSUM_BYTES]);
         checksum
@@ -499,7 +607,12 @@ impl<'q> Shortlist<'q> {
     pub fn new(query: &'q PinQuery) -> Result<Self, String> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         let (order, start_after) = (query.order(), query.position()?);
-        Ok(Self { query, order, start_after, found: FirstPage::new(limit, query.is_descending) })
+        Ok(Self {
+            query,
+            order,
+            start_after,
+            found: FirstPage::new(limit, query.is_descending),
+        })
     }
 
     /// Adds `pin` to the page if it matches the query, sorts after the cursor and is among the first such pins seen so
@@ -512,9 +625,17 @@ impl<'q> Shortlist<'q> {
 
     /// Like [`Shortlist::push`], for a pin that is known to match.
     pub fn push_matching(&mut self, pin: Pin) {
-        let Some(place) = self.order.place(&pin) else { return };
+        let Some(place) = self.order.place(&pin) else {
+            return;
+        };
         let is_descending = self.query.is_descending;
-        let is_after = |known: &Vec<u8>| if is_descending { place < *known } else { place > *known };
+        let is_after = |known: &Vec<u8>| {
+            if is_descending {
+                place < *known
+            } else {
+                place > *known
+            }
+        };
         if !self.start_after.as_ref().is_none_or(is_after) {
             return;
         }
@@ -526,7 +647,13 @@ impl<'q> Shortlist<'q> {
     pub fn finish(self) -> Page<Pin> {
         let has_more = self.found.has_more();
         let found = self.found.into_sorted();
-        let next = found.last().filter(|_| has_more).map(|(place, _)| self.query.cursor_at(place));
-        Page { items: found.into_iter().map(|(_, pin)| pin).collect(), next }
+        let next = found
+            .last()
+            .filter(|_| has_more)
+            .map(|(place, _)| self.query.cursor_at(place));
+        Page {
+            items: found.into_iter().map(|(_, pin)| pin).collect(),
+            next,
+        }
     }
 }

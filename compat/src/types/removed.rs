@@ -21,7 +21,11 @@ pub struct RemovedPin {
 impl RemovedPin {
     /// Creates the record of a removal.
     pub const fn new(pin: Pin, removed_at: Time) -> Self {
-        Self { pin, removed_at, file: None }
+        Self {
+            pin,
+            removed_at,
+            file: None,
+        }
     }
 }
 
@@ -44,12 +48,22 @@ pub struct RestoredPin {
 impl RestoredPin {
     /// Creates the result for a pin that was restored.
     pub const fn new(pin: Pin, content: ContentState, was_expired: bool) -> Self {
-        Self { pin, content, was_expired, error: String::new() }
+        Self {
+            pin,
+            content,
+            was_expired,
+            error: String::new(),
+        }
     }
 
     /// Creates the result for a pin that could not be restored.
     pub const fn failed(pin: Pin, error: String) -> Self {
-        Self { pin, content: ContentState::Unknown, was_expired: false, error }
+        Self {
+            pin,
+            content: ContentState::Unknown,
+            was_expired: false,
+            error,
+        }
     }
 }
 

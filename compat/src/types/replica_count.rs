@@ -3,14 +3,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::why::{read_cid, write_cid};
-use super::{AuditPeer, Cid, GlobalPinInfo, PeerId, Pin, PinType, Replica, TrackerStatus, parse_peer_id};
+use super::{
+    AuditPeer, Cid, GlobalPinInfo, PeerId, Pin, PinType, Replica, TrackerStatus, parse_peer_id,
+};
 
 /// Maximum number of CIDs whose replicas are counted in one request.
 pub const MAX_COUNTED_PINS: usize = 64;
 
 /// The error of a replica that only an untrusted peer vouches for.
-const UNTRUSTED: &str =
-    "the peer is not trusted, so its replica counts only with cluster.repair.count_untrusted_replicas";
+const UNTRUSTED: &str = "the peer is not trusted, so its replica counts only with cluster.repair.count_untrusted_replicas";
 
 /// The error of a sharded pin on a Go peer or an older Rust peer.
 const UNSUPPORTED: &str = "this peer cannot count the replicas of a sharded pin";
@@ -58,8 +59,19 @@ impl ReplicaReport {
     /// Creates the report of a trusted peer.
     pub const fn new(peer: PeerId, replica: Replica, status: TrackerStatus, error: String) -> Self {
         let peername = String::new();
-        let peer = AuditPeer { peer, peername, status, error, missing_since: None, retained: None };
-        Self { peer, replica, is_trusted: true }
+        let peer = AuditPeer {
+            peer,
+            peername,
+            status,
+            error,
+            missing_since: None,
+            retained: None,
+        };
+        Self {
+            peer,
+            replica,
+            is_trusted: true,
+        }
     }
 
     /// Reads the report of a trusted peer from a pin's statuses.
@@ -95,7 +107,8 @@ pub struct ReplicaCount {
 impl ReplicaCount {
     /// Counts the replicas of an unsharded pin, or of one shard, from one report of each allocated peer.
     pub fn of(pin: &Pin, reports: Vec<ReplicaReport>, purpose: Purpose) -> Self {
-        let n_with = |is_wanted: fn(&ReplicaReport) -> bool| reports.iter().filter(|r| is_wanted(r)).count();
+        let n_with =
+            |is_wanted: fn(&ReplicaReport) -> bool| reports.iter().filter(|r| is_wanted(r)).count();
         let n_silent = n_with(|report| report.peer.status == TrackerStatus::CLUSTER_ERROR);
         let (minimum, wanted) = match usize::try_from(pin.options.replication_factor_min) {
             Ok(min @ 1..) => {
@@ -104,10 +117,13 @@ impl ReplicaCount {
             }
             _ => (reports.len().clamp(1, 2), (reports.len() - n_silent).max(1)),
         };
-        let counts_untrusted =
-            purpose.counts_untrusted(n_with(|report| report.is_trusted && report.replica.counts()));
-        let is_new = n_with(|report| report.replica == Replica::Pending && report.peer.error.is_empty()) > 0;
-        let may_be_lost = n_with(|report| report.replica == Replica::Lost) > 0 || n_silent > 0 && !is_new;
+        let counts_untrusted = purpose.counts_untrusted(n_with(|report| {
+            report.is_trusted && report.replica.counts()
+        }));
+        let is_new =
+            n_with(|report| report.replica == Replica::Pending && report.peer.error.is_empty()) > 0;
+        let may_be_lost =
+            n_with(|report| report.replica == Replica::Lost) > 0 || n_silent > 0 && !is_new;
         let is_reachable = n_with(|report| report.is_trusted && report.replica.counts()) > 0;
         let mut count = Self {
             cid: pin.cid,
@@ -116,7 +132,12 @@ impl ReplicaCount {
             lost: may_be_lost && !is_reachable,
             ..Self::default()
         };
-        for ReplicaReport { mut peer, replica, is_trusted } in reports {
+        for ReplicaReport {
+            mut peer,
+            replica,
+            is_trusted,
+        } in reports
+        {
             match replica {
                 Replica::Confirmed if is_trusted || counts_untrusted => {
                     count.confirmed += 1;
@@ -145,14 +166,24 @@ impl ReplicaCount {
         let holders = holders.filter_map(|(id, _)| parse_peer_id(id).ok());
         let allocated = pin.allocations.iter().flatten().copied();
         let peers: std::collections::BTreeSet<PeerId> = holders.chain(allocated).collect();
-        let reports = peers.into_iter().filter_map(|peer| ReplicaReport::listed(peer, info));
+        let reports = peers
+            .into_iter()
+            .filter_map(|peer| ReplicaReport::listed(peer, info));
         Self::of(pin, reports.collect(), Purpose::Report)
     }
 
     /// Returns the count of a sharded pin whose shards are not known to contain its DAG.
     pub fn uncounted(pin: &Pin, error: String) -> Self {
-        let minimum = u64::try_from(pin.options.replication_factor_min).unwrap_or(1).max(1);
-        Self { cid: pin.cid, minimum, wanted: minimum, error, ..Self::default() }
+        let minimum = u64::try_from(pin.options.replication_factor_min)
+            .unwrap_or(1)
+            .max(1);
+        Self {
+            cid: pin.cid,
+            minimum,
+            wanted: minimum,
+            error,
+            ..Self::default()
+        }
     }
 
     /// Includes another shard of the same pin.
@@ -162,7 +193,11 @@ impl ReplicaCount {
         self.wanted = self.wanted.min(shard.wanted);
         self.lost |= shard.lost;
         for peer in shard.lacking {
-            if !self.lacking.iter().any(|known| (known.peer, known.status) == (peer.peer, peer.status)) {
+            if !self
+                .lacking
+                .iter()
+                .any(|known| (known.peer, known.status) == (peer.peer, peer.status))
+            {
                 self.lacking.push(peer);
             }
         }
@@ -189,9 +224,15 @@ impl ReplicaCount {
 
     /// Returns the number of peers that are fetching the content, or are about to.
     pub fn n_trying(&self) -> u64 {
-        let trying =
-            [TrackerStatus::PIN_QUEUED, TrackerStatus::PINNING, TrackerStatus::UNEXPECTEDLY_UNPINNED];
-        self.lacking.iter().filter(|peer| trying.contains(&peer.status)).count() as u64
+        let trying = [
+            TrackerStatus::PIN_QUEUED,
+            TrackerStatus::PINNING,
+            TrackerStatus::UNEXPECTEDLY_UNPINNED,
+        ];
+        self.lacking
+            .iter()
+            .filter(|peer| trying.contains(&peer.status))
+            .count() as u64
     }
 
     /// Returns whether the shards of the pin cannot be counted at present, although nothing is known to be lost.
@@ -207,10 +248,17 @@ impl ReplicaCount {
     /// Returns the first reason why a replica is lacking, with the name of its peer. Empty if none is known.
     pub fn reason(&self) -> String {
         match self.lacking.iter().find(|peer| !peer.error.is_empty()) {
-            Some(AuditPeer { peer, peername, error, .. }) if peername.is_empty() => {
+            Some(AuditPeer {
+                peer,
+                peername,
+                error,
+                ..
+            }) if peername.is_empty() => {
                 format!("{peer}: {error}")
             }
-            Some(AuditPeer { peername, error, .. }) => format!("{peername}: {error}"),
+            Some(AuditPeer {
+                peername, error, ..
+            }) => format!("{peername}: {error}"),
             None => self.error.clone(),
         }
     }
@@ -257,9 +305,18 @@ mod tests {
 
     #[test]
     fn untrusted_peers_count_only_in_reports_and_beside_a_trusted_replica() {
-        assert_eq!(count((1, 2), &[CLAIMED, CLAIMED], Purpose::Report).confirmed, 0);
-        assert_eq!(count((2, 2), &[CLAIMED, HELD], Purpose::Report).confirmed, 2);
-        assert_eq!(count((2, 2), &[CLAIMED, HELD], Purpose::Release).confirmed, 1);
+        assert_eq!(
+            count((1, 2), &[CLAIMED, CLAIMED], Purpose::Report).confirmed,
+            0
+        );
+        assert_eq!(
+            count((2, 2), &[CLAIMED, HELD], Purpose::Report).confirmed,
+            2
+        );
+        assert_eq!(
+            count((2, 2), &[CLAIMED, HELD], Purpose::Release).confirmed,
+            1
+        );
     }
 
     #[test]
@@ -286,7 +343,11 @@ mod tests {
             (&[CLAIMED], TrackerStatus::PIN_QUEUED),
         ];
         for (rows, verdict) in cases {
-            assert_eq!(count((1, 2), rows, Purpose::Report).verdict(), verdict, "{rows:?}");
+            assert_eq!(
+                count((1, 2), rows, Purpose::Report).verdict(),
+                verdict,
+                "{rows:?}"
+            );
         }
     }
 }

@@ -17,7 +17,11 @@ pub struct Retention {
     #[serde(default, deserialize_with = "or_default")]
     pub confirmed: u64,
     /// The allocated peers that have not reported `pinned`, or whose reports do not count because they are untrusted.
-    #[serde(default, serialize_with = "write_peers", deserialize_with = "read_peers")]
+    #[serde(
+        default,
+        serialize_with = "write_peers",
+        deserialize_with = "read_peers"
+    )]
     pub waiting_for: Vec<PeerId>,
 }
 
@@ -25,9 +29,17 @@ impl Retention {
     /// Describes which allocated peers must pin the content before this peer removes its replica. `name_of` gives a
     /// peer's display name.
     pub fn describe(&self, name_of: impl Fn(&PeerId) -> String) -> String {
-        let Self { needed, confirmed, waiting_for } = self;
+        let Self {
+            needed,
+            confirmed,
+            waiting_for,
+        } = self;
         let names: Vec<String> = waiting_for.iter().map(name_of).collect();
-        let waiting = if names.is_empty() { "an allocation".to_owned() } else { names.join(", ") };
+        let waiting = if names.is_empty() {
+            "an allocation".to_owned()
+        } else {
+            names.join(", ")
+        };
         format!("{confirmed} of {needed} replicas confirmed, waiting for {waiting}")
     }
 }

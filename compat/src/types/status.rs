@@ -61,7 +61,10 @@ const NAMES: [(TrackerStatus, &str); 15] = [
     (TrackerStatus::UNPIN_QUEUED, "unpin_queued"),
     (TrackerStatus::QUEUED, "queued"),
     (TrackerStatus::SHARDED, "sharded"),
-    (TrackerStatus::UNEXPECTEDLY_UNPINNED, "unexpectedly_unpinned"),
+    (
+        TrackerStatus::UNEXPECTEDLY_UNPINNED,
+        "unexpectedly_unpinned",
+    ),
 ];
 
 impl TrackerStatus {
@@ -77,7 +80,10 @@ impl TrackerStatus {
 
     /// Returns the name of this status, or `None` for a union without a name.
     pub fn name(self) -> Option<&'static str> {
-        NAMES.iter().find(|(status, _)| *status == self).map(|(_, name)| *name)
+        NAMES
+            .iter()
+            .find(|(status, _)| *status == self)
+            .map(|(_, name)| *name)
     }
 
     /// Iterates over all named statuses, including [`TrackerStatus::UNDEFINED`] and named unions.
@@ -121,7 +127,9 @@ impl Serialize for TrackerStatus {
 
 impl<'de> Deserialize<'de> for TrackerStatus {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self::parse_filter(&std::borrow::Cow::<str>::deserialize(deserializer)?))
+        Ok(Self::parse_filter(&std::borrow::Cow::<str>::deserialize(
+            deserializer,
+        )?))
     }
 }
 
@@ -144,7 +152,11 @@ mod tests {
             ("unexpectedly_unpinned", 4096),
         ];
         for (input, expected) in cases {
-            assert_eq!(TrackerStatus::parse_filter(input), TrackerStatus(expected), "{input}");
+            assert_eq!(
+                TrackerStatus::parse_filter(input),
+                TrackerStatus(expected),
+                "{input}"
+            );
         }
     }
 

@@ -50,7 +50,12 @@ impl Scope {
     /// Parses the name of a scope.
     pub fn parse(text: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|scope| scope.as_str() == text);
-        found.ok_or_else(|| format!("the scope must be own, read, add, write or admin, not {}", quote(text)))
+        found.ok_or_else(|| {
+            format!(
+                "the scope must be own, read, add, write or admin, not {}",
+                quote(text)
+            )
+        })
     }
 }
 
@@ -115,7 +120,12 @@ pub struct ListedToken {
 impl ListedToken {
     /// Combines a token with its creator.
     pub fn new(details: Token, created_by: String) -> Self {
-        Self { details, created_by, publish: Vec::new(), own: false }
+        Self {
+            details,
+            created_by,
+            publish: Vec::new(),
+            own: false,
+        }
     }
 }
 
@@ -164,22 +174,33 @@ impl TokenRequest {
     /// Parses and validates user input. An empty `expire_in` means that the token does not expire.
     pub fn parse(name: &str, scope: &str, expire_in: &str) -> Result<Self, String> {
         check_token_name(name)?;
-        Ok(Self { name: name.to_owned(), scope: Scope::parse(scope)?, expire_in: parse_lifetime(expire_in)? })
+        Ok(Self {
+            name: name.to_owned(),
+            scope: Scope::parse(scope)?,
+            expire_in: parse_lifetime(expire_in)?,
+        })
     }
 }
 
 /// Rejects an invalid list of the names that a token is limited to publishing.
 pub fn check_publishable_names(names: &[String]) -> Result<(), String> {
     if !(1..=MAX_PUBLISHABLE_NAMES).contains(&names.len()) {
-        return Err(format!("a token can publish 1 to {MAX_PUBLISHABLE_NAMES} names, not {}", names.len()));
+        return Err(format!(
+            "a token can publish 1 to {MAX_PUBLISHABLE_NAMES} names, not {}",
+            names.len()
+        ));
     }
-    names.iter().try_for_each(|name| super::check_published_name(name))
+    names
+        .iter()
+        .try_for_each(|name| super::check_published_name(name))
 }
 
 /// Rejects token names that are too long or would need quoting in a log line, URL path or command.
 pub fn check_token_name(name: &str) -> Result<(), String> {
     let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     if is_plain && name.len() <= MAX_NAME_BYTES {
         return Ok(());
     }
@@ -202,9 +223,16 @@ fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
         return Ok(None);
     }
     let lifetime = parse_span(text);
-    let refusal =
-        || format!("expire-in must be between 1s and 65535d, for example 12h or 30d, not {}", quote(text));
-    lifetime.filter(|lifetime| *lifetime >= Duration::from_secs(1)).map(Some).ok_or_else(refusal)
+    let refusal = || {
+        format!(
+            "expire-in must be between 1s and 65535d, for example 12h or 30d, not {}",
+            quote(text)
+        )
+    };
+    lifetime
+        .filter(|lifetime| *lifetime >= Duration::from_secs(1))
+        .map(Some)
+        .ok_or_else(refusal)
 }
 
 #[cfg(test)]
@@ -217,7 +245,17 @@ mod tests {
         assert_eq!(parse_lifetime("30d"), Ok(Some(Duration::from_hours(720))));
         assert_eq!(parse_lifetime("1h30m"), Ok(Some(Duration::from_mins(90))));
         assert!(parse_lifetime("65535d").is_ok());
-        for text in ["0d", "0", "-1h", "-1d", "5ms", "d", "30", "soon", "99999999999d"] {
+        for text in [
+            "0d",
+            "0",
+            "-1h",
+            "-1d",
+            "5ms",
+            "d",
+            "30",
+            "soon",
+            "99999999999d",
+        ] {
             assert!(parse_lifetime(text).unwrap_err().contains(text), "{text}");
         }
     }

@@ -34,15 +34,32 @@ pub struct VersionClaim {
 impl VersionClaim {
     /// Returns the prefix of the metadata keys of one name's versions, or of all versions.
     pub fn key_prefix(name: Option<&str>) -> String {
-        format!("{CLAIM_PREFIX}name/{}", name.map(|name| format!("{name}/")).unwrap_or_default())
+        format!(
+            "{CLAIM_PREFIX}name/{}",
+            name.map(|name| format!("{name}/")).unwrap_or_default()
+        )
     }
 
     /// Returns the party that stores this claim on the pin of `cid`.
     pub fn party(&self, cid: &Cid) -> Party {
-        let Self { name, number, id, keep, stamp, is_active } = self;
-        let (cid, state) = (cid.to_string(), if *is_active { "active" } else { "pending" });
-        let end = cid.get(cid.len().saturating_sub(CID_END_CHARS)..).unwrap_or_default();
-        Party(format!("name/{name}/{number}/{id:x}/{keep}/{stamp}/{end}/{state}"))
+        let Self {
+            name,
+            number,
+            id,
+            keep,
+            stamp,
+            is_active,
+        } = self;
+        let (cid, state) = (
+            cid.to_string(),
+            if *is_active { "active" } else { "pending" },
+        );
+        let end = cid
+            .get(cid.len().saturating_sub(CID_END_CHARS)..)
+            .unwrap_or_default();
+        Party(format!(
+            "name/{name}/{number}/{id:x}/{keep}/{stamp}/{end}/{state}"
+        ))
     }
 
     /// Reads a party of the pin of `cid`. Returns `None` if it is not a version of that pin.
@@ -68,7 +85,8 @@ impl VersionClaim {
 impl Party {
     /// Returns whether two parties are equal, apart from the activation of a version.
     pub fn is_equivalent(&self, other: &Self) -> bool {
-        let [own, others] = [self, other].map(|party| party.0.rsplit_once('/').map(|(request, _)| request));
+        let [own, others] =
+            [self, other].map(|party| party.0.rsplit_once('/').map(|(request, _)| request));
         self == other || self.kind() == PartyKind::Name && own.is_some() && own == others
     }
 }
@@ -82,7 +100,10 @@ impl Pin {
     /// Returns the claims of published names on this pin.
     pub fn version_claims(&self) -> impl Iterator<Item = VersionClaim> {
         self.options.owners().filter_map(|(key, _)| {
-            VersionClaim::of(&Party(key.strip_prefix(CLAIM_PREFIX)?.to_owned()), &self.cid)
+            VersionClaim::of(
+                &Party(key.strip_prefix(CLAIM_PREFIX)?.to_owned()),
+                &self.cid,
+            )
         })
     }
 
@@ -95,7 +116,11 @@ impl Pin {
         let mut claims = self.claims();
         for claim in &mut claims {
             if let Some(version) = VersionClaim::of(&claim.party, &self.cid) {
-                claim.party = VersionClaim { is_active: false, ..version }.party(&self.cid);
+                claim.party = VersionClaim {
+                    is_active: false,
+                    ..version
+                }
+                .party(&self.cid);
             }
         }
         self.set_claims(claims);
@@ -107,7 +132,9 @@ pub fn check_published_name(name: &str) -> Result<(), String> {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     if name.len() > MAX_NAME_BYTES
         || !name.bytes().next().is_some_and(is_plain)
-        || !name.bytes().all(|byte| is_plain(byte) || b"-_.".contains(&byte))
+        || !name
+            .bytes()
+            .all(|byte| is_plain(byte) || b"-_.".contains(&byte))
     {
         let shown: String = name.chars().take(2 * MAX_NAME_BYTES).collect();
         return Err(format!(
@@ -117,7 +144,10 @@ pub fn check_published_name(name: &str) -> Result<(), String> {
         ));
     }
     match parse_cid(name) {
-        Ok(_) => Err(format!("{} is a CID and cannot be a published name", quote(name))),
+        Ok(_) => Err(format!(
+            "{} is a CID and cannot be a published name",
+            quote(name)
+        )),
         Err(_) => Ok(()),
     }
 }

@@ -35,7 +35,10 @@ pub struct Why {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MissingPeer {
     /// ID of the peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub id: PeerId,
     /// The last name that the peer reported.
     #[serde(default, deserialize_with = "or_default")]
@@ -49,7 +52,10 @@ pub struct MissingPeer {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WhyPeer {
     /// ID of the peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub peer: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -90,7 +96,10 @@ pub struct WhyPeer {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetching {
     /// ID of the peer.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub peer: PeerId,
     /// Number of blocks that the daemon has fetched so far.
     pub blocks: u64,
@@ -103,10 +112,17 @@ pub struct Choice {
     #[serde(default, deserialize_with = "or_default")]
     pub at: Time,
     /// The peer that chose where the pin is stored.
-    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    #[serde(
+        serialize_with = "write_peer",
+        deserialize_with = "deserialize_some_peer"
+    )]
     pub by: PeerId,
     /// The peers that the user requested, which take precedence over others.
-    #[serde(default, serialize_with = "write_peers", deserialize_with = "read_peers")]
+    #[serde(
+        default,
+        serialize_with = "write_peers",
+        deserialize_with = "read_peers"
+    )]
     pub preferred: Vec<PeerId>,
     /// The candidates' metrics at the time of the allocation, most significant first.
     #[serde(default, deserialize_with = "or_default")]
@@ -181,7 +197,8 @@ impl Why {
         let (pings, metrics): (Vec<Metric>, Vec<Metric>) =
             metrics.into_iter().partition(|metric| metric.name == PING);
         let is_allocated = |peer: &PeerId| {
-            pin.as_ref().is_some_and(|pin| pin.pin_type != super::PinType::Meta && !pin.is_remote(peer))
+            pin.as_ref()
+                .is_some_and(|pin| pin.pin_type != super::PinType::Meta && !pin.is_remote(peer))
         };
         let peers = status.peer_map.iter().filter_map(|(id, short)| {
             let peer = super::parse_peer_id(id).ok()?;
@@ -191,7 +208,9 @@ impl Why {
                 peer,
                 peername: short.peername.clone(),
                 allocated: is_allocated(&peer),
-                member: members.iter().any(|member| member.id == Some(peer) && member.error.is_empty()),
+                member: members
+                    .iter()
+                    .any(|member| member.id == Some(peer) && member.error.is_empty()),
                 status: short.status,
                 timestamp: short.timestamp,
                 error: short.error.clone(),
@@ -205,7 +224,13 @@ impl Why {
                 last_seen: ping.map(|ping| Time::from_unix_nanos(ping.received_at)),
             })
         });
-        Self { cid, peers: peers.collect(), choice: None, metrics, pin }
+        Self {
+            cid,
+            peers: peers.collect(),
+            choice: None,
+            metrics,
+            pin,
+        }
     }
 }
 
@@ -220,6 +245,12 @@ mod tests {
         let why: Why = serde_json::from_str(text).unwrap();
         assert_eq!(json::to_string(&why), text);
         let summary: Summary = serde_json::from_str(r#"{"pins":3,"next_recover":null}"#).unwrap();
-        assert_eq!(summary, Summary { pins: 3, ..Summary::default() });
+        assert_eq!(
+            summary,
+            Summary {
+                pins: 3,
+                ..Summary::default()
+            }
+        );
     }
 }

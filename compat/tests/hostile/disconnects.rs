@@ -18,18 +18,27 @@ fn multipart(path: &str) -> String {
 async fn truncated_request_pins_nothing() {
     let apis = apis().await;
     for (addr, request) in [
-        (apis.rest, format!("POST /pins/{CID}?name=a HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello")),
+        (
+            apis.rest,
+            format!(
+                "POST /pins/{CID}?name=a HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello"
+            ),
+        ),
         (apis.rest, multipart("/add?stream-channels=false")),
         (apis.proxy, multipart("/api/v0/add")),
         (apis.proxy, multipart("/api/v0/block/put?pin=true")),
         (
             apis.pinsvc,
-            format!("POST /pins HTTP/1.1\r\nHost: x\r\nContent-Length: 58\r\n\r\n{{\"cid\":\"{CID}\"}}"),
+            format!(
+                "POST /pins HTTP/1.1\r\nHost: x\r\nContent-Length: 58\r\n\r\n{{\"cid\":\"{CID}\"}}"
+            ),
         ),
     ] {
         // Cut the request only at offsets where it cannot take effect yet. A request without a body takes effect after
         // its headers, and an upload as soon as the multipart boundary after the file arrives.
-        let end = ["\r\n\r\nhello", "\r\n--b--"].iter().find_map(|end| request.find(end));
+        let end = ["\r\n\r\nhello", "\r\n--b--"]
+            .iter()
+            .find_map(|end| request.find(end));
         let end = end.unwrap_or(request.len() - 1);
         for at in (0..end).step_by(7).chain([end]) {
             let mut client = TcpStream::connect(addr).await.unwrap();
@@ -43,12 +52,21 @@ async fn truncated_request_pins_nothing() {
                 let mut reply = Vec::new();
                 let read = tokio::time::timeout(TEST_TIMEOUT, client.read_to_end(&mut reply)).await;
                 let _ = read.unwrap_or_else(|_| panic!("no end after {at} bytes of {request}"));
-                assert!(!reply.starts_with(b"HTTP/1.1 202"), "{at}: {}", reply.escape_ascii());
+                assert!(
+                    !reply.starts_with(b"HTTP/1.1 202"),
+                    "{at}: {}",
+                    reply.escape_ascii()
+                );
             }
         }
     }
     apis.assert_healthy("truncated requests").await;
-    let pins: Vec<String> = apis.cluster.pins().iter().map(|pin| pin.cid.to_string()).collect();
+    let pins: Vec<String> = apis
+        .cluster
+        .pins()
+        .iter()
+        .map(|pin| pin.cid.to_string())
+        .collect();
     assert!(pins.is_empty(), "{pins:?}");
 }
 
@@ -58,7 +76,9 @@ async fn disconnect_during_response_does_no_harm() {
     apis.kubo.set_rules(vec![Rule::new(
         "/endless",
         vec![
-            Part::Bytes(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n".to_vec()),
+            Part::Bytes(
+                b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n".to_vec(),
+            ),
             Part::Hang,
         ],
     )]);
@@ -74,7 +94,10 @@ async fn disconnect_during_response_does_no_harm() {
     }
     for _ in 0..20 {
         let mut client = TcpStream::connect(apis.proxy).await.unwrap();
-        client.write_all(b"POST /api/v0/endless HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+        client
+            .write_all(b"POST /api/v0/endless HTTP/1.1\r\nHost: x\r\n\r\n")
+            .await
+            .unwrap();
         client.read_exact(&mut [0; 15]).await.unwrap();
         client.set_zero_linger().unwrap();
     }

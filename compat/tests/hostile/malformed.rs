@@ -7,18 +7,42 @@ async fn oversized_headers_are_refused() {
     let apis = apis().await;
     for (name, addr, line) in apis.all() {
         for (what, request) in [
-            ("one long line", format!("{line} HTTP/1.1\r\nHost: x\r\nX: {}\r\n\r\n", "a".repeat(80_000))),
-            ("a line without end", format!("{line} HTTP/1.1\r\nHost: x\r\nX: {}", "a".repeat(80_000))),
-            ("a long target", format!("{line}{} HTTP/1.1\r\nHost: x\r\n\r\n", "a".repeat(80_000))),
+            (
+                "one long line",
+                format!(
+                    "{line} HTTP/1.1\r\nHost: x\r\nX: {}\r\n\r\n",
+                    "a".repeat(80_000)
+                ),
+            ),
+            (
+                "a line without end",
+                format!("{line} HTTP/1.1\r\nHost: x\r\nX: {}", "a".repeat(80_000)),
+            ),
+            (
+                "a long target",
+                format!("{line}{} HTTP/1.1\r\nHost: x\r\n\r\n", "a".repeat(80_000)),
+            ),
             ("a method without end", "A".repeat(80_000)),
-            ("many lines", format!("{line} HTTP/1.1\r\nHost: x\r\n{}\r\n", "A: b\r\n".repeat(500))),
+            (
+                "many lines",
+                format!(
+                    "{line} HTTP/1.1\r\nHost: x\r\n{}\r\n",
+                    "A: b\r\n".repeat(500)
+                ),
+            ),
         ] {
             let response = send_text(addr, &request).await;
-            assert!(response.starts_with("HTTP/1.1 431 "), "{name}, {what}: {response}");
+            assert!(
+                response.starts_with("HTTP/1.1 431 "),
+                "{name}, {what}: {response}"
+            );
         }
         // A flood of empty lines before a request must end the connection instead of being skipped.
         let response = send_text(addr, &"\r\n".repeat(50_000)).await;
-        assert!(response.is_empty() || response.starts_with("HTTP/1.1 400 "), "{name}: {response}");
+        assert!(
+            response.is_empty() || response.starts_with("HTTP/1.1 400 "),
+            "{name}: {response}"
+        );
     }
     apis.assert_healthy("oversized headers").await;
 }
@@ -44,14 +68,24 @@ async fn invalid_utf8_crashes_no_server() {
                 b"/monitor/metrics/%ff",
                 b"/pins?name=%ff&cid=%ff&before=%ff&limit=%ff&meta=%7b%ff",
             ] {
-                let request =
-                    [method.as_bytes(), b" ", target, b" ", close, b"X: \xff\xfe\r\nOrigin: \xff\r\n\r\n"];
+                let request = [
+                    method.as_bytes(),
+                    b" ",
+                    target,
+                    b" ",
+                    close,
+                    b"X: \xff\xfe\r\nOrigin: \xff\r\n\r\n",
+                ];
                 let reply = exchange(addr, &request.concat()).await;
                 let shown = String::from_utf8_lossy(&reply);
                 let status = shown.get(9..12).unwrap_or_default();
                 // Kubo responds to malformed requests with 500, so the proxy does too.
                 let is_refused = !status.is_empty() && (status != "500" || name == "proxy");
-                assert!(is_refused, "{name} {method} {}: {shown}", target.escape_ascii());
+                assert!(
+                    is_refused,
+                    "{name} {method} {}: {shown}",
+                    target.escape_ascii()
+                );
             }
         }
         for (head, body) in [

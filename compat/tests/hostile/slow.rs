@@ -41,11 +41,19 @@ async fn send_slowly(addr: std::net::SocketAddr, start: &str, piece: &[u8]) -> D
 
 #[tokio::test]
 async fn slow_headers_hit_the_header_timeout() {
-    let apis = apis_with(Limits { head: SHORT_TIMEOUT, idle: SHORT_TIMEOUT, ..Limits::default() }).await;
+    let apis = apis_with(Limits {
+        head: SHORT_TIMEOUT,
+        idle: SHORT_TIMEOUT,
+        ..Limits::default()
+    })
+    .await;
     for (name, addr, line) in apis.all() {
         for start in [String::new(), format!("{line} HTTP/1.1\r\nHost: x\r\nX: ")] {
             let took = send_slowly(addr, &start, b"a").await;
-            assert!(took >= SHORT_TIMEOUT / 2 && took < TEST_TIMEOUT / 2, "{name}, {start}: {took:?}");
+            assert!(
+                took >= SHORT_TIMEOUT / 2 && took < TEST_TIMEOUT / 2,
+                "{name}, {start}: {took:?}"
+            );
         }
         // The header timeout of a second request on a connection counts from that request's first byte.
         let first = format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n{line} HTTP/1.1\r\nX: ");
@@ -56,7 +64,12 @@ async fn slow_headers_hit_the_header_timeout() {
 
 #[tokio::test]
 async fn slow_body_hits_the_read_timeout_and_pins_nothing() {
-    let apis = apis_with(Limits { head: SHORT_TIMEOUT, request: SHORT_TIMEOUT, idle: SHORT_TIMEOUT }).await;
+    let apis = apis_with(Limits {
+        head: SHORT_TIMEOUT,
+        request: SHORT_TIMEOUT,
+        idle: SHORT_TIMEOUT,
+    })
+    .await;
     let part = "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n";
     for (addr, path) in [
         (apis.rest, "/add"),
@@ -111,18 +124,30 @@ async fn unread_listings_apply_backpressure_and_block_no_client() {
     };
     let (listener, addr) = listen().await;
     let mut serving = JoinSet::new();
-    serving.spawn(conn::serve(listener, handler, ConnOptions::default(), CancellationToken::new()));
+    serving.spawn(conn::serve(
+        listener,
+        handler,
+        ConnOptions::default(),
+        CancellationToken::new(),
+    ));
     let mut clients = Vec::new();
     for _ in 0..N_CLIENTS {
         let mut client = TcpStream::connect(addr).await.unwrap();
-        client.write_all(b"GET /endless HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+        client
+            .write_all(b"GET /endless HTTP/1.1\r\nHost: x\r\n\r\n")
+            .await
+            .unwrap();
         clients.push(client);
     }
     // Wait until backpressure has stopped the production of rows.
     let stalled = async {
         let mut before = usize::MAX;
         loop {
-            send_text(addr, "GET /id HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
+            send_text(
+                addr,
+                "GET /id HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
+            )
+            .await;
             let now = made.load(Ordering::Relaxed);
             if now == before && alive.load(Ordering::Relaxed) == N_CLIENTS {
                 return now;
@@ -132,7 +157,10 @@ async fn unread_listings_apply_backpressure_and_block_no_client() {
         }
     };
     let n_made = within("unread listings stop producing rows", stalled).await;
-    assert!(n_made <= N_CLIENTS * MAX_ROWS, "{n_made} rows for {N_CLIENTS} clients that read none");
+    assert!(
+        n_made <= N_CLIENTS * MAX_ROWS,
+        "{n_made} rows for {N_CLIENTS} clients that read none"
+    );
     for client in clients {
         client.set_zero_linger().unwrap();
     }

@@ -67,22 +67,37 @@ const BODIES: [&str; 16] = [
 async fn assert_no_smuggling(apis: &Apis, request: &str) {
     let what = request.escape_debug();
     let response = send_text(apis.proxy, request).await;
-    assert!(response.matches("HTTP/1.1 ").count() <= 1, "{what}: {response}");
-    assert!(apis.kubo.saw("hidden").is_empty(), "{what}: the daemon saw two requests");
+    assert!(
+        response.matches("HTTP/1.1 ").count() <= 1,
+        "{what}: {response}"
+    );
+    assert!(
+        apis.kubo.saw("hidden").is_empty(),
+        "{what}: the daemon saw two requests"
+    );
     let to_rest = request
         .replace("/api/v0/first", "/pins/recover")
         .replace("POST /api/v0/hidden", &format!("DELETE /pins/{CID}"));
     let response = send_text(apis.rest, &to_rest).await;
-    assert!(response.matches("HTTP/1.1 ").count() <= 1, "{what}: {response}");
-    assert!(!apis.cluster.calls().iter().any(|call| call == "unpin"), "{what}: something was unpinned");
+    assert!(
+        response.matches("HTTP/1.1 ").count() <= 1,
+        "{what}: {response}"
+    );
+    assert!(
+        !apis.cluster.calls().iter().any(|call| call == "unpin"),
+        "{what}: something was unpinned"
+    );
 }
 
 #[tokio::test]
 async fn ambiguous_headers_smuggle_no_request() {
     let apis = apis().await;
     for head in HEADS {
-        assert_no_smuggling(&apis, &format!("POST /api/v0/first HTTP/1.1\r\nHost: x\r\n{head}{HIDDEN}"))
-            .await;
+        assert_no_smuggling(
+            &apis,
+            &format!("POST /api/v0/first HTTP/1.1\r\nHost: x\r\n{head}{HIDDEN}"),
+        )
+        .await;
     }
     let old = "POST /api/v0/first HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
     assert_no_smuggling(&apis, &format!("{old}{HIDDEN}")).await;
@@ -107,18 +122,35 @@ async fn proxied_request_has_exactly_one_framing_header() {
         ("Content-Length: 5\r\n", "hello"),
         ("Content-Length: 5\r\nContent-Length: 5\r\n", "hello"),
         ("Transfer-Encoding: chunked\r\n", "5\r\nhello\r\n0\r\n\r\n"),
-        ("Transfer-Encoding: ChUnKeD\r\n", "0005;x=y\r\nhello\r\n0\r\nContent-Length: 9\r\nX: y\r\n\r\n"),
-        ("Connection: content-length\r\nContent-Length: 5\r\n", "hello"),
-        ("Connection: transfer-encoding\r\nTransfer-Encoding: chunked\r\n", "5\r\nhello\r\n0\r\n\r\n"),
+        (
+            "Transfer-Encoding: ChUnKeD\r\n",
+            "0005;x=y\r\nhello\r\n0\r\nContent-Length: 9\r\nX: y\r\n\r\n",
+        ),
+        (
+            "Connection: content-length\r\nContent-Length: 5\r\n",
+            "hello",
+        ),
+        (
+            "Connection: transfer-encoding\r\nTransfer-Encoding: chunked\r\n",
+            "5\r\nhello\r\n0\r\n\r\n",
+        ),
     ]
     .into_iter()
     .enumerate()
     {
-        let request = format!("POST /api/v0/body/{n} HTTP/1.1\r\nHost: x\r\n{lines}\r\n{body}{second}");
+        let request =
+            format!("POST /api/v0/body/{n} HTTP/1.1\r\nHost: x\r\n{lines}\r\n{body}{second}");
         let response = send_text(apis.proxy, &request).await;
-        assert_eq!(response.matches("HTTP/1.1 ").count(), 2, "{request}: {response}");
+        assert_eq!(
+            response.matches("HTTP/1.1 ").count(),
+            2,
+            "{request}: {response}"
+        );
         let seen = apis.kubo.requests();
-        let first = seen.iter().find(|seen| seen.line.contains(&format!("/body/{n}"))).unwrap();
+        let first = seen
+            .iter()
+            .find(|seen| seen.line.contains(&format!("/body/{n}")))
+            .unwrap();
         assert_eq!(first.body, b"hello", "{request}");
         let head = first.head.to_lowercase();
         assert_eq!(

@@ -43,7 +43,12 @@ pub(crate) struct Limits {
 }
 
 pub(crate) async fn apis() -> Apis {
-    apis_with(Limits { head: TEST_TIMEOUT, request: Duration::ZERO, idle: TEST_TIMEOUT }).await
+    apis_with(Limits {
+        head: TEST_TIMEOUT,
+        request: Duration::ZERO,
+        idle: TEST_TIMEOUT,
+    })
+    .await
 }
 
 pub(crate) async fn apis_with(limits: Limits) -> Apis {
@@ -74,7 +79,14 @@ pub(crate) async fn apis_with(limits: Limits) -> Apis {
     };
     let server = Proxy::new(&config, Path::new("."), api).unwrap();
     serving.spawn(server.serve(vec![listener], CancellationToken::new()));
-    Apis { rest, proxy, pinsvc, cluster, kubo, _serving: serving }
+    Apis {
+        rest,
+        proxy,
+        pinsvc,
+        cluster,
+        kubo,
+        _serving: serving,
+    }
 }
 
 impl Apis {
@@ -90,8 +102,11 @@ impl Apis {
     /// Asserts that every API still responds. `after` describes the preceding test step.
     pub(crate) async fn assert_healthy(&self, after: &str) {
         for (name, addr, line) in self.all() {
-            let response =
-                send_text(addr, &format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")).await;
+            let response = send_text(
+                addr,
+                &format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"),
+            )
+            .await;
             assert!(
                 response.starts_with("HTTP/1.1 200 ") || response.starts_with("HTTP/1.1 404 "),
                 "{name} after {after}: {response}"

@@ -11,15 +11,30 @@ use crate::harness::*;
 async fn configured(kubo: &FakeKubo, keys: Value) -> Served {
     let dir = std::path::Path::new("/");
     let mut document: Value =
-        serde_json::from_str(&Config::defaults(Consensus::Crdt, Engine::Lmdb, dir).to_json()).unwrap();
+        serde_json::from_str(&Config::defaults(Consensus::Crdt, Engine::Lmdb, dir).to_json())
+            .unwrap();
     document["api"]["ipfsproxy"] = keys;
-    let section = Config::parse(&document.to_string(), dir, &Env::default()).unwrap().ipfsproxy.value;
-    Served::proxy(&config::Proxy { node_multiaddress: parse_multiaddr(kubo.multiaddr()).unwrap(), ..section })
-        .await
+    let section = Config::parse(&document.to_string(), dir, &Env::default())
+        .unwrap()
+        .ipfsproxy
+        .value;
+    Served::proxy(&config::Proxy {
+        node_multiaddress: parse_multiaddr(kubo.multiaddr()).unwrap(),
+        ..section
+    })
+    .await
 }
 
 async fn status(server: &Served, command: &str, headers: &str) -> u16 {
-    send(server, "POST", &format!("/api/v0/{command}?arg={ALPHA}"), headers, b"").await.status
+    send(
+        server,
+        "POST",
+        &format!("/api/v0/{command}?arg={ALPHA}"),
+        headers,
+        b"",
+    )
+    .await
+    .status
 }
 
 #[tokio::test]
@@ -31,25 +46,41 @@ async fn secret_authorizes_its_paths_and_is_not_forwarded() {
     let secret = "Authorization: Bearer s3cret\r\n";
     assert_eq!(status(&server, "pin/add", secret).await, 200);
     assert_eq!(status(&server, "version", secret).await, 200);
-    for (command, headers) in
-        [("pin/rm", secret), ("id", secret), ("pin/add", ""), ("version", "Authorization: Bearer x\r\n")]
-    {
-        assert_eq!(status(&server, command, headers).await, 403, "{command} {headers}");
+    for (command, headers) in [
+        ("pin/rm", secret),
+        ("id", secret),
+        ("pin/add", ""),
+        ("version", "Authorization: Bearer x\r\n"),
+    ] {
+        assert_eq!(
+            status(&server, command, headers).await,
+            403,
+            "{command} {headers}"
+        );
     }
     assert_eq!(status(&server, "pin/add/../rm", secret).await, 301);
     assert_eq!(server.fake.pins().len(), 1);
-    assert!(kubo.requests().iter().all(|seen| !seen.head.contains("s3cret")));
+    assert!(
+        kubo.requests()
+            .iter()
+            .all(|seen| !seen.head.contains("s3cret"))
+    );
 }
 
 #[tokio::test]
 async fn chained_proxy_enforces_upstream_authorization() {
     let kubo = kubo().await;
-    let authorizations = json!({ "ci": { "AuthSecret": "s3cret", "AllowedPaths": ["/api/v0/pin/add"] } });
+    let authorizations =
+        json!({ "ci": { "AuthSecret": "s3cret", "AllowedPaths": ["/api/v0/pin/add"] } });
     let lower = configured(&kubo, json!({ "authorizations": authorizations })).await;
-    let upper = serve(parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{}", lower.addr.port())).unwrap()).await;
+    let upper =
+        serve(parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{}", lower.addr.port())).unwrap()).await;
     let secret = "Authorization: Bearer s3cret\r\n";
     assert_eq!(status(&upper, "pin/add", "").await, 403);
-    assert_eq!(status(&upper, "pin/add", "Origin: http://page.example\r\n").await, 403);
+    assert_eq!(
+        status(&upper, "pin/add", "Origin: http://page.example\r\n").await,
+        403
+    );
     assert_eq!(status(&upper, "pin/add", secret).await, 200);
     assert_eq!(status(&upper, "pin/rm", secret).await, 403);
 }
@@ -58,7 +89,11 @@ async fn chained_proxy_enforces_upstream_authorization() {
 async fn successful_preflight_does_not_bypass_authorization() {
     let (server, kubo) = with_kubo().await;
     kubo.set_rules(
-        [vec![Rule::reply("POST /api/v0/version", "401 Unauthorized", "")], header_rules()].concat(),
+        [
+            vec![Rule::reply("POST /api/v0/version", "401 Unauthorized", "")],
+            header_rules(),
+        ]
+        .concat(),
     );
     assert_eq!(status(&server, "pin/add", "").await, 401);
     assert!(server.fake.pins().is_empty());
@@ -68,7 +103,10 @@ async fn successful_preflight_does_not_bypass_authorization() {
 async fn cached_access_decisions_apply_while_daemon_is_down() {
     let (server, kubo) = with_kubo().await;
     let never_asked = serve(parse_multiaddr(kubo.multiaddr()).unwrap()).await;
-    let (known, unknown) = ("Origin: http://localhost:5001\r\n", "Origin: http://page.example\r\n");
+    let (known, unknown) = (
+        "Origin: http://localhost:5001\r\n",
+        "Origin: http://page.example\r\n",
+    );
     assert_eq!(status(&server, "pin/add", "").await, 200);
     assert_eq!(status(&server, "pin/add", known).await, 200);
     kubo.stop().await;

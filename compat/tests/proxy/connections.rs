@@ -27,7 +27,10 @@ const LARGE_BODY_BYTES: usize = 64 << 20;
 
 async fn listener() -> (TcpListener, Multiaddr) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let addr = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
+    let addr = format!(
+        "/ip4/127.0.0.1/tcp/{}",
+        listener.local_addr().unwrap().port()
+    );
     (listener, parse_multiaddr(&addr).unwrap())
 }
 
@@ -127,13 +130,22 @@ async fn sequential_requests_reuse_one_connection() {
     .await;
     let server = serve(addr).await;
     for method in ["POST", "HEAD", "GET", "OPTIONS", "DELETE", "POST"] {
-        assert!(send(&server, method, "/api/v0/x", "", b"").await.status < 300, "{method}");
+        assert!(
+            send(&server, method, "/api/v0/x", "", b"").await.status < 300,
+            "{method}"
+        );
     }
     let response = send(&server, "HEAD", "/api/v0/x", "", b"").await;
-    assert_eq!((header(&response, "Content-Length"), text(&response)), (Some("2"), ""));
+    assert_eq!(
+        (header(&response, "Content-Length"), text(&response)),
+        (Some("2"), "")
+    );
     assert_eq!(n_connections.load(Ordering::SeqCst), 1);
     assert_eq!(post(&server, "/api/v0/pin/ls").await.status, 200);
-    assert!(n_connections.load(Ordering::SeqCst) <= 2, "header probes reuse the connections");
+    assert!(
+        n_connections.load(Ordering::SeqCst) <= 2,
+        "header probes reuse the connections"
+    );
 }
 
 #[tokio::test]
@@ -150,7 +162,11 @@ async fn restarted_daemon_is_reachable_immediately() {
     let (response, stream) = tokio::join!(post(&server, "/api/v0/x"), reply(&first));
     assert_eq!(response.status, 200);
     drop((first, stream));
-    assert_eq!(post(&server, "/api/v0/x").await.status, 502, "the daemon is down");
+    assert_eq!(
+        post(&server, "/api/v0/x").await.status,
+        502,
+        "the daemon is down"
+    );
     let second = TcpListener::bind(local).await.unwrap();
     let (response, _stream) = tokio::join!(post(&server, "/api/v0/x"), reply(&second));
     assert_eq!(response.status, 200);
@@ -197,10 +213,13 @@ async fn early_response_is_relayed_during_upload() {
     .await;
     let server = serve(addr).await;
     let mut client = TcpStream::connect(server.addr).await.unwrap();
-    let head = format!("POST /api/v0/x HTTP/1.1\r\nHost: x\r\nContent-Length: {LARGE_BODY_BYTES}\r\n\r\n");
+    let head =
+        format!("POST /api/v0/x HTTP/1.1\r\nHost: x\r\nContent-Length: {LARGE_BODY_BYTES}\r\n\r\n");
     client.write_all(head.as_bytes()).await.unwrap();
     client.write_all(&[7; 1000]).await.unwrap();
-    let (reply, _) = within("a response", read_head(&mut client)).await.expect("response headers");
+    let (reply, _) = within("a response", read_head(&mut client))
+        .await
+        .expect("response headers");
     assert!(reply.starts_with("HTTP/1.1 413 "), "{reply}");
 }
 
@@ -221,13 +240,18 @@ async fn client_disconnect_cancels_the_daemon_request() {
     .await;
     let server = serve(addr).await;
     let mut client = TcpStream::connect(server.addr).await.unwrap();
-    client.write_all(b"POST /api/v0/pubsub/sub HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    client
+        .write_all(b"POST /api/v0/pubsub/sub HTTP/1.1\r\nHost: x\r\n\r\n")
+        .await
+        .unwrap();
     within("a request", arrived.recv()).await.unwrap();
     // The client resets the connection, as a killed process would. After a mere half-close, the proxy would take longer
     // to cancel the request.
     client.set_zero_linger().unwrap();
     drop(client);
-    within("the connection to close", closed.recv()).await.unwrap();
+    within("the connection to close", closed.recv())
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -241,7 +265,8 @@ async fn backpressure_propagates_in_both_directions() {
     .await;
     let server = serve(addr).await;
     let mut client = TcpStream::connect(server.addr).await.unwrap();
-    let head = format!("POST /api/v0/x HTTP/1.1\r\nHost: x\r\nContent-Length: {LARGE_BODY_BYTES}\r\n\r\n");
+    let head =
+        format!("POST /api/v0/x HTTP/1.1\r\nHost: x\r\nContent-Length: {LARGE_BODY_BYTES}\r\n\r\n");
     client.write_all(head.as_bytes()).await.unwrap();
     assert!(
         write_until_blocked(&mut client).await < LARGE_BODY_BYTES,
@@ -256,16 +281,24 @@ async fn backpressure_propagates_in_both_directions() {
             read_head(&mut stream).await.unwrap();
             let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {LARGE_BODY_BYTES}\r\n\r\n");
             stream.write_all(head.as_bytes()).await.unwrap();
-            sent.send(write_until_blocked(&mut stream).await).await.unwrap();
+            sent.send(write_until_blocked(&mut stream).await)
+                .await
+                .unwrap();
             std::future::pending::<()>().await;
         }
     })
     .await;
     let server = serve(addr).await;
     let mut client = TcpStream::connect(server.addr).await.unwrap();
-    client.write_all(b"POST /api/v0/x HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    client
+        .write_all(b"POST /api/v0/x HTTP/1.1\r\nHost: x\r\n\r\n")
+        .await
+        .unwrap();
     let n_sent = within("the write to block", sent.recv()).await.unwrap();
-    assert!(n_sent < LARGE_BODY_BYTES, "a download is not buffered in the proxy: {n_sent}");
+    assert!(
+        n_sent < LARGE_BODY_BYTES,
+        "a download is not buffered in the proxy: {n_sent}"
+    );
 }
 
 /// Writes to a connection until a write blocks for 500 ms, and returns the number of bytes written.
@@ -273,7 +306,9 @@ async fn write_until_blocked(stream: &mut TcpStream) -> usize {
     let piece = vec![0; 1 << 20];
     let mut n = 0;
     while n < LARGE_BODY_BYTES {
-        match tokio::time::timeout(std::time::Duration::from_millis(500), stream.write(&piece)).await {
+        match tokio::time::timeout(std::time::Duration::from_millis(500), stream.write(&piece))
+            .await
+        {
             Ok(Ok(written)) => n += written,
             Ok(Err(_)) | Err(_) => break,
         }
@@ -296,7 +331,9 @@ async fn chunks_and_trailers_of_a_request_reach_the_daemon() {
     let server = serve(addr).await;
     let request = "POST /api/v0/x HTTP/1.1\r\nHost: x\r\nConnection: close\r\nTrailer: X-Sum\r\n\
                    Transfer-Encoding: chunked\r\n\r\n3\r\none\r\n4;ext=1\r\nfour\r\n0\r\nX-Sum: 7\r\n\r\n";
-    let reply = within("a response", golden::send(server.addr, request.as_bytes())).await.unwrap();
+    let reply = within("a response", golden::send(server.addr, request.as_bytes()))
+        .await
+        .unwrap();
     let response = golden::parse(&reply, "POST").unwrap();
     assert_eq!(text(&response), "Some(\"X-Sum\") {\"x-sum\": \"7\"} 7");
 }
@@ -315,11 +352,19 @@ async fn expect_100_continue_is_honored() {
     let head = "POST /api/v0/x HTTP/1.1\r\nHost: x\r\nConnection: close\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n";
     client.write_all(head.as_bytes()).await.unwrap();
     let (head, rest) = within("100", read_head(&mut client)).await.unwrap();
-    assert_eq!((head.as_str(), rest.len()), ("HTTP/1.1 100 Continue\r\n\r\n", 0));
+    assert_eq!(
+        (head.as_str(), rest.len()),
+        ("HTTP/1.1 100 Continue\r\n\r\n", 0)
+    );
     client.write_all(b"hello").await.unwrap();
     let mut reply = String::new();
-    within("a response", client.read_to_string(&mut reply)).await.unwrap();
-    assert!(reply.starts_with("HTTP/1.1 200 OK\r\n") && reply.ends_with("\r\n\r\nhello"), "{reply}");
+    within("a response", client.read_to_string(&mut reply))
+        .await
+        .unwrap();
+    assert!(
+        reply.starts_with("HTTP/1.1 200 OK\r\n") && reply.ends_with("\r\n\r\nhello"),
+        "{reply}"
+    );
 }
 
 #[tokio::test]

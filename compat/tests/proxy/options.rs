@@ -32,7 +32,12 @@ fn value_of(name: &str) -> &'static str {
 
 async fn serve(mode: &str, daemon: &str) -> Served {
     let node_multiaddress = parse_multiaddr(daemon).unwrap();
-    Served::proxy(&config::Proxy { node_multiaddress, mode: mode.into(), ..config::Proxy::default() }).await
+    Served::proxy(&config::Proxy {
+        node_multiaddress,
+        mode: mode.into(),
+        ..config::Proxy::default()
+    })
+    .await
 }
 
 #[tokio::test]
@@ -42,12 +47,21 @@ async fn every_option_of_kubo_is_forwarded_or_declared() {
         let kubo = kubo().await;
         let server = serve(mode, kubo.multiaddr()).await;
         for command in kubo_commands() {
-            let intercepted = INTERCEPTED.iter().find(|signature| signature.path == command.path);
-            let Some(signature) = intercepted.filter(|_| mode == "kubo" || command.path != "pin/verify")
+            let intercepted = INTERCEPTED
+                .iter()
+                .find(|signature| signature.path == command.path);
+            let Some(signature) =
+                intercepted.filter(|_| mode == "kubo" || command.path != "pin/verify")
             else {
                 // `api-auth` holds a credential, so it is removed on arrival.
-                let names = command.options.iter().map(|names| names[0]).filter(|name| *name != "api-auth");
-                let query: Vec<String> = names.map(|name| format!("{name}={}", value_of(name))).collect();
+                let names = command
+                    .options
+                    .iter()
+                    .map(|names| names[0])
+                    .filter(|name| *name != "api-auth");
+                let query: Vec<String> = names
+                    .map(|name| format!("{name}={}", value_of(name)))
+                    .collect();
                 let target = format!("/api/v0/{}?{}", command.path, query.join("&"));
                 post(&server, &target).await;
                 assert_eq!(
@@ -58,27 +72,49 @@ async fn every_option_of_kubo_is_forwarded_or_declared() {
                 continue;
             };
             for names in &command.options {
-                if !signature.options.iter().chain(GLOBAL).any(|option| option.names == names) {
+                if !signature
+                    .options
+                    .iter()
+                    .chain(GLOBAL)
+                    .any(|option| option.names == names)
+                {
                     undeclared.push(format!("{mode:?} {} {names:?}", command.path));
                 }
             }
         }
     }
-    assert!(undeclared.is_empty(), "declare these options: {undeclared:#?}");
+    assert!(
+        undeclared.is_empty(),
+        "declare these options: {undeclared:#?}"
+    );
 }
 
 #[tokio::test]
 async fn global_options_apply_to_intercepted_commands() {
     let kubo = kubo().await;
     let default = serve("", kubo.multiaddr()).await;
-    let pinned = post(&default, &format!("/api/v0/pin/add?arg={ALPHA}&cid-base=base32")).await;
-    assert!(text(&pinned).starts_with("{\"Pins\":[\"bafybei"), "{pinned:?}");
+    let pinned = post(
+        &default,
+        &format!("/api/v0/pin/add?arg={ALPHA}&cid-base=base32"),
+    )
+    .await;
+    assert!(
+        text(&pinned).starts_with("{\"Pins\":[\"bafybei"),
+        "{pinned:?}"
+    );
     assert!(text(&post(&default, "/api/v0/pin/ls?timeout=soon").await).contains("invalid timeout"));
 
     let like_kubo = serve("kubo", kubo.multiaddr()).await;
     let refused = post(&like_kubo, "/api/v0/pin/ls?encoding=xml").await;
-    assert!(refused.status == 400 && text(&refused).contains("encoding"), "{refused:?}");
-    let failed = post(&like_kubo, &format!("/api/v0/pin/rm?arg={ALPHA}&encoding=text")).await;
+    assert!(
+        refused.status == 400 && text(&refused).contains("encoding"),
+        "{refused:?}"
+    );
+    let failed = post(
+        &like_kubo,
+        &format!("/api/v0/pin/rm?arg={ALPHA}&encoding=text"),
+    )
+    .await;
     assert_eq!(
         (text(&failed), header(&failed, "Content-Type")),
         ("not pinned or pinned indirectly", Some("text/plain"))

@@ -2,7 +2,11 @@
 //!
 //! Each test names a recording and sets up the cluster state that the recording assumes; `testing::golden` does the
 //! replay. Recorded requests that need a real peer are marked with a `whole` field in the file and are skipped.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a failed test may panic"
+)]
 
 mod proxy;
 mod recorder;
@@ -39,7 +43,9 @@ struct Servers {
 
 /// Starts all three APIs with the configuration of the named recording.
 async fn start_servers(name: &str) -> Servers {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures").join(format!("{name}.json"));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../fixtures")
+        .join(format!("{name}.json"));
     let recording = Recording::load(&path).unwrap();
     let kubo = FakeKubo::start().await.unwrap();
     kubo.set_rules(header_rules());
@@ -66,12 +72,21 @@ async fn start_servers(name: &str) -> Servers {
     apis.insert(Api::Proxy, addr);
     let proxy = Proxy::new(&config.ipfsproxy, dir, api).unwrap();
     serving.spawn(proxy.serve(vec![listener], CancellationToken::new()));
-    Servers { path, apis, cluster, kubo, _serving: serving }
+    Servers {
+        path,
+        apis,
+        cluster,
+        kubo,
+        _serving: serving,
+    }
 }
 
 impl Servers {
     async fn replay(&self) {
-        Replay::load(&self.path, self.apis.clone()).unwrap().check(Some(&self.kubo)).await;
+        Replay::load(&self.path, self.apis.clone())
+            .unwrap()
+            .check(Some(&self.kubo))
+            .await;
     }
 
     fn insert_paths(&self, paths: &[(&str, &str)]) {
@@ -101,9 +116,15 @@ fn configuration(recording: &Recording, daemon: &str) -> Config {
 
 /// Extracts one metric per metric name from the recorded responses, so that the fake cluster can report them.
 fn metrics(recording: &Recording) -> Vec<Metric> {
-    let steps = recording.steps.iter().filter(|step| step.target.starts_with("/monitor/metrics/"));
-    let listed = steps.filter_map(|step| serde_json::from_str::<Vec<Metric>>(step.answer.body.text()).ok());
-    let by_name: BTreeMap<String, Metric> =
-        listed.flatten().map(|metric| (metric.name.clone(), metric)).collect();
+    let steps = recording
+        .steps
+        .iter()
+        .filter(|step| step.target.starts_with("/monitor/metrics/"));
+    let listed =
+        steps.filter_map(|step| serde_json::from_str::<Vec<Metric>>(step.answer.body.text()).ok());
+    let by_name: BTreeMap<String, Metric> = listed
+        .flatten()
+        .map(|metric| (metric.name.clone(), metric))
+        .collect();
     by_name.into_values().collect()
 }

@@ -23,7 +23,9 @@ async fn pins_are_added_as_recorded() {
 #[tokio::test]
 async fn pins_are_removed_as_recorded() {
     let servers = start_servers("proxy/pin-rm").await;
-    servers.cluster.insert_pin(Pin::new(parse_cid(ROOT).unwrap()));
+    servers
+        .cluster
+        .insert_pin(Pin::new(parse_cid(ROOT).unwrap()));
     servers.insert_paths(&[(&format!("/ipfs/{ROOT}/a.txt"), ALPHA)]);
     servers.replay().await;
 }

@@ -45,8 +45,14 @@ async fn paths_are_as_recorded() {
     let servers = start_servers("rest/path-pins").await;
     let root = "/ipfs/bafybeigxhyyshaovknmxuqstphof2nyek54wqgvu5om5fkwzklsb4se63u";
     servers.insert_paths(&[
-        (&format!("{root}/f.txt"), "bafkreid2mwwjco65icsyqhn2gbjosmva5ujbogr7mem4bksjds5xhsa5j4"),
-        (&format!("{root}/sub"), "bafybeibn2iazo3xas3qeixk7ixeykiasybvflaszpeuyt3ds6xbmi6p74i"),
+        (
+            &format!("{root}/f.txt"),
+            "bafkreid2mwwjco65icsyqhn2gbjosmva5ujbogr7mem4bksjds5xhsa5j4",
+        ),
+        (
+            &format!("{root}/sub"),
+            "bafybeibn2iazo3xas3qeixk7ixeykiasybvflaszpeuyt3ds6xbmi6p74i",
+        ),
     ]);
     servers.replay().await;
 }
@@ -60,9 +66,15 @@ async fn configured_headers_are_added_as_recorded() {
 async fn status_filters_are_as_recorded() {
     let servers = start_servers("rest/status-filter").await;
     let recording = Recording::load(&servers.path).unwrap();
-    let listing = recording.steps.iter().find(|step| step.to == Api::Rest && step.target == "/pins").unwrap();
+    let listing = recording
+        .steps
+        .iter()
+        .find(|step| step.to == Api::Rest && step.target == "/pins")
+        .unwrap();
     for line in listing.answer.body.text().lines() {
-        servers.cluster.insert_info(serde_json::from_str::<GlobalPinInfo>(line).unwrap());
+        servers
+            .cluster
+            .insert_info(serde_json::from_str::<GlobalPinInfo>(line).unwrap());
     }
     servers.replay().await;
 }

@@ -38,7 +38,9 @@ async fn configured_cors_matches_recording() {
 /// Requests `GET /version` over TLS with basic authentication.
 async fn version(addr: std::net::SocketAddr) -> io::Result<String> {
     let client = tls::Client::unchecking().map_err(io::Error::other)?;
-    let mut stream = client.connect("localhost", TcpStream::connect(addr).await?).await?;
+    let mut stream = client
+        .connect("localhost", TcpStream::connect(addr).await?)
+        .await?;
     let request = "GET /version HTTP/1.1\r\nHost: x\r\nAuthorization: Basic dXNlcjpzZWNyZXQ=\r\nConnection: close\r\n\r\n";
     stream.write_all(request.as_bytes()).await?;
     let mut response = String::new();
@@ -64,11 +66,16 @@ async fn stalled_tls_handshakes_time_out_without_blocking_clients() {
         let mut stream = TcpStream::connect(addr).await.unwrap();
         // Each client sends one of three things: nothing, part of a TLS record header, or a header with one byte of its
         // record.
-        stream.write_all(&b"\x16\x03\x01\x01\x00\x01"[..n % 3 * 3]).await.unwrap();
+        stream
+            .write_all(&b"\x16\x03\x01\x01\x00\x01"[..n % 3 * 3])
+            .await
+            .unwrap();
         silent.push(stream);
     }
-    let response =
-        tokio::time::timeout(TIMEOUT, version(addr)).await.expect("a response before the timeout").unwrap();
+    let response = tokio::time::timeout(TIMEOUT, version(addr))
+        .await
+        .expect("a response before the timeout")
+        .unwrap();
     assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
     for mut stream in silent {
         let mut byte = [0];

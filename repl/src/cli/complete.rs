@@ -41,14 +41,21 @@ $ source <(PROGRAM completion zsh)
 $ PROGRAM completion fish | source
 ",
         ),
-        command("man", " ", "Print the manual page", "\nTo read it:\n\n$ PROGRAM man | man -l -\n"),
+        command(
+            "man",
+            " ",
+            "Print the manual page",
+            "\nTo read it:\n\n$ PROGRAM man | man -l -\n",
+        ),
     ]
 }
 
 /// Returns the line to complete if the program was started as `completion values LINE`.
 pub fn line(run: &Run) -> Option<String> {
     match (&run.path[..], &run.args[..]) {
-        (["completion"], [what, line]) if what == VALUES => Some(line.to_string_lossy().into_owned()),
+        (["completion"], [what, line]) if what == VALUES => {
+            Some(line.to_string_lossy().into_owned())
+        }
         _ => None,
     }
 }
@@ -58,8 +65,16 @@ pub fn line(run: &Run) -> Option<String> {
 pub fn answer(app: &App, run: &Run, has_values: bool) -> Option<Result<String, Failure>> {
     match run.path[..] {
         ["completion"] => {
-            let shell = run.args.first().map(|shell| shell.to_string_lossy()).unwrap_or_default();
-            let levels = if has_values { levels_with_values(app) } else { levels(app) };
+            let shell = run
+                .args
+                .first()
+                .map(|shell| shell.to_string_lossy())
+                .unwrap_or_default();
+            let levels = if has_values {
+                levels_with_values(app)
+            } else {
+                levels(app)
+            };
             Some(script(&app.name, &levels, &shell))
         }
         ["man"] => Some(Ok(man::page(app))),
@@ -84,7 +99,13 @@ pub struct Level {
 
 /// Returns the completion candidates for each command level of a program that supports `completion values`.
 pub fn levels_with_values(app: &App) -> Vec<Level> {
-    levels(app).into_iter().map(|level| Level { has_values: true, ..level }).collect()
+    levels(app)
+        .into_iter()
+        .map(|level| Level {
+            has_values: true,
+            ..level
+        })
+        .collect()
 }
 
 /// Returns the completion candidates for each level of a program's command hierarchy.
@@ -112,7 +133,11 @@ fn walk(path: &str, commands: &[Command], flags: &[Flag], levels: &mut Vec<Level
         let usage = flag.usage.replace('`', "").replace('\n', " ");
         for name in &flag.names {
             let dashes = if name.len() == 1 { "-" } else { "--" };
-            candidates.push((format!("{dashes}{name}"), usage.clone(), flag.kind != Kind::Bool));
+            candidates.push((
+                format!("{dashes}{name}"),
+                usage.clone(),
+                flag.kind != Kind::Bool,
+            ));
         }
     }
     if !flags.iter().any(|flag| flag.name() == "help") {
@@ -120,14 +145,20 @@ fn walk(path: &str, commands: &[Command], flags: &[Flag], levels: &mut Vec<Level
     }
     levels.push(Level {
         path: path.to_owned(),
-        commands: shown.iter().map(|command| (command.name.to_owned(), command.usage.to_owned())).collect(),
+        commands: shown
+            .iter()
+            .map(|command| (command.name.to_owned(), command.usage.to_owned()))
+            .collect(),
         flags: candidates,
         lister: None,
         has_values: false,
     });
     for command in shown {
-        let below =
-            if path.is_empty() { command.name.to_owned() } else { format!("{path} {}", command.name) };
+        let below = if path.is_empty() {
+            command.name.to_owned()
+        } else {
+            format!("{path} {}", command.name)
+        };
         walk(&below, &command.commands, &command.flags, levels);
     }
 }
@@ -164,10 +195,18 @@ fn bash(program: &str, levels: &[Level]) -> String {
     for level in levels {
         let commands = joined(level.commands.iter().map(|(name, _)| name.as_str()));
         let flags = joined(level.flags.iter().map(|(name, ..)| name.as_str()));
-        let valued =
-            joined(level.flags.iter().filter(|(.., is_valued)| *is_valued).map(|(name, ..)| name.as_str()));
-        let more =
-            level.lister.as_ref().map(|lister| format!(" more={}", quoted(lister))).unwrap_or_default();
+        let valued = joined(
+            level
+                .flags
+                .iter()
+                .filter(|(.., is_valued)| *is_valued)
+                .map(|(name, ..)| name.as_str()),
+        );
+        let more = level
+            .lister
+            .as_ref()
+            .map(|lister| format!(" more={}", quoted(lister)))
+            .unwrap_or_default();
         cases.push_str(&format!(
             "        {}) commands={} flags={} valued={}{more} ;;\n",
             quoted(&level.path),
@@ -250,13 +289,28 @@ fn zsh(program: &str, levels: &[Level]) -> String {
     let described = |name: &str, usage: &str| quoted(&format!("{name}:{usage}"));
     let mut cases = String::new();
     for level in levels {
-        let commands: Vec<String> =
-            level.commands.iter().map(|(name, usage)| described(name, usage)).collect();
-        let flags: Vec<String> = level.flags.iter().map(|(name, usage, _)| described(name, usage)).collect();
-        let valued =
-            joined(level.flags.iter().filter(|(.., is_valued)| *is_valued).map(|(name, ..)| name.as_str()));
-        let more =
-            level.lister.as_ref().map(|lister| format!(" more={}", quoted(lister))).unwrap_or_default();
+        let commands: Vec<String> = level
+            .commands
+            .iter()
+            .map(|(name, usage)| described(name, usage))
+            .collect();
+        let flags: Vec<String> = level
+            .flags
+            .iter()
+            .map(|(name, usage, _)| described(name, usage))
+            .collect();
+        let valued = joined(
+            level
+                .flags
+                .iter()
+                .filter(|(.., is_valued)| *is_valued)
+                .map(|(name, ..)| name.as_str()),
+        );
+        let more = level
+            .lister
+            .as_ref()
+            .map(|lister| format!(" more={}", quoted(lister)))
+            .unwrap_or_default();
         cases.push_str(&format!(
             "        ({}) commands=({}) flags=({}) valued=({valued}){more} ;;\n",
             quoted(&level.path),
@@ -333,7 +387,10 @@ fn fish(program: &str, levels: &[Level]) -> String {
     let mut valued: Vec<&str> = Vec::new();
     let mut lines = String::new();
     for level in levels {
-        let at = format!("complete -c {program} -n \"{name}_at {}\"", quoted(&level.path));
+        let at = format!(
+            "complete -c {program} -n \"{name}_at {}\"",
+            quoted(&level.path)
+        );
         for (command, usage) in &level.commands {
             lines.push_str(&format!("{at} -f -a {command} -d {}\n", quoted(usage)));
         }
@@ -376,7 +433,11 @@ end
         ),
     };
     let is_named = levels.iter().any(|level| level.lister.is_some());
-    let first = if is_named { "test -z \"$at\"; and set word '*'" } else { "true" };
+    let first = if is_named {
+        "test -z \"$at\"; and set word '*'"
+    } else {
+        "true"
+    };
     format!(
         r#"# fish completion for {program}
 function {name}_at
@@ -413,7 +474,10 @@ mod tests {
     fn app() -> App {
         App {
             name: "prog".to_owned(),
-            flags: vec![Flag::string("host, l", "where it's", "x"), Flag::bool("debug, d", "talk")],
+            flags: vec![
+                Flag::string("host, l", "where it's", "x"),
+                Flag::bool("debug, d", "talk"),
+            ],
             commands: vec![
                 Command {
                     name: "pin",
@@ -422,15 +486,31 @@ mod tests {
                         Command {
                             name: "add",
                             usage: "adds",
-                            flags: vec![Flag::string("name, n", "a `NAME`", ""), Flag::bool("wait", "waits")],
+                            flags: vec![
+                                Flag::string("name, n", "a `NAME`", ""),
+                                Flag::bool("wait", "waits"),
+                            ],
                             ..Command::default()
                         },
-                        Command { name: "ls", usage: "lists", ..Command::default() },
+                        Command {
+                            name: "ls",
+                            usage: "lists",
+                            ..Command::default()
+                        },
                     ],
                     ..Command::default()
                 },
-                Command { name: "secret", usage: "is hidden", hidden: true, ..Command::default() },
-                Command { name: "id", usage: "who", ..Command::default() },
+                Command {
+                    name: "secret",
+                    usage: "is hidden",
+                    hidden: true,
+                    ..Command::default()
+                },
+                Command {
+                    name: "id",
+                    usage: "who",
+                    ..Command::default()
+                },
             ],
             ..App::default()
         }
@@ -451,8 +531,18 @@ mod tests {
                 return None;
             }
         };
-        assert!(output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
-        Some(String::from_utf8(output.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" "))
+        assert!(
+            output.stderr.is_empty(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Some(
+            String::from_utf8(output.stdout)
+                .unwrap()
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" "),
+        )
     }
 
     #[test]
@@ -468,7 +558,9 @@ mod tests {
             (&["prog", "pin", "add", "--name", ""], "FILES"),
             (&["prog", "pin", "ls", ""], "FILES"),
         ] {
-            let Some(candidates) = candidates(&script, "_prog", words) else { return };
+            let Some(candidates) = candidates(&script, "_prog", words) else {
+                return;
+            };
             assert_eq!(candidates, expected, "{words:?}");
         }
     }
@@ -481,30 +573,56 @@ mod tests {
         let prog = r#"prog() { [[ $3 != *files* ]] && printf '%s\t$(echo run)\nother\n' "Q:$3" "x=Qed"; }"#;
         for (words, expected) in [
             (&["prog", "pin", "ls", "Q"][..], "Q:prog pin ls Q"),
-            (&["prog", "pin", "add", "--name", "Q"], "Q:prog pin add --name Q"),
-            (&["prog", "pin", "add", "--name", "=", "Q"], "Q:prog pin add --name=Q"),
-            (&["prog", "pin", "ls", "x", "=", "Q"], "Q:prog pin ls x=Q Qed"),
-            (&["prog", "pin", "ls", "x", "="], "Q:prog pin ls x= other Qed other"),
+            (
+                &["prog", "pin", "add", "--name", "Q"],
+                "Q:prog pin add --name Q",
+            ),
+            (
+                &["prog", "pin", "add", "--name", "=", "Q"],
+                "Q:prog pin add --name=Q",
+            ),
+            (
+                &["prog", "pin", "ls", "x", "=", "Q"],
+                "Q:prog pin ls x=Q Qed",
+            ),
+            (
+                &["prog", "pin", "ls", "x", "="],
+                "Q:prog pin ls x= other Qed other",
+            ),
             (&["prog", "pin", "ls", "files"], "FILES"),
             (&["prog", "pin", "add", "--w"], "--wait"),
         ] {
             let line = words.join(" ").replace(" = ", "=").replace(" =", "=");
-            let script = format!("{script}\n{prog}\nCOMP_LINE='{line}' COMP_POINT={}", line.len());
-            let Some(candidates) = candidates(&script, "_prog", words) else { return };
+            let script = format!(
+                "{script}\n{prog}\nCOMP_LINE='{line}' COMP_POINT={}",
+                line.len()
+            );
+            let Some(candidates) = candidates(&script, "_prog", words) else {
+                return;
+            };
             assert_eq!(candidates, expected, "{words:?}");
         }
     }
 
     #[test]
     fn bash_completes_user_defined_names() {
-        let levels = levels_of_named(&App { commands: Vec::new(), ..app() }, &app(), "printf 'one\\ntwo\\n'");
+        let levels = levels_of_named(
+            &App {
+                commands: Vec::new(),
+                ..app()
+            },
+            &app(),
+            "printf 'one\\ntwo\\n'",
+        );
         let script = script("prog", &levels, "bash").unwrap();
         for (words, expected) in [
             (&["prog", "t"][..], "two"),
             (&["prog", "new", ""], "pin id"),
             (&["prog", "new", "pin", "add", "--n"], "--name"),
         ] {
-            let Some(candidates) = candidates(&script, "_prog", words) else { return };
+            let Some(candidates) = candidates(&script, "_prog", words) else {
+                return;
+            };
             assert_eq!(candidates, expected, "{words:?}");
         }
     }
@@ -520,7 +638,11 @@ mod tests {
             let file = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(file.path(), &script).unwrap();
             match Process::new(shell).args(args).arg(file.path()).output() {
-                Ok(output) => assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr)),
+                Ok(output) => assert!(
+                    output.status.success(),
+                    "{}",
+                    String::from_utf8_lossy(&output.stderr)
+                ),
                 Err(_) => skip(format_args!("there is no {shell}")),
             }
         }
@@ -534,9 +656,19 @@ mod tests {
     #[test]
     fn bash_quotes_user_defined_names_without_executing_them() {
         let lister = "echo 'a$(echo${IFS}ran>&2);b'";
-        let levels = levels_of_named(&App { commands: Vec::new(), ..app() }, &app(), lister);
-        let Some(candidates) = candidates(&script("prog", &levels, "bash").unwrap(), "_prog", &["prog", "a"])
-        else {
+        let levels = levels_of_named(
+            &App {
+                commands: Vec::new(),
+                ..app()
+            },
+            &app(),
+            lister,
+        );
+        let Some(candidates) = candidates(
+            &script("prog", &levels, "bash").unwrap(),
+            "_prog",
+            &["prog", "a"],
+        ) else {
             return;
         };
         assert_eq!(candidates, r"a\$\(echo\$\{IFS\}ran\>\&2\)\;b");

@@ -101,7 +101,10 @@ impl Flag {
 
     /// Returns whether the flag takes a number of bytes. [`Kind`] is released, so it has no variant for that.
     pub(super) fn is_size(&self) -> bool {
-        matches!(self.kind, Kind::Int(_)) && ["size", "bytes"].iter().any(|end| self.name().ends_with(end))
+        matches!(self.kind, Kind::Int(_))
+            && ["size", "bytes"]
+                .iter()
+                .any(|end| self.name().ends_with(end))
     }
 
     /// Returns whether the flag takes a number of seconds, for which a duration can also be given.
@@ -129,17 +132,29 @@ impl Flag {
     /// Sets the environment variable that supplies the value if the flag is not given.
     #[must_use]
     pub fn env(self, name: &'static str) -> Self {
-        Self { env: Some(name), ..self }
+        Self {
+            env: Some(name),
+            ..self
+        }
     }
 
     /// Omits the flag from help pages.
     #[must_use]
     pub fn hidden(self) -> Self {
-        Self { hidden: true, ..self }
+        Self {
+            hidden: true,
+            ..self
+        }
     }
 
     fn new(names: &'static str, usage: &'static str, kind: Kind) -> Self {
-        Self { names: names.split(", ").collect(), usage, kind, env: None, hidden: false }
+        Self {
+            names: names.split(", ").collect(),
+            usage,
+            kind,
+            env: None,
+            hidden: false,
+        }
     }
 
     /// Returns the canonical name of the flag.
@@ -156,15 +171,30 @@ pub(crate) fn command(
     description: &'static str,
     flags: Vec<Flag>,
 ) -> Command {
-    Command { name, usage, args_usage, description, flags, ..Command::default() }
+    Command {
+        name,
+        usage,
+        args_usage,
+        description,
+        flags,
+        ..Command::default()
+    }
 }
 
 /// Declares a group of subcommands.
 pub(super) fn group(name: &'static str, usage: &'static str, commands: Vec<Command>) -> Command {
-    Command { name, usage, commands, ..Command::default() }
+    Command {
+        name,
+        usage,
+        commands,
+        ..Command::default()
+    }
 }
 
 /// Marks a command as omitted from help pages.
 pub(super) fn hidden(command: Command) -> Command {
-    Command { hidden: true, ..command }
+    Command {
+        hidden: true,
+        ..command
+    }
 }

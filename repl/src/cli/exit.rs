@@ -20,7 +20,10 @@ pub struct Failure {
 impl Failure {
     /// Creates a failure with the message `error <doing>: <cause>` and exit code 1.
     pub fn new(doing: &str, cause: impl Display) -> Self {
-        Self { line: format!("error {doing}: {cause}"), code: 1 }
+        Self {
+            line: format!("error {doing}: {cause}"),
+            code: 1,
+        }
     }
 
     /// Replaces the exit code.
@@ -43,7 +46,9 @@ pub fn print(text: &str) {
 
 /// Prints to standard error, ignoring write errors. Control characters other than line feeds and tabs are escaped.
 pub fn print_error(text: &str) {
-    let _ = std::io::stderr().lock().write_all(multiline(text).as_bytes());
+    let _ = std::io::stderr()
+        .lock()
+        .write_all(multiline(text).as_bytes());
 }
 
 /// Prints the help page, version or usage error that parsing produced, and returns its exit code.

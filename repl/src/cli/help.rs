@@ -10,17 +10,40 @@ const MAX_COLUMNS: usize = 120;
 
 /// The commands of ctl by task, with daily work first.
 const TASKS: [(&str, &[&str]); 5] = [
-    ("Store and get back", &["add", "ls", "get", "cat", "pin", "publish", "names"]),
-    ("Check and repair", &["health", "status", "why", "audit", "recover", "activity", "events"]),
+    (
+        "Store and get back",
+        &["add", "ls", "get", "cat", "pin", "publish", "names"],
+    ),
+    (
+        "Check and repair",
+        &[
+            "health", "status", "why", "audit", "recover", "activity", "events",
+        ],
+    ),
     ("Back up", &["archive", "backup"]),
-    ("Manage the cluster", &["peers", "rebalance", "moves", "ipfs", "orphans", "token", "id", "version"]),
+    (
+        "Manage the cluster",
+        &[
+            "peers",
+            "rebalance",
+            "moves",
+            "ipfs",
+            "orphans",
+            "token",
+            "id",
+            "version",
+        ],
+    ),
     ("Other", &[]),
 ];
 
 /// Renders the help page of a program.
 pub fn app(app: &App) -> String {
     let mut page = format!("NAME:\n   {} - {}\n\n", app.name, app.usage);
-    page += &format!("USAGE:\n   {} [global options] command [command options] [arguments...]\n\n", app.name);
+    page += &format!(
+        "USAGE:\n   {} [global options] command [command options] [arguments...]\n\n",
+        app.name
+    );
     page += &format!("VERSION:\n   {}\n\n", app.version);
     page += &described(app.description);
     page += "COMMANDS:\n";
@@ -34,8 +57,9 @@ pub fn app(app: &App) -> String {
 fn by_task(mut rows: Vec<(String, String)>) -> String {
     let place = |name: &str| {
         let mut tasks = TASKS.iter().enumerate();
-        let found =
-            tasks.find_map(|(task, (_, names))| Some((task, names.iter().position(|known| *known == name)?)));
+        let found = tasks.find_map(|(task, (_, names))| {
+            Some((task, names.iter().position(|known| *known == name)?))
+        });
         found.unwrap_or((TASKS.len() - 1, 0))
     };
     if !rows.iter().any(|(name, _)| name == "pin") {
@@ -57,12 +81,20 @@ fn by_task(mut rows: Vec<(String, String)>) -> String {
 fn wrapped(page: &str) -> String {
     let mut out = String::new();
     for line in page.lines() {
-        let second = line.trim_start().split_once("  ").map_or(line, |(_, right)| right).trim_start();
+        let second = line
+            .trim_start()
+            .split_once("  ")
+            .map_or(line, |(_, right)| right)
+            .trim_start();
         let indent = " ".repeat((line.len() - second.len()).min(MAX_COLUMNS / 2));
         let mut rest = line.to_owned();
         while rest.len() > MAX_COLUMNS {
-            let space = rest.as_bytes()[..=MAX_COLUMNS].iter().rposition(|byte| *byte == b' ');
-            let Some(at) = space.filter(|at| *at > indent.len()) else { break };
+            let space = rest.as_bytes()[..=MAX_COLUMNS]
+                .iter()
+                .rposition(|byte| *byte == b' ');
+            let Some(at) = space.filter(|at| *at > indent.len()) else {
+                break;
+            };
             out += &format!("{}\n", rest[..at].trim_end());
             rest = format!("{indent}{}", &rest[at + 1..]);
         }
@@ -73,14 +105,19 @@ fn wrapped(page: &str) -> String {
 
 /// Returns the global flags of a program, followed by the two that the parser handles itself.
 pub(super) fn global_flags(app: &App) -> Vec<Flag> {
-    let built_in = [Flag::bool("help, h", "show help"), Flag::bool("version, v", "print the version")];
+    let built_in = [
+        Flag::bool("help, h", "show help"),
+        Flag::bool("version, v", "print the version"),
+    ];
     app.flags.iter().cloned().chain(built_in).collect()
 }
 
 /// Renders the help page of a command group.
 pub fn group(program: &str, path: &[&Command]) -> String {
     let name = full_name(program, path);
-    let Some(group) = path.last() else { return String::new() };
+    let Some(group) = path.last() else {
+        return String::new();
+    };
     let mut page = format!("NAME:\n   {name} - {}\n\n", group.usage);
     page += &format!("USAGE:\n   {name} command [command options] [arguments...]\n\nCOMMANDS:\n");
     page += &aligned(&commands(&group.commands, false));
@@ -92,18 +129,37 @@ pub fn group(program: &str, path: &[&Command]) -> String {
 /// Renders the help page of a command.
 pub fn leaf(program: &str, path: &[&Command]) -> String {
     let name = full_name(program, path);
-    let Some(command) = path.last() else { return String::new() };
+    let Some(command) = path.last() else {
+        return String::new();
+    };
     let flags = aligned(&options(command.flags.iter()));
-    let args = if command.args_usage.is_empty() { "[arguments...]" } else { command.args_usage };
-    let bracket = if flags.is_empty() { "" } else { " [command options]" };
-    let mut page = format!("NAME:\n   {name} - {}\n\nUSAGE:\n   {name}{bracket} {args}\n", command.usage);
+    let args = if command.args_usage.is_empty() {
+        "[arguments...]"
+    } else {
+        command.args_usage
+    };
+    let bracket = if flags.is_empty() {
+        ""
+    } else {
+        " [command options]"
+    };
+    let mut page = format!(
+        "NAME:\n   {name} - {}\n\nUSAGE:\n   {name}{bracket} {args}\n",
+        command.usage
+    );
     if !command.description.is_empty() {
         page += "\n";
-        page += described(command.description).trim_end_matches('\n').replace(PROGRAM, program).as_str();
+        page += described(command.description)
+            .trim_end_matches('\n')
+            .replace(PROGRAM, program)
+            .as_str();
         page += "\n\n";
     }
     if !command.commands.is_empty() {
-        page += &format!("\nCOMMANDS:\n{}", aligned(&commands(&command.commands, false)));
+        page += &format!(
+            "\nCOMMANDS:\n{}",
+            aligned(&commands(&command.commands, false))
+        );
     }
     if !flags.is_empty() {
         page += &format!("\nOPTIONS:\n{flags}   \n");
@@ -113,20 +169,32 @@ pub fn leaf(program: &str, path: &[&Command]) -> String {
 
 fn full_name(program: &str, path: &[&Command]) -> String {
     let names = path.iter().map(|command| command.name);
-    [program].into_iter().chain(names).collect::<Vec<_>>().join(" ")
+    [program]
+        .into_iter()
+        .chain(names)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn described(description: &str) -> String {
-    if description.is_empty() { String::new() } else { format!("DESCRIPTION:\n   {description}\n\n") }
+    if description.is_empty() {
+        String::new()
+    } else {
+        format!("DESCRIPTION:\n   {description}\n\n")
+    }
 }
 
 /// Returns the name and summary of each visible command, followed by `help` if `with_help` is set.
 pub fn commands(commands: &[Command], with_help: bool) -> Vec<(String, String)> {
     let listed = commands.iter().filter(|command| !command.hidden);
-    let mut rows: Vec<_> =
-        listed.map(|command| (command.name.to_owned(), command.usage.to_owned())).collect();
+    let mut rows: Vec<_> = listed
+        .map(|command| (command.name.to_owned(), command.usage.to_owned()))
+        .collect();
     if with_help {
-        rows.push(("help, h".to_owned(), "Shows a list of commands or help for one command".to_owned()));
+        rows.push((
+            "help, h".to_owned(),
+            "Shows a list of commands or help for one command".to_owned(),
+        ));
     }
     rows
 }
@@ -144,7 +212,11 @@ fn option(flag: &Flag) -> (String, String) {
     };
     let name = |name: &&str| {
         let dashes = if name.len() == 1 { "-" } else { "--" };
-        let value = if flag.kind == Kind::Bool { String::new() } else { format!(" {placeholder}") };
+        let value = if flag.kind == Kind::Bool {
+            String::new()
+        } else {
+            format!(" {placeholder}")
+        };
         format!("{dashes}{name}{value}")
     };
     let names: Vec<String> = flag.names.iter().map(name).collect();
@@ -155,7 +227,10 @@ fn option(flag: &Flag) -> (String, String) {
         Kind::Int(number) => format!(" (default: {number})"),
         Kind::Duration(span) => format!(" (default: {span})"),
     };
-    let env = flag.env.map(|name| format!(" [${name}]")).unwrap_or_default();
+    let env = flag
+        .env
+        .map(|name| format!(" [${name}]"))
+        .unwrap_or_default();
     (names.join(", "), format!("{usage}{default}{env}"))
 }
 
@@ -165,9 +240,16 @@ pub fn aligned(rows: &[(String, String)]) -> String {
     let mut text = String::new();
     let mut rest = rows;
     while !rest.is_empty() {
-        let block = rest.iter().position(|(_, right)| right.contains('\n')).map_or(rest.len(), |at| at + 1);
+        let block = rest
+            .iter()
+            .position(|(_, right)| right.contains('\n'))
+            .map_or(rest.len(), |at| at + 1);
         let (rows, others) = rest.split_at(block);
-        let width = rows.iter().map(|(left, _)| left.chars().count()).max().unwrap_or_default();
+        let width = rows
+            .iter()
+            .map(|(left, _)| left.chars().count())
+            .max()
+            .unwrap_or_default();
         for (left, right) in rows {
             text += &format!("   {left:width$}  {right}\n");
         }

@@ -5,7 +5,10 @@ use super::table::{App, Command, Flag};
 
 /// Renders the manual page of a program in roff format.
 pub fn page(app: &App) -> String {
-    let mut page = opening(app, "[global options] command [command options] [arguments...]");
+    let mut page = opening(
+        app,
+        "[global options] command [command options] [arguments...]",
+    );
     section(&mut page, "GLOBAL OPTIONS", &global_flags(app));
     page.push_str(".SH COMMANDS\n");
     commands(&mut page, "", &app.commands);
@@ -42,7 +45,11 @@ fn section(page: &mut String, title: &str, flags: &[Flag]) {
 
 fn rows(page: &mut String, flags: &[Flag]) {
     for (names, usage) in options(flags.iter()) {
-        page.push_str(&format!(".TP\n.B {}\n{}\n", escaped(&names), escaped(&usage.replace('\n', " "))));
+        page.push_str(&format!(
+            ".TP\n.B {}\n{}\n",
+            escaped(&names),
+            escaped(&usage.replace('\n', " "))
+        ));
     }
 }
 
@@ -51,7 +58,11 @@ fn commands(page: &mut String, path: &str, list: &[Command]) {
         let path = format!("{path}{}", command.name);
         if command.commands.is_empty() {
             let head = format!("{path} {}", command.args_usage);
-            page.push_str(&format!(".SS {}\n{}.\n", escaped(head.trim_end()), escaped(command.usage)));
+            page.push_str(&format!(
+                ".SS {}\n{}.\n",
+                escaped(head.trim_end()),
+                escaped(command.usage)
+            ));
             page.push_str(&paragraphs(command.description));
             rows(page, &command.flags);
         } else {
@@ -64,9 +75,15 @@ fn commands(page: &mut String, path: &str, list: &[Command]) {
 /// breaks.
 fn paragraphs(text: &str) -> String {
     let mut page = String::new();
-    for paragraph in text.trim_matches('\n').split("\n\n").filter(|paragraph| !paragraph.is_empty()) {
+    for paragraph in text
+        .trim_matches('\n')
+        .split("\n\n")
+        .filter(|paragraph| !paragraph.is_empty())
+    {
         page.push_str(".PP\n");
-        let is_shown = paragraph.lines().any(|line| line.starts_with([' ', '$']) || line.contains("  "));
+        let is_shown = paragraph
+            .lines()
+            .any(|line| line.starts_with([' ', '$']) || line.contains("  "));
         if is_shown {
             page.push_str(".nf\n");
         }
@@ -84,7 +101,11 @@ fn paragraphs(text: &str) -> String {
 /// Escapes text so that roff prints it literally.
 fn escaped(text: &str) -> String {
     let text = text.replace('\\', "\\e").replace('-', "\\-");
-    if text.starts_with(['.', '\'']) { format!("\\&{text}") } else { text }
+    if text.starts_with(['.', '\'']) {
+        format!("\\&{text}")
+    } else {
+        text
+    }
 }
 
 #[cfg(test)]
@@ -124,6 +145,9 @@ mod tests {
 
     #[test]
     fn columns_keep_their_line_breaks() {
-        assert_eq!(paragraphs("\na   one\nbb  two\n"), ".PP\n.nf\na   one\nbb  two\n.fi\n");
+        assert_eq!(
+            paragraphs("\na   one\nbb  two\n"),
+            ".PP\n.nf\na   one\nbb  two\n.fi\n"
+        );
     }
 }

@@ -64,7 +64,10 @@ pub enum Stop {
 
 impl Stop {
     fn value(flag: &Flag, reason: String) -> Self {
-        Self::Value { reason, advice: format!("--{} takes {}", flag.name(), flag.expected()) }
+        Self::Value {
+            reason,
+            advice: format!("--{} takes {}", flag.name(), flag.expected()),
+        }
     }
 }
 
@@ -103,7 +106,9 @@ pub fn parse_flags(
             if name == "help" || name == "h" {
                 return Err(Stop::Help);
             }
-            return Err(Stop::Usage(format!("flag provided but not defined: -{name}")));
+            return Err(Stop::Usage(format!(
+                "flag provided but not defined: -{name}"
+            )));
         };
         let value = match (inline, &flag.kind) {
             (Some(value), _) => value,
@@ -113,14 +118,21 @@ pub fn parse_flags(
                 None => return Err(Stop::Usage(format!("flag needs an argument: -{name}"))),
             },
         };
-        values.set(flag, name, &value).map_err(|reason| Stop::value(flag, reason))?;
+        values
+            .set(flag, name, &value)
+            .map_err(|reason| Stop::value(flag, reason))?;
         values.mark_as_argument(flag);
         typed.entry(flag.name()).or_default().push(name.to_owned());
     }
     rest.extend(args);
     for flag in flags {
-        let Some(names) = typed.get(flag.name()) else { continue };
-        let mut used = flag.names.iter().filter(|name| names.iter().any(|typed| typed == *name));
+        let Some(names) = typed.get(flag.name()) else {
+            continue;
+        };
+        let mut used = flag
+            .names
+            .iter()
+            .filter(|name| names.iter().any(|typed| typed == *name));
         if let (Some(first), Some(second)) = (used.next(), used.next()) {
             let text = format!("Cannot use two forms of the same flag: {second} {first}");
             return Err(Stop::TwoForms(text));
@@ -137,7 +149,9 @@ pub fn apply_env(
 ) -> Result<(), Stop> {
     for flag in flags {
         if let Some(text) = flag.env.and_then(env) {
-            values.set(flag, flag.name(), &text).map_err(|reason| Stop::value(flag, reason))?;
+            values
+                .set(flag, flag.name(), &text)
+                .map_err(|reason| Stop::value(flag, reason))?;
         }
     }
     Ok(())
@@ -171,7 +185,8 @@ impl App {
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<(Values, Vec<OsString>), Done> {
         let mut globals = Values::defaults(&self.flags);
-        apply_env(&self.flags, &mut globals, env).map_err(|stop| self.stop_output(stop, &Page::App))?;
+        apply_env(&self.flags, &mut globals, env)
+            .map_err(|stop| self.stop_output(stop, &Page::App))?;
         let mut own = self.flags.clone();
         own.push(Flag::bool("version, v", ""));
         globals.declare("version");
@@ -187,11 +202,19 @@ impl App {
         let mut path: Vec<&Command> = Vec::new();
         let mut commands = &self.commands;
         loop {
-            let page = if path.is_empty() { Page::App } else { Page::Group(&path) };
+            let page = if path.is_empty() {
+                Page::App
+            } else {
+                Page::Group(&path)
+            };
             if rest.is_empty() {
                 let help = self.page(&page);
                 let code = u8::from(path.is_empty() && self.needs_command);
-                return Err(Done { stdout: help, code, ..Done::default() });
+                return Err(Done {
+                    stdout: help,
+                    code,
+                    ..Done::default()
+                });
             }
             let word = rest.remove(0).to_string_lossy().into_owned();
             if word == "help" || word == "h" {
@@ -199,7 +222,11 @@ impl App {
             }
             let Some(command) = commands.iter().find(|command| command.name == word) else {
                 if path.is_empty() && self.needs_command {
-                    return Err(Done { stdout: self.page(&page), code: 1, ..Done::default() });
+                    return Err(Done {
+                        stdout: self.page(&page),
+                        code: 1,
+                        ..Done::default()
+                    });
                 }
                 return Err(unknown_command(&word, commands));
             };
@@ -209,7 +236,12 @@ impl App {
                 let args = parse_flags(&command.flags, &mut flags, rest, true)
                     .map_err(|stop| self.stop_output(stop, &Page::Leaf(&path)))?;
                 let path = path.iter().map(|command| command.name).collect();
-                return Ok(Run { path, globals, flags, args });
+                return Ok(Run {
+                    path,
+                    globals,
+                    flags,
+                    args,
+                });
             }
             rest = parse_flags(&[], &mut Values::default(), rest, false)
                 .map_err(|stop| self.stop_output(stop, &Page::Group(&path)))?;
@@ -226,7 +258,9 @@ impl App {
         page: &Page<'_>,
         topic: Option<&OsString>,
     ) -> Done {
-        let Some(topic) = topic else { return printed(self.page(page)) };
+        let Some(topic) = topic else {
+            return printed(self.page(page));
+        };
         let topic = topic.to_string_lossy();
         match commands.iter().find(|command| command.name == topic) {
             Some(command) => {
@@ -239,7 +273,11 @@ impl App {
 
     fn stop_output(&self, stop: Stop, page: &Page<'_>) -> Done {
         let help = self.page(page);
-        let mark = if matches!(page, Page::Leaf(_)) { ':' } else { '.' };
+        let mark = if matches!(page, Page::Leaf(_)) {
+            ':'
+        } else {
+            '.'
+        };
         match stop {
             Stop::Help => printed(help),
             Stop::Value { reason, advice } => Done {
@@ -252,11 +290,19 @@ impl App {
                     Page::Leaf(_) => format!("Incorrect Usage: {text}\n\n{help}"),
                     Page::App | Page::Group(_) => format!("{text}\n{help}"),
                 };
-                Done { stdout, code: 1, ..Done::default() }
+                Done {
+                    stdout,
+                    code: 1,
+                    ..Done::default()
+                }
             }
             Stop::Usage(reason) => {
                 let stdout = format!("Incorrect Usage{mark} {reason}\n\n{help}");
-                Done { stdout, code: 1, ..Done::default() }
+                Done {
+                    stdout,
+                    code: 1,
+                    ..Done::default()
+                }
             }
         }
     }
@@ -272,18 +318,28 @@ impl App {
 
 /// Returns a result that prints `stdout` and exits with code 0.
 pub fn printed(stdout: String) -> Done {
-    Done { stdout, ..Done::default() }
+    Done {
+        stdout,
+        ..Done::default()
+    }
 }
 
 /// Returns the error for an unknown help topic, with exit code 3.
 pub fn no_topic(word: &str) -> Done {
-    Done { stderr: format!("No help topic for '{word}'\n"), code: 3, ..Done::default() }
+    Done {
+        stderr: format!("No help topic for '{word}'\n"),
+        code: 3,
+        ..Done::default()
+    }
 }
 
 /// Returns the error for an unknown command, and suggests the nearest of `commands`.
 fn unknown_command(word: &str, commands: &[Command]) -> Done {
     let mut done = no_topic(word);
-    let names = commands.iter().filter(|command| !command.hidden).map(|command| command.name);
+    let names = commands
+        .iter()
+        .filter(|command| !command.hidden)
+        .map(|command| command.name);
     // A word of one or two letters is close to too many commands for a useful suggestion.
     if let Some(name) = nearest(word, names).filter(|_| word.len() > 2) {
         done.stderr.push_str(&format!("Did you mean '{name}'?\n"));
@@ -314,7 +370,10 @@ mod tests {
             name: "prog".to_owned(),
             usage: "does things".to_owned(),
             version: "1.1.6".to_owned(),
-            flags: vec![Flag::string("host, l", "where", "here").env("HOST"), Flag::bool("debug, d", "talk")],
+            flags: vec![
+                Flag::string("host, l", "where", "here").env("HOST"),
+                Flag::bool("debug, d", "talk"),
+            ],
             commands: vec![
                 Command {
                     name: "add",
@@ -334,7 +393,11 @@ mod tests {
                 Command {
                     name: "peers",
                     usage: "group",
-                    commands: vec![Command { name: "ls", usage: "lists", ..Command::default() }],
+                    commands: vec![Command {
+                        name: "ls",
+                        usage: "lists",
+                        ..Command::default()
+                    }],
                     ..Command::default()
                 },
             ],
@@ -383,31 +446,65 @@ mod tests {
         }
         assert_eq!(run("add -- -w --name").args, ["-w", "--name"]);
         assert!(!run("add --wait=false a").flags.bool("wait"));
-        assert_eq!(run("add -wt 1h30m").flags.duration("wait-timeout"), Duration::from_mins(90));
+        assert_eq!(
+            run("add -wt 1h30m").flags.duration("wait-timeout"),
+            Duration::from_mins(90)
+        );
         assert_eq!(run("add -rmin -1").flags.int("rmin"), -1);
     }
 
     /// The expected numbers are what the Go `ipfs-cluster-service` 1.1.6 parses from the same flag values.
     #[test]
     fn integers_may_have_a_prefix_and_underscores_between_digits() {
-        for (text, number) in [("1_0", 10), ("0x_1f", 31), ("017", 15), ("0b11", 3), ("+5", 5)] {
-            assert_eq!(run(&format!("add --replication-min {text}")).flags.int("rmin"), number, "{text}");
+        for (text, number) in [
+            ("1_0", 10),
+            ("0x_1f", 31),
+            ("017", 15),
+            ("0b11", 3),
+            ("+5", 5),
+        ] {
+            assert_eq!(
+                run(&format!("add --replication-min {text}"))
+                    .flags
+                    .int("rmin"),
+                number,
+                "{text}"
+            );
         }
         for text in ["1__0", "_1", "1_", "1e3"] {
             let refused = done(&format!("add --rmin {text}")).stdout;
-            let reason = format!("Incorrect Usage: invalid value {text:?} for flag -rmin: parse error\n");
+            let reason =
+                format!("Incorrect Usage: invalid value {text:?} for flag -rmin: parse error\n");
             assert!(refused.starts_with(&reason), "{refused}");
         }
     }
 
     #[test]
     fn durations_and_sizes_take_units() {
-        assert_eq!(run("add -wt 30d").flags.duration("wt"), Duration::from_hours(720));
-        for (text, bytes) in [("50GB", 50_000_000_000), ("1.5KiB", 1536), ("0x1b", 27), ("0GB", 0)] {
-            assert_eq!(run(&format!("add --max-bytes {text}")).flags.size("max-bytes"), bytes, "{text}");
+        assert_eq!(
+            run("add -wt 30d").flags.duration("wt"),
+            Duration::from_hours(720)
+        );
+        for (text, bytes) in [
+            ("50GB", 50_000_000_000),
+            ("1.5KiB", 1536),
+            ("0x1b", 27),
+            ("0GB", 0),
+        ] {
+            assert_eq!(
+                run(&format!("add --max-bytes {text}"))
+                    .flags
+                    .size("max-bytes"),
+                bytes,
+                "{text}"
+            );
         }
         for (text, seconds) in [("90", 90), ("2m", 120), ("1ms", 1)] {
-            assert_eq!(run(&format!("add --timeout {text}")).flags.int("timeout"), seconds, "{text}");
+            assert_eq!(
+                run(&format!("add --timeout {text}")).flags.int("timeout"),
+                seconds,
+                "{text}"
+            );
         }
     }
 
@@ -425,7 +522,10 @@ mod tests {
             let done = done(&format!("add --{flag} {text}"));
             let lines: Vec<&str> = done.stdout.lines().collect();
             assert_eq!((done.code, lines.len()), (1, 2), "{lines:?}");
-            assert!(lines[0].contains(text) && lines[1].starts_with(&format!("--{flag} takes {advice}")));
+            assert!(
+                lines[0].contains(text)
+                    && lines[1].starts_with(&format!("--{flag} takes {advice}"))
+            );
         }
     }
 
@@ -447,20 +547,35 @@ mod tests {
                 "--frob add",
                 "Incorrect Usage. flag provided but not defined: -frob\n\nNAME:\n   prog - does things",
             ),
-            ("-dl add", "Incorrect Usage. flag provided but not defined: -dl\n\n"),
+            (
+                "-dl add",
+                "Incorrect Usage. flag provided but not defined: -dl\n\n",
+            ),
             (
                 "--debug=maybe add",
                 "Incorrect Usage. invalid boolean value \"maybe\" for -debug: parse error\n",
             ),
-            ("add --name", "Incorrect Usage: flag needs an argument: -name\n\nNAME:\n   prog add - adds"),
-            ("add -rmin x", "Incorrect Usage: invalid value \"x\" for flag -rmin: parse error\n"),
-            ("add -wt 5", "Incorrect Usage: invalid value \"5\" for flag -wt: parse error\n"),
+            (
+                "add --name",
+                "Incorrect Usage: flag needs an argument: -name\n\nNAME:\n   prog add - adds",
+            ),
+            (
+                "add -rmin x",
+                "Incorrect Usage: invalid value \"x\" for flag -rmin: parse error\n",
+            ),
+            (
+                "add -wt 5",
+                "Incorrect Usage: invalid value \"5\" for flag -wt: parse error\n",
+            ),
             ("add ---x", "Incorrect Usage: bad flag syntax: ---x\n\n"),
             (
                 "add -n a --name b",
                 "Incorrect Usage: Cannot use two forms of the same flag: n name\n\nNAME:\n",
             ),
-            ("-l a --host b", "Cannot use two forms of the same flag: l host\nNAME:\n"),
+            (
+                "-l a --host b",
+                "Cannot use two forms of the same flag: l host\nNAME:\n",
+            ),
             (
                 "peers --frob",
                 "Incorrect Usage. flag provided but not defined: -frob\n\nNAME:\n   prog peers - group",
@@ -468,7 +583,11 @@ mod tests {
         ] {
             let done = done(line);
             assert_eq!(done.code, 1, "{line}");
-            assert!(done.stdout.starts_with(first) && done.stderr.is_empty(), "{line}: {}", done.stdout);
+            assert!(
+                done.stdout.starts_with(first) && done.stderr.is_empty(),
+                "{line}: {}",
+                done.stdout
+            );
         }
     }
 
@@ -476,9 +595,16 @@ mod tests {
     fn unknown_help_topics_and_subcommands_exit_with_3() {
         for line in ["help frob", "peers frob", "peers help frob", "frob"] {
             let done = done(line);
-            assert_eq!((done.code, done.stderr.as_str()), (3, "No help topic for 'frob'\n"), "{line}");
+            assert_eq!(
+                (done.code, done.stderr.as_str()),
+                (3, "No help topic for 'frob'\n"),
+                "{line}"
+            );
         }
-        let strict = App { needs_command: true, ..app() };
+        let strict = App {
+            needs_command: true,
+            ..app()
+        };
         for args in [vec![], vec![OsString::from("frob")]] {
             let Parsed::Done(done) = strict.parse(args, &|_| None) else {
                 panic!("expected a help page, not a command")
@@ -490,11 +616,20 @@ mod tests {
 
     #[test]
     fn mistyped_command_gets_a_suggestion() {
-        for (line, word, name) in
-            [("peres ls", "peres", "peers"), ("help peer", "peer", "peers"), ("peers lss", "lss", "ls")]
-        {
+        for (line, word, name) in [
+            ("peres ls", "peres", "peers"),
+            ("help peer", "peer", "peers"),
+            ("peers lss", "lss", "ls"),
+        ] {
             let expected = format!("No help topic for '{word}'\nDid you mean '{name}'?\n");
-            assert_eq!(done(line), Done { stderr: expected, code: 3, ..Done::default() });
+            assert_eq!(
+                done(line),
+                Done {
+                    stderr: expected,
+                    code: 3,
+                    ..Done::default()
+                }
+            );
         }
     }
 
@@ -513,7 +648,10 @@ mod tests {
             ("peers h ls", "prog peers ls - lists"),
         ] {
             let done = done(line);
-            assert!(done.code == 0 && done.stdout.starts_with(&format!("NAME:\n   {page}\n")), "{line}");
+            assert!(
+                done.code == 0 && done.stdout.starts_with(&format!("NAME:\n   {page}\n")),
+                "{line}"
+            );
         }
     }
 }

@@ -45,7 +45,13 @@ impl Values {
                 Kind::Duration(default) => Value::Duration(*default),
                 Kind::List => Value::List(Vec::new()),
             };
-            values.values.insert(flag.name(), FlagValue { value, is_set: false });
+            values.values.insert(
+                flag.name(),
+                FlagValue {
+                    value,
+                    is_set: false,
+                },
+            );
             for name in &flag.names {
                 values.names.insert(name, flag.name());
             }
@@ -59,17 +65,25 @@ impl Values {
     }
 
     fn get(&self, name: &str) -> Option<&Value> {
-        self.names.get(name).and_then(|name| self.values.get(name)).map(|entry| &entry.value)
+        self.names
+            .get(name)
+            .and_then(|name| self.values.get(name))
+            .map(|entry| &entry.value)
     }
 
     /// Returns whether the flag was set on the command line or by its environment variable.
     pub fn is_set(&self, name: &str) -> bool {
-        self.names.get(name).and_then(|name| self.values.get(name)).is_some_and(|entry| entry.is_set)
+        self.names
+            .get(name)
+            .and_then(|name| self.values.get(name))
+            .is_some_and(|entry| entry.is_set)
     }
 
     /// Returns whether the flag was given on the command line, and not only by its environment variable.
     pub(crate) fn is_argument(&self, name: &str) -> bool {
-        self.names.get(name).is_some_and(|name| self.arguments.contains(name))
+        self.names
+            .get(name)
+            .is_some_and(|name| self.arguments.contains(name))
     }
 
     /// Records that `flag` was given on the command line.
@@ -121,12 +135,24 @@ impl Values {
 
     /// Overrides the value of a string flag.
     pub fn put(&mut self, name: &'static str, text: String) {
-        self.values.insert(name, FlagValue { value: Value::String(text), is_set: true });
+        self.values.insert(
+            name,
+            FlagValue {
+                value: Value::String(text),
+                is_set: true,
+            },
+        );
     }
 
     /// Overrides the value of a boolean flag.
     pub fn put_bool(&mut self, name: &'static str, value: bool) {
-        self.values.insert(name, FlagValue { value: Value::Bool(value), is_set: true });
+        self.values.insert(
+            name,
+            FlagValue {
+                value: Value::Bool(value),
+                is_set: true,
+            },
+        );
     }
 
     /// Parses `text` and stores it as the value of `flag`. `typed` is the flag's name as the user wrote it, for error
@@ -134,23 +160,30 @@ impl Values {
     pub fn set(&mut self, flag: &Flag, typed: &str, text: &str) -> Result<(), String> {
         let invalid = |reason: &str| format!("invalid value {text:?} for flag -{typed}: {reason}");
         let value = match flag.kind {
-            Kind::Bool => Value::Bool(
-                parse_bool(text)
-                    .ok_or_else(|| format!("invalid boolean value {text:?} for -{typed}: parse error"))?,
-            ),
+            Kind::Bool => Value::Bool(parse_bool(text).ok_or_else(|| {
+                format!("invalid boolean value {text:?} for -{typed}: parse error")
+            })?),
             Kind::String(_) => Value::String(text.to_owned()),
             Kind::Int(_) => Value::Int(integer(flag, text).map_err(|reason| match reason {
                 NumberError::Syntax => invalid("parse error"),
                 NumberError::Range => invalid("value out of range"),
             })?),
-            Kind::Duration(_) => Value::Duration(parse_duration(text).map_err(|_| invalid("parse error"))?),
+            Kind::Duration(_) => {
+                Value::Duration(parse_duration(text).map_err(|_| invalid("parse error"))?)
+            }
             Kind::List => {
                 let mut texts = self.list(flag.name()).to_vec();
                 texts.push(text.to_owned());
                 Value::List(texts)
             }
         };
-        self.values.insert(flag.name(), FlagValue { value, is_set: true });
+        self.values.insert(
+            flag.name(),
+            FlagValue {
+                value,
+                is_set: true,
+            },
+        );
         Ok(())
     }
 }
@@ -163,7 +196,10 @@ fn integer(flag: &Flag, text: &str) -> Result<i64, NumberError> {
             let bytes = parse_size(text).map_err(|_| NumberError::Syntax)?;
             // Zero often means "no limit", so a fraction of a byte must not become zero.
             let is_fraction = bytes == 0 && text.contains(|c: char| ('1'..='9').contains(&c));
-            i64::try_from(bytes).ok().filter(|_| !is_fraction).ok_or(NumberError::Range)
+            i64::try_from(bytes)
+                .ok()
+                .filter(|_| !is_fraction)
+                .ok_or(NumberError::Range)
         }
         Err(NumberError::Syntax) if flag.is_seconds() => {
             let nanos = parse_duration(text).map_err(|_| NumberError::Syntax)?.0;

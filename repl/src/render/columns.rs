@@ -13,7 +13,11 @@ pub(crate) struct Selection {
 
 impl From<Rows> for Selection {
     fn from(rows: Rows) -> Self {
-        Self { columns: rows.columns.to_vec(), rows: rows.rows, n_shared: rows.n_shared }
+        Self {
+            columns: rows.columns.to_vec(),
+            rows: rows.rows,
+            n_shared: rows.n_shared,
+        }
     }
 }
 
@@ -26,7 +30,9 @@ pub(crate) fn position(columns: &[&str], name: &str) -> Option<usize> {
         "status" => "state",
         other => other,
     };
-    columns.iter().position(|column| *column == name || *column == alias)
+    columns
+        .iter()
+        .position(|column| *column == name || *column == alias)
 }
 
 /// Keeps the named columns of an output item, or all of them if `names` is empty.
@@ -44,9 +50,15 @@ pub(crate) fn select(rows: Option<Rows>, names: &[String]) -> Result<Option<Sele
             )
         })
     };
-    let indexes = names.iter().map(find).collect::<Result<Vec<usize>, String>>()?;
+    let indexes = names
+        .iter()
+        .map(find)
+        .collect::<Result<Vec<usize>, String>>()?;
     let cells = |row: &Vec<Cell>| -> Vec<Cell> {
-        indexes.iter().map(|at| row.get(*at).cloned().unwrap_or(Cell::Empty)).collect()
+        indexes
+            .iter()
+            .map(|at| row.get(*at).cloned().unwrap_or(Cell::Empty))
+            .collect()
     };
     Ok(Some(Selection {
         columns: indexes.iter().map(|at| rows.columns[*at]).collect(),

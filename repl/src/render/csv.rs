@@ -8,9 +8,13 @@ pub(crate) fn field(text: &str) -> String {
     let is_negative_number = text.starts_with('-') && text.parse::<f64>().is_ok();
     // Spreadsheets may skip leading white space and control characters before they look for a formula.
     let trimmed = text.trim_start_matches(|c: char| c.is_whitespace() || c.is_control());
-    let is_formula =
-        text.starts_with(['\t', '\r', '\n']) || (trimmed.starts_with(FORMULA_SIGNS) && !is_negative_number);
-    let text = if is_formula { format!("'{text}") } else { text.to_owned() };
+    let is_formula = text.starts_with(['\t', '\r', '\n'])
+        || (trimmed.starts_with(FORMULA_SIGNS) && !is_negative_number);
+    let text = if is_formula {
+        format!("'{text}")
+    } else {
+        text.to_owned()
+    };
     // Some spreadsheets also split at semicolons and tabs, which would start a cell in the middle of the text.
     if text.contains([',', ';', '\t', '"', '\n', '\r']) {
         format!("\"{}\"", text.replace('"', "\"\""))

@@ -38,12 +38,17 @@ impl Table {
         let rows: Selection = rows.into();
         if rows.columns != self.columns {
             self.flush(view, out);
-            *self = Self { columns: rows.columns, ..Self::default() };
+            *self = Self {
+                columns: rows.columns,
+                ..Self::default()
+            };
         }
         let n_shared = if view.is_terminal() { rows.n_shared } else { 0 };
         for (n, row) in rows.rows.into_iter().enumerate() {
             let cells = row.into_iter().enumerate();
-            let row = cells.map(|(at, cell)| (n == 0 || at >= n_shared).then_some(cell)).collect();
+            let row = cells
+                .map(|(at, cell)| (n == 0 || at >= n_shared).then_some(cell))
+                .collect();
             if self.widths.is_empty() {
                 self.buffered.push(row);
             } else {
@@ -66,7 +71,12 @@ impl Table {
             let head = self.columns.iter().zip(&self.widths);
             let mut line = String::new();
             for (name, width) in head.filter(|(_, width)| **width > 0) {
-                let _ = write!(line, "{:w$}", truncate(&name.to_uppercase(), *width), w = width + GAP);
+                let _ = write!(
+                    line,
+                    "{:w$}",
+                    truncate(&name.to_uppercase(), *width),
+                    w = width + GAP
+                );
             }
             out.push_str(line.trim_end());
             out.push('\n');
@@ -83,7 +93,9 @@ impl Table {
         let mut is_id = vec![false; self.columns.len()];
         for row in rows {
             for (at, cell) in row.iter().enumerate() {
-                let Some(cell) = cell.as_ref().filter(|cell| **cell != Cell::Empty) else { continue };
+                let Some(cell) = cell.as_ref().filter(|cell| **cell != Cell::Empty) else {
+                    continue;
+                };
                 let n = width(&view.cell(cell));
                 wanted[at] = wanted[at].max(n);
                 is_id[at] |= matches!(cell, Cell::Cid(_) | Cell::Id(_));
@@ -102,12 +114,21 @@ impl Table {
                 }
             }
         }
-        let Some(max_width) = view.width else { return wanted };
+        let Some(max_width) = view.width else {
+            return wanted;
+        };
         // Shrink ID columns first, and then the column that is furthest above its minimum width.
-        let gaps = GAP * wanted.iter().filter(|width| **width > 0).count().saturating_sub(1);
+        let gaps = GAP
+            * wanted
+                .iter()
+                .filter(|width| **width > 0)
+                .count()
+                .saturating_sub(1);
         while wanted.iter().sum::<usize>() + gaps > max_width {
             let shrinkable = (0..wanted.len()).filter(|at| wanted[*at] > min_widths[*at]);
-            let Some(widest) = shrinkable.max_by_key(|at| (is_id[*at], wanted[*at] - min_widths[*at])) else {
+            let Some(widest) =
+                shrinkable.max_by_key(|at| (is_id[*at], wanted[*at] - min_widths[*at]))
+            else {
                 break;
             };
             wanted[widest] -= 1;
@@ -117,9 +138,21 @@ impl Table {
 
     fn draw(&self, row: &[Option<Cell>], view: &View, out: &mut String) {
         let mut line = String::new();
-        let last = self.widths.iter().rposition(|width| *width > 0).unwrap_or(0);
-        for (at, (cell, &max)) in row.iter().zip(&self.widths).enumerate().filter(|(_, (_, max))| **max > 0) {
-            let text = cell.as_ref().map(|cell| view.cell(cell)).unwrap_or_default();
+        let last = self
+            .widths
+            .iter()
+            .rposition(|width| *width > 0)
+            .unwrap_or(0);
+        for (at, (cell, &max)) in row
+            .iter()
+            .zip(&self.widths)
+            .enumerate()
+            .filter(|(_, (_, max))| **max > 0)
+        {
+            let text = cell
+                .as_ref()
+                .map(|cell| view.cell(cell))
+                .unwrap_or_default();
             if self.columns == CARD && at == last && view.is_terminal() {
                 wrap(&text, max, &" ".repeat(self.widths[0] + GAP), &mut line);
                 continue;
@@ -130,7 +163,12 @@ impl Table {
                 _ => truncate(&text, max),
             };
             let n = width(&shown);
-            line.push_str(&cell.as_ref().map_or(Tone::Plain, View::tone).paint(&shown, view.colour));
+            line.push_str(
+                &cell
+                    .as_ref()
+                    .map_or(Tone::Plain, View::tone)
+                    .paint(&shown, view.colour),
+            );
             if at != last {
                 line.extend(std::iter::repeat_n(' ', max.saturating_sub(n) + GAP));
             }
@@ -196,7 +234,13 @@ mod tests {
         let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
         let row = |peer: &&str| {
             let state = Cell::State(TrackerStatus::PINNED);
-            vec![Cell::Cid(cid), Cell::text(name), Cell::text(*peer), state, Cell::Empty]
+            vec![
+                Cell::Cid(cid),
+                Cell::text(name),
+                Cell::text(*peer),
+                state,
+                Cell::Empty,
+            ]
         };
         Rows {
             columns: &["cid", "name", "peer", "state", "error"],
@@ -207,7 +251,12 @@ mod tests {
 
     #[test]
     fn table_fits_the_terminal_and_omits_shared_cells() {
-        let pins = || vec![pin("photos of a long summer by the sea", &["a", "b"]), pin("x", &["a"])];
+        let pins = || {
+            vec![
+                pin("photos of a long summer by the sea", &["a", "b"]),
+                pin("x", &["a"]),
+            ]
+        };
         let expected = "\
 CID            NAME               PEER  STATE
 QmZULk…FLiXEN  photos of a long…  a     pinned
@@ -216,7 +265,16 @@ QmZULk…FLiXEN  x                  a     pinned
 ";
         assert_eq!(drawn(Some(46), pins()), expected);
         let untruncated = drawn(None, pins());
-        assert_eq!(untruncated.lines().nth(2).unwrap().split_whitespace().count(), 11, "{untruncated}");
+        assert_eq!(
+            untruncated
+                .lines()
+                .nth(2)
+                .unwrap()
+                .split_whitespace()
+                .count(),
+            11,
+            "{untruncated}"
+        );
         assert!(untruncated.lines().all(|line| line.len() < 110));
     }
 

@@ -74,7 +74,10 @@ impl Tone {
 /// Escapes text and truncates it to `max` columns, for quoting in an error message.
 pub(crate) fn excerpt(text: &str, max: usize) -> String {
     // Cut the text before escaping it, so that the cost does not depend on the input's length.
-    let end = text.char_indices().nth(max + 1).map_or(text.len(), |(at, _)| at);
+    let end = text
+        .char_indices()
+        .nth(max + 1)
+        .map_or(text.len(), |(at, _)| at);
     truncate(&clean(&text[..end]), max)
 }
 
@@ -144,7 +147,11 @@ impl View {
 
     /// Formats a time, relative to now on a terminal unless absolute times are enabled.
     pub(crate) fn time(&self, time: Time) -> String {
-        if self.absolute || !self.is_terminal() { date(time) } else { relative(self.now, time) }
+        if self.absolute || !self.is_terminal() {
+            date(time)
+        } else {
+            relative(self.now, time)
+        }
     }
 
     /// Formats a peer by its name, or by its ID if the name is unknown.
@@ -193,9 +200,15 @@ mod tests {
     fn untrusted_text_cannot_control_the_terminal() {
         let bad = "a\x1b[31mb\u{9b}2Jc\u{202e}d\x07\r\n\te\x7f\u{200b}";
         let shown = clean(bad);
-        assert_eq!(shown, r"a\u{1b}[31mb\u{9b}2Jc\u{202e}d\u{7}\r\n\te\u{7f}\u{200b}");
+        assert_eq!(
+            shown,
+            r"a\u{1b}[31mb\u{9b}2Jc\u{202e}d\u{7}\r\n\te\u{7f}\u{200b}"
+        );
         assert!(matches!(clean("grün 日本 → ok"), Cow::Borrowed(_)));
-        assert_eq!(excerpt(&format!("x{}", "\x1b".repeat(1_000_000)), 12), r"x\u{1b}\u{1…");
+        assert_eq!(
+            excerpt(&format!("x{}", "\x1b".repeat(1_000_000)), 12),
+            r"x\u{1b}\u{1…"
+        );
     }
 
     #[test]
@@ -203,7 +216,10 @@ mod tests {
         assert_eq!(truncate("日本語", 5), "日本…");
         assert_eq!(truncate("abc", 3), "abc");
         assert_eq!(truncate("abc", 0), "");
-        assert_eq!(truncate_middle("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN", 13), "QmZULk…FLiXEN");
+        assert_eq!(
+            truncate_middle("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN", 13),
+            "QmZULk…FLiXEN"
+        );
     }
 
     #[test]
@@ -217,7 +233,10 @@ mod tests {
             (-86_400 * 3, "3 d ago"),
             (86_400 * 800, "in 2 y"),
         ] {
-            assert_eq!(relative(now, Time::from_unix(1_000_000 + seconds, 0)), expected);
+            assert_eq!(
+                relative(now, Time::from_unix(1_000_000 + seconds, 0)),
+                expected
+            );
         }
     }
 }

@@ -17,7 +17,11 @@ const PIN: &str = concat!(
 );
 
 /// Serves a fake REST API. A request that starts with one of `silent` gets no response and is signalled on `requested`.
-async fn peer(listener: TcpListener, silent: [&'static str; 3], requested: tokio::sync::mpsc::Sender<()>) {
+async fn peer(
+    listener: TcpListener,
+    silent: [&'static str; 3],
+    requested: tokio::sync::mpsc::Sender<()>,
+) {
     let mut open = Vec::new();
     while let Ok((stream, _)) = listener.accept().await {
         let mut stream = BufReader::new(stream);
@@ -32,23 +36,45 @@ async fn peer(listener: TcpListener, silent: [&'static str; 3], requested: tokio
             open.push(stream);
             continue;
         }
-        let body = if first.starts_with("GET /pins?") { PIN } else { "" };
+        let body = if first.starts_with("GET /pins?") {
+            PIN
+        } else {
+            ""
+        };
         let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n";
-        stream.write_all(format!("{head}{body}").as_bytes()).await.unwrap();
+        stream
+            .write_all(format!("{head}{body}").as_bytes())
+            .await
+            .unwrap();
     }
 }
 
-async fn session() -> (Session, Arc<Mutex<Vec<u8>>>, tokio::sync::mpsc::Receiver<()>, JoinSet<()>) {
+async fn session() -> (
+    Session,
+    Arc<Mutex<Vec<u8>>>,
+    tokio::sync::mpsc::Receiver<()>,
+    JoinSet<()>,
+) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let at = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
+    let at = format!(
+        "/ip4/127.0.0.1/tcp/{}",
+        listener.local_addr().unwrap().port()
+    );
     let (tx, requested) = tokio::sync::mpsc::channel(1);
     let mut serving = JoinSet::new();
-    serving.spawn(peer(listener, ["GET /version", "GET /pins/", "GET /archive"], tx));
+    serving.spawn(peer(
+        listener,
+        ["GET /version", "GET /pins/", "GET /archive"],
+        tx,
+    ));
     let (screen, memory) = Screen::memory(Some(80));
     let session = Session::new(SessionArgs {
-        client: RestClient::new(Options { hosts: vec![at.parse().unwrap()], ..Options::default() })
-            .await
-            .unwrap(),
+        client: RestClient::new(Options {
+            hosts: vec![at.parse().unwrap()],
+            ..Options::default()
+        })
+        .await
+        .unwrap(),
         address: at,
         connector: Arc::new(|_| Box::pin(async { Err("nobody".into()) })),
         screen,
@@ -64,17 +90,27 @@ async fn cancelled_line_restores_session_state() {
     let directory = tempfile::tempdir().unwrap();
     let script = directory.path().join("a.script");
     std::fs::write(&script, "watch version\n").unwrap();
-    session.hosts.push(Host::new("other".into(), String::new(), session.host().client.clone()));
+    session.hosts.push(Host::new(
+        "other".into(),
+        String::new(),
+        session.host().client.clone(),
+    ));
     assert_eq!(session.run("use other").await, Some(0));
     let line = format!("@main source {} one two", script.display());
-    let stopped = session.run_until(&line, async || requested.recv().await.unwrap()).await;
+    let stopped = session
+        .run_until(&line, async || requested.recv().await.unwrap())
+        .await;
     assert_eq!(stopped, None, "{}", contents(&memory));
     assert_eq!((session.current, session.script_depth), (1, 0));
     assert_eq!(session.variables.get("1"), None);
     session.run("set seen yes; set").await;
     assert!(contents(&memory).contains("seen"), "{}", contents(&memory));
     // The effect of a `use` command that finished before the cancellation is kept.
-    let stopped = session.run_until("use main; version", async || requested.recv().await.unwrap()).await;
+    let stopped = session
+        .run_until("use main; version", async || {
+            requested.recv().await.unwrap()
+        })
+        .await;
     assert_eq!((stopped, session.current), (None, 0));
 }
 
@@ -82,7 +118,9 @@ async fn cancelled_line_restores_session_state() {
 async fn cancelled_each_restores_the_confirmation_policy() {
     let (mut session, memory, mut requested, _serving) = session().await;
     let stopped = session
-        .run_until("pins where status=error | each status", async || requested.recv().await.unwrap())
+        .run_until("pins where status=error | each status", async || {
+            requested.recv().await.unwrap()
+        })
         .await;
     assert_eq!(
         (stopped, session.confirm_policy),
@@ -96,11 +134,26 @@ async fn cancelled_each_restores_the_confirmation_policy() {
 async fn cancelled_archive_command_releases_its_lock_and_ends_the_line() {
     let (mut session, memory, mut requested, _serving) = session().await;
     let directory = tempfile::tempdir().unwrap();
-    let line = format!("archive create {}; set seen yes", directory.path().display());
+    let line = format!(
+        "archive create {}; set seen yes",
+        directory.path().display()
+    );
     session.keep_going = true;
-    let stopped = session.run_until(&line, async || requested.recv().await.unwrap()).await;
-    assert_eq!((stopped, session.variables.get("seen")), (None, None), "{}", contents(&memory));
-    assert_eq!(std::fs::read_dir(directory.path().join("locks")).unwrap().count(), 0);
+    let stopped = session
+        .run_until(&line, async || requested.recv().await.unwrap())
+        .await;
+    assert_eq!(
+        (stopped, session.variables.get("seen")),
+        (None, None),
+        "{}",
+        contents(&memory)
+    );
+    assert_eq!(
+        std::fs::read_dir(directory.path().join("locks"))
+            .unwrap()
+            .count(),
+        0
+    );
 }
 
 fn fake_session(cluster: &FakeCluster) -> (Session, Arc<Mutex<Vec<u8>>>) {
@@ -122,16 +175,28 @@ async fn failed_lines_change_no_file_and_start_no_program() {
     let directory = tempfile::tempdir().unwrap();
     let (old, new) = (directory.path().join("old"), directory.path().join("new"));
     std::fs::write(&old, "kept").unwrap();
-    for command in
-        ["pins where nosuch=1 | count", "ipfs gc", "watch staus", "version | sort x", "help nosuch"]
-    {
+    for command in [
+        "pins where nosuch=1 | count",
+        "ipfs gc",
+        "watch staus",
+        "version | sort x",
+        "help nosuch",
+    ] {
         for (sign, path) in [(">", &old), (">>", &old), (">", &new), ("| !touch", &new)] {
             let line = format!("{command} {sign} {}", path.display());
             assert_ne!(session.run(&line).await, Some(0), "{line}");
-            assert!(std::fs::read_to_string(&old).unwrap() == "kept" && !new.exists(), "{line}");
+            assert!(
+                std::fs::read_to_string(&old).unwrap() == "kept" && !new.exists(),
+                "{line}"
+            );
         }
     }
-    assert_eq!(session.run(&format!("pins where age > 30d > {}", old.display())).await, Some(0));
+    assert_eq!(
+        session
+            .run(&format!("pins where age > 30d > {}", old.display()))
+            .await,
+        Some(0)
+    );
     assert_eq!(std::fs::read_to_string(&old).unwrap(), "");
 }
 
@@ -146,9 +211,16 @@ async fn errors_and_peers_follow_the_health_summary() {
         "peers": [{ "id": "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M", "name": "beta", "build": "b1" }],
     });
     cluster.set_health_summary(serde_json::from_value(summary).unwrap());
-    session.run("errors; peers | columns state,name,version | csv").await;
+    session
+        .run("errors; peers | columns state,name,version | csv")
+        .await;
     let text = contents(&memory);
-    for expected in ["could not be checked", "beta is offline.", "Next: audit", "offline,beta,b1"] {
+    for expected in [
+        "could not be checked",
+        "beta is offline.",
+        "Next: audit",
+        "offline,beta,b1",
+    ] {
         assert!(text.contains(expected), "{text}");
     }
     assert!(!text.contains("nothing has failed"), "{text}");

@@ -62,7 +62,10 @@ struct RefreshState {
 
 impl Cache {
     pub(crate) fn new() -> Self {
-        Self { snapshot: Arc::new(watch::channel(CacheSnapshot::default()).0), state: Arc::default() }
+        Self {
+            snapshot: Arc::new(watch::channel(CacheSnapshot::default()).0),
+            state: Arc::default(),
+        }
     }
 
     /// Returns the cached data without waiting.
@@ -75,7 +78,9 @@ impl Cache {
         self.refresh_names(client);
         let mut state = self.lock();
         if is_due(&mut state.pins_at, PINS_MAX_AGE) {
-            state.tasks.spawn(fetch_pins(client.clone(), Arc::clone(&self.snapshot)));
+            state
+                .tasks
+                .spawn(fetch_pins(client.clone(), Arc::clone(&self.snapshot)));
         }
     }
 
@@ -85,7 +90,9 @@ impl Cache {
         // Reap the refresh tasks that have finished.
         while state.tasks.try_join_next().is_some() {}
         if is_due(&mut state.names_at, NAMES_MAX_AGE) {
-            state.tasks.spawn(fetch_names(client.clone(), Arc::clone(&self.snapshot)));
+            state
+                .tasks
+                .spawn(fetch_names(client.clone(), Arc::clone(&self.snapshot)));
         }
     }
 
@@ -137,7 +144,11 @@ impl CacheSnapshot {
         let pins = pins(client).take_until(Box::pin(tokio::time::sleep(limit)));
         let (_, pins) = tokio::join!(names, pins.collect::<Vec<_>>());
         let names = Arc::clone(&snapshot.borrow().names);
-        Self { names, has_fetched_names: true, pins: Arc::new(pins) }
+        Self {
+            names,
+            has_fetched_names: true,
+            pins: Arc::new(pins),
+        }
     }
 }
 
@@ -153,7 +164,9 @@ async fn fetch_names(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapsh
 
 /// Streams the CID and escaped name of up to [`MAX_PINS`] pins.
 fn pins(client: &RestClient) -> impl Stream<Item = (String, String)> + use<> {
-    let pins = labels::pins(client, &PinQuery::default()).take(MAX_PINS).filter_map(|pin| async { pin.ok() });
+    let pins = labels::pins(client, &PinQuery::default())
+        .take(MAX_PINS)
+        .filter_map(|pin| async { pin.ok() });
     pins.map(|found| (found.pin.cid.to_string(), clean(found.label()).into_owned()))
 }
 

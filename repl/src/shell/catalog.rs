@@ -66,8 +66,11 @@ pub(crate) fn app() -> App {
         flag.names.retain(|name| *name != "f");
     }
     flags.extend(ctl::script_flags());
-    let mut commands: Vec<Command> =
-        ctl.commands.into_iter().filter(|command| !EXCLUDED.contains(&command.name)).collect();
+    let mut commands: Vec<Command> = ctl
+        .commands
+        .into_iter()
+        .filter(|command| !EXCLUDED.contains(&command.name))
+        .collect();
     commands.iter_mut().for_each(unhide);
     commands.extend(shell_commands());
     App {
@@ -135,7 +138,13 @@ that status. With --until TEXT, it ends when the output contains the text.
             "\nThe pin keeps its name, date, replication factors, expiry and metadata.\n",
             vec![],
         ),
-        command("find", "TEXT", "Search pins by part of their name, metadata or CID", "", vec![]),
+        command(
+            "find",
+            "TEXT",
+            "Search pins by part of their name, metadata or CID",
+            "",
+            vec![],
+        ),
         command(
             "diff",
             "PEER [PEER]",
@@ -156,7 +165,13 @@ Flags of this program, such as --basic-auth, apply to it too.
 ",
             vec![],
         ),
-        command("use", "NAME", "Switch to a peer that is connected", "", vec![]),
+        command(
+            "use",
+            "NAME",
+            "Switch to a peer that is connected",
+            "",
+            vec![],
+        ),
         command(
             "hosts",
             " ",
@@ -164,9 +179,27 @@ Flags of this program, such as --basic-auth, apply to it too.
             "",
             vec![],
         ),
-        command("format", "[table|json|csv|ctl]", "Show or set the output format", FORMATS, vec![]),
-        command("timing", "[on|off]", "Show how long commands take", "", vec![]),
-        command("absolute", "[on|off]", "Show dates instead of relative times", "", vec![]),
+        command(
+            "format",
+            "[table|json|csv|ctl]",
+            "Show or set the output format",
+            FORMATS,
+            vec![],
+        ),
+        command(
+            "timing",
+            "[on|off]",
+            "Show how long commands take",
+            "",
+            vec![],
+        ),
+        command(
+            "absolute",
+            "[on|off]",
+            "Show dates instead of relative times",
+            "",
+            vec![],
+        ),
         command(
             "pager",
             "[on|off]",
@@ -181,11 +214,29 @@ Flags of this program, such as --basic-auth, apply to it too.
             "\n$_ is the last CID that was printed.\n",
             vec![],
         ),
-        command("source", "FILE [ARGUMENT]...", "Run the commands of a file", "", vec![]),
-        command("history", "[TEXT]", "List the lines that you typed", "", vec![]),
+        command(
+            "source",
+            "FILE [ARGUMENT]...",
+            "Run the commands of a file",
+            "",
+            vec![],
+        ),
+        command(
+            "history",
+            "[TEXT]",
+            "List the lines that you typed",
+            "",
+            vec![],
+        ),
         command("clear", " ", "Clear the screen", "", vec![]),
         command("help", "[COMMAND]", "Show all commands, or one", "", vec![]),
-        command("exit", " ", "Exit the shell", "\nYou can also type quit or press Ctrl-D.\n", vec![]),
+        command(
+            "exit",
+            " ",
+            "Exit the shell",
+            "\nYou can also type quit or press Ctrl-D.\n",
+            vec![],
+        ),
     ]
 }
 
@@ -203,8 +254,8 @@ pub(crate) const DRY_RUN: &str = "dry-run";
 
 /// Names of the commands that manage the session rather than the cluster.
 pub(crate) const SESSION_COMMANDS: [&str; 13] = [
-    "connect", "use", "hosts", "format", "timing", "absolute", "pager", "set", "source", "history", "clear",
-    "help", "exit",
+    "connect", "use", "hosts", "format", "timing", "absolute", "pager", "set", "source", "history",
+    "clear", "help", "exit",
 ];
 
 /// Returns whether a command manages the session rather than the cluster.
@@ -218,11 +269,17 @@ pub(crate) fn writes(path: &[&str]) -> bool {
         path,
         ["add" | "repin" | "sync"]
             | ["archive", "create" | "restore" | "prune"]
-            | ["pin", "add" | "rm" | "update" | "edit" | "move" | "restore" | "forget"]
+            | [
+                "pin",
+                "add" | "rm" | "update" | "edit" | "move" | "restore" | "forget"
+            ]
             | ["pin", "import"]
             | ["orphans", "rm"]
             | ["recover"]
-            | ["peers", "rm" | "drain" | "undrain" | "replace" | "maintenance"]
+            | [
+                "peers",
+                "rm" | "drain" | "undrain" | "replace" | "maintenance"
+            ]
             | ["moves", "cancel"]
             | ["token", "create" | "revoke"]
             | ["publish"]
@@ -235,14 +292,18 @@ pub(crate) fn writes(path: &[&str]) -> bool {
 
 /// Returns whether a command with its arguments and flags modifies the cluster.
 pub(crate) fn is_write(run: &Run) -> bool {
-    (writes(&run.path) || (run.path == ["errors"] && !run.args.is_empty())) && !run.flags.bool(DRY_RUN)
+    (writes(&run.path) || (run.path == ["errors"] && !run.args.is_empty()))
+        && !run.flags.bool(DRY_RUN)
 }
 
 /// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because `errors retry` writes.
 pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     // `rebalance` has its own `--dry-run` flag, which the peer implements.
     // So have `pin import` and `archive prune`. The other `archive` commands send too many requests to print.
-    writes(path) && path.first() != Some(&"archive") && path != ["pin", "import"] && path != ["rebalance"]
+    writes(path)
+        && path.first() != Some(&"archive")
+        && path != ["pin", "import"]
+        && path != ["rebalance"]
         || path == ["errors"]
 }
 
@@ -256,20 +317,28 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
         let at = path.join(" ");
         let Some((word, others)) = rest.split_first() else {
             // A group without a subcommand lists what it manages. `archive ls` needs an argument.
-            match commands.iter().find(|command| matches!(command.name, "ls" | "summary") && at != "archive")
+            match commands
+                .iter()
+                .find(|command| matches!(command.name, "ls" | "summary") && at != "archive")
             {
                 Some(command) => {
                     path.push(command.name);
                     break command;
                 }
-                None => return Ok(Action::Help(path.iter().map(|name| (*name).to_owned()).collect())),
+                None => {
+                    return Ok(Action::Help(
+                        path.iter().map(|name| (*name).to_owned()).collect(),
+                    ));
+                }
             }
         };
         let name = match word.as_str() {
             "quit" if path.is_empty() => "exit",
             "help" if path.is_empty() => return Ok(Action::Help(others.to_vec())),
             "--help" | "-h" | "help" => {
-                return Ok(Action::Help(path.iter().map(|name| (*name).to_owned()).collect()));
+                return Ok(Action::Help(
+                    path.iter().map(|name| (*name).to_owned()).collect(),
+                ));
             }
             name => name,
         };
@@ -307,15 +376,27 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     match parsed {
         Ok(mut args) => {
             args.extend(tail.iter().map(OsString::from));
-            Ok(Action::Run(Run { path, globals: Values::default(), flags: values, args }))
+            Ok(Action::Run(Run {
+                path,
+                globals: Values::default(),
+                flags: values,
+                args,
+            }))
         }
-        Err(Stop::Help) => Ok(Action::Help(path.iter().map(|name| (*name).to_owned()).collect())),
-        Err(Stop::Value { reason, advice }) => {
-            Err(format!("{}: {}; {advice}", path.join(" "), excerpt(&reason, 200)))
-        }
+        Err(Stop::Help) => Ok(Action::Help(
+            path.iter().map(|name| (*name).to_owned()).collect(),
+        )),
+        Err(Stop::Value { reason, advice }) => Err(format!(
+            "{}: {}; {advice}",
+            path.join(" "),
+            excerpt(&reason, 200)
+        )),
         Err(Stop::Usage(reason) | Stop::TwoForms(reason)) => {
             let name = path.join(" ");
-            Err(format!("{name}: {}; help {name} shows its flags", excerpt(&reason, 200)))
+            Err(format!(
+                "{name}: {}; help {name} shows its flags",
+                excerpt(&reason, 200)
+            ))
         }
     }
 }
@@ -334,7 +415,11 @@ fn parse_watch_flags(
     let mut args = args.into_iter();
     while let Some(arg) = args.next() {
         let text = arg.to_string_lossy().into_owned();
-        let name = text.trim_start_matches('-').split('=').next().unwrap_or_default();
+        let name = text
+            .trim_start_matches('-')
+            .split('=')
+            .next()
+            .unwrap_or_default();
         if text.starts_with('-') && flags.iter().any(|flag| flag.names.contains(&name)) {
             let mut flag_args = vec![arg];
             if !text.contains('=') {
@@ -353,7 +438,11 @@ fn parse_watch_flags(
 fn unknown_command(at: &str, name: &str, commands: &[Command]) -> String {
     let shown = excerpt(name, 40);
     let nearest = nearest(name, commands.iter().map(|command| command.name));
-    let where_ = if at.is_empty() { String::new() } else { format!(" {at}") };
+    let where_ = if at.is_empty() {
+        String::new()
+    } else {
+        format!(" {at}")
+    };
     match nearest {
         Some(near) => format!("there is no command{where_} {shown}; did you mean{where_} {near}?"),
         None => format!("there is no command{where_} {shown}; help{where_} lists the commands"),
@@ -385,12 +474,27 @@ mod tests {
             ("help pin add", "help pin add"),
             ("pin add --help", "help pin add"),
             ("pins where name~-x", "pins [\"where\", \"name~-x\"]"),
-            ("watch status --filter error --every 1s", "watch [\"status\", \"--filter\", \"error\"]"),
+            (
+                "watch status --filter error --every 1s",
+                "watch [\"status\", \"--filter\", \"error\"]",
+            ),
             ("staus", "there is no command staus; did you mean status?"),
-            ("pin ad x", "there is no command pin ad; did you mean pin add?"),
-            ("frobnicate", "there is no command frobnicate; help lists the commands"),
-            ("status --foo", "status: flag provided but not defined: -foo; help status shows its flags"),
-            ("watch --every", "watch: flag needs an argument: -every; help watch shows its flags"),
+            (
+                "pin ad x",
+                "there is no command pin ad; did you mean pin add?",
+            ),
+            (
+                "frobnicate",
+                "there is no command frobnicate; help lists the commands",
+            ),
+            (
+                "status --foo",
+                "status: flag provided but not defined: -foo; help status shows its flags",
+            ),
+            (
+                "watch --every",
+                "watch: flag needs an argument: -every; help watch shows its flags",
+            ),
         ] {
             assert_eq!(resolved(line), expected, "{line}");
         }
@@ -403,9 +507,16 @@ mod tests {
                          ls cat get safe-to-stop graph metrics alerts bandwidth raft summary removed capacity \
                          commands completion man verify";
         let app = app();
-        for command in app.commands.iter().filter(|command| !SESSION_COMMANDS.contains(&command.name)) {
-            let mut paths: Vec<Vec<&str>> =
-                command.commands.iter().map(|leaf| vec![command.name, leaf.name]).collect();
+        for command in app
+            .commands
+            .iter()
+            .filter(|command| !SESSION_COMMANDS.contains(&command.name))
+        {
+            let mut paths: Vec<Vec<&str>> = command
+                .commands
+                .iter()
+                .map(|leaf| vec![command.name, leaf.name])
+                .collect();
             if paths.is_empty() {
                 paths.push(vec![command.name]);
             }
@@ -415,9 +526,17 @@ mod tests {
                     assert!(!writes(&path), "{path:?}");
                     continue;
                 }
-                let words: Vec<Word> = path.iter().copied().chain(["--dry-run"]).map(Word::bare).collect();
+                let words: Vec<Word> = path
+                    .iter()
+                    .copied()
+                    .chain(["--dry-run"])
+                    .map(Word::bare)
+                    .collect();
                 let action = resolve(&app, &words);
-                assert!(matches!(&action, Ok(Action::Run(run)) if run.flags.bool(DRY_RUN)), "{action:?}");
+                assert!(
+                    matches!(&action, Ok(Action::Run(run)) if run.flags.bool(DRY_RUN)),
+                    "{action:?}"
+                );
             }
         }
     }
@@ -426,8 +545,18 @@ mod tests {
     fn leaves(app: &App) -> Vec<(Vec<&'static str>, &Command)> {
         let mut found = Vec::new();
         for command in &app.commands {
-            found.extend(command.commands.iter().map(|leaf| (vec![command.name, leaf.name], leaf)));
-            found.extend(command.commands.is_empty().then(|| (vec![command.name], command)));
+            found.extend(
+                command
+                    .commands
+                    .iter()
+                    .map(|leaf| (vec![command.name, leaf.name], leaf)),
+            );
+            found.extend(
+                command
+                    .commands
+                    .is_empty()
+                    .then(|| (vec![command.name], command)),
+            );
         }
         found
     }
@@ -437,7 +566,10 @@ mod tests {
         let (shell, ctl) = (app(), ctl::app());
         let in_shell = leaves(&shell);
         for (path, _) in leaves(&ctl) {
-            assert!(path == ["shell"] || in_shell.iter().any(|(known, _)| *known == path), "{path:?}");
+            assert!(
+                path == ["shell"] || in_shell.iter().any(|(known, _)| *known == path),
+                "{path:?}"
+            );
         }
         for (path, command) in leaves(&ctl).into_iter().chain(in_shell) {
             let has_kinds = !ctl::arguments::kinds(&path).is_empty();
@@ -448,9 +580,10 @@ mod tests {
     #[test]
     fn help_of_ctl_begins_with_daily_work_and_has_no_long_line() {
         let ctl = ctl::app();
-        let page = |path: &[&str]| match ctl
-            .parse(path.iter().chain(&["--help"]).map(OsString::from).collect(), &|_| None)
-        {
+        let page = |path: &[&str]| match ctl.parse(
+            path.iter().chain(&["--help"]).map(OsString::from).collect(),
+            &|_| None,
+        ) {
             crate::cli::table::Parsed::Done(done) => done.stdout,
             crate::cli::table::Parsed::Run(run) => panic!("{run:?}"),
         };

@@ -75,19 +75,35 @@ pub(crate) fn typed(line: &str) -> PartialCommand<'_> {
             _ => {}
         }
     }
-    PartialCommand { words, last: &line[start..], start, is_stage }
+    PartialCommand {
+        words,
+        last: &line[start..],
+        start,
+        is_stage,
+    }
 }
 
 /// Returns the completions for the word at the end of `line`.
 pub(crate) fn complete(line: &str, context: &Context<'_>) -> Completions {
     let mut typed = typed(line);
-    let mut completions = Completions { start: typed.start, ..Completions::default() };
-    if typed.words.first().is_some_and(|word| word.starts_with('@')) {
+    let mut completions = Completions {
+        start: typed.start,
+        ..Completions::default()
+    };
+    if typed
+        .words
+        .first()
+        .is_some_and(|word| word.starts_with('@'))
+    {
         typed.words.remove(0);
     }
     if typed.is_stage {
         match typed.words[..] {
-            [] => offer(&mut completions, typed.last, STAGES.iter().map(|(name, ..)| *name)),
+            [] => offer(
+                &mut completions,
+                typed.last,
+                STAGES.iter().map(|(name, ..)| *name),
+            ),
             ["each", ..] => {
                 typed.words.remove(0);
                 command(&mut completions, &typed, context);
@@ -104,8 +120,12 @@ pub(crate) fn complete(line: &str, context: &Context<'_>) -> Completions {
 /// name with special characters.
 fn offer<'a>(completions: &mut Completions, last: &str, names: impl Iterator<Item = &'a str>) {
     let start = unquote(last);
-    let matching = names.filter(|name| name.starts_with(&start)).take(MAX_SHOWN);
-    completions.candidates.extend(matching.map(|name| (name.to_owned(), format!("{} ", quote(name)))));
+    let matching = names
+        .filter(|name| name.starts_with(&start))
+        .take(MAX_SHOWN);
+    completions
+        .candidates
+        .extend(matching.map(|name| (name.to_owned(), format!("{} ", quote(name)))));
 }
 
 /// Returns the paths that complete a word, each as display text and inserted text. Names with control characters are
@@ -115,17 +135,34 @@ pub(crate) fn files(word: &str) -> Vec<(String, String)> {
     let (directory, start) = typed.split_at(typed.rfind('/').map_or(0, |at| at + 1));
     let is_home = word.starts_with("~/");
     let chars = directory.chars().map(|c| (c, !is_home)).collect();
-    let path = with_home(&Word { chars, empty_quotes: Vec::new() }).to_string();
-    let Ok(entries) = Path::new(".").join(path).read_dir() else { return Vec::new() };
+    let path = with_home(&Word {
+        chars,
+        empty_quotes: Vec::new(),
+    })
+    .to_string();
+    let Ok(entries) = Path::new(".").join(path).read_dir() else {
+        return Vec::new();
+    };
     let candidate = |entry: std::fs::DirEntry| {
         let name = entry.file_name().into_string().ok();
         let name = name.filter(|name| name.starts_with(start) && !name.contains(is_control))?;
         // A path that begins with a dash would be read as a flag.
-        let directory = if directory.is_empty() && name.starts_with('-') { "./" } else { directory };
+        let directory = if directory.is_empty() && name.starts_with('-') {
+            "./"
+        } else {
+            directory
+        };
         let slash = if entry.path().is_dir() { "/" } else { "" };
         let word = quote(&format!("{directory}{name}{slash}"));
         // The tilde must stay unquoted.
-        Some((name, if is_home { word.replacen("\\~", "~", 1) } else { word }))
+        Some((
+            name,
+            if is_home {
+                word.replacen("\\~", "~", 1)
+            } else {
+                word
+            },
+        ))
     };
     let mut candidates: Vec<_> = entries.flatten().filter_map(candidate).collect();
     candidates.sort_unstable();
@@ -141,7 +178,9 @@ fn command(completions: &mut Completions, typed: &PartialCommand<'_>, context: &
         words = rest;
     }
     while let [name, rest @ ..] = words {
-        let Some(command) = commands.iter().find(|command| command.name == *name) else { break };
+        let Some(command) = commands.iter().find(|command| command.name == *name) else {
+            break;
+        };
         path.push(command.name);
         words = rest;
         if command.commands.is_empty() {
@@ -152,7 +191,11 @@ fn command(completions: &mut Completions, typed: &PartialCommand<'_>, context: &
     if !words.is_empty() {
         return;
     }
-    offer(completions, typed.last, commands.iter().map(|command| command.name));
+    offer(
+        completions,
+        typed.last,
+        commands.iter().map(|command| command.name),
+    );
     if path.is_empty() && typed.last.starts_with('@') {
         let hosts = context.hosts.iter().map(String::as_str).chain(["all"]);
         let hosts: Vec<String> = hosts.map(|name| format!("@{name}")).collect();
@@ -169,17 +212,26 @@ fn arguments(
     context: &Context<'_>,
 ) {
     let names = |flag: &Flag| -> Vec<String> {
-        flag.names.iter().map(|name| format!("{}{name}", if name.len() == 1 { "-" } else { "--" })).collect()
+        flag.names
+            .iter()
+            .map(|name| format!("{}{name}", if name.len() == 1 { "-" } else { "--" }))
+            .collect()
     };
     let takes_value = |word: &&str| {
-        let named = command.flags.iter().find(|flag| names(flag).iter().any(|name| name == word));
+        let named = command
+            .flags
+            .iter()
+            .find(|flag| names(flag).iter().any(|name| name == word));
         named.filter(|flag| flag.kind != Kind::Bool)
     };
     if let Some(flag) = words.last().and_then(takes_value) {
         return values(completions, last, path, flag.name(), context);
     }
     if let Some((name, value)) = last.split_once('=').filter(|_| last.starts_with('-')) {
-        let named = command.flags.iter().find(|flag| names(flag).iter().any(|other| other == name));
+        let named = command
+            .flags
+            .iter()
+            .find(|flag| names(flag).iter().any(|other| other == name));
         if let Some(flag) = named {
             completions.start += name.len() + 1;
             values(completions, value, path, flag.name(), context);
@@ -187,8 +239,12 @@ fn arguments(
         return;
     }
     if last.starts_with('-') {
-        let mut flags: Vec<String> =
-            command.flags.iter().filter(|flag| !flag.hidden).flat_map(names).collect();
+        let mut flags: Vec<String> = command
+            .flags
+            .iter()
+            .filter(|flag| !flag.hidden)
+            .flat_map(names)
+            .collect();
         if crate::shell::catalog::supports_dry_run(path) {
             flags.push(format!("--{}", crate::shell::catalog::DRY_RUN));
         }
@@ -196,9 +252,12 @@ fn arguments(
         return offer(completions, last, flags.iter().map(String::as_str));
     }
     let peers = || context.snapshot.names.values().map(String::as_str);
-    let is_argument =
-        |at: &usize| !words[*at].starts_with('-') && words[..*at].last().and_then(takes_value).is_none();
-    let Some(kind) = arguments::kind(path, (0..words.len()).filter(is_argument).count()) else { return };
+    let is_argument = |at: &usize| {
+        !words[*at].starts_with('-') && words[..*at].last().and_then(takes_value).is_none()
+    };
+    let Some(kind) = arguments::kind(path, (0..words.len()).filter(is_argument).count()) else {
+        return;
+    };
     match kind {
         Argument::Local | Argument::Locals => completions.files = true,
         Argument::Pin => {
@@ -214,27 +273,46 @@ fn arguments(
         Argument::Word(known) => offer(completions, last, known.iter().copied()),
         Argument::Connection => offer(completions, last, context.hosts.iter().map(String::as_str)),
         Argument::Condition => condition(completions, last, words, peers()),
-        Argument::Command => {
-            offer(completions, last, context.app.commands.iter().map(|command| command.name))
-        }
+        Argument::Command => offer(
+            completions,
+            last,
+            context.app.commands.iter().map(|command| command.name),
+        ),
         Argument::Text => {}
     }
 }
 
-fn values(completions: &mut Completions, last: &str, path: &[&str], flag: &str, context: &Context<'_>) {
+fn values(
+    completions: &mut Completions,
+    last: &str,
+    path: &[&str],
+    flag: &str,
+    context: &Context<'_>,
+) {
     let one_of: &[&str] = match (path, flag) {
         (["status"], "filter") => {
             let names = TrackerStatus::all().skip(1).filter_map(TrackerStatus::name);
-            return in_list(completions, last, |completions, last| offer(completions, last, names));
+            return in_list(completions, last, |completions, last| {
+                offer(completions, last, names)
+            });
         }
         (["pin", "ls"], "filter") => {
             let types = ["all", "pin", "meta-pin", "clusterdag-pin", "shard-pin"].into_iter();
-            return in_list(completions, last, |completions, last| offer(completions, last, types));
+            return in_list(completions, last, |completions, last| {
+                offer(completions, last, types)
+            });
         }
         (_, "mode") => &["recursive", "direct"],
         (["add"], "format") => &["unixfs", "car"],
         (["add"], "layout") => &["balanced", "trickle"],
-        (["add"], "hash") => &["sha2-256", "sha2-512", "sha3-256", "sha3-512", "blake2b-256", "blake3"],
+        (["add"], "hash") => &[
+            "sha2-256",
+            "sha2-512",
+            "sha3-256",
+            "sha3-512",
+            "blake2b-256",
+            "blake3",
+        ],
         (["pin", "removed" | "restore"], "since") => &["10m", "1h", "24h"],
         (["watch"], "until") => &["pinned", "unpinned"],
         (["pin", "move"], "to" | "from") => {
@@ -242,13 +320,19 @@ fn values(completions: &mut Completions, last: &str, path: &[&str], flag: &str, 
             &[]
         }
         (_, "allocations") => {
-            return in_list(completions, last, |completions, last| peer_ids(completions, last, context));
+            return in_list(completions, last, |completions, last| {
+                peer_ids(completions, last, context)
+            });
         }
         (_, "peer") => {
-            return in_list(completions, last, |completions, last| peer_ids(completions, last, context));
+            return in_list(completions, last, |completions, last| {
+                peer_ids(completions, last, context)
+            });
         }
         (_, "cid") => {
-            return in_list(completions, last, |completions, last| pins(completions, last, context));
+            return in_list(completions, last, |completions, last| {
+                pins(completions, last, context)
+            });
         }
         (_, flag) if LOCAL_FLAGS.contains(&flag) => {
             completions.files = true;
@@ -260,22 +344,38 @@ fn values(completions: &mut Completions, last: &str, path: &[&str], flag: &str, 
 }
 
 /// Completes the last item of a comma-separated list, excluding items that the list already contains.
-fn in_list(completions: &mut Completions, list: &str, complete: impl FnOnce(&mut Completions, &str)) {
+fn in_list(
+    completions: &mut Completions,
+    list: &str,
+    complete: impl FnOnce(&mut Completions, &str),
+) {
     let at = list.rfind(',').map_or(0, |at| at + 1);
     completions.start += at;
     complete(completions, &list[at..]);
     let chosen: Vec<&str> = list[..at].split(',').collect();
-    completions.candidates.retain(|(_, word)| !chosen.contains(&word.trim_end()));
+    completions
+        .candidates
+        .retain(|(_, word)| !chosen.contains(&word.trim_end()));
 }
 
 /// Offers the peers whose ID or name starts with `last`. The completion inserts the ID.
 fn peer_ids(completions: &mut Completions, last: &str, context: &Context<'_>) {
     completions.uses_cache = true;
-    let peers = context.snapshot.names.iter().map(|(id, name)| (id.to_string(), name));
+    let peers = context
+        .snapshot
+        .names
+        .iter()
+        .map(|(id, name)| (id.to_string(), name));
     let matching = peers.filter(|(id, name)| id.starts_with(last) || name.starts_with(last));
-    let shown =
-        |(id, name): (String, &String)| (format!("{}  {name}", truncate_middle(&id, 13)), format!("{id} "));
-    completions.candidates.extend(matching.take(context.max_candidates).map(shown));
+    let shown = |(id, name): (String, &String)| {
+        (
+            format!("{}  {name}", truncate_middle(&id, 13)),
+            format!("{id} "),
+        )
+    };
+    completions
+        .candidates
+        .extend(matching.take(context.max_candidates).map(shown));
 }
 
 /// Offers the pins whose CID starts with `last` or whose name contains it. The completion inserts the CID.
@@ -285,10 +385,18 @@ fn pins(completions: &mut Completions, last: &str, context: &Context<'_>) {
     let fits = |(cid, name): &&(String, String)| {
         cid.starts_with(last) || (!last.is_empty() && name.to_lowercase().contains(&lower))
     };
-    let matching = context.snapshot.pins.iter().filter(fits).take(context.max_candidates);
+    let matching = context
+        .snapshot
+        .pins
+        .iter()
+        .filter(fits)
+        .take(context.max_candidates);
     completions.candidates.extend(matching.map(|(cid, name)| {
-        let shown =
-            if name.is_empty() { cid.clone() } else { format!("{}  {name}", truncate_middle(cid, 13)) };
+        let shown = if name.is_empty() {
+            cid.clone()
+        } else {
+            format!("{}  {name}", truncate_middle(cid, 13))
+        };
         (shown, format!("{cid} "))
     }));
 }
@@ -303,7 +411,11 @@ fn condition<'a>(
         return offer(completions, last, ["where", "sort", "limit"].into_iter());
     }
     if matches!(words, [.., "sort"]) {
-        return offer(completions, last, ["name", "added", "expires", "cid", "since"].into_iter());
+        return offer(
+            completions,
+            last,
+            ["name", "added", "expires", "cid", "since"].into_iter(),
+        );
     }
     let full = last;
     let last = full.trim_start_matches('(');
@@ -317,19 +429,29 @@ fn condition<'a>(
             values(
                 completions,
                 "status",
-                TrackerStatus::all().skip(1).filter_map(TrackerStatus::name).collect(),
+                TrackerStatus::all()
+                    .skip(1)
+                    .filter_map(TrackerStatus::name)
+                    .collect(),
             );
         }
         Some(("peer", _)) => values(completions, "peer", peers.collect()),
         Some(_) => {}
         None => {
-            let fields = FIELDS.iter().map(|(name, _)| *name).filter(|name| *name != "meta.KEY");
+            let fields = FIELDS
+                .iter()
+                .map(|(name, _)| *name)
+                .filter(|name| *name != "meta.KEY");
             let matching = fields.filter(|name| name.starts_with(last));
-            completions.candidates.extend(matching.map(|name| (name.to_owned(), name.to_owned())));
+            completions
+                .candidates
+                .extend(matching.map(|name| (name.to_owned(), name.to_owned())));
             offer(
                 completions,
                 last,
-                ["and", "or", "not", "sort", "limit"].into_iter().filter(|_| words.len() > 1),
+                ["and", "or", "not", "sort", "limit"]
+                    .into_iter()
+                    .filter(|_| words.len() > 1),
             );
         }
     }
@@ -353,7 +475,12 @@ pub(crate) fn hint(line: &str, app: &App) -> Option<String> {
         let rest = if command.commands.is_empty() {
             command.args_usage.trim().to_owned()
         } else {
-            command.commands.iter().map(|command| command.name).collect::<Vec<_>>().join("|")
+            command
+                .commands
+                .iter()
+                .map(|command| command.name)
+                .collect::<Vec<_>>()
+                .join("|")
         };
         let gap = if typed.last.is_empty() { "" } else { " " };
         return Some(format!("{gap}{rest}")).filter(|_| !rest.is_empty());
@@ -369,12 +496,17 @@ mod tests {
 
     fn offered(line: &str) -> String {
         let cid = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN".to_owned();
-        let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt".parse().unwrap();
+        let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt"
+            .parse()
+            .unwrap();
         let snapshot = CacheSnapshot {
             names: Arc::new([(peer, "alpha".to_owned())].into()),
             ..CacheSnapshot::default()
         };
-        let snapshot = CacheSnapshot { pins: Arc::new(vec![(cid, "Nightly backup".to_owned())]), ..snapshot };
+        let snapshot = CacheSnapshot {
+            pins: Arc::new(vec![(cid, "Nightly backup".to_owned())]),
+            ..snapshot
+        };
         let app = crate::shell::catalog::app();
         let completions = complete(
             line,
@@ -385,7 +517,11 @@ mod tests {
                 max_candidates: MAX_SHOWN,
             },
         );
-        let names: Vec<&str> = completions.candidates.iter().map(|(_, word)| word.trim_end()).collect();
+        let names: Vec<&str> = completions
+            .candidates
+            .iter()
+            .map(|(_, word)| word.trim_end())
+            .collect();
         let files = if completions.files { "FILES" } else { "" };
         format!("{}{}{files}", &line[..completions.start], names.join(" "))
     }
@@ -394,22 +530,46 @@ mod tests {
     fn completion_offers_every_matching_candidate() {
         for (line, expected) in [
             ("stat", "status"),
-            ("pin ", "pin add rm update ls edit move removed restore forget import"),
+            (
+                "pin ",
+                "pin add rm update ls edit move removed restore forget import",
+            ),
             ("status; pee", "status; peers"),
             ("status --fil", "status --filter"),
-            ("status --filter pin_", "status --filter pin_error pin_queued"),
-            ("status --filter error,pin_", "status --filter error,pin_error pin_queued"),
-            ("status --filter=pin_", "status --filter=pin_error pin_queued"),
-            ("status --filter pin_error,pin_", "status --filter pin_error,pin_queued"),
+            (
+                "status --filter pin_",
+                "status --filter pin_error pin_queued",
+            ),
+            (
+                "status --filter error,pin_",
+                "status --filter error,pin_error pin_queued",
+            ),
+            (
+                "status --filter=pin_",
+                "status --filter=pin_error pin_queued",
+            ),
+            (
+                "status --filter pin_error,pin_",
+                "status --filter pin_error,pin_queued",
+            ),
             ("pin ls --filter pin,shard", "pin ls --filter pin,shard-pin"),
-            ("peers rm al", "peers rm 12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt"),
+            (
+                "peers rm al",
+                "peers rm 12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt",
+            ),
             (
                 "add --allocations x,al",
                 "add --allocations x,12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt",
             ),
             ("pin add --mode ", "pin add --mode recursive direct"),
-            ("pin rm QmZ", "pin rm QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN"),
-            ("why backup", "why QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN"),
+            (
+                "pin rm QmZ",
+                "pin rm QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN",
+            ),
+            (
+                "why backup",
+                "why QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN",
+            ),
             ("add ", "add FILES"),
             ("get --force x ", "get --force x FILES"),
             ("get -o ", "get -o FILES"),
@@ -417,8 +577,14 @@ mod tests {
             ("publish --keep 3 ", "publish --keep 3 "),
             ("peers maintenance o", "peers maintenance on off"),
             ("pins wh", "pins where"),
-            ("pins where status=pinn", "pins where status=pinned status=pinning"),
-            ("pins where (status=pinn", "pins where (status=pinned status=pinning"),
+            (
+                "pins where status=pinn",
+                "pins where status=pinned status=pinning",
+            ),
+            (
+                "pins where (status=pinn",
+                "pins where (status=pinned status=pinning",
+            ),
             ("pins where peer=a", "pins where peer=alpha"),
             ("pins | so", "pins | sort"),
             ("pins | each pin r", "pins | each pin rm removed restore"),
@@ -447,10 +613,17 @@ mod tests {
 
     #[test]
     fn names_of_peers_are_inserted_quoted() {
-        let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt".parse().unwrap();
+        let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt"
+            .parse()
+            .unwrap();
         let names = Arc::new([(peer, "beta | !touch ran".to_owned())].into());
-        let (app, snapshot) =
-            (crate::shell::catalog::app(), CacheSnapshot { names, ..CacheSnapshot::default() });
+        let (app, snapshot) = (
+            crate::shell::catalog::app(),
+            CacheSnapshot {
+                names,
+                ..CacheSnapshot::default()
+            },
+        );
         for (line, before) in [
             ("diff be", "diff "),
             ("diff 'beta |", "diff "),
@@ -460,10 +633,23 @@ mod tests {
         ] {
             let completions = complete(
                 line,
-                &Context { app: &app, snapshot: &snapshot, hosts: &[], max_candidates: MAX_SHOWN },
+                &Context {
+                    app: &app,
+                    snapshot: &snapshot,
+                    hosts: &[],
+                    max_candidates: MAX_SHOWN,
+                },
             );
-            let completed = format!("{}{}", &line[..completions.start], completions.candidates[0].1);
-            assert_eq!(completed, format!(r"{before}beta\ \|\ \!touch\ ran "), "{line}");
+            let completed = format!(
+                "{}{}",
+                &line[..completions.start],
+                completions.candidates[0].1
+            );
+            assert_eq!(
+                completed,
+                format!(r"{before}beta\ \|\ \!touch\ ran "),
+                "{line}"
+            );
         }
     }
 
@@ -475,9 +661,18 @@ mod tests {
         }
         std::fs::create_dir(directory.path().join("ab")).unwrap();
         let path = quote(directory.path().to_str().unwrap());
-        for typed in [format!("{path}/a"), format!("'{}/a", directory.path().display())] {
+        for typed in [
+            format!("{path}/a"),
+            format!("'{}/a", directory.path().display()),
+        ] {
             let words: Vec<String> = files(&typed).into_iter().map(|(_, word)| word).collect();
-            assert_eq!(words, [format!(r"{path}/a\'\;\ \!touch\ ran"), format!("{path}/ab/")]);
+            assert_eq!(
+                words,
+                [
+                    format!(r"{path}/a\'\;\ \!touch\ ran"),
+                    format!("{path}/ab/")
+                ]
+            );
         }
     }
 }

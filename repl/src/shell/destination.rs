@@ -47,7 +47,8 @@ impl Destination {
         Ok(match (program, redirect) {
             (Some(line), _) => Self::Program(line.to_owned(), None),
             (None, Some(redirect)) => Self::File(
-                OutputFile::new(redirect, delivery).map_err(|error| describe(&redirect.path, &error))?,
+                OutputFile::new(redirect, delivery)
+                    .map_err(|error| describe(&redirect.path, &error))?,
             ),
             (None, None) => Self::Screen((delivery == Delivery::Paged).then(Pager::default)),
         })
@@ -86,7 +87,9 @@ impl Destination {
     pub(crate) fn commit(&mut self, screen: &Screen) -> Result<(), String> {
         match self {
             Self::Screen(_) => Ok(()),
-            Self::File(file) => file.flush().map_err(|error| describe(&file.redirect.path, &error)),
+            Self::File(file) => file
+                .flush()
+                .map_err(|error| describe(&file.redirect.path, &error)),
             Self::Program(line, process) => match started(screen, line, process)?.wait() {
                 Ok(0) => Ok(()),
                 Ok(code) => Err(format!("the program ended with exit code {code}")),
@@ -108,7 +111,9 @@ fn started<'a>(
 ) -> Result<&'a mut Program, String> {
     let running = match process.take() {
         Some(running) => running,
-        None => screen.start(line, true).map_err(|error| describe(line, &error))?,
+        None => screen
+            .start(line, true)
+            .map_err(|error| describe(line, &error))?,
     };
     Ok(process.insert(running))
 }
@@ -159,7 +164,9 @@ impl OutputFile {
         }
         if self.memory.len() > MAX_MEMORY_BYTES {
             let spill = self.spill.take().map_or_else(temporary_file, Ok)?;
-            self.spill.insert(spill).write_all(&std::mem::take(&mut self.memory))?;
+            self.spill
+                .insert(spill)
+                .write_all(&std::mem::take(&mut self.memory))?;
         }
         Ok(())
     }
@@ -167,7 +174,14 @@ impl OutputFile {
     /// Opens the file if necessary, and writes all waiting output to it.
     fn flush(&mut self) -> io::Result<()> {
         let Redirect { path, append } = &self.redirect;
-        let open = || File::options().create(true).write(true).append(*append).truncate(!append).open(path);
+        let open = || {
+            File::options()
+                .create(true)
+                .write(true)
+                .append(*append)
+                .truncate(!append)
+                .open(path)
+        };
         let target = self.target.take().map_or_else(open, Ok)?;
         let target = self.target.insert(target);
         if let Some(mut spill) = self.spill.take() {
@@ -181,10 +195,18 @@ impl OutputFile {
 /// Creates a file without a name, which disappears when it is closed.
 fn temporary_file() -> io::Result<File> {
     let directory = std::env::temp_dir();
-    let path =
-        directory.join(format!("ipfs-cluster-repl.{}.{}", std::process::id(), Time::now().unix_nanos()));
-    let file =
-        File::options().read(true).write(true).create_new(true).mode(0o600).open(&path).map_err(|error| {
+    let path = directory.join(format!(
+        "ipfs-cluster-repl.{}.{}",
+        std::process::id(),
+        Time::now().unix_nanos()
+    ));
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&path)
+        .map_err(|error| {
             let (directory, cause) = (directory.display(), cause(&error));
             io::Error::other(format!(
                 "cannot buffer the output in {directory}: {cause}; set TMPDIR to another directory"
@@ -204,7 +226,10 @@ mod tests {
         let path = directory.path().join("out").to_str().unwrap().to_owned();
         fs::write(&path, "old").unwrap();
         let (screen, large) = (Screen::memory(None).0, "x".repeat(MAX_MEMORY_BYTES + 1));
-        let redirect = Redirect { path: path.clone(), append: false };
+        let redirect = Redirect {
+            path: path.clone(),
+            append: false,
+        };
         let mut destination = Destination::new(None, Some(&redirect), Delivery::Plain).unwrap();
         for text in [large.as_str(), "end"] {
             assert_eq!(destination.write(&screen, text), Ok(true));

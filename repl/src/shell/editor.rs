@@ -66,7 +66,11 @@ impl Completer for ShellHelper {
         _: &rustyline::Context<'_>,
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
         let completion_state = self.completion_state.lock().clone();
-        let snapshot = completion_state.cache.as_ref().map(Cache::snapshot).unwrap_or_default();
+        let snapshot = completion_state
+            .cache
+            .as_ref()
+            .map(Cache::snapshot)
+            .unwrap_or_default();
         let context = Context {
             app: &self.app,
             snapshot: &snapshot,
@@ -75,15 +79,23 @@ impl Completer for ShellHelper {
         };
         let mut found = completion::complete(&line[..at], &context);
         if let (Some(kind), Some((client, runtime))) = (found.listed, &completion_state.peer) {
-            found.candidates.extend(runtime.block_on(listing::candidates(
-                client,
-                kind,
-                &line[found.start..at],
-            )));
+            found
+                .candidates
+                .extend(runtime.block_on(listing::candidates(
+                    client,
+                    kind,
+                    &line[found.start..at],
+                )));
         }
-        let candidates =
-            if found.files { completion::files(&line[found.start..at]) } else { found.candidates };
-        let pairs = candidates.into_iter().map(|(display, replacement)| Pair { display, replacement });
+        let candidates = if found.files {
+            completion::files(&line[found.start..at])
+        } else {
+            found.candidates
+        };
+        let pairs = candidates.into_iter().map(|(display, replacement)| Pair {
+            display,
+            replacement,
+        });
         Ok((found.start, pairs.collect()))
     }
 }
@@ -102,7 +114,11 @@ impl Hinter for ShellHelper {
 
 impl Highlighter for ShellHelper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
-        if self.colour { Cow::Owned(hint.dark_grey().to_string()) } else { Cow::Borrowed(hint) }
+        if self.colour {
+            Cow::Owned(hint.dark_grey().to_string())
+        } else {
+            Cow::Borrowed(hint)
+        }
     }
 }
 
@@ -141,7 +157,10 @@ impl Line {
             .completion_prompt_limit(100)
             .history_ignore_space(true)
             .auto_add_history(false);
-        let config = config.max_history_size(MAX_HISTORY).map_err(|error| error.to_string())?.build();
+        let config = config
+            .max_history_size(MAX_HISTORY)
+            .map_err(|error| error.to_string())?
+            .build();
         let mut editor = Editor::with_config(config).map_err(|error| error.to_string())?;
         let completion_state = Arc::<Mutex<CompletionState>>::default();
         editor.set_helper(Some(ShellHelper {
@@ -153,7 +172,11 @@ impl Line {
             // If the history file is unreadable, start with an empty history.
             let _ = editor.load_history(path);
         }
-        Ok(Self { editor, completion_state, file })
+        Ok(Self {
+            editor,
+            completion_state,
+            file,
+        })
     }
 
     /// Shows the prompt, reads a line and adds it to the history.
@@ -188,7 +211,9 @@ impl Line {
     pub(crate) fn history(&self) -> Vec<String> {
         let history = self.editor.history();
         let entry = |at| history.get(at, SearchDirection::Forward).ok().flatten();
-        (0..history.len()).filter_map(|at| entry(at).map(|found| found.entry.into_owned())).collect()
+        (0..history.len())
+            .filter_map(|at| entry(at).map(|found| found.entry.into_owned()))
+            .collect()
     }
 
     /// Returns a function that prints above the prompt while the user is editing.
@@ -225,16 +250,23 @@ pub(crate) fn has_secret(line: &str) -> bool {
     let lower = line.to_lowercase();
     // A password may contain any character, so any colon before an `@` is taken for `user:password@`, except the colon
     // in `://`.
-    let has_password =
-        line.rsplit_once('@').is_some_and(|(before, _)| before.replace("://", "").contains(':'));
+    let has_password = line
+        .rsplit_once('@')
+        .is_some_and(|(before, _)| before.replace("://", "").contains(':'));
     // An API key can also appear as the user name of a URL, without a password.
     let has_user = line.split_whitespace().any(|word| {
-        let address =
-            word.split_once("://").map(|(_, rest)| rest).or(lower.contains("connect").then_some(word));
-        address.and_then(|address| address.split('/').next()).is_some_and(|host| host.find('@') > Some(0))
+        let address = word
+            .split_once("://")
+            .map(|(_, rest)| rest)
+            .or(lower.contains("connect").then_some(word));
+        address
+            .and_then(|address| address.split('/').next())
+            .is_some_and(|host| host.find('@') > Some(0))
     });
     let has_curl_user = lower.contains("curl") && line.contains(" -u");
-    let has_key = line.split(|c: char| !c.is_ascii_hexdigit()).any(|digits| digits.len() >= SECRET_DIGITS);
+    let has_key = line
+        .split(|c: char| !c.is_ascii_hexdigit())
+        .any(|digits| digits.len() >= SECRET_DIGITS);
     // Detect JSON Web Tokens by their fixed prefix "eyJ".
     has_password
         || has_user
@@ -247,7 +279,9 @@ pub(crate) fn has_secret(line: &str) -> bool {
 /// Asks a yes/no question on the terminal. Any reply other than `y` or `yes` means no.
 pub(crate) fn ask(question: &str) -> bool {
     let config = Config::builder().auto_add_history(false).build();
-    let Ok(mut editor) = Editor::<(), DefaultHistory>::with_config(config) else { return false };
+    let Ok(mut editor) = Editor::<(), DefaultHistory>::with_config(config) else {
+        return false;
+    };
     let answer = editor.readline(question).unwrap_or_default();
     matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

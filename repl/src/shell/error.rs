@@ -47,7 +47,11 @@ impl From<Failure> for CommandError {
             Failure::Line(failure) => {
                 let line = failure.line.strip_prefix("error ").unwrap_or(&failure.line);
                 let text = with_suggestion(line.strip_prefix(": ").unwrap_or(line));
-                if FINDING_CODES.contains(&failure.code) { Self::Finding(text) } else { Self::Message(text) }
+                if FINDING_CODES.contains(&failure.code) {
+                    Self::Finding(text)
+                } else {
+                    Self::Message(text)
+                }
             }
         }
     }
@@ -59,9 +63,13 @@ pub(crate) type CommandResult = Result<(), CommandError>;
 /// Formats the error of a failed API call, with a suggestion for what to try next.
 pub(crate) fn describe_call_error(error: &client::Error) -> String {
     match error.code {
-        401 => "the peer requires valid credentials; use --basic-auth USER:PASSWORD or --token".to_owned(),
+        401 => "the peer requires valid credentials; use --basic-auth USER:PASSWORD or --token"
+            .to_owned(),
         0 if !error.message.contains("\": dial ") => {
-            format!("the peer cannot be reached: {}; is it running?", essence(&error.message))
+            format!(
+                "the peer cannot be reached: {}; is it running?",
+                essence(&error.message)
+            )
         }
         _ => with_suggestion(&error.message),
     }
@@ -72,7 +80,10 @@ pub(crate) fn with_suggestion(message: &str) -> String {
     // Recognize connection errors such as `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094: connect: connection
     // refused`.
     if let Some((_, cause)) = message.split_once("\": dial ") {
-        let cause = cause.strip_prefix("tcp ").or(cause.strip_prefix("unix ")).unwrap_or(cause);
+        let cause = cause
+            .strip_prefix("tcp ")
+            .or(cause.strip_prefix("unix "))
+            .unwrap_or(cause);
         let cause = cause.replace(": connect: ", ": ");
         return format!("the peer cannot be reached at {cause}; is it running?");
     }
@@ -96,8 +107,7 @@ mod tests {
 
     #[test]
     fn failures_suggest_what_to_try() {
-        let refused =
-            "Get \"http://127.0.0.1:9094/id\": dial tcp 127.0.0.1:9094: connect: connection refused";
+        let refused = "Get \"http://127.0.0.1:9094/id\": dial tcp 127.0.0.1:9094: connect: connection refused";
         assert_eq!(
             with_suggestion(refused),
             "the peer cannot be reached at 127.0.0.1:9094: connection refused; is it running?"
@@ -105,7 +115,10 @@ mod tests {
         assert_eq!(with_suggestion("no"), "no");
         let reset = "Get \"http://127.0.0.1:1/id\": connection reset by peer".to_owned();
         assert_eq!(
-            describe_call_error(&client::Error { code: 0, message: reset }),
+            describe_call_error(&client::Error {
+                code: 0,
+                message: reset
+            }),
             "the peer cannot be reached: connection reset by peer; is it running?"
         );
     }

@@ -8,7 +8,9 @@ mod pushdown;
 use std::collections::BTreeMap;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, FileInfo, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_span};
+use cluster_compat::types::{
+    Cid, FileInfo, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_span,
+};
 use cluster_compat::values::{find_peer, parse_size};
 use regex::Regex;
 
@@ -25,10 +27,16 @@ pub(crate) const FIELDS: [(&str, &str); 15] = [
     ("name", "any name of the pin or of its file"),
     ("size", "the size of the content: 10MB, 1.5GiB"),
     ("cid", "the CID of the content"),
-    ("status", "the status on any peer: pinned, pin_error, error, queued, …"),
+    (
+        "status",
+        "the status on any peer: pinned, pin_error, error, queued, …",
+    ),
     ("error", "the error message on any peer"),
     ("peer", "a peer that the pin is allocated to, by name or ID"),
-    ("created", "the time of pinning: 2026-01-31, 2026-01-31T10:00:00Z"),
+    (
+        "created",
+        "the time of pinning: 2026-01-31, 2026-01-31T10:00:00Z",
+    ),
     ("age", "the time since pinning: 30m, 12h, 7d"),
     ("expires", "the expiry time, or never"),
     ("copies", "the number of peers that have pinned it now"),
@@ -129,9 +137,10 @@ impl Filter {
         let node = parser.any()?;
         match parser.tokens.pop() {
             None => Ok(Self { node }),
-            Some(token) => {
-                Err(format!("{} is not expected here; join conditions with and or with or", token.shown()))
-            }
+            Some(token) => Err(format!(
+                "{} is not expected here; join conditions with and or with or",
+                token.shown()
+            )),
         }
     }
 
@@ -148,7 +157,10 @@ impl Filter {
     /// Returns whether the filter uses pin fields that a status response does not include.
     pub(crate) fn needs_pin(&self) -> bool {
         let is_of_pin = |field: &Field| {
-            matches!(field, Field::Expires | Field::Min | Field::Max | Field::Mode | Field::Type)
+            matches!(
+                field,
+                Field::Expires | Field::Min | Field::Max | Field::Mode | Field::Type
+            )
         };
         self.uses(&is_of_pin)
     }
@@ -190,7 +202,10 @@ impl Filter {
                 _ if names.is_empty() => None,
                 Err(error) => Some(error.to_string()),
                 Ok(peer) if names.get(&peer) == Some(text) || peer.to_string() == *text => None,
-                Ok(peer) => Some(format!("in a condition, write the peer {} as {peer}", excerpt(text, 60))),
+                Ok(peer) => Some(format!(
+                    "in a condition, write the peer {} as {peer}",
+                    excerpt(text, 60)
+                )),
             };
             error.is_some()
         });
@@ -208,12 +223,18 @@ impl Filter {
                 }) => Some(*status),
                 // A pin of any status can match the remaining kinds of comparison, or a negation.
                 Node::Comparison(_) | Node::Not(_) => None,
-                Node::All(nodes) => nodes.iter().filter_map(walk).min_by_key(|status| status.0.count_ones()),
+                Node::All(nodes) => nodes
+                    .iter()
+                    .filter_map(walk)
+                    .min_by_key(|status| status.0.count_ones()),
                 Node::Any(nodes) => nodes
                     .iter()
                     .map(walk)
                     .collect::<Option<Vec<_>>>()
-                    .map(|all| all.into_iter().fold(TrackerStatus::UNDEFINED, TrackerStatus::union)),
+                    .map(|all| {
+                        all.into_iter()
+                            .fold(TrackerStatus::UNDEFINED, TrackerStatus::union)
+                    }),
             }
         }
         walk(&self.node).unwrap_or(TrackerStatus::UNDEFINED)
@@ -236,16 +257,27 @@ fn evaluate(node: &Node, subject: &Subject<'_>) -> bool {
 
 impl Comparison {
     fn evaluate(&self, subject: &Subject<'_>) -> bool {
-        let Subject { pin, file, info, names, now, .. } = subject;
+        let Subject {
+            pin,
+            file,
+            info,
+            names,
+            now,
+            ..
+        } = subject;
         let options = pin.map(|pin| &pin.options);
-        let created = pin.map(|pin| pin.timestamp).or(info.map(|info| info.created)).unwrap_or(Time::ZERO);
+        let created = pin
+            .map(|pin| pin.timestamp)
+            .or(info.map(|info| info.created))
+            .unwrap_or(Time::ZERO);
         match &self.field {
             Field::Name => {
                 let mut all = pin.map(|pin| every_name(pin, *file)).unwrap_or_default();
                 if all.is_empty() {
                     all.push(info.map(|info| info.name.clone()).unwrap_or_default());
                 }
-                all.iter().any(|name| self.matches_text(name)) == matches!(self.op, Op::Is | Op::Matches)
+                all.iter().any(|name| self.matches_text(name))
+                    == matches!(self.op, Op::Is | Op::Matches)
             }
             Field::Size => {
                 let size = file.and_then(|file| file.size);
@@ -254,11 +286,14 @@ impl Comparison {
             Field::Cid => self.text(&subject.cid.to_string()),
             Field::Status => info.is_some_and(|info| {
                 let mut rows = info.peer_map.values().map(|short| short.status);
-                let Value::Status(wanted) = self.value else { return false };
+                let Value::Status(wanted) = self.value else {
+                    return false;
+                };
                 match self.op {
                     Op::Is => rows.any(|status| status.0 & wanted.0 != 0),
                     // `status!=X` ignores `remote` peers, because the pin is not allocated to them.
-                    _ => rows.any(|status| status != TrackerStatus::REMOTE && status.0 & wanted.0 == 0),
+                    _ => rows
+                        .any(|status| status != TrackerStatus::REMOTE && status.0 & wanted.0 == 0),
                 }
             }),
             Field::Error => info.is_some_and(|info| {
@@ -277,7 +312,9 @@ impl Comparison {
                     names.get(peer).is_some_and(|name| self.matches_text(name))
                         || self.matches_text(&peer.to_string())
                 };
-                let peers = pin.map(|pin| &pin.allocations).or(info.map(|info| &info.allocations));
+                let peers = pin
+                    .map(|pin| &pin.allocations)
+                    .or(info.map(|info| &info.allocations));
                 let mut peers = peers.into_iter().flatten().flatten().peekable();
                 let is_allocated = match peers.peek() {
                     // A pin without allocations is pinned on every peer.
@@ -287,7 +324,9 @@ impl Comparison {
                 is_allocated == matches!(self.op, Op::Is | Op::Matches)
             }
             Field::Created => !created.is_zero() && self.number(created.unix_nanos()),
-            Field::Age => !created.is_zero() && self.number(now.unix_nanos() - created.unix_nanos()),
+            Field::Age => {
+                !created.is_zero() && self.number(now.unix_nanos() - created.unix_nanos())
+            }
             Field::Expires => {
                 let at = options.map_or(Time::ZERO, |options| options.expire_at);
                 match (&self.value, at.is_zero()) {
@@ -299,10 +338,19 @@ impl Comparison {
             }
             Field::Copies => info.is_some_and(|info| {
                 let held = TrackerStatus::PINNED.0 | TrackerStatus::SHARDED.0;
-                self.number(info.peer_map.values().map(|short| i64::from(short.status.0 & held != 0)).sum())
+                self.number(
+                    info.peer_map
+                        .values()
+                        .map(|short| i64::from(short.status.0 & held != 0))
+                        .sum(),
+                )
             }),
-            Field::Min => options.is_some_and(|options| self.number(options.replication_factor_min)),
-            Field::Max => options.is_some_and(|options| self.number(options.replication_factor_max)),
+            Field::Min => {
+                options.is_some_and(|options| self.number(options.replication_factor_min))
+            }
+            Field::Max => {
+                options.is_some_and(|options| self.number(options.replication_factor_max))
+            }
             Field::Mode => self.text(match pin {
                 Some(pin) if pin.options.mode == PinMode::Direct => "direct",
                 _ => "recursive",
@@ -312,7 +360,11 @@ impl Comparison {
                 let metadata: Option<&BTreeMap<String, String>> = options
                     .and_then(|options| options.metadata.as_ref())
                     .or(info.and_then(|info| info.metadata.as_ref()));
-                self.text(metadata.and_then(|metadata| metadata.get(key)).map_or("", String::as_str))
+                self.text(
+                    metadata
+                        .and_then(|metadata| metadata.get(key))
+                        .map_or("", String::as_str),
+                )
             }
         }
     }
@@ -332,7 +384,9 @@ impl Comparison {
     }
 
     fn number(&self, number: i64) -> bool {
-        let (Value::Number(value) | Value::Nanos(value)) = self.value else { return false };
+        let (Value::Number(value) | Value::Nanos(value)) = self.value else {
+            return false;
+        };
         match self.op {
             Op::Is => number == value,
             Op::IsNot => number != value,
@@ -359,7 +413,11 @@ impl Token {
         match self {
             Self::Open => "(".into(),
             Self::Close => ")".into(),
-            Self::Op(op) => OPS.iter().rfind(|(_, known)| known == op).map_or("", |(text, _)| text).into(),
+            Self::Op(op) => OPS
+                .iter()
+                .rfind(|(_, known)| known == op)
+                .map_or("", |(text, _)| text)
+                .into(),
             Self::Text(text, _) => format!("\"{}\"", excerpt(text, 60)),
         }
     }
@@ -378,9 +436,15 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
             if text.is_none() && word.empty_quotes.contains(&at) {
                 text = Some((String::new(), true));
             }
-            let bare: String =
-                chars[at..].iter().take(2).take_while(|(_, quoted)| !quoted).map(|(c, _)| c).collect();
-            let op = OPS.iter().find(|(sign, _)| !is_value && bare.starts_with(sign));
+            let bare: String = chars[at..]
+                .iter()
+                .take(2)
+                .take_while(|(_, quoted)| !quoted)
+                .map(|(c, _)| c)
+                .collect();
+            let op = OPS
+                .iter()
+                .find(|(sign, _)| !is_value && bare.starts_with(sign));
             let token = match c {
                 _ if is_quoted => None,
                 '(' if !is_value => Some(Token::Open),
@@ -409,16 +473,20 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
         }
         found.extend(text.map(|(text, quoted)| Token::Text(text, quoted)));
     }
-    if found.is_empty() { Err("nothing follows where: try where status=error".into()) } else { Ok(found) }
+    if found.is_empty() {
+        Err("nothing follows where: try where status=error".into())
+    } else {
+        Ok(found)
+    }
 }
 
 /// Returns whether the last two words of an unfinished condition end in a field name, so that an operator must follow.
 pub(crate) fn ends_in_field(words: &[Word]) -> bool {
     match tokens(words).as_deref() {
         Ok([.., Token::Open, Token::Text(..)]) => true,
-        Ok([.., Token::Text(before, false), Token::Text(..)]) => {
-            ["where", "and", "or", "not"].iter().any(|keyword| before.eq_ignore_ascii_case(keyword))
-        }
+        Ok([.., Token::Text(before, false), Token::Text(..)]) => ["where", "and", "or", "not"]
+            .iter()
+            .any(|keyword| before.eq_ignore_ascii_case(keyword)),
         _ => false,
     }
 }
@@ -431,8 +499,7 @@ struct Parser {
 
 impl Parser {
     fn word(&mut self, word: &str) -> bool {
-        let is_wanted =
-            matches!(self.tokens.last(), Some(Token::Text(text, false)) if text.eq_ignore_ascii_case(word));
+        let is_wanted = matches!(self.tokens.last(), Some(Token::Text(text, false)) if text.eq_ignore_ascii_case(word));
         if is_wanted {
             self.tokens.pop();
         }
@@ -444,7 +511,11 @@ impl Parser {
         while self.word("or") {
             nodes.push(self.all()?);
         }
-        Ok(if nodes.len() == 1 { nodes.remove(0) } else { Node::Any(nodes) })
+        Ok(if nodes.len() == 1 {
+            nodes.remove(0)
+        } else {
+            Node::Any(nodes)
+        })
     }
 
     fn all(&mut self) -> Result<Node, String> {
@@ -452,13 +523,19 @@ impl Parser {
         while self.word("and") {
             nodes.push(self.one()?);
         }
-        Ok(if nodes.len() == 1 { nodes.remove(0) } else { Node::All(nodes) })
+        Ok(if nodes.len() == 1 {
+            nodes.remove(0)
+        } else {
+            Node::All(nodes)
+        })
     }
 
     fn one(&mut self) -> Result<Node, String> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(format!("the expression is nested more than {MAX_DEPTH} deep"));
+            return Err(format!(
+                "the expression is nested more than {MAX_DEPTH} deep"
+            ));
         }
         let node = if self.word("not") {
             Node::Not(Box::new(self.one()?))
@@ -480,14 +557,21 @@ impl Parser {
         let name = match self.tokens.pop() {
             Some(Token::Text(name, _)) => name,
             Some(token) => {
-                return Err(format!("{} is not expected here; expected a field name", token.shown()));
+                return Err(format!(
+                    "{} is not expected here; expected a field name",
+                    token.shown()
+                ));
             }
             None => return Err("the expression ends where a condition is expected".into()),
         };
         let field = field(&name)?;
         let op = match self.tokens.pop() {
             Some(Token::Op(op)) => op,
-            _ => return Err(format!("{name} needs an operator and a value; try {name}=… or {name}~…")),
+            _ => {
+                return Err(format!(
+                    "{name} needs an operator and a value; try {name}=… or {name}~…"
+                ));
+            }
         };
         let text = match self.tokens.pop() {
             Some(Token::Text(text, _)) => text,
@@ -517,7 +601,10 @@ fn field(name: &str) -> Result<Field, String> {
         lower if lower.starts_with("meta.") => Field::Meta(name["meta.".len()..].to_owned()),
         _ => {
             let known = FIELDS.map(|(name, _)| name).join(", ");
-            return Err(format!("there is no field \"{}\"; choose from {known}", excerpt(name, 40)));
+            return Err(format!(
+                "there is no field \"{}\"; choose from {known}",
+                excerpt(name, 40)
+            ));
         }
     })
 }
@@ -529,7 +616,9 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
     let value = match field {
         Field::Created | Field::Expires if text != "never" => {
             let time = parse_date(&text).ok_or_else(|| {
-                format!("\"{shown}\" is not a date: {name} takes 2026-01-31 or 2026-01-31T10:00:00Z")
+                format!(
+                    "\"{shown}\" is not a date: {name} takes 2026-01-31 or 2026-01-31T10:00:00Z"
+                )
             })?;
             Value::Nanos(time.unix_nanos())
         }
@@ -537,31 +626,49 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
             parse_span(&text)
                 .map(|span| span.0)
                 .filter(|nanos| *nanos >= 0)
-                .ok_or_else(|| format!("\"{shown}\" is not a duration: {name} takes 30m, 12h, 7d"))?,
+                .ok_or_else(|| {
+                    format!("\"{shown}\" is not a duration: {name} takes 30m, 12h, 7d")
+                })?,
         ),
         Field::Copies | Field::Min | Field::Max => Value::Number(
-            text.parse().map_err(|_| format!("\"{shown}\" is not a number: {name} takes an integer"))?,
+            text.parse()
+                .map_err(|_| format!("\"{shown}\" is not a number: {name} takes an integer"))?,
         ),
         Field::Size => Value::Number(
             parse_size(&text)
                 .ok()
                 .and_then(|size| i64::try_from(size).ok())
-                .ok_or_else(|| format!("\"{shown}\" is not a size: {name} takes 4096, 10MB, 1.5GiB"))?,
+                .ok_or_else(|| {
+                    format!("\"{shown}\" is not a size: {name} takes 4096, 10MB, 1.5GiB")
+                })?,
         ),
         Field::Status => {
             let status = TrackerStatus::all()
                 .find(|status| status.0 != 0 && status.name() == Some(&text.to_ascii_lowercase()));
             Value::Status(status.ok_or_else(|| {
-                let known: Vec<_> = TrackerStatus::all().skip(1).filter_map(TrackerStatus::name).collect();
-                format!("there is no status \"{shown}\"; choose from {}", known.join(", "))
+                let known: Vec<_> = TrackerStatus::all()
+                    .skip(1)
+                    .filter_map(TrackerStatus::name)
+                    .collect();
+                format!(
+                    "there is no status \"{shown}\"; choose from {}",
+                    known.join(", ")
+                )
             })?)
         }
         _ if is_match => return Ok(Value::Pattern(Box::new(expression(&text)?))),
-        _ if is_order => return Err(format!("{name} is a text field; compare it with =, !=, ~ or !~")),
+        _ if is_order => {
+            return Err(format!(
+                "{name} is a text field; compare it with =, !=, ~ or !~"
+            ));
+        }
         _ => Value::Text(text),
     };
     if is_match || (is_order && matches!(value, Value::Status(_) | Value::Text(_))) {
-        return Err(format!("{name} cannot be compared by {}", Token::Op(op).shown()));
+        return Err(format!(
+            "{name} cannot be compared by {}",
+            Token::Op(op).shown()
+        ));
     }
     Ok(value)
 }

@@ -16,31 +16,44 @@ const MAX_NAMED: usize = 20;
 
 /// Checks that required arguments are present and that CID arguments are valid.
 pub(crate) fn check_arguments(run: &Run) -> CommandResult {
-    let args: Vec<String> = run.args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+    let args: Vec<String> = run
+        .args
+        .iter()
+        .map(|arg| arg.to_string_lossy().into_owned())
+        .collect();
     let name = run.path.join(" ");
     let is_cid = |text: &str| match parse_cid(text) {
         Ok(_) => Ok(()),
         Err(cause) => {
             let cause = cause.trim_start_matches("invalid cid: ").to_owned();
-            Err(CommandError::Usage(format!("{name}: \"{}\" is not a valid CID: {cause}", excerpt(text, 60))))
+            Err(CommandError::Usage(format!(
+                "{name}: \"{}\" is not a valid CID: {cause}",
+                excerpt(text, 60)
+            )))
         }
     };
     match run.path[..] {
-        ["status" | "recover" | "repin"] | ["orphans", "rm"] => args.iter().try_for_each(|text| is_cid(text)),
-        ["pin", "edit"] if args.is_empty() => Err(CommandError::Usage("pin edit: a CID is needed".into())),
+        ["status" | "recover" | "repin"] | ["orphans", "rm"] => {
+            args.iter().try_for_each(|text| is_cid(text))
+        }
+        ["pin", "edit"] if args.is_empty() => {
+            Err(CommandError::Usage("pin edit: a CID is needed".into()))
+        }
         ["pin", "ls" | "edit" | "move"] => args.iter().try_for_each(|text| is_cid(text)),
         ["pin", "restore"] if args.is_empty() != run.flags.is_set("since") => {
-            Err(CommandError::Usage("pin restore: give either CIDs or a duration such as --since 1h".into()))
+            Err(CommandError::Usage(
+                "pin restore: give either CIDs or a duration such as --since 1h".into(),
+            ))
         }
         ["pin", "forget"] if args.is_empty() => {
             Err(CommandError::Usage("pin forget: a CID is needed".into()))
         }
-        ["pin", "add" | "rm"] if args.is_empty() => {
-            Err(CommandError::Usage(format!("{name}: a CID or a path is needed")))
-        }
-        ["pin", "update"] if args.len() < 2 => {
-            Err(CommandError::Usage("pin update: the existing CID and the new one are needed".into()))
-        }
+        ["pin", "add" | "rm"] if args.is_empty() => Err(CommandError::Usage(format!(
+            "{name}: a CID or a path is needed"
+        ))),
+        ["pin", "update"] if args.len() < 2 => Err(CommandError::Usage(
+            "pin update: the existing CID and the new one are needed".into(),
+        )),
         ["pin", "update"] if !args[0].contains('/') => is_cid(&args[0]),
         ["pin", "add" | "rm"] => args.iter().try_for_each(|text| {
             let is_path = text.contains('/');
@@ -55,7 +68,11 @@ pub(crate) fn check_arguments(run: &Run) -> CommandResult {
 
 /// Formats a count with its noun, for example `1 pin` or `3 pins`.
 pub(crate) fn pluralize(n: usize, what: &str) -> String {
-    if n == 1 { format!("{n} {what}") } else { format!("{n} {what}s") }
+    if n == 1 {
+        format!("{n} {what}")
+    } else {
+        format!("{n} {what}s")
+    }
 }
 
 /// Returns the confirmation question for a command, or `None` if the command needs no confirmation.
@@ -64,33 +81,55 @@ fn question(run: &Run, names: &Names) -> Option<String> {
         return None;
     }
     let local = run.flags.bool("local");
-    let whose = if local { "the contacted peer" } else { "every peer" };
+    let whose = if local {
+        "the contacted peer"
+    } else {
+        "every peer"
+    };
     match run.path[..] {
-        ["pin", "rm"] if run.args.len() > 1 => {
-            Some(format!("Unpin {} and allow their content to be deleted", pluralize(run.args.len(), "item")))
-        }
+        ["pin", "rm"] if run.args.len() > 1 => Some(format!(
+            "Unpin {} and allow their content to be deleted",
+            pluralize(run.args.len(), "item")
+        )),
         ["pin", "restore"] if run.flags.is_set("since") => {
             let since = excerpt(run.flags.string("since"), 40);
-            Some(format!("Restore all pins that were removed in the last {since}"))
+            Some(format!(
+                "Restore all pins that were removed in the last {since}"
+            ))
         }
         ["pin", "forget"] => {
             let pins = pluralize(run.args.len(), "removed pin");
-            Some(format!("Forget {pins} on every peer, which cannot be undone"))
+            Some(format!(
+                "Forget {pins} on every peer, which cannot be undone"
+            ))
         }
         ["names", "rm"] if run.args.len() == 1 => {
             let name = run.args[0].to_string_lossy();
-            Some(format!("Remove the name {} and release all its versions", excerpt(&name, 64)))
+            Some(format!(
+                "Remove the name {} and release all its versions",
+                excerpt(&name, 64)
+            ))
         }
         ["orphans", "rm"] if run.args.is_empty() => Some(format!("Unpin all orphans on {whose}")),
-        ["recover" | "sync"] if run.args.is_empty() => Some(format!("Retry all failed pins on {whose}")),
+        ["recover" | "sync"] if run.args.is_empty() => {
+            Some(format!("Retry all failed pins on {whose}"))
+        }
         ["peers", "rm"] => {
-            let peer = run.args.first().map(|arg| arg.to_string_lossy()).unwrap_or_default();
+            let peer = run
+                .args
+                .first()
+                .map(|arg| arg.to_string_lossy())
+                .unwrap_or_default();
             let name = parse_peer_id(&peer).ok().and_then(|id| names.get(&id));
             let name = name.map(|name| format!("{name}, ")).unwrap_or_default();
             Some(format!("Remove the peer {name}{peer} from the cluster"))
         }
-        ["health", "assume-synced"] => Some("Treat the pinset of the contacted peer as complete".to_owned()),
-        ["ipfs", "gc"] => Some(format!("Delete all unpinned content from the IPFS repository of {whose}")),
+        ["health", "assume-synced"] => {
+            Some("Treat the pinset of the contacted peer as complete".to_owned())
+        }
+        ["ipfs", "gc"] => Some(format!(
+            "Delete all unpinned content from the IPFS repository of {whose}"
+        )),
         _ => None,
     }
 }
@@ -119,11 +158,16 @@ impl Confirmer<'_> {
         run: &Run,
         names: &Names,
     ) -> CommandResult {
-        let Some(question) = question(run, names) else { return Ok(()) };
+        let Some(question) = question(run, names) else {
+            return Ok(());
+        };
         match run.path[..] {
             ["pin", "rm" | "forget"] => {
-                let args: Vec<String> =
-                    run.args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+                let args: Vec<String> = run
+                    .args
+                    .iter()
+                    .map(|arg| arg.to_string_lossy().into_owned())
+                    .collect();
                 self.confirm_pins(client, run, &question, &args).await
             }
             _ => self.confirm(&question),
@@ -131,11 +175,20 @@ impl Confirmer<'_> {
     }
 
     /// Asks for confirmation before `| each` runs a write command on `cids`.
-    pub(crate) async fn confirm_each(self, client: &RestClient, run: &Run, cids: &[String]) -> CommandResult {
+    pub(crate) async fn confirm_each(
+        self,
+        client: &RestClient,
+        run: &Run,
+        cids: &[String],
+    ) -> CommandResult {
         if cids.is_empty() || !catalog::is_write(run) {
             return Ok(());
         }
-        let question = format!("Run {} for {}", run.path.join(" "), pluralize(cids.len(), "pin"));
+        let question = format!(
+            "Run {} for {}",
+            run.path.join(" "),
+            pluralize(cids.len(), "pin")
+        );
         self.confirm_pins(client, run, &question, cids).await
     }
 
@@ -154,11 +207,22 @@ impl Confirmer<'_> {
         let cids: Vec<_> = shown.iter().filter_map(|arg| parse_cid(arg).ok()).collect();
         let are_removed = matches!(run.path[..], ["pin", "forget" | "restore"]);
         // If the names cannot be read, the question has the CIDs, and the command reports the peer's error.
-        let mut names =
-            Box::pin(labels::describe(client, &cids, are_removed)).await.unwrap_or_default().into_iter();
-        let name =
-            |arg: &String| parse_cid(arg).ok().and_then(|_| names.next()).unwrap_or_else(|| arg.clone());
-        let mut list = shown.iter().map(name).map(|name| excerpt(&name, 200)).collect::<Vec<_>>().join(", ");
+        let mut names = Box::pin(labels::describe(client, &cids, are_removed))
+            .await
+            .unwrap_or_default()
+            .into_iter();
+        let name = |arg: &String| {
+            parse_cid(arg)
+                .ok()
+                .and_then(|_| names.next())
+                .unwrap_or_else(|| arg.clone())
+        };
+        let mut list = shown
+            .iter()
+            .map(name)
+            .map(|name| excerpt(&name, 200))
+            .collect::<Vec<_>>()
+            .join(", ");
         if args.len() > shown.len() {
             list.push_str(&format!(" and {} more", args.len() - shown.len()));
         }
@@ -191,6 +255,12 @@ impl Confirmer<'_> {
                 crate::shell::editor::ask(&format!("{question}? [y/N] "))
             }
         };
-        if is_yes { Ok(()) } else { Err(CommandError::Message("cancelled; nothing was changed".into())) }
+        if is_yes {
+            Ok(())
+        } else {
+            Err(CommandError::Message(
+                "cancelled; nothing was changed".into(),
+            ))
+        }
     }
 }

@@ -16,7 +16,9 @@ pub(crate) async fn fetch(client: &RestClient) -> Result<HealthSummary, String> 
         Ok(Ok(health)) => Ok(health),
         Ok(Err(error)) if error.code == 404 => Err("this peer has no health summary".to_owned()),
         Ok(Err(error)) => Err(describe_call_error(&error)),
-        Err(_) => Err(format!("the peer sent no health summary within {TIMEOUT:?}")),
+        Err(_) => Err(format!(
+            "the peer sent no health summary within {TIMEOUT:?}"
+        )),
     }
 }
 
@@ -30,7 +32,10 @@ pub(crate) fn details(problem: &HealthProblem) -> Vec<String> {
     let mut lines = vec![headline(problem)];
     lines.extend(problem.examples.iter().map(|cid| format!("  Pin: {cid}")));
     if !problem.command.is_empty() {
-        lines.push(format!("  Next: {}", clean(problem.command.trim_start_matches("ipfs-cluster-ctl "))));
+        lines.push(format!(
+            "  Next: {}",
+            clean(problem.command.trim_start_matches("ipfs-cluster-ctl "))
+        ));
     }
     lines
 }

@@ -10,7 +10,11 @@ use crate::shell::pipe::STAGES;
 
 /// Returns the help page of the command at `path`, or the overview if `path` is empty. With a `width`, the page
 /// is wrapped to that many columns.
-pub(crate) fn page(app: &App, path: &[String], width: Option<usize>) -> Result<String, CommandError> {
+pub(crate) fn page(
+    app: &App,
+    path: &[String],
+    width: Option<usize>,
+) -> Result<String, CommandError> {
     let text = unwrapped_page(app, path, width.is_some())?;
     Ok(match width {
         Some(width) => text.lines().map(|line| wrap_line(line, width)).collect(),
@@ -25,7 +29,9 @@ fn wrap_line(line: &str, max: usize) -> String {
         return format!("{line}\n");
     }
     let text = line.trim_start();
-    let (left, right) = text.split_once("  ").map_or(("", text), |(left, right)| (left, right.trim_start()));
+    let (left, right) = text
+        .split_once("  ")
+        .map_or(("", text), |(left, right)| (left, right.trim_start()));
     let head = &line[..line.len() - right.len()];
     let (mut out, indent) = if width(head) <= max / 2 {
         (head.to_owned(), width(head))
@@ -35,7 +41,12 @@ fn wrap_line(line: &str, max: usize) -> String {
         out.push_str("\n      ");
         (out, 6)
     };
-    wrap(right, max.saturating_sub(indent), &" ".repeat(indent), &mut out);
+    wrap(
+        right,
+        max.saturating_sub(indent),
+        &" ".repeat(indent),
+        &mut out,
+    );
     out.push('\n');
     out
 }
@@ -62,8 +73,11 @@ fn unwrapped_page(app: &App, path: &[String], joins_lines: bool) -> Result<Strin
             if let Some((name, usage, about)) = STAGES.iter().find(|(known, ..)| known == name) {
                 return Ok(format!("| {name} {usage}\n{about}\n"));
             }
-            let near = crate::cli::table::nearest(name, commands.iter().map(|command| command.name));
-            let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+            let near =
+                crate::cli::table::nearest(name, commands.iter().map(|command| command.name));
+            let near = near
+                .map(|near| format!("; did you mean {near}?"))
+                .unwrap_or_default();
             return Err(CommandError::Usage(format!(
                 "there is no help page for {}{near}",
                 excerpt(name, 40)
@@ -75,7 +89,11 @@ fn unwrapped_page(app: &App, path: &[String], joins_lines: bool) -> Result<Strin
     match found.last() {
         None => Ok(overview(app)),
         Some(last) if !last.commands.is_empty() => {
-            let rows: Vec<_> = last.commands.iter().map(|command| row(last.name, command)).collect();
+            let rows: Vec<_> = last
+                .commands
+                .iter()
+                .map(|command| row(last.name, command))
+                .collect();
             Ok(help::aligned(&rows))
         }
         Some(_) => Ok(leaf(&found, joins_lines)),
@@ -96,15 +114,25 @@ const FEATURED_COMMAND: &str = "why";
 fn overview(app: &App) -> String {
     let ctl = crate::cli::ctl::app();
     let names = |wanted: &dyn Fn(&Command) -> bool| {
-        let found = app.commands.iter().filter(|command| wanted(command)).map(|command| command.name);
+        let found = app
+            .commands
+            .iter()
+            .filter(|command| wanted(command))
+            .map(|command| command.name);
         found.collect::<Vec<_>>().join(" ")
     };
     let is_of_ctl = |command: &Command| {
-        command.name != FEATURED_COMMAND && ctl.commands.iter().any(|known| known.name == command.name)
+        command.name != FEATURED_COMMAND
+            && ctl.commands.iter().any(|known| known.name == command.name)
     };
     let is_session_command = |command: &Command| catalog::SESSION_COMMANDS.contains(&command.name);
-    let others = app.commands.iter().filter(|command| !is_of_ctl(command) && !is_session_command(command));
-    let others: Vec<_> = others.map(|command| (command.name.to_owned(), command.usage.to_owned())).collect();
+    let others = app
+        .commands
+        .iter()
+        .filter(|command| !is_of_ctl(command) && !is_session_command(command));
+    let others: Vec<_> = others
+        .map(|command| (command.name.to_owned(), command.usage.to_owned()))
+        .collect();
     let stages: Vec<&str> = STAGES.iter().map(|(name, ..)| *name).collect();
     format!(
         "Commands of ipfs-cluster-ctl:\n   {}\n\n{}\nSession commands:\n   {}\n\n\
@@ -119,18 +147,33 @@ fn overview(app: &App) -> String {
 
 /// Renders the help page of a command that has no subcommands.
 fn leaf(path: &[&Command], joins_lines: bool) -> String {
-    let Some(command) = path.last() else { return String::new() };
+    let Some(command) = path.last() else {
+        return String::new();
+    };
     let names: Vec<&str> = path.iter().map(|command| command.name).collect();
     let mut flags = help::options(command.flags.iter());
     if catalog::supports_dry_run(&names) {
-        flags.push(("--dry-run".to_owned(), "print the requests instead of sending them".to_owned()));
+        flags.push((
+            "--dry-run".to_owned(),
+            "print the requests instead of sending them".to_owned(),
+        ));
     }
     let bracket = if flags.is_empty() { "" } else { " [FLAGS]" };
     let head = format!("{}{bracket} {}", names.join(" "), command.args_usage.trim());
     let mut page = format!("{}\n{}\n", head.trim_end(), command.usage);
     if !command.description.is_empty() {
-        let text = command.description.trim_matches('\n').replace(help::PROGRAM, catalog::NAME);
-        page.push_str(&format!("\n{}\n", if joins_lines { join_paragraphs(&text) } else { text }));
+        let text = command
+            .description
+            .trim_matches('\n')
+            .replace(help::PROGRAM, catalog::NAME);
+        page.push_str(&format!(
+            "\n{}\n",
+            if joins_lines {
+                join_paragraphs(&text)
+            } else {
+                text
+            }
+        ));
     }
     if !flags.is_empty() {
         page.push_str(&format!("\n{}", help::aligned(&flags)));
@@ -149,14 +192,20 @@ mod tests {
         for command in &app.commands {
             paths.push(vec![command.name.to_owned()]);
             paths.extend(
-                command.commands.iter().map(|leaf| vec![command.name.to_owned(), leaf.name.to_owned()]),
+                command
+                    .commands
+                    .iter()
+                    .map(|leaf| vec![command.name.to_owned(), leaf.name.to_owned()]),
             );
         }
         let letters = |text: &str| text.split_whitespace().collect::<String>();
         for path in &paths {
             for max in [20, 60, 80] {
                 let text = page(&app, path, Some(max)).unwrap();
-                assert!(text.lines().all(|line| width(line.trim_end()) <= max), "{text}");
+                assert!(
+                    text.lines().all(|line| width(line.trim_end()) <= max),
+                    "{text}"
+                );
                 assert_eq!(letters(&text), letters(&page(&app, path, None).unwrap()));
             }
         }
@@ -166,11 +215,20 @@ mod tests {
     fn every_command_has_a_help_page_without_the_ctl_program_name() {
         let app = catalog::app();
         let text = page(&app, &[], Some(80)).unwrap();
-        assert!(text.lines().all(|line| line.chars().count() <= 80) && text.lines().count() < 24, "{text}");
+        assert!(
+            text.lines().all(|line| line.chars().count() <= 80) && text.lines().count() < 24,
+            "{text}"
+        );
         for command in &app.commands {
             let page = page(&app, &[command.name.to_owned()], None).unwrap();
-            assert!(!page.is_empty() && !page.starts_with(' ') || !command.commands.is_empty(), "{page}");
-            assert!(!page.contains("ipfs-cluster-ctl ") || command.name == "format", "{page}");
+            assert!(
+                !page.is_empty() && !page.starts_with(' ') || !command.commands.is_empty(),
+                "{page}"
+            );
+            assert!(
+                !page.contains("ipfs-cluster-ctl ") || command.name == "format",
+                "{page}"
+            );
         }
     }
 }

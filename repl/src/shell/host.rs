@@ -9,7 +9,8 @@ use super::cache::Cache;
 use super::error::CommandError;
 
 /// A function that creates an API client for an address.
-pub type Connector = Arc<dyn Fn(Address) -> BoxFuture<'static, Result<RestClient, String>> + Send + Sync>;
+pub type Connector =
+    Arc<dyn Fn(Address) -> BoxFuture<'static, Result<RestClient, String>> + Send + Sync>;
 
 /// The address of a peer's REST API, parsed from the argument of `connect`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,7 +38,13 @@ impl Host {
     /// Creates a connection that is assumed to be reachable until a request fails.
     pub(crate) fn new(name: String, address: String, client: RestClient) -> Self {
         let client = client.for_console();
-        Self { name, address, client, cache: Cache::new(), is_reachable: true }
+        Self {
+            name,
+            address,
+            client,
+            cache: Cache::new(),
+            is_reachable: true,
+        }
     }
 
     /// Updates whether the peer is reachable, based on a request's result. Converts an API error to a shell error.

@@ -20,16 +20,25 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the candidates for a partial word, each as display text and inserted text. Whatever the peer refuses or does
 /// not send in time is not offered.
-pub(crate) async fn candidates(client: &RestClient, kind: Argument, word: &str) -> Vec<(String, String)> {
+pub(crate) async fn candidates(
+    client: &RestClient,
+    kind: Argument,
+    word: &str,
+) -> Vec<(String, String)> {
     let (typed, mut found) = (unquote(word), Vec::new());
-    let _ = tokio::time::timeout(TIMEOUT, Box::pin(collect(client, kind, &typed, &mut found))).await;
+    let _ =
+        tokio::time::timeout(TIMEOUT, Box::pin(collect(client, kind, &typed, &mut found))).await;
     found.retain(|name| name.starts_with(&typed) && !name.contains(is_control));
     found.sort_unstable();
     found.dedup();
     found.truncate(MAX_SHOWN);
     let candidate = |name: String| {
         // A path may follow the name of content.
-        let word = format!("{}{}", quote(&name), if kind == Argument::Content { "" } else { " " });
+        let word = format!(
+            "{}{}",
+            quote(&name),
+            if kind == Argument::Content { "" } else { " " }
+        );
         (name, word)
     };
     found.into_iter().map(candidate).collect()
@@ -38,16 +47,36 @@ pub(crate) async fn candidates(client: &RestClient, kind: Argument, word: &str) 
 async fn collect(client: &RestClient, kind: Argument, typed: &str, found: &mut Vec<String>) {
     if kind == Argument::Token {
         let tokens = client.tokens().await.unwrap_or_default().into_iter();
-        return found.extend(tokens.filter(|token| token.revoked_at.is_none()).map(|token| token.name));
+        return found.extend(
+            tokens
+                .filter(|token| token.revoked_at.is_none())
+                .map(|token| token.name),
+        );
     }
     if kind != Argument::Removed && !typed.contains('/') {
-        found.extend(client.published_names().await.unwrap_or_default().into_iter().map(|found| found.name));
+        found.extend(
+            client
+                .published_names()
+                .await
+                .unwrap_or_default()
+                .into_iter()
+                .map(|found| found.name),
+        );
     }
     let pins = match kind {
-        Argument::Removed => client.removed_files(None).map_ok(labels::of_removed).boxed(),
+        Argument::Removed => client
+            .removed_files(None)
+            .map_ok(labels::of_removed)
+            .boxed(),
         Argument::Content => {
             entries(client, typed, found).await;
-            labels::pins(client, &PinQuery { text: typed.to_owned(), ..PinQuery::default() })
+            labels::pins(
+                client,
+                &PinQuery {
+                    text: typed.to_owned(),
+                    ..PinQuery::default()
+                },
+            )
         }
         _ => return,
     };
@@ -59,7 +88,10 @@ async fn collect(client: &RestClient, kind: Argument, typed: &str, found: &mut V
         names.retain(|name| name.starts_with(typed));
         stream::iter(names)
     };
-    let mut names = pins.filter_map(|pin| future::ready(pin.ok())).flat_map(words).take(MAX_SHOWN);
+    let mut names = pins
+        .filter_map(|pin| future::ready(pin.ok()))
+        .flat_map(words)
+        .take(MAX_SHOWN);
     while let Some(name) = names.next().await {
         found.push(name);
     }
@@ -67,13 +99,22 @@ async fn collect(client: &RestClient, kind: Argument, typed: &str, found: &mut V
 
 /// Adds the entries of the stored directory in which `typed` ends.
 async fn entries(client: &RestClient, typed: &str, found: &mut Vec<String>) {
-    let Some((directory, start)) = typed.rsplit_once('/') else { return };
-    let resolved = names::content_path(client, OsStr::new(directory), &mut Output::to(&mut Silence)).await;
+    let Some((directory, start)) = typed.rsplit_once('/') else {
+        return;
+    };
+    let resolved =
+        names::content_path(client, OsStr::new(directory), &mut Output::to(&mut Silence)).await;
     let Ok((path, _)) = resolved else { return };
-    let Ok(mut entries) = client.content_list(&path).await else { return };
+    let Ok(mut entries) = client.content_list(&path).await else {
+        return;
+    };
     while let Some(Ok(entry)) = entries.next().await.filter(|_| found.len() < MAX_SHOWN) {
         if entry.name.starts_with(start) {
-            let slash = if entry.kind == FileKind::Directory { "/" } else { "" };
+            let slash = if entry.kind == FileKind::Directory {
+                "/"
+            } else {
+                ""
+            };
             found.push(format!("{directory}/{}{slash}", entry.name));
         }
     }
@@ -84,7 +125,11 @@ struct Silence;
 
 impl Sink for Silence {
     fn wants(&self) -> Wants {
-        Wants { text: false, json: false, cards: false }
+        Wants {
+            text: false,
+            json: false,
+            cards: false,
+        }
     }
 
     fn take(&mut self, _: Answer) -> bool {

@@ -36,17 +36,28 @@ pub fn print(
         app,
         line,
         &|globals| {
-            ask(app, globals, env, dialer, async |client| CacheSnapshot::within(&client, TIMEOUT).await)
+            ask(app, globals, env, dialer, async |client| {
+                CacheSnapshot::within(&client, TIMEOUT).await
+            })
         },
         &|globals, kind, word| {
-            ask(app, globals, env, dialer, async |client| listing::candidates(&client, kind, word).await)
+            ask(app, globals, env, dialer, async |client| {
+                listing::candidates(&client, kind, word).await
+            })
         },
     );
-    let Some(words) = offered else { return Err(Failure { line: String::new(), code: 1 }) };
-    let lines = words.into_iter().map(|(word, description)| match description.is_empty() {
-        true => format!("{word}\n"),
-        false => format!("{word}\t{description}\n"),
-    });
+    let Some(words) = offered else {
+        return Err(Failure {
+            line: String::new(),
+            code: 1,
+        });
+    };
+    let lines = words
+        .into_iter()
+        .map(|(word, description)| match description.is_empty() {
+            true => format!("{word}\n"),
+            false => format!("{word}\t{description}\n"),
+        });
     exit::print(&lines.collect::<String>());
     Ok(())
 }
@@ -78,12 +89,24 @@ fn offers(
         }
     }
     if let Some((name, value)) = typed.last.split_once('=').filter(|_| words.is_empty()) {
-        return Some(flag(app, name).map(|flag| global_flag_values(flag, value)).unwrap_or_default());
+        return Some(
+            flag(app, name)
+                .map(|flag| global_flag_values(flag, value))
+                .unwrap_or_default(),
+        );
     }
     let command: String = words.iter().map(|word| format!("{word} ")).collect();
     let line = format!("{command}{}", typed.last);
     let complete_with = |snapshot: &CacheSnapshot| {
-        completion::complete(&line, &Context { app, snapshot, hosts: &[], max_candidates: MAX_PINS })
+        completion::complete(
+            &line,
+            &Context {
+                app,
+                snapshot,
+                hosts: &[],
+                max_candidates: MAX_PINS,
+            },
+        )
     };
     let mut found = complete_with(&CacheSnapshot::default());
     if found.uses_cache {
@@ -92,14 +115,25 @@ fn offers(
     if let Some(kind) = found.listed {
         found.candidates.extend(listed(globals, kind, typed.last));
     }
-    let Completions { start, candidates, files, .. } = found;
+    let Completions {
+        start,
+        candidates,
+        files,
+        ..
+    } = found;
     // When completing a word such as `--filter=a,b`, the user's shell replaces everything after the equals sign.
     let is_flag = typed.last.starts_with('-');
-    let value = typed.last.find('=').filter(|_| is_flag).map_or(0, |at| at + 1);
+    let value = typed
+        .last
+        .find('=')
+        .filter(|_| is_flag)
+        .map_or(0, |at| at + 1);
     let before = line.get(command.len() + value..start).unwrap_or_default();
     let words = candidates.into_iter().map(|(shown, word)| {
-        let description =
-            shown.split_once("  ").map(|(_, description)| description.to_owned()).unwrap_or_default();
+        let description = shown
+            .split_once("  ")
+            .map(|(_, description)| description.to_owned())
+            .unwrap_or_default();
         (format!("{before}{}", word.trim_end()), description)
     });
     (!files).then(|| words.collect())
@@ -107,15 +141,25 @@ fn offers(
 
 /// Looks up the global flag that `word` names.
 fn flag<'a>(app: &'a App, word: &str) -> Option<&'a Flag> {
-    let name = word.trim_start_matches('-').split('=').next().unwrap_or_default();
+    let name = word
+        .trim_start_matches('-')
+        .split('=')
+        .next()
+        .unwrap_or_default();
     app.flags.iter().find(|flag| flag.names.contains(&name))
 }
 
 /// Returns the possible values of a global flag that start with `typed`.
 fn global_flag_values(flag: &Flag, typed: &str) -> Vec<(String, String)> {
-    let values: &[&str] = if flag.name() == "encoding" { &["text", "json"] } else { &[] };
+    let values: &[&str] = if flag.name() == "encoding" {
+        &["text", "json"]
+    } else {
+        &[]
+    };
     let fitting = values.iter().filter(|value| value.starts_with(typed));
-    fitting.map(|value| ((*value).to_owned(), String::new())).collect()
+    fitting
+        .map(|value| ((*value).to_owned(), String::new()))
+        .collect()
 }
 
 /// Runs `query` against the selected peer. The result is empty if that peer cannot be reached.
@@ -126,8 +170,13 @@ fn ask<T: Default>(
     dialer: DialerOf<'_>,
     query: impl AsyncFnOnce(RestClient) -> T,
 ) -> T {
-    let Ok((globals, _)) = app.globals(globals, env) else { return T::default() };
-    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
+    let Ok((globals, _)) = app.globals(globals, env) else {
+        return T::default();
+    };
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+    else {
         return T::default();
     };
     let answer = runtime.block_on(async {
@@ -204,7 +253,8 @@ mod tests {
 
     #[test]
     fn completion_queries_the_peer_selected_by_global_flags() {
-        let (_, requested) = offered("ctl -l '/ip4/10.0.0.1/tcp/1' --https --basic-auth=a:b status ");
+        let (_, requested) =
+            offered("ctl -l '/ip4/10.0.0.1/tcp/1' --https --basic-auth=a:b status ");
         let expected = ["-l", "/ip4/10.0.0.1/tcp/1", "--https", "--basic-auth=a:b"];
         assert_eq!(requested, Some(expected.map(OsString::from).to_vec()));
     }

@@ -24,7 +24,10 @@ impl Pager {
         if self.is_stopped {
             return false;
         }
-        let (columns, page) = (screen.columns().unwrap_or(80), screen.lines().saturating_sub(1).max(1));
+        let (columns, page) = (
+            screen.columns().unwrap_or(80),
+            screen.lines().saturating_sub(1).max(1),
+        );
         let n_rows: usize = text.lines().map(|line| height(line, columns)).sum();
         // Raw mode starts before the page is printed, so that every key pressed in response reaches the pager.
         if self.shows_all || self.n_rows + n_rows <= page || enable_raw_mode().is_err() {
@@ -72,7 +75,9 @@ fn read_key() -> Option<KeyCode> {
 fn height(line: &str, columns: usize) -> usize {
     let mut parts = line.split('\x1b');
     let first = parts.next().map_or(0, width);
-    let rest: usize = parts.map(|part| width(part.split_once('m').map_or(part, |(_, text)| text))).sum();
+    let rest: usize = parts
+        .map(|part| width(part.split_once('m').map_or(part, |(_, text)| text)))
+        .sum();
     (first + rest).div_ceil(columns.max(1)).max(1)
 }
 
@@ -82,6 +87,9 @@ mod tests {
 
     #[test]
     fn wrapped_lines_take_several_rows_and_colours_take_none() {
-        assert_eq!(["", "abcd", "abcde", "a\x1b[31mbcd\x1b[39m"].map(|line| height(line, 4)), [1, 1, 2, 1]);
+        assert_eq!(
+            ["", "abcd", "abcde", "a\x1b[31mbcd\x1b[39m"].map(|line| height(line, 4)),
+            [1, 1, 2, 1]
+        );
     }
 }

@@ -31,13 +31,18 @@ impl Word {
     /// Creates an unquoted word.
     #[cfg(test)]
     pub(crate) fn bare(text: &str) -> Self {
-        Self { chars: text.chars().map(|c| (c, false)).collect(), empty_quotes: Vec::new() }
+        Self {
+            chars: text.chars().map(|c| (c, false)).collect(),
+            empty_quotes: Vec::new(),
+        }
     }
 }
 
 impl fmt::Display for Word {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.chars.iter().try_for_each(|(c, _)| fmt::Write::write_char(f, *c))
+        self.chars
+            .iter()
+            .try_for_each(|(c, _)| fmt::Write::write_char(f, *c))
     }
 }
 
@@ -95,7 +100,10 @@ pub(crate) fn is_incomplete(line: &str) -> bool {
     if n_slashes % 2 == 1 {
         return true;
     }
-    matches!(statements(line, &|_| Some(String::new())), Err(Error::Quote(_)))
+    matches!(
+        statements(line, &|_| Some(String::new())),
+        Err(Error::Quote(_))
+    )
 }
 
 /// Quotes text as one word that both this shell and a POSIX shell parse back unchanged. The text must not contain
@@ -151,8 +159,13 @@ pub(crate) fn statements(
     if line.len() > MAX_LINE_BYTES {
         return Err(Error::TooLong(line.len()));
     }
-    let mut lexer =
-        Lexer { rest: line, variable, starts_command: true, recent: Vec::new(), has_condition: false };
+    let mut lexer = Lexer {
+        rest: line,
+        variable,
+        starts_command: true,
+        recent: Vec::new(),
+        has_condition: false,
+    };
     let mut parsed = Vec::new();
     let mut current = Statement::default();
     let mut is_piped = false;
@@ -197,11 +210,16 @@ pub(crate) fn statements(
                 if current.words.is_empty() || is_piped {
                     return Err(Error::NothingBefore(">"));
                 }
-                let Some(Token::Word(path)) = lexer.next()? else { return Err(Error::NothingAfter(">")) };
+                let Some(Token::Word(path)) = lexer.next()? else {
+                    return Err(Error::NothingAfter(">"));
+                };
                 if path.chars.is_empty() {
                     return Err(Error::NothingAfter(">"));
                 }
-                current.redirect = Some(Redirect { path: with_home(&path).to_string(), append });
+                current.redirect = Some(Redirect {
+                    path: with_home(&path).to_string(),
+                    append,
+                });
             }
             None | Some(Token::End) => {
                 if is_piped {
@@ -238,7 +256,9 @@ impl Lexer<'_> {
         while let Some(rest) = self.rest.strip_prefix("\\\n") {
             self.rest = rest.trim_start_matches([' ', '\t', '\r']);
         }
-        let Some(first) = self.rest.chars().next() else { return Ok(None) };
+        let Some(first) = self.rest.chars().next() else {
+            return Ok(None);
+        };
         if first == '#' {
             let end = self.rest.find('\n').unwrap_or(self.rest.len());
             self.rest = &self.rest[end..];
@@ -266,7 +286,11 @@ impl Lexer<'_> {
                     self.recent.remove(0);
                 }
                 self.recent.push(word.clone());
-                self.has_condition |= self.recent.iter().map(Word::to_string).eq(["pins", "where"]);
+                self.has_condition |= self
+                    .recent
+                    .iter()
+                    .map(Word::to_string)
+                    .eq(["pins", "where"]);
                 return Ok(Some(Token::Word(word)));
             }
         };
@@ -315,9 +339,13 @@ impl Lexer<'_> {
                         word.chars.push(('$', quote.is_some()));
                         continue;
                     }
-                    let value = (self.variable)(name).ok_or_else(|| Error::Unset(name.to_owned()))?;
+                    let value =
+                        (self.variable)(name).ok_or_else(|| Error::Unset(name.to_owned()))?;
                     word.chars.extend(value.chars().map(|c| (c, true)));
-                    while chars.peek().is_some_and(|(next, _)| *next < at + 1 + n_bytes) {
+                    while chars
+                        .peek()
+                        .is_some_and(|(next, _)| *next < at + 1 + n_bytes)
+                    {
                         chars.next();
                     }
                 }
@@ -335,12 +363,16 @@ impl Lexer<'_> {
 /// Returns the variable name that follows a `$`, and its length in bytes including any braces.
 fn variable_name(rest: &str) -> (&str, usize) {
     if let Some(inner) = rest.strip_prefix('{') {
-        return inner.find('}').map_or(("", 0), |end| (&inner[..end], end + 2));
+        return inner
+            .find('}')
+            .map_or(("", 0), |end| (&inner[..end], end + 2));
     }
     if rest.starts_with(|c: char| c.is_ascii_digit()) {
         return (&rest[..1], 1);
     }
-    let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
+    let end = rest
+        .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .unwrap_or(rest.len());
     (&rest[..end], end)
 }
 
@@ -369,7 +401,10 @@ mod tests {
         for (line, expected) in [
             ("pin  add x", &["pin", "add", "x"][..]),
             ("a 'b c' \"d e\"f", &["a", "b c", "d ef"]),
-            (r#"a\ b "c\"d" 'e\f' "g\h" ''"#, &["a b", "c\"d", "e\\f", "g\\h", ""]),
+            (
+                r#"a\ b "c\"d" 'e\f' "g\h" ''"#,
+                &["a b", "c\"d", "e\\f", "g\\h", ""],
+            ),
             (
                 "a $x \"$x\" '$x' ${x}y $_ $1z $ a$",
                 &["a", "a b", "a b", "$x", "a by", "Qm", "onez", "$", "a$"],
@@ -378,7 +413,10 @@ mod tests {
             ("a#b", &["a#b"]),
             ("a;", &["a"]),
             ("a \\\n  b\\\nc", &["a", "bc"]),
-            ("pins where created > 2026-01-01", &["pins", "where", "created", ">", "2026-01-01"]),
+            (
+                "pins where created > 2026-01-01",
+                &["pins", "where", "created", ">", "2026-01-01"],
+            ),
             ("pins where size>1GiB", &["pins", "where", "size>1GiB"]),
         ] {
             assert_eq!(words(line), expected, "{line}");
@@ -387,13 +425,29 @@ mod tests {
 
     #[test]
     fn pipes_programs_and_files_end_a_command() {
-        let all = read("a 1 | head 3 | json > 'f g'; b >> h\n!ls -l; x | y\nc | !grep ';' | wc").unwrap();
+        let all =
+            read("a 1 | head 3 | json > 'f g'; b >> h\n!ls -l; x | y\nc | !grep ';' | wc").unwrap();
         assert_eq!(all.len(), 4);
         assert_eq!(all[0].stages.len(), 2);
-        assert_eq!(all[0].redirect, Some(Redirect { path: "f g".into(), append: false }));
-        assert_eq!(all[1].redirect, Some(Redirect { path: "h".into(), append: true }));
+        assert_eq!(
+            all[0].redirect,
+            Some(Redirect {
+                path: "f g".into(),
+                append: false
+            })
+        );
+        assert_eq!(
+            all[1].redirect,
+            Some(Redirect {
+                path: "h".into(),
+                append: true
+            })
+        );
         assert_eq!(all[2].program.as_deref(), Some("ls -l; x | y"));
-        assert_eq!((all[3].words.len(), all[3].program.as_deref()), (1, Some("grep ';' | wc")));
+        assert_eq!(
+            (all[3].words.len(), all[3].program.as_deref()),
+            (1, Some("grep ';' | wc"))
+        );
         assert!(all[3].stages.is_empty());
         assert_eq!(read("  # nothing").unwrap(), []);
     }
@@ -416,7 +470,11 @@ mod tests {
             ("find max > f", Some("f")),
         ] {
             let statement = read(line).unwrap().remove(0);
-            assert_eq!(statement.redirect.as_ref().map(|to| to.path.as_str()), file, "{line}");
+            assert_eq!(
+                statement.redirect.as_ref().map(|to| to.path.as_str()),
+                file,
+                "{line}"
+            );
         }
     }
 
@@ -431,7 +489,10 @@ mod tests {
             ("a | | b", "a command is missing before |"),
             ("a >", "nothing follows >"),
             ("> f", "a command is missing before >"),
-            ("a > f g", "unexpected \"g\" after the file name; a redirection must come last"),
+            (
+                "a > f g",
+                "unexpected \"g\" after the file name; a redirection must come last",
+            ),
             ("a $nosuch", "$nosuch is not set"),
             ("!", "nothing follows !"),
         ] {
@@ -454,9 +515,13 @@ mod tests {
 
     #[test]
     fn quoted_text_round_trips_as_one_word() {
-        let signs = (' '..='~').flat_map(|c| [format!("{c}a"), format!("a{c}"), format!("a {c} b")]);
+        let signs =
+            (' '..='~').flat_map(|c| [format!("{c}a"), format!("a{c}"), format!("a {c} b")]);
         for text in signs.chain(["beta | !touch ran".to_owned(), "$x '\"é".to_owned()]) {
-            assert_eq!(words(&format!("diff {} z", quote(&text))), ["diff", text.as_str(), "z"]);
+            assert_eq!(
+                words(&format!("diff {} z", quote(&text))),
+                ["diff", text.as_str(), "z"]
+            );
             assert_eq!(unquote(&quote(&text)), text);
         }
     }

@@ -49,17 +49,27 @@ pub(crate) enum Format {
 
 impl Format {
     /// Every output format with its name.
-    pub(crate) const ALL: [(&'static str, Self); 4] =
-        [("table", Self::Table), ("json", Self::Json), ("csv", Self::Csv), ("ctl", Self::Ctl)];
+    pub(crate) const ALL: [(&'static str, Self); 4] = [
+        ("table", Self::Table),
+        ("json", Self::Json),
+        ("csv", Self::Csv),
+        ("ctl", Self::Ctl),
+    ];
 
     /// Looks up an output format by name.
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, format)| *format)
+        Self::ALL
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, format)| *format)
     }
 
     /// Returns the name of the output format.
     pub(crate) fn name(self) -> &'static str {
-        Self::ALL.iter().find(|(_, format)| *format == self).map_or("", |(name, _)| name)
+        Self::ALL
+            .iter()
+            .find(|(_, format)| *format == self)
+            .map_or("", |(name, _)| name)
     }
 }
 
@@ -67,16 +77,28 @@ impl Format {
 pub(crate) const STAGES: [(&str, &str, &str); 12] = [
     ("head", "N", "Keep the first N results"),
     ("tail", "N", "Keep the last N results"),
-    ("grep", "[-v] EXPRESSION", "Keep the results that match, or with -v those that do not"),
+    (
+        "grep",
+        "[-v] EXPRESSION",
+        "Keep the results that match, or with -v those that do not",
+    ),
     ("count", "", "Count the results"),
     ("sort", "FIELD [desc]", "Sort by a column"),
-    ("columns", "NAME,...", "Print only these columns, in this order"),
+    (
+        "columns",
+        "NAME,...",
+        "Print only these columns, in this order",
+    ),
     ("each", "COMMAND", "Run the command once for each CID"),
     ("table", "", "Print a table"),
     ("json", "", "Print the JSON that the REST API sends"),
     ("csv", "", "Print CSV for spreadsheets"),
     ("ctl", "", "Print the text format of ipfs-cluster-ctl"),
-    ("!PROGRAM", "", "Send the output to a program on this machine"),
+    (
+        "!PROGRAM",
+        "",
+        "Send the output to a program on this machine",
+    ),
 ];
 
 enum Stage {
@@ -84,7 +106,12 @@ enum Stage {
     Tail(usize, VecDeque<Answer>),
     Grep(Box<Regex>, bool),
     Count(u64),
-    Sort { field: String, is_descending: bool, buffered: Vec<(Cell, Answer)>, head_limit: Option<usize> },
+    Sort {
+        field: String,
+        is_descending: bool,
+        buffered: Vec<(Cell, Answer)>,
+        head_limit: Option<usize>,
+    },
 }
 
 /// The output pipeline of one command: it filters, formats and writes the command's output items.
@@ -133,7 +160,16 @@ pub(crate) struct PipeArgs<'a> {
 impl Pipe {
     /// Parses the stages, and checks that the output file can be written.
     pub(crate) fn new(args: PipeArgs<'_>) -> Result<Self, CommandError> {
-        let PipeArgs { stages, program, redirect, delivery, mut format, mut view, screen, clock } = args;
+        let PipeArgs {
+            stages,
+            program,
+            redirect,
+            delivery,
+            mut format,
+            mut view,
+            screen,
+            clock,
+        } = args;
         let (mut read, mut collected, mut columns) = (Vec::new(), None, Vec::<String>::new());
         for words in stages {
             let words: Vec<String> = words.iter().map(Word::to_string).collect();
@@ -142,26 +178,40 @@ impl Pipe {
             } else if words[0] == "each" {
                 collected = Some(Vec::new());
             } else if words[0] == "columns" && words.len() > 1 {
-                columns = words[1..].join(",").split_terminator(',').map(str::to_owned).collect();
+                columns = words[1..]
+                    .join(",")
+                    .split_terminator(',')
+                    .map(str::to_owned)
+                    .collect();
                 columns.retain(|name| !name.is_empty());
             } else {
                 read.push(stage(&words).map_err(CommandError::Usage)?);
             }
         }
         if !columns.is_empty() && matches!(format, Format::Json | Format::Ctl) {
-            let message = format!("columns cannot change the format {}; add | table or | csv", format.name());
+            let message = format!(
+                "columns cannot change the format {}; add | table or | csv",
+                format.name()
+            );
             return Err(CommandError::Usage(message));
         }
         for at in 1..read.len() {
-            let Stage::Head(n @ 0..=MAX_BUFFERED) = read[at] else { continue };
+            let Stage::Head(n @ 0..=MAX_BUFFERED) = read[at] else {
+                continue;
+            };
             if let Stage::Sort { head_limit, .. } = &mut read[at - 1] {
                 *head_limit = Some(n);
             }
         }
         if program.is_some() || redirect.is_some() {
-            view = View { width: None, colour: false, ..view };
+            view = View {
+                width: None,
+                colour: false,
+                ..view
+            };
         }
-        let destination = Destination::new(program, redirect, delivery).map_err(CommandError::Message)?;
+        let destination =
+            Destination::new(program, redirect, delivery).map_err(CommandError::Message)?;
         Ok(Self {
             stages: read,
             format,
@@ -185,14 +235,20 @@ impl Pipe {
 
     /// Sends plain text through the pipeline, one item per line. Returns `false` if no more output is accepted.
     pub(crate) fn print_line(&mut self, text: &str) -> bool {
-        text.lines().all(|line| self.take(Answer { text: format!("{line}\n"), ..Answer::default() }))
+        text.lines().all(|line| {
+            self.take(Answer {
+                text: format!("{line}\n"),
+                ..Answer::default()
+            })
+        })
     }
 
     /// Prints a remark below a table, but only if the table goes directly to a terminal.
     pub(crate) fn note(&mut self, text: &str) {
         if self.is_terminal_table() && self.collected.is_none() {
             self.table.flush(&self.view, &mut self.text);
-            self.text.push_str(&Tone::Faint.paint(&clean(text), self.view.colour));
+            self.text
+                .push_str(&Tone::Faint.paint(&clean(text), self.view.colour));
             self.text.push('\n');
         }
     }
@@ -243,8 +299,14 @@ impl Pipe {
 
     /// Returns whether the pipeline accepts a preformatted report, which has lines but no fields.
     pub(crate) fn accepts_reports(&self) -> bool {
-        let needs_fields = self.stages.iter().any(|stage| matches!(stage, Stage::Sort { .. }));
-        self.format == Format::Table && !needs_fields && !self.has_columns() && self.collected.is_none()
+        let needs_fields = self
+            .stages
+            .iter()
+            .any(|stage| matches!(stage, Stage::Sort { .. }));
+        self.format == Format::Table
+            && !needs_fields
+            && !self.has_columns()
+            && self.collected.is_none()
     }
 
     /// Returns whether tables go directly to a terminal, without any stage, file or program in between.
@@ -257,7 +319,11 @@ impl Pipe {
     pub(crate) fn abort(mut self) {
         if self.destination.takes_partial_output() {
             // The count of an incomplete list would look like a result.
-            if self.stages.iter().any(|stage| matches!(stage, Stage::Count(_))) {
+            if self
+                .stages
+                .iter()
+                .any(|stage| matches!(stage, Stage::Count(_)))
+            {
                 self.stages.clear();
             }
             // The command's own error is reported instead of this one.
@@ -279,7 +345,11 @@ impl Pipe {
                     let rows = Some(rows).filter(|_| self.format == Format::Csv);
                     vec![Answer { rows, text, json }]
                 }
-                Stage::Sort { buffered, is_descending, .. } => {
+                Stage::Sort {
+                    buffered,
+                    is_descending,
+                    ..
+                } => {
                     sort(buffered, *is_descending);
                     buffered.drain(..).map(|(_, answer)| answer).collect()
                 }
@@ -300,7 +370,9 @@ impl Pipe {
 
     /// Sends an item through the stages, starting at index `from`. Returns `false` if no more items are accepted.
     fn pass(&mut self, from: usize, answer: Answer) -> bool {
-        let Some(stage) = self.stages.get_mut(from) else { return self.emit(answer) };
+        let Some(stage) = self.stages.get_mut(from) else {
+            return self.emit(answer);
+        };
         match stage {
             Stage::Head(0) => false,
             Stage::Head(left) => {
@@ -317,19 +389,33 @@ impl Pipe {
             }
             Stage::Grep(expression, inverted) => {
                 let is_found = item_matches(&answer, expression, &self.view);
-                if is_found == *inverted { true } else { self.pass(from + 1, answer) }
+                if is_found == *inverted {
+                    true
+                } else {
+                    self.pass(from + 1, answer)
+                }
             }
             Stage::Count(n) => {
                 *n += 1;
                 true
             }
-            Stage::Sort { field, is_descending, buffered, head_limit } => {
+            Stage::Sort {
+                field,
+                is_descending,
+                buffered,
+                head_limit,
+            } => {
                 let Some(key) = key(&answer, field) else {
                     let field = excerpt(field, 40);
-                    let known = answer.rows.map(|rows| rows.columns.join(", ")).unwrap_or_default();
+                    let known = answer
+                        .rows
+                        .map(|rows| rows.columns.join(", "))
+                        .unwrap_or_default();
                     self.failure = Some(match known.as_str() {
                         "" => "sort: these lines have no fields".to_owned(),
-                        known => format!("sort: there is no field \"{field}\"; choose from {known}"),
+                        known => {
+                            format!("sort: there is no field \"{field}\"; choose from {known}")
+                        }
                     });
                     return false;
                 };
@@ -390,7 +476,11 @@ impl Pipe {
             (Format::Table | Format::Ctl, _) => {
                 self.table.flush(&self.view, &mut self.text);
                 for line in answer.text.lines() {
-                    self.text.push_str(&if self.needs_escaping { clean(line) } else { line.into() });
+                    self.text.push_str(&if self.needs_escaping {
+                        clean(line)
+                    } else {
+                        line.into()
+                    });
                     self.text.push('\n');
                 }
             }
@@ -407,7 +497,11 @@ impl Pipe {
             for c in document.chars() {
                 if clean(c.encode_utf8(&mut [0; 4])).len() > c.len_utf8() {
                     let mut units = [0; 2];
-                    self.text.extend(c.encode_utf16(&mut units).iter().map(|unit| format!("\\u{unit:04x}")));
+                    self.text.extend(
+                        c.encode_utf16(&mut units)
+                            .iter()
+                            .map(|unit| format!("\\u{unit:04x}")),
+                    );
                 } else {
                     self.text.push(c);
                 }
@@ -422,7 +516,11 @@ impl Pipe {
         let Some(rows) = rows else {
             for line in text.lines() {
                 let line = field(line);
-                self.text.push_str(&if self.needs_escaping { clean(&line) } else { line.into() });
+                self.text.push_str(&if self.needs_escaping {
+                    clean(&line)
+                } else {
+                    line.into()
+                });
                 self.text.push_str("\r\n");
             }
             return;
@@ -435,7 +533,11 @@ impl Pipe {
         for row in &rows.rows {
             let cells: Vec<String> = row.iter().map(|cell| field(&cell.plain())).collect();
             let line = cells.join(",");
-            self.text.push_str(&if self.needs_escaping { clean(&line) } else { line.into() });
+            self.text.push_str(&if self.needs_escaping {
+                clean(&line)
+            } else {
+                line.into()
+            });
             self.text.push_str("\r\n");
         }
     }
@@ -451,10 +553,12 @@ impl Pipe {
         if text.is_empty() {
             return true;
         }
-        self.destination.write(&self.screen, &text).unwrap_or_else(|failure| {
-            self.failure = Some(failure);
-            false
-        })
+        self.destination
+            .write(&self.screen, &text)
+            .unwrap_or_else(|failure| {
+                self.failure = Some(failure);
+                false
+            })
     }
 }
 
@@ -468,12 +572,17 @@ impl Sink for Pipe {
     }
 
     fn take_bytes(&mut self, bytes: &[u8]) -> Option<bool> {
-        let is_shown = self.screen.is_terminal && matches!(self.destination, Destination::Screen(_));
+        let is_shown =
+            self.screen.is_terminal && matches!(self.destination, Destination::Screen(_));
         if is_shown || self.has_stages() || self.collected.is_some() {
             return None;
         }
         let written = self.destination.write_bytes(&self.screen, bytes);
-        Some(written.map_err(|failure| self.failure = Some(failure)).unwrap_or(false))
+        Some(
+            written
+                .map_err(|failure| self.failure = Some(failure))
+                .unwrap_or(false),
+        )
     }
 
     fn take(&mut self, answer: Answer) -> bool {
@@ -486,10 +595,18 @@ impl Sink for Pipe {
         }
         // Split an output item with several table rows into one item per row, so that pipeline stages filter and sort
         // each row separately.
-        let Some(Rows { columns, rows, .. }) = answer.rows else { return true };
-        rows.into_iter()
-            .all(|row| self.pass(0, Answer { rows: Some(Rows::one(columns, row)), ..Answer::default() }))
-            || self.discards_output()
+        let Some(Rows { columns, rows, .. }) = answer.rows else {
+            return true;
+        };
+        rows.into_iter().all(|row| {
+            self.pass(
+                0,
+                Answer {
+                    rows: Some(Rows::one(columns, row)),
+                    ..Answer::default()
+                },
+            )
+        }) || self.discards_output()
     }
 
     fn wants_progress(&self) -> bool {
@@ -521,7 +638,8 @@ fn item_matches(answer: &Answer, expression: &Regex, view: &View) -> bool {
         None => expression.is_match(&answer.text),
         Some(rows) => rows.rows.iter().flatten().any(|cell| {
             expression.is_match(&cell.plain())
-                || (matches!(cell, Cell::Peer(_) | Cell::Peers(_)) && expression.is_match(&view.cell(cell)))
+                || (matches!(cell, Cell::Peer(_) | Cell::Peers(_))
+                    && expression.is_match(&view.cell(cell)))
         }),
     }
 }
@@ -529,7 +647,13 @@ fn item_matches(answer: &Answer, expression: &Regex, view: &View) -> bool {
 fn key(answer: &Answer, field: &str) -> Option<Cell> {
     let rows = answer.rows.as_ref()?;
     let at = position(rows.columns, field)?;
-    Some(rows.rows.first().and_then(|row| row.get(at)).cloned().unwrap_or(Cell::Empty))
+    Some(
+        rows.rows
+            .first()
+            .and_then(|row| row.get(at))
+            .cloned()
+            .unwrap_or(Cell::Empty),
+    )
 }
 
 fn sort(buffered: &mut [(Cell, Answer)], is_descending: bool) {
@@ -574,7 +698,12 @@ fn stage(words: &[String]) -> Result<Stage, String> {
 }
 
 fn sorting(field: &str, is_descending: bool) -> Stage {
-    Stage::Sort { field: field.to_owned(), is_descending, buffered: Vec::new(), head_limit: None }
+    Stage::Sort {
+        field: field.to_owned(),
+        is_descending,
+        buffered: Vec::new(),
+        head_limit: None,
+    }
 }
 
 /// Compiles a regular expression. It is case-sensitive only if it contains an upper-case letter.
@@ -585,7 +714,15 @@ pub(crate) fn expression(text: &str) -> Result<Regex, String> {
         .build()
         .map_err(|error| {
             let cause = error.to_string();
-            let cause = cause.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-            format!("\"{}\" is not a valid regular expression: {cause}", excerpt(text, 60))
+            let cause = cause
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .trim_start_matches("error: ")
+                .to_owned();
+            format!(
+                "\"{}\" is not a valid regular expression: {cause}",
+                excerpt(text, 60)
+            )
         })
 }

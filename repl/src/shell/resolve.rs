@@ -25,7 +25,10 @@ pub(crate) async fn resolve_arguments(
     for (n, arg) in run.args.iter().enumerate() {
         let text = arg.to_string_lossy();
         args.push(match Lookup::of(run, n, &text) {
-            Some(lookup) => resolve_pin(host, &text, lookup, pipe).await?.to_string().into(),
+            Some(lookup) => resolve_pin(host, &text, lookup, pipe)
+                .await?
+                .to_string()
+                .into(),
             None => arg.clone(),
         });
     }
@@ -37,13 +40,21 @@ pub(crate) async fn resolve_arguments(
 pub(crate) fn needs_member_names(run: &Run, words: &[Word]) -> bool {
     match run.path[..] {
         ["why" | "repin"] | ["peers", "rm"] => true,
-        ["pins"] => words.iter().map(Word::to_string).any(|word| word.contains("peer")),
+        ["pins"] => words
+            .iter()
+            .map(Word::to_string)
+            .any(|word| word.contains("peer")),
         _ => false,
     }
 }
 
 fn clone(run: &Run, args: Vec<OsString>) -> Run {
-    Run { path: run.path.clone(), globals: Default::default(), flags: run.flags.clone(), args }
+    Run {
+        path: run.path.clone(),
+        globals: Default::default(),
+        flags: run.flags.clone(),
+        args,
+    }
 }
 
 /// Resolves an abbreviated CID or a name to exactly one pin.
@@ -58,13 +69,15 @@ async fn resolve_pin(
     let shown = excerpt(text, 60);
     match found.map_err(CommandError::from) {
         Ok(Some(cid)) => Ok(cid),
-        Ok(None) if text.contains('…') => {
-            Err(CommandError::Usage(format!("no pinned CID matches {shown}")))
-        }
+        Ok(None) if text.contains('…') => Err(CommandError::Usage(format!(
+            "no pinned CID matches {shown}"
+        ))),
         Ok(None) => Err(CommandError::Usage(format!(
             "\"{shown}\" is neither a CID nor the name of a pin; use find to search for part of a name"
         ))),
-        Err(CommandError::Message(text)) if text.contains(AMBIGUOUS) => Err(CommandError::Usage(text)),
+        Err(CommandError::Message(text)) if text.contains(AMBIGUOUS) => {
+            Err(CommandError::Usage(text))
+        }
         Err(error) => Err(error),
     }
 }
@@ -77,7 +90,9 @@ mod tests {
     #[test]
     fn abbreviated_cid_matches_by_prefix_and_suffix() {
         let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
-        assert!(cid_begins(&cid, &truncate_middle(&cid.to_string(), 13)) && cid_begins(&cid, "QmZUL"));
+        assert!(
+            cid_begins(&cid, &truncate_middle(&cid.to_string(), 13)) && cid_begins(&cid, "QmZUL")
+        );
         assert!(!cid_begins(&cid, "QmZULk…x") && !cid_begins(&cid, "mZUL"));
     }
 }

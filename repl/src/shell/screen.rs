@@ -87,8 +87,15 @@ impl Screen {
     /// Creates an in-memory screen with the same colour setting, for capturing the output of a watched command.
     pub(crate) fn captured(&self) -> (Self, Arc<Mutex<Vec<u8>>>) {
         // Reserve one column for the mark that `watch` puts before changed lines.
-        let (screen, memory) = Self::memory(self.columns().map(|columns| columns.saturating_sub(1)));
-        (Self { colour: self.colour, ..screen }, memory)
+        let (screen, memory) =
+            Self::memory(self.columns().map(|columns| columns.saturating_sub(1)));
+        (
+            Self {
+                colour: self.colour,
+                ..screen
+            },
+            memory,
+        )
     }
 
     /// Returns the terminal width, or `None` if the output is not a terminal.
@@ -97,8 +104,13 @@ impl Screen {
             _ if !self.is_terminal => None,
             Destination::Memory(_, columns) => *columns,
             Destination::Stdout => {
-                let columns = crossterm::terminal::size().map_or(0, |(columns, _)| usize::from(columns));
-                let columns = if columns == 0 { DEFAULT_COLUMNS } else { columns };
+                let columns =
+                    crossterm::terminal::size().map_or(0, |(columns, _)| usize::from(columns));
+                let columns = if columns == 0 {
+                    DEFAULT_COLUMNS
+                } else {
+                    columns
+                };
                 Some(columns.clamp(*COLUMNS.start(), *COLUMNS.end()))
             }
         }
@@ -107,7 +119,9 @@ impl Screen {
     /// Returns the terminal height, or a default if it is unknown.
     pub(crate) fn lines(&self) -> usize {
         let lines = match &self.to {
-            Destination::Stdout => crossterm::terminal::size().map_or(0, |(_, lines)| usize::from(lines)),
+            Destination::Stdout => {
+                crossterm::terminal::size().map_or(0, |(_, lines)| usize::from(lines))
+            }
             Destination::Memory(..) => 0,
         };
         if lines == 0 { DEFAULT_LINES } else { lines }
@@ -122,7 +136,12 @@ impl Screen {
     /// Disables terminal echo until [`Screen::restore_echo`] is called, so that keys typed ahead do not appear in the
     /// output of the running command.
     pub(crate) fn disable_echo(&self) {
-        let Some(before) = tcgetattr(io::stdin()).ok().filter(|_| self.is_full_terminal()) else { return };
+        let Some(before) = tcgetattr(io::stdin())
+            .ok()
+            .filter(|_| self.is_full_terminal())
+        else {
+            return;
+        };
         let mut silent = before.clone();
         silent.local_modes.remove(LocalModes::ECHO);
         // If the terminal rejects the change, echo stays on and there is nothing to restore.
@@ -174,8 +193,11 @@ impl Screen {
         let text = clean(text.trim_end()).into_owned();
         match &self.to {
             Destination::Stdout => {
-                let text =
-                    if io::stderr().is_terminal() { Tone::Bad.paint(&text, self.colour) } else { text };
+                let text = if io::stderr().is_terminal() {
+                    Tone::Bad.paint(&text, self.colour)
+                } else {
+                    text
+                };
                 let _ = writeln!(io::stderr().lock(), "{text}");
             }
             Destination::Memory(..) => drop(self.print(&format!("{text}\n"))),
@@ -209,7 +231,9 @@ impl Screen {
         match &self.to {
             Destination::Stdout => {
                 let mut out = io::stdout().lock();
-                out.write_all(text.as_ref()).and_then(|()| out.flush()).is_ok()
+                out.write_all(text.as_ref())
+                    .and_then(|()| out.flush())
+                    .is_ok()
             }
             Destination::Memory(memory, _) => {
                 memory.lock().extend_from_slice(text.as_ref());
@@ -230,7 +254,11 @@ impl Screen {
                 false if is_stdout => Stdio::inherit(),
                 false => Stdio::null(),
             })
-            .stdout(if is_stdout { Stdio::inherit() } else { Stdio::piped() })
+            .stdout(if is_stdout {
+                Stdio::inherit()
+            } else {
+                Stdio::piped()
+            })
             .spawn()?;
         let screen = self.clone();
         let copy_thread = child.stdout.take().map(|mut stdout| {
@@ -262,19 +290,25 @@ impl Spinner {
     fn start() -> Self {
         let (stop, stopped) = mpsc::sync_channel::<()>(0);
         let style = ProgressStyle::with_template("{spinner} {msg}{elapsed}, Ctrl-C stops");
-        let bar =
-            ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+        let bar = ProgressBar::new_spinner()
+            .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
         let shown = bar.clone();
         let thread = std::thread::spawn(move || {
             if stopped.recv_timeout(SPINNER_DELAY) != Err(mpsc::RecvTimeoutError::Timeout) {
                 return;
             }
-            while stopped.recv_timeout(Duration::from_millis(100)) == Err(mpsc::RecvTimeoutError::Timeout) {
+            while stopped.recv_timeout(Duration::from_millis(100))
+                == Err(mpsc::RecvTimeoutError::Timeout)
+            {
                 shown.tick();
             }
             shown.finish_and_clear();
         });
-        Self { bar, stop: Some(stop), thread: Some(thread) }
+        Self {
+            bar,
+            stop: Some(stop),
+            thread: Some(thread),
+        }
     }
 }
 
@@ -295,7 +329,10 @@ pub(crate) struct Program {
 impl Program {
     /// Writes to the program's standard input. Returns `false` if the program has closed it.
     pub(crate) fn feed(&mut self, bytes: &[u8]) -> bool {
-        self.child.stdin.as_mut().is_some_and(|stdin| stdin.write_all(bytes).is_ok())
+        self.child
+            .stdin
+            .as_mut()
+            .is_some_and(|stdin| stdin.write_all(bytes).is_ok())
     }
 
     /// Waits for the program to exit. Returns its exit code, or 128 plus the number of the signal that killed it.

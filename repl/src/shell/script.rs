@@ -19,9 +19,13 @@ pub(crate) fn read(path: &str) -> Result<String, String> {
 pub(crate) fn text(from: impl std::io::Read, name: &str) -> Result<String, String> {
     let mut bytes = Vec::new();
     let limit = MAX_LINE_BYTES as u64;
-    from.take(limit + 1).read_to_end(&mut bytes).map_err(|error| format!("{name}: {}", cause(&error)))?;
+    from.take(limit + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|error| format!("{name}: {}", cause(&error)))?;
     if bytes.len() as u64 > limit {
-        return Err(format!("{name} is too large; a script can have at most {limit} bytes"));
+        return Err(format!(
+            "{name} is too large; a script can have at most {limit} bytes"
+        ));
     }
     let text = String::from_utf8(cluster_compat::text::to_utf8(bytes)).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
@@ -44,7 +48,10 @@ mod tests {
 
     #[test]
     fn scripts_may_have_a_bom_or_be_utf16() {
-        let wide: Vec<u8> = "\u{feff}id\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let wide: Vec<u8> = "\u{feff}id\r\n"
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
         for bytes in [&b"\xef\xbb\xbfid\r\n"[..], &wide] {
             assert_eq!(text(bytes, "x").unwrap(), "id\n");
         }
@@ -54,7 +61,10 @@ mod tests {
     fn scripts_may_have_any_line_ends() {
         let lines = ["# a comment", "peers \\", "  | count", ""];
         for end in ["\r\n", "\r"] {
-            assert_eq!(text(lines.join(end).as_bytes(), "x").unwrap(), lines.join("\n"));
+            assert_eq!(
+                text(lines.join(end).as_bytes(), "x").unwrap(),
+                lines.join("\n")
+            );
         }
     }
 }

@@ -25,8 +25,12 @@ use tokio::time::{Instant, sleep};
 use crate::Archive;
 
 /// The status and the code with which MinIO, other servers, and a wrong permission answer for one bad object.
-pub(super) const READ_ERRORS: [(u16, &str); 4] =
-    [(503, "SlowDownRead"), (503, "SlowDown"), (500, "InternalError"), (403, "AccessDenied")];
+pub(super) const READ_ERRORS: [(u16, &str); 4] = [
+    (503, "SlowDownRead"),
+    (503, "SlowDown"),
+    (500, "InternalError"),
+    (403, "AccessDenied"),
+];
 
 #[derive(Debug)]
 pub(super) struct Object {
@@ -78,8 +82,12 @@ impl Bucket {
     /// Returns the keys in a directory, in the order in which they were written.
     pub(super) fn keys(&self, dir: &str) -> Vec<String> {
         let state = self.state();
-        let mut keys: Vec<String> =
-            state.objects.keys().filter(|key| key.starts_with(dir)).cloned().collect();
+        let mut keys: Vec<String> = state
+            .objects
+            .keys()
+            .filter(|key| key.starts_with(dir))
+            .cloned()
+            .collect();
         keys.sort_by_key(|key| state.objects[key].number);
         keys
     }
@@ -122,7 +130,10 @@ impl HttpService for Bucket {
         let (response, is_fatal) = {
             let mut state = self.state();
             state.n_requests += 1;
-            (state.serve(&head, body), state.fatal_request == Some(state.n_requests))
+            (
+                state.serve(&head, body),
+                state.fatal_request == Some(state.n_requests),
+            )
         };
         if is_fatal {
             self.killed.notify_waiters();
@@ -135,8 +146,13 @@ impl HttpService for Bucket {
 fn refusal((status, code): (u16, &str), retry_after: Option<u64>) -> HttpResponse {
     let response = retry_after
         .into_iter()
-        .fold(Response::builder(), |response, seconds| response.header("retry-after", seconds));
-    response.status(status).body(format!("<Error><Code>{code}</Code></Error>").into()).unwrap()
+        .fold(Response::builder(), |response, seconds| {
+            response.header("retry-after", seconds)
+        });
+    response
+        .status(status)
+        .body(format!("<Error><Code>{code}</Code></Error>").into())
+        .unwrap()
 }
 
 impl State {
@@ -145,17 +161,33 @@ impl State {
     }
 
     pub(super) fn pass_an_hour(&mut self) {
-        self.objects.values_mut().for_each(|object| object.modified_at -= SignedDuration::from_hours(1));
+        self.objects
+            .values_mut()
+            .for_each(|object| object.modified_at -= SignedDuration::from_hours(1));
     }
 
-    fn serve(&mut self, head: &http::request::Parts, body: Bytes) -> Result<HttpResponse, HttpError> {
+    fn serve(
+        &mut self,
+        head: &http::request::Parts,
+        body: Bytes,
+    ) -> Result<HttpResponse, HttpError> {
         if self.absent_until.is_some_and(|end| Instant::now() < end) {
-            return Err(HttpError::new(HttpErrorKind::Connect, std::io::Error::other("connection refused")));
+            return Err(HttpError::new(
+                HttpErrorKind::Connect,
+                std::io::Error::other("connection refused"),
+            ));
         }
-        if let Some((_, seconds)) = self.throttled_until.filter(|(end, _)| Instant::now() < *end) {
+        if let Some((_, seconds)) = self
+            .throttled_until
+            .filter(|(end, _)| Instant::now() < *end)
+        {
             return Ok(refusal((503, "SlowDown"), Some(seconds)));
         }
-        let key = head.uri.path().trim_start_matches("/bucket").trim_start_matches('/');
+        let key = head
+            .uri
+            .path()
+            .trim_start_matches("/bucket")
+            .trim_start_matches('/');
         let header = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap());
         let checksum = || base64::engine::general_purpose::STANDARD.encode(Md5::digest(&body));
         let done = Response::builder().header("etag", "\"0\"");
@@ -163,7 +195,11 @@ impl State {
             Method::PUT if self.is_locked && header("content-md5") != Some(checksum().as_str()) => {
                 refusal((400, "InvalidRequest"), None)
             }
-            Method::PUT if self.quota.is_some_and(|quota| self.n_bytes() + body.len() >= quota) => {
+            Method::PUT
+                if self
+                    .quota
+                    .is_some_and(|quota| self.n_bytes() + body.len() >= quota) =>
+            {
                 refusal((400, "QuotaExceeded"), None)
             }
             Method::PUT => {
@@ -181,9 +217,12 @@ impl State {
                 self.objects.remove(key);
                 done.status(204).body(Bytes::new().into()).unwrap()
             }
-            _ if key.is_empty() => {
-                done.body(self.list(Query::parse(head.uri.query().unwrap()).get("prefix")).into()).unwrap()
-            }
+            _ if key.is_empty() => done
+                .body(
+                    self.list(Query::parse(head.uri.query().unwrap()).get("prefix"))
+                        .into(),
+                )
+                .unwrap(),
             _ => self.read(key, header("range")),
         })
     }
@@ -195,16 +234,27 @@ impl State {
                 "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{time}</LastModified></Contents>"
             )
         };
-        let rows: String = self.objects.iter().filter(|(key, _)| key.starts_with(prefix)).map(row).collect();
+        let rows: String = self
+            .objects
+            .iter()
+            .filter(|(key, _)| key.starts_with(prefix))
+            .map(row)
+            .collect();
         format!("<ListBucketResult>{rows}</ListBucketResult>")
     }
 
     fn read(&self, key: &str, range: Option<&str>) -> HttpResponse {
-        let Some(Object { bytes, unreadable, .. }) = self.objects.get(key) else {
+        let Some(Object {
+            bytes, unreadable, ..
+        }) = self.objects.get(key)
+        else {
             return refusal((404, "NoSuchKey"), None);
         };
-        let (mut response, mut part) = (Response::builder().header("etag", "\"0\""), 0..bytes.len());
-        if let Some((first, last)) = range.and_then(|range| range.strip_prefix("bytes=")?.split_once('-')) {
+        let (mut response, mut part) =
+            (Response::builder().header("etag", "\"0\""), 0..bytes.len());
+        if let Some((first, last)) =
+            range.and_then(|range| range.strip_prefix("bytes=")?.split_once('-'))
+        {
             part = first.parse().unwrap()..bytes.len().min(last.parse::<usize>().unwrap() + 1);
             let range = format!("bytes {}-{}/{}", part.start, part.end - 1, bytes.len());
             response = response.status(206).header("content-range", range);
@@ -213,7 +263,10 @@ impl State {
             Some((bad, error)) if bad.start < part.end && part.start < bad.end => {
                 refusal(*error, (error.0 == 503).then_some(60))
             }
-            _ => response.header("content-length", part.len()).body(bytes.slice(part).into()).unwrap(),
+            _ => response
+                .header("content-length", part.len())
+                .body(bytes.slice(part).into())
+                .unwrap(),
         }
     }
 }

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use cluster_compat::backup::{Encoder, Line};
 use cluster_compat::client::{self, Items};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{ArchiveState, Cid, ContentFormat, FileInfo, PeerId, Pin, PublishedName};
+use cluster_compat::types::{
+    ArchiveState, Cid, ContentFormat, FileInfo, PeerId, Pin, PublishedName,
+};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -18,23 +20,42 @@ impl Source for World {
     fn pinset(&self) -> BoxStream<'_, Result<Line>> {
         let digest = ipld::hash::digest(0x12, 32, &self.peer.get().to_le_bytes()).unwrap();
         let peer = PeerId::from_bytes(&digest.to_bytes()).unwrap();
-        let (mut encoder, header) = Encoder::begin(peer, Time::now(), self.warning.borrow().clone()).unwrap();
+        let (mut encoder, header) =
+            Encoder::begin(peer, Time::now(), self.warning.borrow().clone()).unwrap();
         let mut lines = vec![header];
-        lines.extend(self.pins.borrow().iter().map(|pin| encoder.pin(pin).unwrap()));
+        lines.extend(
+            self.pins
+                .borrow()
+                .iter()
+                .map(|pin| encoder.pin(pin).unwrap()),
+        );
         lines.push(encoder.finish().unwrap());
         stream::iter(lines).map(Ok).boxed()
     }
 
     fn file_names(&self) -> BoxStream<'_, Result<(Cid, FileInfo)>> {
-        let file = FileInfo { name: "a \"file\"".to_owned(), ..FileInfo::default() };
-        let names: Vec<_> = self.pins.borrow().iter().map(|pin| Ok((pin.cid, file.clone()))).collect();
+        let file = FileInfo {
+            name: "a \"file\"".to_owned(),
+            ..FileInfo::default()
+        };
+        let names: Vec<_> = self
+            .pins
+            .borrow()
+            .iter()
+            .map(|pin| Ok((pin.cid, file.clone())))
+            .collect();
         stream::iter(names).boxed()
     }
 
     async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>> {
-        let absent = || client::Error { code: 404, message: "no daemon has it".into() };
+        let absent = || client::Error {
+            code: 404,
+            message: "no daemon has it".into(),
+        };
         let cids = match format {
-            ContentFormat::Blocks(cids) if cids == [root] || !self.has_only_go_holders.get() => cids,
+            ContentFormat::Blocks(cids) if cids == [root] || !self.has_only_go_holders.get() => {
+                cids
+            }
             ContentFormat::Car if self.has_only_go_holders.get() => {
                 self.blocks.borrow().keys().copied().collect()
             }
@@ -46,7 +67,10 @@ impl Source for World {
         self.permits.acquire().await.unwrap().forget();
         self.n_sent.set(self.n_sent.get() + cids.len());
         let section = |cid| self.blocks.borrow().get(cid).cloned().ok_or_else(absent);
-        let chunks: Vec<_> = [Ok(car_header(root))].into_iter().chain(cids.iter().map(section)).collect();
+        let chunks: Vec<_> = [Ok(car_header(root))]
+            .into_iter()
+            .chain(cids.iter().map(section))
+            .collect();
         Ok(stream::iter(chunks).boxed())
     }
 
@@ -73,14 +97,23 @@ impl Source for World {
 
 impl Target for World {
     async fn existing_pin(&self, cid: Cid) -> client::Result<Option<Pin>> {
-        Ok(self.pins.borrow().iter().find(|pin| pin.cid == cid).cloned())
+        Ok(self
+            .pins
+            .borrow()
+            .iter()
+            .find(|pin| pin.cid == cid)
+            .cloned())
     }
 
     async fn has_replica(&self, pin: &Pin) -> client::Result<bool> {
         Ok(self.blocks.borrow().contains_key(&pin.cid))
     }
 
-    async fn write(&self, pin: &Pin, car: cluster_compat::api::Items<Bytes>) -> client::Result<Pin> {
+    async fn write(
+        &self,
+        pin: &Pin,
+        car: cluster_compat::api::Items<Bytes>,
+    ) -> client::Result<Pin> {
         let car: Vec<Bytes> = car.try_collect().await.unwrap();
         if !car.is_empty() {
             let mut sections = open_car(stream::iter(car).map(Ok).boxed()).await.unwrap();

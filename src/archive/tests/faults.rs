@@ -16,21 +16,31 @@ async fn archived() -> (Bucket, World) {
     (bucket, world)
 }
 
-fn make_unreadable(bucket: &Bucket, key: &str, range: std::ops::Range<usize>, error: (u16, &'static str)) {
+fn make_unreadable(
+    bucket: &Bucket,
+    key: &str,
+    range: std::ops::Range<usize>,
+    error: (u16, &'static str),
+) {
     bucket.state().objects.get_mut(key).unwrap().unreadable = Some((range, error));
 }
 
 #[tokio::test(start_paused = true)]
 async fn unreadable_file_costs_only_its_pins_and_the_next_run_replaces_it() {
-    for (dir, error) in
-        ["cars", "index", "runs"].into_iter().flat_map(|dir| READ_ERRORS.map(|error| (dir, error)))
+    for (dir, error) in ["cars", "index", "runs"]
+        .into_iter()
+        .flat_map(|dir| READ_ERRORS.map(|error| (dir, error)))
     {
         let (bucket, world) = archived().await;
         let (key, began) = (bucket.keys(dir).pop().unwrap(), Instant::now());
         make_unreadable(&bucket, &key, 0..usize::MAX, error);
         let restored = world.successor().restore("latest", &[]).await.unwrap();
         let n_lost = u64::from(dir == "cars");
-        assert_eq!((restored.restored_pins, restored.failed_pins), (8 - n_lost, n_lost), "{dir} {error:?}");
+        assert_eq!(
+            (restored.restored_pins, restored.failed_pins),
+            (8 - n_lost, n_lost),
+            "{dir} {error:?}"
+        );
         assert!(
             error.1 != "SlowDownRead" || began.elapsed() < Duration::from_secs(10),
             "{:?}",
@@ -38,7 +48,12 @@ async fn unreadable_file_costs_only_its_pins_and_the_next_run_replaces_it() {
         );
         assert_eq!(world.verify().await, (1, n_lost), "{dir} {error:?}");
         assert_eq!(world.n_transferred().await, 4 * n_lost as usize);
-        assert_eq!(world.verify().await, (0, 0), "{dir} {error:?}: {}", world.reports.borrow());
+        assert_eq!(
+            world.verify().await,
+            (0, 0),
+            "{dir} {error:?}: {}",
+            world.reports.borrow()
+        );
     }
 }
 
@@ -56,21 +71,45 @@ async fn bad_sector_costs_only_its_blocks() {
 async fn unreadable_pack_is_kept_while_the_cluster_cannot_replace_it() {
     let (bucket, world) = archived().await;
     let keys = ["cars", "index"].map(|dir| bucket.keys(dir).remove(0));
-    keys.iter().for_each(|key| make_unreadable(&bucket, key, 0..usize::MAX, READ_ERRORS[0]));
+    keys.iter()
+        .for_each(|key| make_unreadable(&bucket, key, 0..usize::MAX, READ_ERRORS[0]));
     world.blocks.borrow_mut().clear();
     world.verify().await;
     assert_eq!(world.create().await.unwrap().failed_pins, 1);
     assert_eq!(world.prune(false).await.unwrap().kept_runs.len(), 1);
-    bucket.state().objects.values_mut().for_each(|object| object.unreadable = None);
-    assert_eq!(world.successor().restore("latest", &[]).await.unwrap().restored_pins, 8);
+    bucket
+        .state()
+        .objects
+        .values_mut()
+        .for_each(|object| object.unreadable = None);
+    assert_eq!(
+        world
+            .successor()
+            .restore("latest", &[])
+            .await
+            .unwrap()
+            .restored_pins,
+        8
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn object_in_cold_storage_is_not_marked_as_damaged() {
     let (bucket, world) = archived().await;
-    make_unreadable(&bucket, &bucket.keys("cars")[0], 0..usize::MAX, (403, "InvalidObjectState"));
-    let error = crate::verify(&world.context(&world.archive())).await.unwrap_err().to_string();
-    assert!(error.contains("InvalidObjectState") && bucket.keys("damaged").is_empty(), "{error}");
+    make_unreadable(
+        &bucket,
+        &bucket.keys("cars")[0],
+        0..usize::MAX,
+        (403, "InvalidObjectState"),
+    );
+    let error = crate::verify(&world.context(&world.archive()))
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("InvalidObjectState") && bucket.keys("damaged").is_empty(),
+        "{error}"
+    );
     assert_eq!(world.n_transferred().await, 0);
 }
 
@@ -87,15 +126,23 @@ async fn outage_is_outlasted_for_fifteen_minutes_and_is_no_damage() {
             }
             let end = Instant::now() + Duration::from_secs(minutes * 60);
             let mut state = bucket.state();
-            (state.absent_until, state.throttled_until) = (is_absent.then_some(end), Some((end, 20)));
+            (state.absent_until, state.throttled_until) =
+                (is_absent.then_some(end), Some((end, 20)));
         };
         let archive = world.archive();
         let context = world.context(&archive);
         match tokio::join!(crate::verify(&context), outage).0 {
             Ok(found) => assert_eq!((minutes, found.damaged_files, found.car_files), (14, 0, 8)),
-            Err(error) => assert!(minutes == 60 && matches!(error, Error::Outage(_)), "{error}"),
+            Err(error) => assert!(
+                minutes == 60 && matches!(error, Error::Outage(_)),
+                "{error}"
+            ),
         }
-        assert!((14 * 60..17 * 60).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+        assert!(
+            (14 * 60..17 * 60).contains(&began.elapsed().as_secs()),
+            "{:?}",
+            began.elapsed()
+        );
     }
 }
 
@@ -130,8 +177,14 @@ async fn prune_needs_no_free_byte() {
     bucket.state().quota = Some(n_bytes - manifests - 4000);
     assert!(matches!(world.create().await, Err(Error::Storage(_))));
     let pruned = world.prune(false).await.unwrap();
-    assert!(pruned.deleted_files >= 8 && pruned.rewritten_files > 0, "{pruned:?}");
-    assert_eq!((world.verify().await, world.n_transferred().await), ((0, 0), 0));
+    assert!(
+        pruned.deleted_files >= 8 && pruned.rewritten_files > 0,
+        "{pruned:?}"
+    );
+    assert_eq!(
+        (world.verify().await, world.n_transferred().await),
+        ((0, 0), 0)
+    );
     assert!(bucket.keys("locks").is_empty() && bucket.keys("deleting").is_empty());
 }
 
@@ -144,17 +197,29 @@ async fn run_on_full_storage_prunes_by_the_present_time_and_tries_again() {
     let (n_bytes, archive) = (bucket.state().n_bytes(), world.archive());
     bucket.state().quota = Some(n_bytes + 1000);
     let create = async |span| {
-        let options = CreateOptions { prune_if_full: Some(span), ..OPTIONS };
+        let options = CreateOptions {
+            prune_if_full: Some(span),
+            ..OPTIONS
+        };
         create_from(&world.context(&archive), &world, options).await
     };
-    assert!(create(Duration::from_secs(3600)).await.unwrap_err().is_full_storage());
+    assert!(
+        create(Duration::from_secs(3600))
+            .await
+            .unwrap_err()
+            .is_full_storage()
+    );
     assert_eq!(bucket.keys("runs").len(), 9);
     // No run is this much older than the newest, but all will be this old. Their IDs have the real time.
-    let first = crate::manifest::time_of(&crate::manifest::ids(&archive).await.unwrap()[0]).unwrap();
+    let first =
+        crate::manifest::time_of(&crate::manifest::ids(&archive).await.unwrap()[0]).unwrap();
     let span = jiff::Timestamp::now().duration_since(first).unsigned_abs();
     std::thread::sleep(span + Duration::from_millis(20));
     assert!(create(span).await.unwrap().is_good());
-    assert_eq!((bucket.keys("runs").len(), world.verify().await), (2, (0, 0)));
+    assert_eq!(
+        (bucket.keys("runs").len(), world.verify().await),
+        (2, (0, 0))
+    );
 }
 
 #[tokio::test]
@@ -163,7 +228,10 @@ async fn lock_that_is_dated_in_the_future_blocks_only_with_a_heartbeat() {
     world.set_pins(&[world.file(0)]);
     world.n_transferred().await;
     let lock = world.dir.path().join("locks/other.exclusive");
-    fs::File::create(&lock).unwrap().set_modified(SystemTime::now() + Duration::from_secs(86400)).unwrap();
+    fs::File::create(&lock)
+        .unwrap()
+        .set_modified(SystemTime::now() + Duration::from_secs(86400))
+        .unwrap();
     let heartbeat = lock.with_extension("exclusive.alive");
     fs::write(&heartbeat, "").unwrap();
     let refusal = world.restore("latest", &[]).await.unwrap_err().to_string();
@@ -179,7 +247,12 @@ async fn key_that_cannot_delete_keeps_adding_runs_to_a_locked_bucket() {
     bucket.state().is_locked = true;
     assert!(matches!(world.prune(false).await, Err(Error::Storage(_))));
     assert_eq!(world.n_transferred().await, 0);
-    assert!(bucket.kill_after(Some(6), world.prune(false)).await.is_none());
+    assert!(
+        bucket
+            .kill_after(Some(6), world.prune(false))
+            .await
+            .is_none()
+    );
     assert_eq!(world.n_transferred().await, 0);
 
     bucket.state().is_append_only = false;
@@ -199,6 +272,9 @@ async fn run_is_not_listed_if_a_pack_that_it_relies_on_vanishes() {
         fs::remove_file(&world.files("cars")[0]).unwrap();
         world.stall_after(1 << 20);
     };
-    assert!(matches!(tokio::join!(world.create(), deleting).0, Err(Error::Invalid(_))));
+    assert!(matches!(
+        tokio::join!(world.create(), deleting).0,
+        Err(Error::Invalid(_))
+    ));
     assert_eq!(world.files("runs").len(), 1);
 }

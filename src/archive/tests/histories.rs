@@ -32,15 +32,22 @@ struct History {
 
 impl History {
     fn pick<T: Clone>(&mut self, items: &[T]) -> Option<T> {
-        items.get(self.rng.random_range(0..items.len().max(1))).cloned()
+        items
+            .get(self.rng.random_range(0..items.len().max(1)))
+            .cloned()
     }
 
     fn kill_point(&mut self) -> Option<u64> {
-        self.rng.random_bool(0.25).then(|| self.rng.random_range(1..60))
+        self.rng
+            .random_bool(0.25)
+            .then(|| self.rng.random_range(1..60))
     }
 
     fn has(&self, world: &World, pin: &Cid) -> bool {
-        world.cids().contains(pin) && self.dags[pin].iter().all(|cid| world.blocks.borrow().contains_key(cid))
+        world.cids().contains(pin)
+            && self.dags[pin]
+                .iter()
+                .all(|cid| world.blocks.borrow().contains_key(cid))
     }
 
     fn blocks_in(&self, key: &str) -> Vec<Cid> {
@@ -56,12 +63,23 @@ impl History {
     fn excused(&self) -> BTreeSet<Cid> {
         let mut keys = self.bucket.keys("cars");
         keys.retain(|key| self.bucket.state().objects[key].unreadable.is_some());
-        keys.iter().flat_map(|key| self.blocks_in(key)).chain(self.destroyed.iter().copied()).collect()
+        keys.iter()
+            .flat_map(|key| self.blocks_in(key))
+            .chain(self.destroyed.iter().copied())
+            .collect()
     }
 
     fn kept_runs(&self) -> BTreeSet<String> {
         let keys = [self.bucket.keys("runs/"), self.bucket.keys("copies/")].concat();
-        keys.iter().map(|key| key.split_once('/').unwrap().1.trim_end_matches(".jsonl").to_owned()).collect()
+        keys.iter()
+            .map(|key| {
+                key.split_once('/')
+                    .unwrap()
+                    .1
+                    .trim_end_matches(".jsonl")
+                    .to_owned()
+            })
+            .collect()
     }
 
     async fn step(&mut self) {
@@ -88,7 +106,8 @@ impl History {
         self.owed.retain(|pin| !removed.contains(pin));
         let (first, alone) = (self.rng.random_range(0..30), self.world.successor());
         let root = alone.directory(first..first + self.rng.random_range(1..3));
-        self.dags.insert(root, alone.blocks.borrow().keys().copied().collect());
+        self.dags
+            .insert(root, alone.blocks.borrow().keys().copied().collect());
         self.world.blocks.borrow_mut().extend(alone.blocks.take());
         pins.extend((!pins.contains(&root)).then_some(root));
         self.world.set_pins(&pins);
@@ -100,10 +119,14 @@ impl History {
         let end = Instant::now() + Duration::from_secs(rng.random_range(1..25));
         match rng.random_range(0..8) {
             0 | 1 => {
-                state.quota = Some(state.n_bytes() + rng.random_range(0..2) * rng.random_range(0..6000_usize))
+                state.quota =
+                    Some(state.n_bytes() + rng.random_range(0..2) * rng.random_range(0..6000_usize))
             }
             2 | 3 => state.is_append_only = true,
-            4 => (state.is_locked, state.latency) = (true, Duration::from_millis(rng.random_range(0..3000))),
+            4 => {
+                (state.is_locked, state.latency) =
+                    (true, Duration::from_millis(rng.random_range(0..3000)))
+            }
             5 => state.absent_until = Some(end),
             6 => state.throttled_until = Some((end, rng.random_range(0..30))),
             _ => (state.quota, state.is_append_only) = (None, false),
@@ -116,13 +139,19 @@ impl History {
         let (mut keys, copies) = (self.bucket.keys(dir), self.bucket.keys("copies"));
         keys.retain(|key| dir != "runs" || copies.contains(&key.replace("runs", "copies")));
         let Some(key) = self.pick(&keys) else { return };
-        let (kind, error) = (self.rng.random_range(0..5), self.pick(&READ_ERRORS).unwrap());
+        let (kind, error) = (
+            self.rng.random_range(0..5),
+            self.pick(&READ_ERRORS).unwrap(),
+        );
         if kind < 2 && dir == "cars" {
             self.destroyed.extend(self.blocks_in(&key));
         }
         let mut state = self.bucket.state();
         let object = state.objects.get_mut(&key).unwrap();
-        let (mut bytes, at) = (object.bytes.to_vec(), self.rng.random_range(0..object.bytes.len()));
+        let (mut bytes, at) = (
+            object.bytes.to_vec(),
+            self.rng.random_range(0..object.bytes.len()),
+        );
         bytes[at] ^= 1;
         match kind {
             0 => object.bytes = bytes.into(),
@@ -134,16 +163,27 @@ impl History {
 
     async fn create(&mut self) -> Option<Run> {
         let (kill_point, is_limited) = (self.kill_point(), self.bucket.state().quota.is_some());
-        let run = match self.bucket.kill_after(kill_point, self.world.create()).await? {
+        let run = match self
+            .bucket
+            .kill_after(kill_point, self.world.create())
+            .await?
+        {
             Err(Error::Storage(_)) if is_limited => return None,
             Err(Error::Invalid(_)) if self.world.cids().is_empty() => return None,
             run => run.unwrap(),
         };
         let mut saved = BTreeSet::new();
         let visit = |pin: &Pin, _: &str, error: &str| !error.is_empty() || saved.insert(pin.cid);
-        crate::each_pin(&self.bucket.open(), &run.id, visit).await.unwrap();
+        crate::each_pin(&self.bucket.open(), &run.id, visit)
+            .await
+            .unwrap();
         assert_eq!(run.is_good(), saved.len() == self.world.cids().len());
-        assert!(self.world.cids().iter().all(|pin| saved.contains(pin) || !self.has(&self.world, pin)));
+        assert!(
+            self.world
+                .cids()
+                .iter()
+                .all(|pin| saved.contains(pin) || !self.has(&self.world, pin))
+        );
         self.owed.extend(&saved);
         self.saved.insert(run.id.clone(), saved);
         Some(run)
@@ -158,8 +198,14 @@ impl History {
         if !is_append_only && self.rng.random_bool(0.3) {
             self.bucket.state().quota = Some(0);
         }
-        let pruning = self.world.prune_with(PruneOptions { keep_last, ..PruneOptions::default() });
-        let (pruned, kept) = (self.bucket.kill_after(kill_point, pruning).await, self.kept_runs());
+        let pruning = self.world.prune_with(PruneOptions {
+            keep_last,
+            ..PruneOptions::default()
+        });
+        let (pruned, kept) = (
+            self.bucket.kill_after(kill_point, pruning).await,
+            self.kept_runs(),
+        );
         self.bucket.state().quota = quota;
         self.saved.retain(|id, _| kept.contains(id));
         match pruned {
@@ -174,7 +220,9 @@ impl History {
                         needed.extend(&self.dags[&pin.cid]);
                         true
                     };
-                    crate::each_pin(&self.bucket.open(), id, visit).await.unwrap();
+                    crate::each_pin(&self.bucket.open(), id, visit)
+                        .await
+                        .unwrap();
                 }
                 for key in self.bucket.keys("cars").into_iter().filter(|_| is_intact) {
                     assert!(
@@ -192,8 +240,10 @@ impl History {
             return;
         }
         let (kill_point, archive) = (self.kill_point(), self.bucket.open());
-        let Some(found) =
-            self.bucket.kill_after(kill_point, crate::verify(&self.world.context(&archive))).await
+        let Some(found) = self
+            .bucket
+            .kill_after(kill_point, crate::verify(&self.world.context(&archive)))
+            .await
         else {
             return;
         };
@@ -202,24 +252,34 @@ impl History {
             self.check_restore(id, pins, &BTreeSet::new()).await;
         }
         if let Some(run) = self.create().await {
-            self.check_restore(&run.id, &self.saved[&run.id], &BTreeSet::new()).await;
+            self.check_restore(&run.id, &self.saved[&run.id], &BTreeSet::new())
+                .await;
         }
     }
 
     async fn restore(&mut self) {
-        let Some(id) = self.pick(&Vec::from_iter(self.saved.keys().cloned())) else { return };
+        let Some(id) = self.pick(&Vec::from_iter(self.saved.keys().cloned())) else {
+            return;
+        };
         let kill_point = self.kill_point();
-        if let Some(restored) = self.bucket.kill_after(kill_point, self.world.restore(&id, &[])).await {
+        if let Some(restored) = self
+            .bucket
+            .kill_after(kill_point, self.world.restore(&id, &[]))
+            .await
+        {
             let is_whole = self.saved[&id].iter().all(|pin| self.has(&self.world, pin));
             assert!(is_whole || restored.unwrap().failed_pins > 0);
-            self.check_restore(&id, &self.saved[&id], &self.excused()).await;
+            self.check_restore(&id, &self.saved[&id], &self.excused())
+                .await;
         }
     }
 
     /// Replaces the cluster, and restores one pin before the nightly run, or asks for the latest run.
     async fn lose_cluster(&mut self) {
         self.world = self.world.successor();
-        let Some((id, pins)) = self.saved.last_key_value() else { return };
+        let Some((id, pins)) = self.saved.last_key_value() else {
+            return;
+        };
         if let Some(pin) = pins.first().filter(|_| self.rng.random_bool(0.6)) {
             self.world.restore(id, &[*pin]).await.unwrap();
             return drop(self.create().await);
@@ -228,7 +288,10 @@ impl History {
             Err(Error::Invalid(text)) if text.contains("ambiguous") => {}
             restored => {
                 let is_whole = self.owed.iter().all(|pin| self.has(&self.world, pin));
-                assert!(restored.unwrap().failed_pins > 0 || is_whole, "the latest run has left out a pin");
+                assert!(
+                    restored.unwrap().failed_pins > 0 || is_whole,
+                    "the latest run has left out a pin"
+                );
             }
         }
     }
@@ -242,7 +305,12 @@ impl History {
         survivor.state.replace(self.world.state.take());
         // An earlier release does not tell the age of its state, so it must not reuse the ID of a lost peer.
         self.world.peer.set(self.rng.random_range(1..usize::MAX));
-        survivor.state.borrow_mut().as_mut().unwrap().state_created_at = Some(Time::from_unix(1, 0));
+        survivor
+            .state
+            .borrow_mut()
+            .as_mut()
+            .unwrap()
+            .state_created_at = Some(Time::from_unix(1, 0));
         self.change_pins();
         self.create().await;
         self.world = survivor;
@@ -252,21 +320,35 @@ impl History {
     /// Replaces the cluster, whose user adds an archived pin with an expiry time before the restore. It then expires.
     async fn restore_over_an_expiring_pin(&mut self) {
         self.world = self.world.successor();
-        let Some((id, pins)) = self.saved.last_key_value() else { return };
+        let Some((id, pins)) = self.saved.last_key_value() else {
+            return;
+        };
         let Some(pin) = pins.first() else { return };
         self.world.set_pins(&[*pin]);
-        self.world.pins.borrow_mut()[0].options.expire_at = Time::from_unix(Time::now().unix() + 3600, 0);
+        self.world.pins.borrow_mut()[0].options.expire_at =
+            Time::from_unix(Time::now().unix() + 3600, 0);
         self.world.restore(id, &[]).await.unwrap();
-        self.world.pins.borrow_mut().retain(|other| other.cid != *pin);
+        self.world
+            .pins
+            .borrow_mut()
+            .retain(|other| other.cid != *pin);
         self.create().await;
     }
 
     /// Restores a run to an empty cluster, checks that it has `pins`, and returns it.
-    async fn check_restore(&self, id: &str, pins: &BTreeSet<Cid>, excused: &BTreeSet<Cid>) -> World {
+    async fn check_restore(
+        &self,
+        id: &str,
+        pins: &BTreeSet<Cid>,
+        excused: &BTreeSet<Cid>,
+    ) -> World {
         let world = self.world.successor();
         let restored = world.restore(id, &[]).await.unwrap();
         for pin in pins.iter().filter(|pin| !self.has(&world, pin)) {
-            assert!(restored.failed_pins > 0, "{pin} of {id} was left out silently");
+            assert!(
+                restored.failed_pins > 0,
+                "{pin} of {id} was left out silently"
+            );
             assert!(
                 !self.dags[pin].is_disjoint(excused),
                 "{pin} of {id} is lost: {}",
@@ -278,16 +360,32 @@ impl History {
 
     /// Lifts the faults that destroy nothing, and restores every run.
     async fn finish(&mut self) {
-        self.bucket.state().objects.values_mut().for_each(|object| object.unreadable = None);
+        self.bucket
+            .state()
+            .objects
+            .values_mut()
+            .for_each(|object| object.unreadable = None);
         for id in self.kept_runs() {
             let world = self
-                .check_restore(&id, &self.saved.get(&id).cloned().unwrap_or_default(), &self.destroyed)
+                .check_restore(
+                    &id,
+                    &self.saved.get(&id).cloned().unwrap_or_default(),
+                    &self.destroyed,
+                )
                 .await;
-            let back: Vec<Cid> = self.owed.iter().copied().filter(|pin| self.has(&world, pin)).collect();
+            let back: Vec<Cid> = self
+                .owed
+                .iter()
+                .copied()
+                .filter(|pin| self.has(&world, pin))
+                .collect();
             self.owed.retain(|pin| !back.contains(pin));
         }
         for pin in &self.owed {
-            assert!(!self.dags[pin].is_disjoint(&self.destroyed), "no run has {pin} any more");
+            assert!(
+                !self.dags[pin].is_disjoint(&self.destroyed),
+                "no run has {pin} any more"
+            );
         }
     }
 }
@@ -305,9 +403,16 @@ impl Drop for Replay {
 
 #[tokio::test(start_paused = true)]
 async fn saved_pins_survive_seeded_histories() {
-    let number = |name| std::env::var(name).ok().map(|text: String| text.parse::<u64>().unwrap());
-    let first = number("ARCHIVE_SEED").or(number("ARCHIVE_FROM")).unwrap_or(0);
-    let n_histories = number("ARCHIVE_SEED").map_or(number("ARCHIVE_HISTORIES").unwrap_or(12), |_| 1);
+    let number = |name| {
+        std::env::var(name)
+            .ok()
+            .map(|text: String| text.parse::<u64>().unwrap())
+    };
+    let first = number("ARCHIVE_SEED")
+        .or(number("ARCHIVE_FROM"))
+        .unwrap_or(0);
+    let n_histories =
+        number("ARCHIVE_SEED").map_or(number("ARCHIVE_HISTORIES").unwrap_or(12), |_| 1);
     for seed in first..first + n_histories {
         let (_replay, bucket) = (Replay(seed), Bucket::default());
         let mut history = History {

@@ -19,11 +19,20 @@ async fn run_after_a_partial_restore_begins_a_new_line() {
     let (old, first) = archived().await;
     let new = old.successor();
     new.restore("latest", &old.cids()[..1]).await.unwrap();
-    let (second, third) = (new.create().await.unwrap().id, new.create().await.unwrap().id);
+    let (second, third) = (
+        new.create().await.unwrap().id,
+        new.create().await.unwrap().id,
+    );
     assert!(line_of(&first) != line_of(&second) && line_of(&second) == line_of(&third));
     let refusal = new.restore("latest", &[]).await.unwrap_err().to_string();
-    assert!(refusal.contains(&first) && refusal.contains(&third), "{refusal}");
-    assert_eq!(new.prune(false).await.unwrap().kept_runs, [first.clone(), third]);
+    assert!(
+        refusal.contains(&first) && refusal.contains(&third),
+        "{refusal}"
+    );
+    assert_eq!(
+        new.prune(false).await.unwrap().kept_runs,
+        [first.clone(), third]
+    );
 
     // Once the cluster has restored the rest, its runs are the latest, and stay so for the next cluster.
     assert_eq!(new.restore(&first, &[]).await.unwrap().restored_pins, 2);
@@ -32,11 +41,26 @@ async fn run_after_a_partial_restore_begins_a_new_line() {
     next.restore("latest", &[]).await.unwrap();
     next.set_pins(&[next.file(3)]);
     let last = next.create().await.unwrap().id;
-    assert_eq!(next.successor().restore("latest", &[]).await.unwrap().run, last);
+    assert_eq!(
+        next.successor().restore("latest", &[]).await.unwrap().run,
+        last
+    );
 
-    let drop = |line: &str| PruneOptions { dropped_line: Some(line.into()), ..PruneOptions::default() };
-    assert_eq!(next.prune_with(drop(line_of(&first))).await.unwrap().removed_runs, [first]);
-    assert!(matches!(next.prune_with(drop(line_of(&last))).await, Err(Error::Invalid(_))));
+    let drop = |line: &str| PruneOptions {
+        dropped_line: Some(line.into()),
+        ..PruneOptions::default()
+    };
+    assert_eq!(
+        next.prune_with(drop(line_of(&first)))
+            .await
+            .unwrap()
+            .removed_runs,
+        [first]
+    );
+    assert!(matches!(
+        next.prune_with(drop(line_of(&last))).await,
+        Err(Error::Invalid(_))
+    ));
 }
 
 #[tokio::test]
@@ -57,7 +81,10 @@ async fn unrecorded_run_is_continued_only_by_a_peer_whose_state_is_older() {
         state.state_created_at = Some(Time::from_unix(Time::now().unix() - age, 0));
         world.state.replace(Some(state));
         world.set_pins(&[world.file(1)]);
-        assert_eq!(line_of(&world.create().await.unwrap().id) == line_of(&first), continues);
+        assert_eq!(
+            line_of(&world.create().await.unwrap().id) == line_of(&first),
+            continues
+        );
     }
 }
 
@@ -68,19 +95,39 @@ async fn member_that_has_missed_the_pins_of_an_unrecorded_run_begins_a_new_line(
     old.set_pins(&[old.file(0), old.file(1)]);
     let (first, survivor) = (old.create().await.unwrap().id, old.successor());
     survivor.peer.set(1);
-    survivor.state.borrow_mut().as_mut().unwrap().state_created_at = Some(Time::from_unix(1, 0));
+    survivor
+        .state
+        .borrow_mut()
+        .as_mut()
+        .unwrap()
+        .state_created_at = Some(Time::from_unix(1, 0));
     survivor.set_pins(&[survivor.file(0)]);
     for warning in ["no majority", ""] {
         survivor.warning.replace(warning.into());
-        assert_ne!(line_of(&survivor.create().await.unwrap().id), line_of(&first));
+        assert_ne!(
+            line_of(&survivor.create().await.unwrap().id),
+            line_of(&first)
+        );
     }
-    assert!(survivor.prune(false).await.unwrap().kept_runs.contains(&first));
+    assert!(
+        survivor
+            .prune(false)
+            .await
+            .unwrap()
+            .kept_runs
+            .contains(&first)
+    );
 }
 
 #[tokio::test]
 async fn run_is_not_restored_while_a_pin_expires_earlier_than_in_it() {
-    let in_hours =
-        |n: i64| if n == 0 { Time::ZERO } else { Time::from_unix(Time::now().unix() + n * 3600, 0) };
+    let in_hours = |n: i64| {
+        if n == 0 {
+            Time::ZERO
+        } else {
+            Time::from_unix(Time::now().unix() + n * 3600, 0)
+        }
+    };
     for (archived, own, is_covered) in [(0, 1, false), (2, 1, false), (1, 2, true), (1, 0, true)] {
         let old = World::new();
         let new = old.successor();
@@ -89,33 +136,69 @@ async fn run_is_not_restored_while_a_pin_expires_earlier_than_in_it() {
             world.pins.borrow_mut()[0].options.expire_at = in_hours(hours);
         }
         let first = old.create().await.unwrap().id;
-        assert_eq!(new.restore("latest", &[]).await.unwrap().shorter_pins, u64::from(!is_covered));
-        assert_eq!(new.reports.take().contains("not recorded as restored"), !is_covered);
-        assert_eq!(line_of(&new.create().await.unwrap().id) == line_of(&first), is_covered);
+        assert_eq!(
+            new.restore("latest", &[]).await.unwrap().shorter_pins,
+            u64::from(!is_covered)
+        );
+        assert_eq!(
+            new.reports.take().contains("not recorded as restored"),
+            !is_covered
+        );
+        assert_eq!(
+            line_of(&new.create().await.unwrap().id) == line_of(&first),
+            is_covered
+        );
     }
 }
 
 #[tokio::test]
 async fn unconfirmed_run_says_so_and_replaces_no_confirmed_one() {
     let (world, first) = archived().await;
-    let archived_at = world.state.borrow_mut().as_mut().unwrap().archived_at.take();
+    let archived_at = world
+        .state
+        .borrow_mut()
+        .as_mut()
+        .unwrap()
+        .archived_at
+        .take();
     world.warning.replace("no majority".into());
     world.set_pins(&world.cids()[..1]);
     let (second, third) = (world.create().await.unwrap(), world.create().await.unwrap());
     assert!(second.unconfirmed && archived_at > world.state.borrow().as_ref().unwrap().archived_at);
-    assert_eq!(world.prune(false).await.unwrap().kept_runs, [first, third.id]);
-    assert!(world.successor().restore("latest", &[]).await.unwrap().unconfirmed);
+    assert_eq!(
+        world.prune(false).await.unwrap().kept_runs,
+        [first, third.id]
+    );
+    assert!(
+        world
+            .successor()
+            .restore("latest", &[])
+            .await
+            .unwrap()
+            .unconfirmed
+    );
 }
 
 #[tokio::test]
 async fn new_archive_is_announced_or_refused() {
     let world = World::new();
-    let (archive, options) = (world.archive(), CreateOptions { requires_existing: true, ..OPTIONS });
-    assert!(matches!(create_from(&world.context(&archive), &world, options).await, Err(Error::NoArchive(_))));
+    let (archive, options) = (
+        world.archive(),
+        CreateOptions {
+            requires_existing: true,
+            ..OPTIONS
+        },
+    );
+    assert!(matches!(
+        create_from(&world.context(&archive), &world, options).await,
+        Err(Error::NoArchive(_))
+    ));
     assert!(world.files("").is_empty());
     world.create().await.unwrap();
     assert!(world.reports.take().contains("beginning a new archive"));
-    create_from(&world.context(&archive), &world, options).await.unwrap();
+    create_from(&world.context(&archive), &world, options)
+        .await
+        .unwrap();
     assert!(!world.reports.take().contains("new archive"));
 }
 
@@ -126,8 +209,17 @@ async fn files_of_an_unfinished_run_are_no_archive() {
         .concat()
         .iter()
         .for_each(|file| fs::remove_file(file).unwrap());
-    let (archive, options) = (world.archive(), CreateOptions { requires_existing: true, ..OPTIONS });
-    assert!(matches!(create_from(&world.context(&archive), &world, options).await, Err(Error::NoArchive(_))));
+    let (archive, options) = (
+        world.archive(),
+        CreateOptions {
+            requires_existing: true,
+            ..OPTIONS
+        },
+    );
+    assert!(matches!(
+        create_from(&world.context(&archive), &world, options).await,
+        Err(Error::NoArchive(_))
+    ));
     world.reports.take();
     assert_eq!(world.n_transferred().await, 0);
     assert!(world.reports.take().contains("beginning a new archive"));
@@ -156,7 +248,10 @@ async fn content_of_unknown_privacy_causes_a_warning_unless_the_cluster_is_priva
         let new = world.successor();
         new.state.borrow_mut().as_mut().unwrap().settings.private = private;
         new.restore("latest", &[]).await.unwrap();
-        assert_eq!(new.reports.take().contains("content was private"), private != Some(true));
+        assert_eq!(
+            new.reports.take().contains("content was private"),
+            private != Some(true)
+        );
     }
 }
 
@@ -169,7 +264,14 @@ async fn pin_that_never_arrived_is_counted_and_fails_neither_run_nor_restore() {
     let run = world.create().await.unwrap();
     assert_eq!((run.never_stored_pins, run.is_good()), (1, true));
     let restored = world.successor().restore("latest", &[]).await.unwrap();
-    assert_eq!((restored.restored_pins, restored.never_stored_pins, restored.failed_pins), (1, 1, 0));
+    assert_eq!(
+        (
+            restored.restored_pins,
+            restored.never_stored_pins,
+            restored.failed_pins
+        ),
+        (1, 1, 0)
+    );
 }
 
 #[tokio::test]
@@ -178,9 +280,17 @@ async fn withdrawn_version_never_goes_live() {
     let version = |number: u64, stamp| {
         let mut pin = Pin::new(world.file(number as u32));
         let mut claim = VersionClaim::default();
-        (claim.name, claim.number, claim.keep, claim.stamp, claim.is_active) =
-            ("site".into(), number, 5, stamp, true);
-        pin.set_claims(vec![Claim::new(claim.party(&pin.cid), PinOptions::default())]);
+        (
+            claim.name,
+            claim.number,
+            claim.keep,
+            claim.stamp,
+            claim.is_active,
+        ) = ("site".into(), number, 5, stamp, true);
+        pin.set_claims(vec![Claim::new(
+            claim.party(&pin.cid),
+            PinOptions::default(),
+        )]);
         pin
     };
     world.pins.replace(vec![version(2, 20), version(1, 30)]);
@@ -202,8 +312,10 @@ async fn private_content_needs_a_private_cluster_and_what_is_lacking_is_listed()
     let set = |world: &World, private, tokens: &[&str]| {
         let mut state = world.state.borrow_mut();
         let settings = &mut state.as_mut().unwrap().settings;
-        (settings.private, settings.tokens) =
-            (private, tokens.iter().map(|name| (*name).to_owned()).collect());
+        (settings.private, settings.tokens) = (
+            private,
+            tokens.iter().map(|name| (*name).to_owned()).collect(),
+        );
     };
     let (world, _) = archived().await;
     set(&world, Some(true), &["ci", "web"]);
@@ -212,10 +324,16 @@ async fn private_content_needs_a_private_cluster_and_what_is_lacking_is_listed()
     for private in [Some(false), None] {
         set(&new, private, &[]);
         let refusal = new.restore("latest", &[]).await.unwrap_err().to_string();
-        assert!(refusal.contains("--allow-public") && new.cids().is_empty(), "{refusal}");
+        assert!(
+            refusal.contains("--allow-public") && new.cids().is_empty(),
+            "{refusal}"
+        );
     }
     set(&new, Some(true), &["web"]);
-    assert_eq!(new.restore("latest", &[]).await.unwrap().lacking, [("tokens", vec!["ci".to_owned()])].into());
+    assert_eq!(
+        new.restore("latest", &[]).await.unwrap().lacking,
+        [("tokens", vec!["ci".to_owned()])].into()
+    );
 }
 
 #[tokio::test]
@@ -224,13 +342,29 @@ async fn sharded_pin_fails_if_one_of_its_shards_has_no_pin() {
     let files = [world.file(0), world.file(1)];
     let shards = files.map(|file| world.store(node(&[file])));
     let (root, index) = (world.store(node(&files)), world.store(node(&shards)));
-    let pin = |cid, pin_type, reference| Pin { pin_type, reference, ..Pin::new(cid) };
-    world
-        .pins
-        .replace(vec![pin(root, PinType::Meta, Some(index)), pin(index, PinType::ClusterDag, Some(root))]);
+    let pin = |cid, pin_type, reference| Pin {
+        pin_type,
+        reference,
+        ..Pin::new(cid)
+    };
+    world.pins.replace(vec![
+        pin(root, PinType::Meta, Some(index)),
+        pin(index, PinType::ClusterDag, Some(root)),
+    ]);
     for (shard, n_failed) in shards.into_iter().zip([1, 0]) {
-        world.pins.borrow_mut().push(pin(shard, PinType::Shard, None));
+        world
+            .pins
+            .borrow_mut()
+            .push(pin(shard, PinType::Shard, None));
         world.create().await.unwrap();
-        assert_eq!(world.successor().restore("latest", &[]).await.unwrap().failed_pins, n_failed);
+        assert_eq!(
+            world
+                .successor()
+                .restore("latest", &[])
+                .await
+                .unwrap()
+                .failed_pins,
+            n_failed
+        );
     }
 }

@@ -19,16 +19,26 @@ pub fn layer(handler: Handler) -> Handler {
         let header = |name: &str| request.headers().get(name)?.to_str().ok();
         let mut in_flight = InFlightRequest {
             began: Instant::now(),
-            request_bytes: header(CONTENT_LENGTH.as_str()).and_then(|n| n.parse().ok()).unwrap_or(0),
+            request_bytes: header(CONTENT_LENGTH.as_str())
+                .and_then(|n| n.parse().ok())
+                .unwrap_or(0),
             status: 0,
             response_bytes: 0,
-            span: trace::span(Kind::Server, name(&request), header(TRACEPARENT).and_then(Context::parse)),
+            span: trace::span(
+                Kind::Server,
+                name(&request),
+                header(TRACEPARENT).and_then(Context::parse),
+            ),
         };
-        in_flight.span.set("http.request.method", || Value::Text(request.method().to_string()));
+        in_flight.span.set("http.request.method", || {
+            Value::Text(request.method().to_string())
+        });
         in_flight.span.set("url.path", || {
             Value::Text(cluster_compat::access::redact(request.uri().path()).into_owned())
         });
-        in_flight.span.set("client.address", || Value::Text(peer.to_string()));
+        in_flight
+            .span
+            .set("client.address", || Value::Text(peer.to_string()));
         let pending_response = handler(request, peer);
         Box::pin(async move {
             let response = in_flight.span.scope(pending_response).await;
@@ -47,7 +57,10 @@ pub fn layer(handler: Handler) -> Handler {
 fn name(request: &Request) -> String {
     let path = request.uri().path();
     let n_parts = if path.starts_with("/api/v0/") { 4 } else { 1 };
-    let end = path.match_indices('/').nth(n_parts).map_or(path.len(), |(at, _)| at);
+    let end = path
+        .match_indices('/')
+        .nth(n_parts)
+        .map_or(path.len(), |(at, _)| at);
     format!("{} {}", request.method(), &path[..end])
 }
 
@@ -62,12 +75,25 @@ struct InFlightRequest {
 
 impl Drop for InFlightRequest {
     fn drop(&mut self) {
-        let Self { status, request_bytes, response_bytes, .. } = *self;
+        let Self {
+            status,
+            request_bytes,
+            response_bytes,
+            ..
+        } = *self;
         HTTP_SERVER.end(status, request_bytes, response_bytes, self.began.elapsed());
-        self.span.set("http.response.status_code", || Value::Number(status.into()));
-        self.span.set("http.response.body.size", || Value::Number(response_bytes));
+        self.span
+            .set("http.response.status_code", || Value::Number(status.into()));
+        self.span
+            .set("http.response.body.size", || Value::Number(response_bytes));
         if status >= 500 || status == 0 {
-            self.span.fail(|| if status == 0 { "no answer".to_owned() } else { format!("status {status}") });
+            self.span.fail(|| {
+                if status == 0 {
+                    "no answer".to_owned()
+                } else {
+                    format!("status {status}")
+                }
+            });
         }
     }
 }

@@ -93,11 +93,16 @@ pub struct LogArgs<'a> {
 /// does.
 pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
     let set = |name: &str, alias: &str| {
-        (args.env)(name).filter(|v| !v.is_empty()).or_else(|| (args.env)(alias)).filter(|v| !v.is_empty())
+        (args.env)(name)
+            .filter(|v| !v.is_empty())
+            .or_else(|| (args.env)(alias))
+            .filter(|v| !v.is_empty())
     };
     let mut warnings = Vec::new();
-    let mut levels =
-        Levels::from_env(&set("GOLOG_LOG_LEVEL", "IPFS_LOGGING").unwrap_or_default(), &mut warnings);
+    let mut levels = Levels::from_env(
+        &set("GOLOG_LOG_LEVEL", "IPFS_LOGGING").unwrap_or_default(),
+        &mut warnings,
+    );
     let notes = levels.apply(args.program, args.levels, args.debug)?;
     let output = Output::from_env(args.env, &mut warnings)?;
     let format = match set("GOLOG_LOG_FMT", "IPFS_LOGGING_FMT").as_deref() {
@@ -108,10 +113,19 @@ pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
             if let Some(other) = other {
                 warnings.push(format!("ignoring unrecognized log format '{other}'"));
             }
-            if output.is_terminal() { Format::Colour } else { Format::Plain }
+            if output.is_terminal() {
+                Format::Colour
+            } else {
+                Format::Plain
+            }
         }
     };
-    let labels = labels((args.env)("GOLOG_LOG_LABELS").as_deref().unwrap_or_default(), &mut warnings);
+    let labels = labels(
+        (args.env)("GOLOG_LOG_LABELS")
+            .as_deref()
+            .unwrap_or_default(),
+        &mut warnings,
+    );
     for warning in warnings {
         // Logging is not set up yet, so write to stderr directly.
         let _ = writeln!(io::stderr(), "{warning}");
@@ -138,7 +152,10 @@ struct Levels {
 impl Levels {
     /// Parses the value of `GOLOG_LOG_LEVEL`, which has the form `level,name=level,…`.
     fn from_env(text: &str, warnings: &mut Vec<String>) -> Self {
-        let mut levels = Self { default: LevelFilter::ERROR, facilities: HashMap::new() };
+        let mut levels = Self {
+            default: LevelFilter::ERROR,
+            facilities: HashMap::new(),
+        };
         for item in text.split(',').filter(|_| !text.is_empty()) {
             let (name, level) = match item.split_once('=') {
                 Some((name, level)) => (Some(name), level),
@@ -146,7 +163,9 @@ impl Levels {
             };
             match (parse_level(level), name) {
                 (None, _) => {
-                    warnings.push(format!("error setting log level {item:?}: unrecognized level: {level:?}"));
+                    warnings.push(format!(
+                        "error setting log level {item:?}: unrecognized level: {level:?}"
+                    ));
                 }
                 (Some(level), None) => levels.default = level,
                 (Some(level), Some(name)) => {
@@ -167,7 +186,9 @@ impl Levels {
         if program == Program::Client {
             // A level that the environment sets for the API client takes precedence.
             let level = self.default.max(LevelFilter::INFO);
-            self.facilities.entry("apiclient".to_owned()).or_insert(level);
+            self.facilities
+                .entry("apiclient".to_owned())
+                .or_insert(level);
             return Ok(Vec::new());
         }
         let mut notes = Vec::new();
@@ -205,7 +226,10 @@ impl Levels {
     }
 
     fn is_shown(&self, metadata: &Metadata<'_>) -> bool {
-        let level = self.facilities.get(facility(metadata.target())).unwrap_or(&self.default);
+        let level = self
+            .facilities
+            .get(facility(metadata.target()))
+            .unwrap_or(&self.default);
         metadata.level() <= level
     }
 }
@@ -216,11 +240,19 @@ impl<S: Subscriber> Filter<S> for Levels {
     }
 
     fn callsite_enabled(&self, metadata: &'static Metadata<'static>) -> Interest {
-        if self.is_shown(metadata) { Interest::always() } else { Interest::never() }
+        if self.is_shown(metadata) {
+            Interest::always()
+        } else {
+            Interest::never()
+        }
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        self.facilities.values().copied().chain([self.default]).max()
+        self.facilities
+            .values()
+            .copied()
+            .chain([self.default])
+            .max()
     }
 }
 
@@ -254,7 +286,9 @@ fn labels(text: &str, warnings: &mut Vec<String>) -> Vec<(String, String)> {
     let mut labels = Vec::new();
     for label in text.split(',').filter(|_| !text.is_empty()) {
         match label.split_once('=') {
-            Some((key, value)) if !value.contains('=') => labels.push((key.to_owned(), value.to_owned())),
+            Some((key, value)) if !value.contains('=') => {
+                labels.push((key.to_owned(), value.to_owned()))
+            }
             _ => warnings.push(format!("invalid label k=v: {label}")),
         }
     }
@@ -271,7 +305,10 @@ struct Output {
 
 impl Output {
     /// Reads `GOLOG_FILE` and `GOLOG_OUTPUT`. A log file replaces stderr unless both are requested.
-    fn from_env(env: &dyn Fn(&str) -> Option<String>, warnings: &mut Vec<String>) -> Result<Self, Error> {
+    fn from_env(
+        env: &dyn Fn(&str) -> Option<String>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, Error> {
         let path = env("GOLOG_FILE").filter(|path| !path.is_empty());
         let wanted = env("GOLOG_OUTPUT").unwrap_or_default();
         let wants = |name: &str| wanted.split('+').any(|part| part == name);
@@ -279,7 +316,9 @@ impl Output {
             warnings.push("please specify a GOLOG_FILE value to write to".to_owned());
         }
         if let Some(url) = env("GOLOG_URL").filter(|url| !url.is_empty()) {
-            warnings.push(format!("GOLOG_URL is not supported: no logs are sent to {url}"));
+            warnings.push(format!(
+                "GOLOG_URL is not supported: no logs are sent to {url}"
+            ));
         }
         let (is_stdout, is_stderr) = match (wants("stdout"), wants("stderr")) {
             (false, false) => (false, path.is_none()),
@@ -292,7 +331,11 @@ impl Output {
                 Err(source) => return Err(Error::File { path, source }),
             },
         };
-        Ok(Self { is_stdout, is_stderr, file })
+        Ok(Self {
+            is_stdout,
+            is_stderr,
+            file,
+        })
     }
 
     fn is_terminal(&self) -> bool {
@@ -364,12 +407,25 @@ where
 }
 
 impl LineFormatter {
-    fn line(&self, out: &mut String, now: Time, metadata: &Metadata<'_>, parts: &EventFields) -> fmt::Result {
+    fn line(
+        &self,
+        out: &mut String,
+        now: Time,
+        metadata: &Metadata<'_>,
+        parts: &EventFields,
+    ) -> fmt::Result {
         let facility = facility(metadata.target());
-        let caller = caller(metadata.file().unwrap_or("unknown"), metadata.line().unwrap_or(0));
+        let caller = caller(
+            metadata.file().unwrap_or("unknown"),
+            metadata.line().unwrap_or(0),
+        );
         if self.format == Format::Json {
             let level = level_name(*metadata.level()).to_ascii_lowercase();
-            write!(out, "{{\"level\":\"{level}\",\"ts\":\"{}\",\"logger\":", iso8601(now))?;
+            write!(
+                out,
+                "{{\"level\":\"{level}\",\"ts\":\"{}\",\"logger\":",
+                iso8601(now)
+            )?;
             json_text(out, facility)?;
             out.push_str(",\"caller\":");
             json_text(out, &caller)?;
@@ -392,10 +448,18 @@ impl LineFormatter {
         let level = level_name(*metadata.level());
         let now = iso8601(now);
         match self.format {
-            Format::Colour => write!(out, "{now}\t\x1b[{}m{level}\x1b[0m", colour(*metadata.level()))?,
+            Format::Colour => write!(
+                out,
+                "{now}\t\x1b[{}m{level}\x1b[0m",
+                colour(*metadata.level())
+            )?,
             _ => write!(out, "{now}\t{level}")?,
         }
-        let message = if parts.is_multiline { multiline(&parts.message) } else { one_line(&parts.message) };
+        let message = if parts.is_multiline {
+            multiline(&parts.message)
+        } else {
+            one_line(&parts.message)
+        };
         write!(out, "\t{facility}\t{caller}\t{message}")?;
         let mut separator = "\t{";
         for (key, value) in &self.labels {
@@ -508,11 +572,16 @@ fn iso8601(time: Time) -> String {
     // Convert the day count to a calendar date, using 400-year eras that start on 1 March.
     let shifted = days + 719_468;
     let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let year_of_era =
+        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let shifted_month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
+    let month = if shifted_month < 10 {
+        shifted_month + 3
+    } else {
+        shifted_month - 9
+    };
     let year = era * 400 + year_of_era + i64::from(month <= 2);
     let zone = if offset == 0 {
         Cow::Borrowed("Z")

@@ -84,9 +84,10 @@ pub const BYTES: [u64; 13] = [
 
 /// Upper bounds of the latency histogram buckets, in microseconds. HTTP histograms skip the first [`N_RPC_ONLY`].
 pub const LATENCIES: [u64; 39] = [
-    10, 50, 100, 300, 600, 800, 1000, 2000, 3000, 4000, 5000, 6000, 8000, 10_000, 13_000, 16_000, 20_000,
-    25_000, 30_000, 40_000, 50_000, 65_000, 80_000, 100_000, 130_000, 160_000, 200_000, 250_000, 300_000,
-    400_000, 500_000, 650_000, 800_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000, 20_000_000, 50_000_000,
+    10, 50, 100, 300, 600, 800, 1000, 2000, 3000, 4000, 5000, 6000, 8000, 10_000, 13_000, 16_000,
+    20_000, 25_000, 30_000, 40_000, 50_000, 65_000, 80_000, 100_000, 130_000, 160_000, 200_000,
+    250_000, 300_000, 400_000, 500_000, 650_000, 800_000, 1_000_000, 2_000_000, 5_000_000,
+    10_000_000, 20_000_000, 50_000_000,
 ];
 
 /// Upper bound of the last finite latency bucket, which follows those in [`LATENCIES`], in microseconds.
@@ -105,12 +106,19 @@ pub struct Sizes {
 
 impl Sizes {
     pub(super) const fn new() -> Self {
-        Self { buckets: [const { AtomicU64::new(0) }; BYTES.len()], sum: Counter::new(), n: Counter::new() }
+        Self {
+            buckets: [const { AtomicU64::new(0) }; BYTES.len()],
+            sum: Counter::new(),
+            n: Counter::new(),
+        }
     }
 
     /// Records one size in the histogram.
     pub fn observe(&self, n_bytes: u64) {
-        if let Some(bucket) = self.buckets.get(BYTES.partition_point(|bound| *bound < n_bytes)) {
+        if let Some(bucket) = self
+            .buckets
+            .get(BYTES.partition_point(|bound| *bound < n_bytes))
+        {
             bucket.fetch_add(1, Ordering::Relaxed);
         }
         self.sum.add(n_bytes);
@@ -129,7 +137,11 @@ pub struct Latencies {
 impl Latencies {
     pub(super) const fn new() -> Self {
         let buckets = [const { AtomicU64::new(0) }; LATENCIES.len() + 1];
-        Self { buckets, sum_nanos: Counter::new(), n: Counter::new() }
+        Self {
+            buckets,
+            sum_nanos: Counter::new(),
+            n: Counter::new(),
+        }
     }
 
     /// Records one latency in the histogram.
@@ -212,12 +224,18 @@ pub struct RpcCounts {
 
 impl RpcCounts {
     const fn new() -> Self {
-        Self { received: Sizes::new(), sent: Sizes::new(), latency: Latencies::new() }
+        Self {
+            received: Sizes::new(),
+            sent: Sizes::new(),
+            latency: Latencies::new(),
+        }
     }
 }
 
 /// HTTP methods that have their own counter. The last entry covers all other methods.
-pub(super) const METHODS: [&str; 8] = ["GET", "POST", "PUT", "DELETE", "HEAD", "OPTIONS", "PATCH", "other"];
+pub(super) const METHODS: [&str; 8] = [
+    "GET", "POST", "PUT", "DELETE", "HEAD", "OPTIONS", "PATCH", "other",
+];
 
 /// HTTP status codes that have their own counter. The last entry covers all other codes.
 pub(super) const STATUSES: [(u16, &str); 26] = [
@@ -271,8 +289,11 @@ pub struct HttpServer {
 impl HttpServer {
     /// Records the arrival of an HTTP request.
     pub fn begin(&self, method: &str) {
-        self.by_method[index_or_other(METHODS.iter().position(|known| *known == method), METHODS.len())]
-            .inc();
+        self.by_method[index_or_other(
+            METHODS.iter().position(|known| *known == method),
+            METHODS.len(),
+        )]
+        .inc();
     }
 
     /// Records that an HTTP response was completed or aborted.
@@ -286,7 +307,8 @@ impl HttpServer {
 
 /// Metrics of requests to the IPFS daemon, indexed by status code. All are reported as POST, although a redirect can
 /// turn a request into a GET.
-pub static HTTP_CLIENT: [HttpClient; STATUSES.len()] = [const { HttpClient::new() }; STATUSES.len()];
+pub static HTTP_CLIENT: [HttpClient; STATUSES.len()] =
+    [const { HttpClient::new() }; STATUSES.len()];
 
 /// Metrics of outgoing HTTP requests with one status code; see [`HTTP_CLIENT`].
 #[derive(Debug)]
@@ -298,7 +320,11 @@ pub struct HttpClient {
 
 impl HttpClient {
     const fn new() -> Self {
-        Self { received: Sizes::new(), sent: Sizes::new(), latency: Latencies::new() }
+        Self {
+            received: Sizes::new(),
+            sent: Sizes::new(),
+            latency: Latencies::new(),
+        }
     }
 }
 
@@ -312,7 +338,10 @@ pub fn daemon_request(status: u16, sent: u64, received: u64, took: Duration) {
 }
 
 fn status_index(status: u16) -> usize {
-    index_or_other(STATUSES.iter().position(|(known, _)| *known == status), STATUSES.len())
+    index_or_other(
+        STATUSES.iter().position(|(known, _)| *known == status),
+        STATUSES.len(),
+    )
 }
 
 /// Returns the index of a label value, or the last index (the slot for "other") if the value was not found.

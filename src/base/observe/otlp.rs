@@ -17,8 +17,18 @@ pub(super) fn encode(service: &Service, spans: &[FinishedSpan]) -> Vec<u8> {
     let mut out = Vec::with_capacity(256 + spans.len() * 256);
     nested(&mut out, 1, |resource_spans| {
         nested(resource_spans, 1, |resource| {
-            attribute(resource, 1, "service.name", &Value::Text(service.name.clone()));
-            attribute(resource, 1, "service.version", &Value::Text(service.version.to_owned()));
+            attribute(
+                resource,
+                1,
+                "service.name",
+                &Value::Text(service.name.clone()),
+            );
+            attribute(
+                resource,
+                1,
+                "service.version",
+                &Value::Text(service.version.to_owned()),
+            );
         });
         nested(resource_spans, 2, |scope_spans| {
             nested(scope_spans, 1, |scope| bytes(scope, 1, b"ipfs_cluster"));
@@ -43,7 +53,11 @@ fn span(out: &mut Vec<u8>, span: &FinishedSpan) {
     };
     number(out, 6, kind);
     fixed(out, 7, span.began_unix_nanos);
-    fixed(out, 8, span.began_unix_nanos.saturating_add(span.took_nanos));
+    fixed(
+        out,
+        8,
+        span.began_unix_nanos.saturating_add(span.took_nanos),
+    );
     for (key, value) in &span.attributes {
         attribute(out, 9, key, value);
     }
@@ -95,7 +109,11 @@ mod tests {
     #[test]
     fn span_encoding_matches_otlp() {
         let finished = FinishedSpan {
-            context: Context { trace_id: 0x0102, span_id: 3, is_sampled: true },
+            context: Context {
+                trace_id: 0x0102,
+                span_id: 3,
+                is_sampled: true,
+            },
             parent: Some(4),
             kind: Kind::Server,
             name: "n".into(),
@@ -104,7 +122,10 @@ mod tests {
             attributes: vec![("a", Value::Number(300)), ("b", Value::Text("c".into()))],
             failure: Some("bad".into()),
         };
-        let service = Service { name: "s".into(), version: "v" };
+        let service = Service {
+            name: "s".into(),
+            version: "v",
+        };
         let text = |hex: &str| hex.replace(' ', "");
         let span = "0a10 00000000000000000000000000000102 1208 0000000000000003 2208 0000000000000004 2a01 6e 3002 \
                     39 0500000000000000 41 0600000000000000 4a08 0a0161 1203 18ac02 4a08 0a0162 1203 0a0163 \

@@ -4,8 +4,8 @@ use std::fmt::{self, Display, Write as _};
 use std::sync::atomic::Ordering;
 
 use super::metrics::{
-    self, BYTES, HTTP_CLIENT, HTTP_SERVER, LAST_LATENCY, LATENCIES, Latencies, METHODS, N_RPC_ONLY, RPC,
-    STATUSES, Sizes,
+    self, BYTES, HTTP_CLIENT, HTTP_SERVER, LAST_LATENCY, LATENCIES, Latencies, METHODS, N_RPC_ONLY,
+    RPC, STATUSES, Sizes,
 };
 
 /// The Prometheus type of a metric family.
@@ -55,7 +55,12 @@ impl Page {
         let mut n_below = 0;
         for (bound, bucket) in BYTES.iter().zip(&sizes.buckets) {
             n_below += bucket.load(Ordering::Relaxed);
-            self.line("_bucket", labels, Some(&CompactFloat(*bound as f64)), n_below);
+            self.line(
+                "_bucket",
+                labels,
+                Some(&CompactFloat(*bound as f64)),
+                n_below,
+            );
         }
         self.end_of_histogram(labels, n_below, sizes.sum.get() as f64, sizes.n.get());
     }
@@ -67,10 +72,20 @@ impl Page {
         for (i, (bound, bucket)) in bounds.zip(&latencies.buckets).enumerate() {
             n_below += bucket.load(Ordering::Relaxed);
             if i >= n_skipped {
-                self.line("_bucket", labels, Some(&CompactFloat(*bound as f64 / 1e3)), n_below);
+                self.line(
+                    "_bucket",
+                    labels,
+                    Some(&CompactFloat(*bound as f64 / 1e3)),
+                    n_below,
+                );
             }
         }
-        self.end_of_histogram(labels, n_below, latencies.sum_nanos.get() as f64 / 1e6, latencies.n.get());
+        self.end_of_histogram(
+            labels,
+            n_below,
+            latencies.sum_nanos.get() as f64 / 1e6,
+            latencies.n.get(),
+        );
     }
 
     fn end_of_histogram(&mut self, labels: &[(&str, &str)], n_below: u64, sum: f64, n: u64) {
@@ -81,7 +96,13 @@ impl Page {
         self.line("_count", labels, None, n);
     }
 
-    fn line(&mut self, suffix: &str, labels: &[(&str, &str)], le: Option<&dyn Display>, value: impl Display) {
+    fn line(
+        &mut self,
+        suffix: &str,
+        labels: &[(&str, &str)],
+        le: Option<&dyn Display>,
+        value: impl Display,
+    ) {
         self.text.push_str(&self.family);
         self.text.push_str(suffix);
         let mut separator = '{';
@@ -113,14 +134,26 @@ impl Page {
     pub fn counted(&mut self) {
         use Kind::{Counter, Gauge};
         for (name, help, counter) in [
-            ("ipfscluster_pins_pin_add", "Total number of IPFS pin requests", &metrics::PIN_ADD),
+            (
+                "ipfscluster_pins_pin_add",
+                "Total number of IPFS pin requests",
+                &metrics::PIN_ADD,
+            ),
             (
                 "ipfscluster_pins_pin_add_errors",
                 "Total number of failed pin requests",
                 &metrics::PIN_ADD_ERRORS,
             ),
-            ("ipfscluster_blocks_put", "Total number of blocks/put requests", &metrics::BLOCKS_PUT),
-            ("ipfscluster_blocks_added", "Total number of blocks added", &metrics::BLOCKS_ADDED),
+            (
+                "ipfscluster_blocks_put",
+                "Total number of blocks/put requests",
+                &metrics::BLOCKS_PUT,
+            ),
+            (
+                "ipfscluster_blocks_added",
+                "Total number of blocks added",
+                &metrics::BLOCKS_ADDED,
+            ),
             (
                 "ipfscluster_blocks_added_size",
                 "Total size of blocks added in bytes",
@@ -141,7 +174,11 @@ impl Page {
                 "Pins that got new peers because they lacked replicas",
                 &metrics::PINS_REPAIRED,
             ),
-            ("ipfscluster_gossip_received", "Messages of topics taken in", &metrics::GOSSIP_RECEIVED),
+            (
+                "ipfscluster_gossip_received",
+                "Messages of topics taken in",
+                &metrics::GOSSIP_RECEIVED,
+            ),
             (
                 "ipfscluster_gossip_refused",
                 "Messages whose signer does not count here",
@@ -152,10 +189,26 @@ impl Page {
                 "Messages lost because their reader was too slow",
                 &metrics::GOSSIP_LOST,
             ),
-            ("ipfscluster_gossip_published", "Messages sent to topics", &metrics::GOSSIP_PUBLISHED),
-            ("ipfscluster_crdt_nodes_made", "Nodes of the DAG made here", &metrics::CRDT_NODES_MADE),
-            ("ipfscluster_crdt_nodes_merged", "Nodes of other peers merged", &metrics::CRDT_NODES_MERGED),
-            ("ipfscluster_trace_spans_sent", "Spans that the collector took", &metrics::TRACE_SPANS_SENT),
+            (
+                "ipfscluster_gossip_published",
+                "Messages sent to topics",
+                &metrics::GOSSIP_PUBLISHED,
+            ),
+            (
+                "ipfscluster_crdt_nodes_made",
+                "Nodes of the DAG made here",
+                &metrics::CRDT_NODES_MADE,
+            ),
+            (
+                "ipfscluster_crdt_nodes_merged",
+                "Nodes of other peers merged",
+                &metrics::CRDT_NODES_MERGED,
+            ),
+            (
+                "ipfscluster_trace_spans_sent",
+                "Spans that the collector took",
+                &metrics::TRACE_SPANS_SENT,
+            ),
             (
                 "ipfscluster_trace_spans_dropped",
                 "Spans dropped because the collector was slow or unreachable",
@@ -165,7 +218,11 @@ impl Page {
             self.single(name, Counter, help, counter.get());
         }
         for (name, help, gauge) in [
-            ("ipfscluster_pins_ipfs_pins", "Current number of items pinned on IPFS", &metrics::IPFS_PINS),
+            (
+                "ipfscluster_pins_ipfs_pins",
+                "Current number of items pinned on IPFS",
+                &metrics::IPFS_PINS,
+            ),
             (
                 "ipfscluster_informer_disk",
                 "The metric value weight issued by disk informer",
@@ -181,9 +238,21 @@ impl Page {
                 "Pins with fewer replicas on working peers than their replication_factor_max",
                 &metrics::PINS_TO_REFILL,
             ),
-            ("ipfscluster_crdt_heads", "Heads of the DAG", &metrics::CRDT_HEADS),
-            ("ipfscluster_crdt_max_height", "Height of the highest head", &metrics::CRDT_MAX_HEIGHT),
-            ("ipfscluster_crdt_batch_items", "Items of the pending batch", &metrics::CRDT_BATCH_ITEMS),
+            (
+                "ipfscluster_crdt_heads",
+                "Heads of the DAG",
+                &metrics::CRDT_HEADS,
+            ),
+            (
+                "ipfscluster_crdt_max_height",
+                "Height of the highest head",
+                &metrics::CRDT_MAX_HEIGHT,
+            ),
+            (
+                "ipfscluster_crdt_batch_items",
+                "Items of the pending batch",
+                &metrics::CRDT_BATCH_ITEMS,
+            ),
             (
                 "ipfscluster_crdt_unfinished_nodes",
                 "Nodes that are known and not merged yet",
@@ -204,14 +273,21 @@ impl Page {
     pub fn traced(&mut self, methods: &[String]) {
         self.http_client();
         self.http_server();
-        let served: Vec<_> =
-            methods.iter().zip(&RPC).filter(|(_, counts)| counts.latency.n.get() > 0).collect();
+        let served: Vec<_> = methods
+            .iter()
+            .zip(&RPC)
+            .filter(|(_, counts)| counts.latency.n.get() > 0)
+            .collect();
         let method = "gorpc_server_method";
         if served.is_empty() {
             return;
         }
         let name = |end: &str| format!("ipfscluster_gorpc_libp2p_io_server_{end}");
-        self.family(&name("completed_rpcs"), Kind::Counter, "Count of RPCs by method and status.");
+        self.family(
+            &name("completed_rpcs"),
+            Kind::Counter,
+            "Count of RPCs by method and status.",
+        );
         for (call, counts) in &served {
             self.sample(&[(method, call)], counts.latency.n.get());
         }
@@ -233,13 +309,21 @@ impl Page {
     }
 
     fn http_client(&mut self) {
-        let completed: Vec<_> =
-            STATUSES.iter().zip(&HTTP_CLIENT).filter(|(_, counts)| counts.latency.n.get() > 0).collect();
+        let completed: Vec<_> = STATUSES
+            .iter()
+            .zip(&HTTP_CLIENT)
+            .filter(|(_, counts)| counts.latency.n.get() > 0)
+            .collect();
         if completed.is_empty() {
             return;
         }
         let name = |end: &str| format!("ipfscluster_opencensus_io_http_client_{end}");
-        let of = |status: &'static str| [("http_client_method", "POST"), ("http_client_status", status)];
+        let of = |status: &'static str| {
+            [
+                ("http_client_method", "POST"),
+                ("http_client_status", status),
+            ]
+        };
         let help = "Count of completed requests, by HTTP method and response status";
         self.family(&name("completed_count"), Kind::Counter, help);
         for ((_, status), counts) in &completed {
@@ -255,8 +339,7 @@ impl Page {
         for ((_, status), counts) in &completed {
             self.sizes(&of(status), &counts.received);
         }
-        let help =
-            "Total bytes sent in request body (not including headers), by HTTP method and response status";
+        let help = "Total bytes sent in request body (not including headers), by HTTP method and response status";
         self.family(&name("sent_bytes"), Kind::Histogram, help);
         for ((_, status), counts) in &completed {
             self.sizes(&of(status), &counts.sent);
@@ -270,25 +353,50 @@ impl Page {
             return;
         }
         let name = |end: &str| format!("ipfscluster_opencensus_io_http_server_{end}");
-        self.single(&name("request_count"), Kind::Counter, "Count of HTTP requests started", n);
-        self.family(&name("request_count_by_method"), Kind::Counter, "Server request count by HTTP method");
-        for (method, counter) in
-            METHODS.iter().zip(&server.by_method).filter(|(_, counter)| counter.get() > 0)
+        self.single(
+            &name("request_count"),
+            Kind::Counter,
+            "Count of HTTP requests started",
+            n,
+        );
+        self.family(
+            &name("request_count_by_method"),
+            Kind::Counter,
+            "Server request count by HTTP method",
+        );
+        for (method, counter) in METHODS
+            .iter()
+            .zip(&server.by_method)
+            .filter(|(_, counter)| counter.get() > 0)
         {
             self.sample(&[("http_method", method)], counter.get());
         }
         let help = "Server response count by status code";
         self.family(&name("response_count_by_status_code"), Kind::Counter, help);
-        for ((_, status), counter) in
-            STATUSES.iter().zip(&server.by_status).filter(|(_, counter)| counter.get() > 0)
+        for ((_, status), counter) in STATUSES
+            .iter()
+            .zip(&server.by_status)
+            .filter(|(_, counter)| counter.get() > 0)
         {
             self.sample(&[("http_status", status)], counter.get());
         }
-        self.family(&name("request_bytes"), Kind::Histogram, "Size distribution of HTTP request body");
+        self.family(
+            &name("request_bytes"),
+            Kind::Histogram,
+            "Size distribution of HTTP request body",
+        );
         self.sizes(&[], &server.request_bytes);
-        self.family(&name("response_bytes"), Kind::Histogram, "Size distribution of HTTP response body");
+        self.family(
+            &name("response_bytes"),
+            Kind::Histogram,
+            "Size distribution of HTTP response body",
+        );
         self.sizes(&[], &server.response_bytes);
-        self.family(&name("latency"), Kind::Histogram, "Latency distribution of HTTP requests");
+        self.family(
+            &name("latency"),
+            Kind::Histogram,
+            "Latency distribution of HTTP requests",
+        );
         self.latencies(&[], &server.latency, N_RPC_ONLY);
     }
 }
@@ -344,14 +452,24 @@ mod tests {
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines[..3],
-            ["# HELP s sizes", "# TYPE s histogram", "s_bucket{a=\"x\\\"\\\\\\n\",le=\"1024\"} 2"]
+            [
+                "# HELP s sizes",
+                "# TYPE s histogram",
+                "s_bucket{a=\"x\\\"\\\\\\n\",le=\"1024\"} 2"
+            ]
         );
-        assert!(text.contains("le=\"4294967296\"} 3\n") && text.contains("le=\"+Inf\"} 4\n"), "{text}");
+        assert!(
+            text.contains("le=\"4294967296\"} 3\n") && text.contains("le=\"+Inf\"} 4\n"),
+            "{text}"
+        );
         assert!(
             text.contains("l_bucket{le=\"1\"} 3\n") && text.contains("l_bucket{le=\"100000\"} 4\n"),
             "{text}"
         );
-        assert!(text.ends_with("l_bucket{le=\"+Inf\"} 5\nl_sum 300001.021\nl_count 5\n"), "{text}");
+        assert!(
+            text.ends_with("l_bucket{le=\"+Inf\"} 5\nl_sum 300001.021\nl_count 5\n"),
+            "{text}"
+        );
         assert_eq!(text.matches("l_bucket").count(), 35);
     }
 
@@ -372,9 +490,12 @@ mod tests {
             text.contains("http_method=\"other\"} ") && text.contains("http_status=\"other\"} "),
             "{text}"
         );
-        assert!(text.contains("completed_rpcs{gorpc_server_method=\"Cluster.ID\"} "), "{text}");
         assert!(
-            text.contains("client_completed_count{http_client_method=\"POST\",http_client_status=\"200\"} ")
+            text.contains("completed_rpcs{gorpc_server_method=\"Cluster.ID\"} "),
+            "{text}"
         );
+        assert!(text.contains(
+            "client_completed_count{http_client_method=\"POST\",http_client_status=\"200\"} "
+        ));
     }
 }

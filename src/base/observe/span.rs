@@ -17,10 +17,15 @@ impl Context {
     /// Parses a W3C `traceparent` header.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('-');
-        let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+        let (version, trace, span, flags) =
+            (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
         let is_known = version == "00" && parts.next().is_none();
-        let is_later = version.len() == 2 && version != "ff" && u8::from_str_radix(version, 16).is_ok();
-        let is_hex = |part: &str| part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+        let is_later =
+            version.len() == 2 && version != "ff" && u8::from_str_radix(version, 16).is_ok();
+        let is_hex = |part: &str| {
+            part.bytes()
+                .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+        };
         if !(is_known || is_later && version != "00")
             || (trace.len(), span.len(), flags.len()) != (32, 16, 2)
             || ![trace, span, flags].into_iter().all(is_hex)
@@ -37,7 +42,12 @@ impl Context {
 
     /// Formats the context as a W3C `traceparent` header.
     pub fn to_traceparent(self) -> String {
-        format!("00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, u8::from(self.is_sampled))
+        format!(
+            "00-{:032x}-{:016x}-{:02x}",
+            self.trace_id,
+            self.span_id,
+            u8::from(self.is_sampled)
+        )
     }
 }
 

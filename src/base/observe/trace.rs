@@ -88,19 +88,30 @@ struct ActiveSpan {
 
 /// Starts a span. Its parent is `remote` if given, or else the current span. Without either, it starts a new trace.
 pub fn span(kind: Kind, name: impl Into<Cow<'static, str>>, remote: Option<Context>) -> Span {
-    let Some(tracer) = TRACER.get() else { return Span(None) };
+    let Some(tracer) = TRACER.get() else {
+        return Span(None);
+    };
     let parent = remote.or_else(current);
     let context = match parent {
-        Some(parent) => Context { span_id: nonzero(), ..parent },
+        Some(parent) => Context {
+            span_id: nonzero(),
+            ..parent
+        },
         None => Context {
             trace_id: u128::from(nonzero()) << 64 | u128::from(nonzero()),
             span_id: nonzero(),
-            is_sampled: tracer.sampled_below == u64::MAX || rand::random::<u64>() < tracer.sampled_below,
+            is_sampled: tracer.sampled_below == u64::MAX
+                || rand::random::<u64>() < tracer.sampled_below,
         },
     };
-    let name = if context.is_sampled { name.into() } else { Cow::Borrowed("") };
-    let began_unix_nanos =
-        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64);
+    let name = if context.is_sampled {
+        name.into()
+    } else {
+        Cow::Borrowed("")
+    };
+    let began_unix_nanos = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_nanos() as u64);
     let finished = FinishedSpan {
         context,
         parent: parent.map(|parent| parent.span_id),
@@ -111,7 +122,10 @@ pub fn span(kind: Kind, name: impl Into<Cow<'static, str>>, remote: Option<Conte
         attributes: Vec::new(),
         failure: None,
     };
-    Span(Some(Box::new(ActiveSpan { began: Instant::now(), finished })))
+    Span(Some(Box::new(ActiveSpan {
+        began: Instant::now(),
+        finished,
+    })))
 }
 
 fn nonzero() -> u64 {
@@ -158,7 +172,9 @@ impl Span {
 
 impl Drop for Span {
     fn drop(&mut self) {
-        let (Some(mut open), Some(tracer)) = (self.0.take(), TRACER.get()) else { return };
+        let (Some(mut open), Some(tracer)) = (self.0.take(), TRACER.get()) else {
+            return;
+        };
         if open.finished.context.is_sampled {
             open.finished.took_nanos = open.began.elapsed().as_nanos() as u64;
             if tracer.queue.try_send(open.finished).is_err() {
@@ -204,9 +220,13 @@ pub enum Error {
 /// Enables tracing for the rest of the process. The exporter flushes its queue and exits when `tasks` stops.
 pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
     let (key, url) = collector(args)?;
-    let parsed: reqwest::Url = url.parse().map_err(|cause: <reqwest::Url as std::str::FromStr>::Err| {
-        Error::Endpoint { key, value: url.clone(), cause: cause.to_string() }
-    })?;
+    let parsed: reqwest::Url = url.parse().map_err(
+        |cause: <reqwest::Url as std::str::FromStr>::Err| Error::Endpoint {
+            key,
+            value: url.clone(),
+            cause: cause.to_string(),
+        },
+    )?;
     if let Some(protocol) =
         (args.env)("OTEL_EXPORTER_OTLP_PROTOCOL").filter(|protocol| protocol != "http/protobuf")
     {
@@ -215,15 +235,37 @@ pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
     let client = reqwest::Client::builder()
         .default_headers(headers(args.env))
         .build()
-        .map_err(|cause| Error::Endpoint { key, value: url.clone(), cause: cause.to_string() })?;
+        .map_err(|cause| Error::Endpoint {
+            key,
+            value: url.clone(),
+            cause: cause.to_string(),
+        })?;
     let (queue, waiting) = mpsc::channel(QUEUE_CAPACITY);
     let probability = args.sampling_prob.clamp(0.0, 1.0);
-    let sampled_below = if probability >= 1.0 { u64::MAX } else { (probability * u64::MAX as f64) as u64 };
-    TRACER.set(Tracer { queue, sampled_below }).map_err(|_| Error::AlreadySet)?;
+    let sampled_below = if probability >= 1.0 {
+        u64::MAX
+    } else {
+        (probability * u64::MAX as f64) as u64
+    };
+    TRACER
+        .set(Tracer {
+            queue,
+            sampled_below,
+        })
+        .map_err(|_| Error::AlreadySet)?;
     info!(target: "service", "tracing enabled: OTLP to {url}");
-    let service = Service { name: args.service.clone(), version: env!("CARGO_PKG_VERSION") };
-    let exporter = Exporter { client, url: parsed, service, warned_at: None };
-    args.tasks.spawn("traces", exporter.run(waiting, args.tasks.token()));
+    let service = Service {
+        name: args.service.clone(),
+        version: env!("CARGO_PKG_VERSION"),
+    };
+    let exporter = Exporter {
+        client,
+        url: parsed,
+        service,
+        warned_at: None,
+    };
+    args.tasks
+        .spawn("traces", exporter.run(waiting, args.tasks.token()));
     Ok(())
 }
 
@@ -234,11 +276,19 @@ fn collector(args: &TraceArgs<'_>) -> Result<(&'static str, String), Error> {
         return Ok(("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", url));
     }
     if let Some(url) = set("OTEL_EXPORTER_OTLP_ENDPOINT") {
-        return Ok(("OTEL_EXPORTER_OTLP_ENDPOINT", format!("{}{TRACES_PATH}", url.trim_end_matches('/'))));
+        return Ok((
+            "OTEL_EXPORTER_OTLP_ENDPOINT",
+            format!("{}{TRACES_PATH}", url.trim_end_matches('/')),
+        ));
     }
     let key = "tracing.jaeger_agent_endpoint";
     let addr = args.jaeger_agent_endpoint;
-    let parts: Vec<String> = addr.to_string().split('/').skip(1).map(str::to_owned).collect();
+    let parts: Vec<String> = addr
+        .to_string()
+        .split('/')
+        .skip(1)
+        .map(str::to_owned)
+        .collect();
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
     let refused = || Error::Endpoint {
         key,
@@ -263,14 +313,26 @@ fn collector(args: &TraceArgs<'_>) -> Result<(&'static str, String), Error> {
 
 /// Parses extra HTTP headers (`k=v,k2=v2`) from the OTLP environment variable for traces, or else from the general one.
 fn headers(env: &dyn Fn(&str) -> Option<String>) -> http::HeaderMap {
-    let names = ["OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"];
-    let found = names.into_iter().find_map(|name| Some((name, env(name).filter(|text| !text.is_empty())?)));
-    let Some((variable, text)) = found else { return http::HeaderMap::new() };
+    let names = [
+        "OTEL_EXPORTER_OTLP_TRACES_HEADERS",
+        "OTEL_EXPORTER_OTLP_HEADERS",
+    ];
+    let found = names
+        .into_iter()
+        .find_map(|name| Some((name, env(name).filter(|text| !text.is_empty())?)));
+    let Some((variable, text)) = found else {
+        return http::HeaderMap::new();
+    };
     let mut headers = http::HeaderMap::new();
     for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
         let parsed = pair.split_once('=').and_then(|(name, value)| {
-            let value = percent_encoding::percent_decode_str(value.trim()).decode_utf8().ok()?;
-            Some((http::HeaderName::try_from(name.trim()).ok()?, http::HeaderValue::try_from(&*value).ok()?))
+            let value = percent_encoding::percent_decode_str(value.trim())
+                .decode_utf8()
+                .ok()?;
+            Some((
+                http::HeaderName::try_from(name.trim()).ok()?,
+                http::HeaderValue::try_from(&*value).ok()?,
+            ))
         });
         match parsed {
             Some((name, value)) => drop(headers.insert(name, value)),
@@ -326,19 +388,31 @@ impl Exporter {
 
     /// Sends a batch of spans and clears it, even on failure. A request without a response is not retried, because the
     /// collector may have accepted it. If the collector reports that it is busy, the request is retried with backoff.
-    async fn send(&mut self, batch: &mut Vec<FinishedSpan>, limit: Duration, stop: &CancellationToken) {
+    async fn send(
+        &mut self,
+        batch: &mut Vec<FinishedSpan>,
+        limit: Duration,
+        stop: &CancellationToken,
+    ) {
         let n_spans = batch.len() as u64;
         let body = bytes::Bytes::from(otlp::encode(&self.service, batch));
         batch.clear();
         let began = Instant::now();
         let mut backoff = INITIAL_BACKOFF;
         let sent = loop {
-            let request = self.client.post(self.url.clone()).header("content-type", "application/x-protobuf");
+            let request = self
+                .client
+                .post(self.url.clone())
+                .header("content-type", "application/x-protobuf");
             let response = match request.body(body.clone()).timeout(limit).send().await {
                 Ok(response) => response,
                 Err(cause) => break Err(cause),
             };
-            let wanted = retry_after(response.status().as_u16(), response.headers(), SystemTime::now());
+            let wanted = retry_after(
+                response.status().as_u16(),
+                response.headers(),
+                SystemTime::now(),
+            );
             let Some(wanted) = wanted.map(|wanted| wanted.unwrap_or(backoff)) else {
                 break response.error_for_status();
             };
@@ -346,7 +420,11 @@ impl Exporter {
                 break response.error_for_status();
             }
             debug!(target: "service", "the collector is busy: the next try is in {wanted:?}");
-            if stop.run_until_cancelled(tokio::time::sleep(wanted)).await.is_none() {
+            if stop
+                .run_until_cancelled(tokio::time::sleep(wanted))
+                .await
+                .is_none()
+            {
                 break response.error_for_status();
             }
             backoff *= 2;
@@ -358,7 +436,10 @@ impl Exporter {
             }
             Err(cause) => {
                 TRACE_SPANS_DROPPED.add(n_spans);
-                if self.warned_at.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
+                if self
+                    .warned_at
+                    .is_none_or(|at| at.elapsed() >= WARN_INTERVAL)
+                {
                     self.warned_at = Some(Instant::now());
                     warn!(target: "service", "{n_spans} spans are lost: {cause}");
                 }
@@ -369,14 +450,28 @@ impl Exporter {
 
 /// Returns `None` if the HTTP status is not retryable. Otherwise returns the delay from the `Retry-After` header
 /// (seconds or a date), if there is one.
-fn retry_after(status: u16, headers: &http::HeaderMap, now: SystemTime) -> Option<Option<Duration>> {
+fn retry_after(
+    status: u16,
+    headers: &http::HeaderMap,
+    now: SystemTime,
+) -> Option<Option<Duration>> {
     if !matches!(status, 429 | 502 | 503 | 504) {
         return None;
     }
-    let text = headers.get(http::header::RETRY_AFTER).and_then(|value| value.to_str().ok()).map(str::trim);
-    Some(text.and_then(|text| match text.parse() {
-        Ok(seconds) => Some(Duration::from_secs(seconds)),
-        Err(_) => Some(httpdate::parse_http_date(text).ok()?.duration_since(now).unwrap_or_default()),
+    let text = headers
+        .get(http::header::RETRY_AFTER)
+        .and_then(|value| value.to_str().ok())
+        .map(str::trim);
+    Some(text.and_then(|text| {
+        match text.parse() {
+            Ok(seconds) => Some(Duration::from_secs(seconds)),
+            Err(_) => Some(
+                httpdate::parse_http_date(text)
+                    .ok()?
+                    .duration_since(now)
+                    .unwrap_or_default(),
+            ),
+        }
     }))
 }
 
@@ -409,8 +504,11 @@ mod tests {
     fn collector_url_comes_from_environment_or_agent_address() {
         let tasks = Tasks::new();
         let url = |addr: &str, vars: &[(&str, &str)]| {
-            let env =
-                |name: &str| vars.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
+            let env = |name: &str| {
+                vars.iter()
+                    .find(|(key, _)| *key == name)
+                    .map(|(_, value)| (*value).to_owned())
+            };
             let addr: Multiaddr = addr.parse().unwrap();
             let service = String::new();
             let args = TraceArgs {
@@ -420,29 +518,45 @@ mod tests {
                 env: &env,
                 tasks: &tasks,
             };
-            collector(&args).map(|(_, url)| url).map_err(|refused| refused.to_string())
+            collector(&args)
+                .map(|(_, url)| url)
+                .map_err(|refused| refused.to_string())
         };
         let agent = "/ip4/0.0.0.0/udp/6831";
         assert_eq!(url(agent, &[]).unwrap(), "http://127.0.0.1:4318/v1/traces");
-        assert_eq!(url("/dns4/jaeger/udp/6831", &[]).unwrap(), "http://jaeger:4318/v1/traces");
-        assert_eq!(url("/ip6/::/tcp/4000", &[]).unwrap(), "http://[::1]:4000/v1/traces");
+        assert_eq!(
+            url("/dns4/jaeger/udp/6831", &[]).unwrap(),
+            "http://jaeger:4318/v1/traces"
+        );
+        assert_eq!(
+            url("/ip6/::/tcp/4000", &[]).unwrap(),
+            "http://[::1]:4000/v1/traces"
+        );
         let base = ("OTEL_EXPORTER_OTLP_ENDPOINT", "https://c:1/base/");
         assert_eq!(url(agent, &[base]).unwrap(), "https://c:1/base/v1/traces");
         let exact = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://c:2/x");
         assert_eq!(url(agent, &[base, exact]).unwrap(), "http://c:2/x");
-        assert!(url("/unix/x", &[]).unwrap_err().starts_with("tracing.jaeger_agent_endpoint: /unix/"));
+        assert!(
+            url("/unix/x", &[])
+                .unwrap_err()
+                .starts_with("tracing.jaeger_agent_endpoint: /unix/")
+        );
     }
 
     #[test]
     fn trace_headers_override_general_otlp_headers() {
-        let all = |name: &str| (name == "OTEL_EXPORTER_OTLP_HEADERS").then(|| "a=1,b=x%20y".to_owned());
+        let all =
+            |name: &str| (name == "OTEL_EXPORTER_OTLP_HEADERS").then(|| "a=1,b=x%20y".to_owned());
         assert_eq!(headers(&all)["b"], "x y");
         let both = |name: &str| match name {
             "OTEL_EXPORTER_OTLP_TRACES_HEADERS" => Some("a=2".to_owned()),
             name => all(name),
         };
         let found = headers(&both);
-        assert_eq!((found.len(), &found["a"]), (1, &http::HeaderValue::from_static("2")));
+        assert_eq!(
+            (found.len(), &found["a"]),
+            (1, &http::HeaderValue::from_static("2"))
+        );
     }
 
     #[test]
@@ -452,11 +566,21 @@ mod tests {
             if !text.is_empty() {
                 headers.insert(http::header::RETRY_AFTER, text.parse().unwrap());
             }
-            retry_after(status, &headers, UNIX_EPOCH + Duration::from_secs(784_111_777))
+            retry_after(
+                status,
+                &headers,
+                UNIX_EPOCH + Duration::from_secs(784_111_777),
+            )
         };
         assert_eq!(wait(429, "7"), Some(Some(Duration::from_secs(7))));
-        assert_eq!(wait(503, "Sun, 06 Nov 1994 08:49:39 GMT"), Some(Some(Duration::from_secs(2))));
-        assert_eq!(wait(503, "Sun, 06 Nov 1994 08:00:00 GMT"), Some(Some(Duration::ZERO)));
+        assert_eq!(
+            wait(503, "Sun, 06 Nov 1994 08:49:39 GMT"),
+            Some(Some(Duration::from_secs(2)))
+        );
+        assert_eq!(
+            wait(503, "Sun, 06 Nov 1994 08:00:00 GMT"),
+            Some(Some(Duration::ZERO))
+        );
         assert_eq!(wait(503, ""), Some(None));
         assert_eq!((wait(400, "7"), wait(500, "")), (None, None));
     }
@@ -465,6 +589,9 @@ mod tests {
     async fn spans_are_no_ops_while_tracing_is_disabled() {
         let mut span = span(Kind::Server, "x", None);
         span.set("a", || unreachable!("tracing is off"));
-        assert_eq!((span.context(), span.scope(async { current() }).await), (None, None));
+        assert_eq!(
+            (span.context(), span.scope(async { current() }).await),
+            (None, None)
+        );
     }
 }

@@ -52,7 +52,11 @@ pub(super) fn seeded_fraction() -> Option<f64> {
 
 /// Orders the wake-ups of a task if a simulation runs on this thread. Otherwise returns the task unchanged.
 pub fn apply(future: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
-    if ORDER.with_borrow(Option::is_none) { future } else { Box::pin(Ordered::new(future)) }
+    if ORDER.with_borrow(Option::is_none) {
+        future
+    } else {
+        Box::pin(Ordered::new(future))
+    }
 }
 
 /// Wraps a task so that a seed determines the order of its wake-ups. Has no effect without a [`SeededWakeOrder`].
@@ -67,7 +71,11 @@ pub struct Ordered<F> {
 impl<F> Ordered<F> {
     pub fn new(future: F) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        Self { future: Box::pin(future), number: NEXT.fetch_add(1, Ordering::Relaxed), waker: None }
+        Self {
+            future: Box::pin(future),
+            number: NEXT.fetch_add(1, Ordering::Relaxed),
+            waker: None,
+        }
     }
 }
 
@@ -75,12 +83,21 @@ impl<F: Future> Future for Ordered<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let Self { future, number, waker } = &mut *self;
+        let Self {
+            future,
+            number,
+            waker,
+        } = &mut *self;
         if waker.is_none() && ORDER.with_borrow(Option::is_none) {
             return future.as_mut().poll(cx);
         }
-        let waker = waker
-            .get_or_insert_with(|| Arc::new(HeldWaker { number: *number, task: cx.waker().clone() }).into());
+        let waker = waker.get_or_insert_with(|| {
+            Arc::new(HeldWaker {
+                number: *number,
+                task: cx.waker().clone(),
+            })
+            .into()
+        });
         IS_POLLING.set(true);
         let _release = Release;
         future.as_mut().poll(&mut Context::from_waker(waker))

@@ -42,7 +42,11 @@ pub(crate) struct Remover<'a> {
 impl<'a> Remover<'a> {
     pub(crate) fn new(store: &'a Blocks) -> Result<Self, Error> {
         store.wait_for(Coverage::Complete)?;
-        Ok(Self { store, holes: Vec::new(), generation: store.health.generation() })
+        Ok(Self {
+            store,
+            holes: Vec::new(),
+            generation: store.health.generation(),
+        })
     }
 
     /// Removes the entries of `keys` for which `is_garbage` is true under the write lock, and returns the keys and sizes
@@ -59,13 +63,16 @@ impl<'a> Remover<'a> {
             // No block can be marked until the removals are visible.
             let marks = store.leases.sweeping();
             for key in keys {
-                let Some(old) = store.entry(&key)?.filter(|old| is_garbage(old, marks.is_marked(&key)))
+                let Some(old) = store
+                    .entry(&key)?
+                    .filter(|old| is_garbage(old, marks.is_marked(&key)))
                 else {
                     continue;
                 };
                 writer.set(store, &key, Some(old), None);
                 if store.is_present(&old) {
-                    self.holes.extend(Some(old.location).filter(|dead| dead.n_bytes >= MIN_HOLE_BYTES));
+                    self.holes
+                        .extend(Some(old.location).filter(|dead| dead.n_bytes >= MIN_HOLE_BYTES));
                     removed.push((key, old.n_bytes()));
                 }
             }
@@ -92,13 +99,22 @@ impl<'a> Remover<'a> {
             .map(|(id, _)| *id)
             .collect();
         let saved = checkpoint(store);
-        empty.into_iter().try_for_each(|id| delete_if_empty(store, id))?;
+        empty
+            .into_iter()
+            .try_for_each(|id| delete_if_empty(store, id))?;
         saved.or_else(|_| checkpoint(store))?;
-        assert!(store.reclaiming.is_locked(), "no scan may revive a block while its hole is punched");
+        assert!(
+            store.reclaiming.is_locked(),
+            "no scan may revive a block while its hole is punched"
+        );
         let mut by_pack = BTreeMap::<u64, Vec<Location>>::new();
-        self.holes.drain(..).for_each(|hole| by_pack.entry(hole.pack).or_default().push(hole));
+        self.holes
+            .drain(..)
+            .for_each(|hole| by_pack.entry(hole.pack).or_default().push(hole));
         for (id, holes) in by_pack {
-            let Ok(file) = open_for_writing(&store.pack_path(id)) else { continue };
+            let Ok(file) = open_for_writing(&store.pack_path(id)) else {
+                continue;
+            };
             for hole in holes {
                 // On a file system without holes, compaction returns the space.
                 if files::punch_hole(&file, hole.offset, hole.n_bytes.into()).is_err() {
@@ -120,18 +136,33 @@ fn is_indexed(pack: &Pack) -> bool {
 
 /// Deletes a pack that has no live blocks.
 pub(super) fn delete_if_empty(store: &Blocks, id: u64) -> Result<(), Error> {
-    assert!(store.reclaiming.is_locked(), "data is destroyed only under its lock");
+    assert!(
+        store.reclaiming.is_locked(),
+        "data is destroyed only under its lock"
+    );
     let mut writer = store.writer.lock();
-    if store.index.pack(id).is_none_or(|pack| pack.live.n_objects > 0) {
+    if store
+        .index
+        .pack(id)
+        .is_none_or(|pack| pack.live.n_objects > 0)
+    {
         return Ok(());
     }
     let path = store.pack_path(id);
     match fs::remove_file(&path) {
         // The pack is already reported, and must not keep the space of the others from being released.
-        Err(_) if store.index.pack(id).is_some_and(|pack| pack.has_read_errors()) => Ok(()),
-        Err(cause) if cause.kind() != ErrorKind::NotFound => {
-            Err(Error::Write(format!("deleting {}: {cause}", path.display())))
+        Err(_)
+            if store
+                .index
+                .pack(id)
+                .is_some_and(|pack| pack.has_read_errors()) =>
+        {
+            Ok(())
         }
+        Err(cause) if cause.kind() != ErrorKind::NotFound => Err(Error::Write(format!(
+            "deleting {}: {cause}",
+            path.display()
+        ))),
         _ => {
             writer.seal(id);
             writer.count_bytes(0);
@@ -144,7 +175,13 @@ pub(super) fn delete_if_empty(store: &Blocks, id: u64) -> Result<(), Error> {
 /// Compacts the packs that are damaged, that are in a directory with the limit zero, or in which dead blocks take more
 /// than one part in `waste_divisor`. Without a divisor, waste is ignored. A pack that fails does not hold up the others.
 pub(crate) fn compact(store: &Blocks, waste_divisor: Option<u64>) -> Result<(), Error> {
-    let ids: Vec<u64> = store.index.packs().by_id.range(LEGACY_PACK + 1..).map(|(id, _)| *id).collect();
+    let ids: Vec<u64> = store
+        .index
+        .packs()
+        .by_id
+        .range(LEGACY_PACK + 1..)
+        .map(|(id, _)| *id)
+        .collect();
     let mut result = Ok(());
     for id in ids {
         store.check_running()?;
@@ -168,8 +205,12 @@ fn is_wasteful(store: &Blocks, id: u64, pack: &Pack, divisor: u64) -> bool {
         return false;
     }
     // A pack that is mostly holes is compacted too, so that the number of files stays proportional to the data.
-    let allocated = store.pack_path(id).metadata().map_or(0, |file| (file.blocks() * 512).min(file.len()));
-    needed < pack.file_bytes / 8 || allocated.saturating_sub(needed + HOLE_EDGE_BYTES) > allocated / divisor
+    let allocated = store
+        .pack_path(id)
+        .metadata()
+        .map_or(0, |file| (file.blocks() * 512).min(file.len()));
+    needed < pack.file_bytes / 8
+        || allocated.saturating_sub(needed + HOLE_EDGE_BYTES) > allocated / divisor
 }
 
 /// Moves the live blocks of a pack to other packs, and deletes it.
@@ -179,18 +220,28 @@ fn evacuate(store: &Blocks, id: u64) -> Result<(), Error> {
     store.writer.lock().seal(id);
     let mut live = live_by_scan(store, id)?;
     // Damaged headers hide blocks from the scan, but the index knows them.
-    if store.index.pack(id).is_some_and(|pack| pack.live.n_objects != live.len() as u64) {
+    if store
+        .index
+        .pack(id)
+        .is_some_and(|pack| pack.live.n_objects != live.len() as u64)
+    {
         live = live_by_index(store, id)?;
     }
-    assert!(live.is_sorted_by_key(|(_, at)| at.offset), "a cut behind the last block spares all others");
+    assert!(
+        live.is_sorted_by_key(|(_, at)| at.offset),
+        "a cut behind the last block spares all others"
+    );
     while let Some(&(_, last)) = live.last() {
         store.check_running()?;
         let _reclaiming = store.lock_reclaiming(generation)?;
         let step = live.split_off(
-            live.partition_point(|(_, at)| at.offset + STEP_BYTES < last.end()).min(live.len() - 1),
+            live.partition_point(|(_, at)| at.offset + STEP_BYTES < last.end())
+                .min(live.len() - 1),
         );
-        let is_low =
-            store.index.pack(id).is_some_and(|pack| store.disks[pack.disk].free_bytes() < LOW_SPACE_BYTES);
+        let is_low = store
+            .index
+            .pack(id)
+            .is_some_and(|pack| store.disks[pack.disk].free_bytes() < LOW_SPACE_BYTES);
         if is_low || cfg!(test) {
             truncate(store, id, last.end())?;
         }
@@ -213,8 +264,15 @@ fn live_by_scan(store: &Blocks, id: u64) -> Result<Vec<Live>, Error> {
         scanner.map_err(|cause| Error::message(format!("opening {}: {cause}", path.display())))?;
     let mut live = Vec::new();
     while let Some((header, offset)) = scanner.next_header() {
-        let location = Location { pack: id, offset, n_bytes: header.n_bytes };
-        if store.entry(&header.key)?.is_some_and(|entry| entry.location == location) {
+        let location = Location {
+            pack: id,
+            offset,
+            n_bytes: header.n_bytes,
+        };
+        if store
+            .entry(&header.key)?
+            .is_some_and(|entry| entry.location == location)
+        {
             live.push((header.key, location));
         }
     }
@@ -224,7 +282,11 @@ fn live_by_scan(store: &Blocks, id: u64) -> Result<Vec<Live>, Error> {
 /// Lists the live blocks of a pack in the order of their offsets. It reads the whole index.
 pub(super) fn live_by_index(store: &Blocks, id: u64) -> Result<Vec<Live>, Error> {
     let mut live = Vec::new();
-    for row in paged(Vec::new(), |after| store.check_running().and_then(|()| store.entries_after(after))) {
+    for row in paged(Vec::new(), |after| {
+        store
+            .check_running()
+            .and_then(|()| store.entries_after(after))
+    }) {
         let (key, entry) = row?;
         live.extend((entry.location.pack == id).then_some((key, entry.location)));
     }
@@ -234,35 +296,67 @@ pub(super) fn live_by_index(store: &Blocks, id: u64) -> Result<Vec<Live>, Error>
 
 /// Verifies blocks of a pack and appends them to another. A corrupt block is dropped. Fails if one stays behind.
 pub(super) fn move_blocks(store: &Blocks, id: u64, blocks: Vec<Live>) -> Result<(), Error> {
-    let mut job =
-        Job { blocks: Vec::new(), home: store.index.pack(id).map(|pack| pack.disk), uses_reserve: false };
+    let mut job = Job {
+        blocks: Vec::new(),
+        home: store.index.pack(id).map(|pack| pack.disk),
+        uses_reserve: false,
+    };
     for (key, location) in blocks {
-        let Some(entry) = store.entry(&key)?.filter(|entry| entry.location == location) else { continue };
+        let Some(entry) = store
+            .entry(&key)?
+            .filter(|entry| entry.location == location)
+        else {
+            continue;
+        };
         match store.read(location) {
             Ok(data) if is_intact(&key, &data) => {
-                let leaf_flags =
-                    if id == LEGACY_PACK { leaf_flags(ipld::DAG_PB, &data) } else { entry.leaf_flags };
+                let leaf_flags = if id == LEGACY_PACK {
+                    leaf_flags(ipld::DAG_PB, &data)
+                } else {
+                    entry.leaf_flags
+                };
                 let checksum = crc32fast::hash(&data);
-                job.blocks.push(NewBlock { key, data, leaf_flags, checksum, moved_from: Some(location) });
+                job.blocks.push(NewBlock {
+                    key,
+                    data,
+                    leaf_flags,
+                    checksum,
+                    moved_from: Some(location),
+                });
             }
             read => {
                 store.drop_damaged(&key, location, read.err())?;
-                if store.entry(&key)?.is_some_and(|entry| entry.location == location) {
-                    return Err(Error::message(format!("{} cannot be read", store.pack_path(id).display())));
+                if store
+                    .entry(&key)?
+                    .is_some_and(|entry| entry.location == location)
+                {
+                    return Err(Error::message(format!(
+                        "{} cannot be read",
+                        store.pack_path(id).display()
+                    )));
                 }
             }
         }
     }
-    let refusal = store.jobs.submit(job, &store.writer, |writer, jobs| writer.commit(store, &jobs))?;
+    let refusal = store.jobs.submit(job, &store.writer, |writer, jobs| {
+        writer.commit(store, &jobs)
+    })?;
     refusal.map_or(Ok(()), |refusal| Err(refusal.error))
 }
 
 /// Cuts a pack short behind its last live block.
 fn truncate(store: &Blocks, id: u64, end: u64) -> Result<(), Error> {
-    assert!(store.reclaiming.is_locked(), "data is destroyed only under its lock");
+    assert!(
+        store.reclaiming.is_locked(),
+        "data is destroyed only under its lock"
+    );
     assert!(id > LEGACY_PACK, "only packs are cut short");
     let (path, mut writer) = (store.pack_path(id), store.writer.lock());
-    if store.index.pack(id).is_none_or(|pack| pack.file_bytes <= end) {
+    if store
+        .index
+        .pack(id)
+        .is_none_or(|pack| pack.file_bytes <= end)
+    {
         return Ok(());
     }
     let cut = open_for_writing(&path).and_then(|file| file.set_len(end));

@@ -25,8 +25,18 @@ const CHECKPOINT_BYTES: u64 = 8 * STEP_BYTES;
 
 fn entry_of(row: &RowExtent) -> Entry {
     let n_bytes = (row.value.end - row.value.start) as u32;
-    let location = Location { pack: LEGACY_PACK, offset: row.value.start, n_bytes };
-    Entry { location, created: CREATED, touched: CREATED, leaf_flags: 0, checksum: None }
+    let location = Location {
+        pack: LEGACY_PACK,
+        offset: row.value.start,
+        n_bytes,
+    };
+    Entry {
+        location,
+        created: CREATED,
+        touched: CREATED,
+        leaf_flags: 0,
+        checksum: None,
+    }
 }
 
 /// Looks up a block in the LMDB file, without the index.
@@ -37,7 +47,9 @@ pub(super) fn find(store: &Blocks, key: &[u8]) -> Option<Entry> {
 
 /// Adds the blocks of the LMDB file to the index. It reads no values.
 pub(super) fn index_legacy(store: &Blocks) -> Result<(), Error> {
-    let Some(reader) = store.legacy.read().clone() else { return Ok(()) };
+    let Some(reader) = store.legacy.read().clone() else {
+        return Ok(());
+    };
     reader.scan(Table::Blocks, |leaf| {
         store.check_running()?;
         let Leaf::Rows(_, rows) = leaf else {
@@ -69,18 +81,27 @@ pub(super) fn index_legacy(store: &Blocks) -> Result<(), Error> {
 
 /// Moves the remaining blocks of the LMDB file into packs, and deletes the file.
 pub(crate) fn convert(store: &Blocks) -> Result<(), Error> {
-    let Some(reader) = store.legacy.read().clone() else { return Ok(()) };
+    let Some(reader) = store.legacy.read().clone() else {
+        return Ok(());
+    };
     store.wait_for(Coverage::Complete)?;
     let generation = store.health.generation();
     let (mut rows, mut pages, mut n_bytes) = (Vec::new(), Vec::new(), 0);
     reader.scan(Table::Blocks, |leaf| {
-        let Leaf::Rows(page, leaf_rows) = leaf else { return Ok::<_, Error>(()) };
+        let Leaf::Rows(page, leaf_rows) = leaf else {
+            return Ok::<_, Error>(());
+        };
         // The values of one leaf page can exceed the free space, so they are released before their page.
         for row in leaf_rows {
             n_bytes += row.value.end - row.value.start + row.key.len() as u64;
             rows.push(row);
             if n_bytes >= CHECKPOINT_BYTES {
-                convert_step(store, generation, std::mem::take(&mut rows), std::mem::take(&mut pages))?;
+                convert_step(
+                    store,
+                    generation,
+                    std::mem::take(&mut rows),
+                    std::mem::take(&mut pages),
+                )?;
                 n_bytes = 0;
             }
         }
@@ -89,7 +110,11 @@ pub(crate) fn convert(store: &Blocks) -> Result<(), Error> {
     })?;
     convert_step(store, generation, rows, pages)?;
     // These are the blocks of leaf pages that were damaged after they had been indexed.
-    if store.index.pack(LEGACY_PACK).is_some_and(|pack| pack.live.n_objects > 0) {
+    if store
+        .index
+        .pack(LEGACY_PACK)
+        .is_some_and(|pack| pack.live.n_objects > 0)
+    {
         for blocks in live_by_index(store, LEGACY_PACK)?.chunks(16) {
             move_blocks(store, LEGACY_PACK, blocks.to_vec())?;
         }
@@ -124,16 +149,25 @@ fn convert_step(
     }
     move_blocks(store, LEGACY_PACK, step)?;
     checkpoint(store)?;
-    let Ok(file) = open_for_writing(&store.pack_path(LEGACY_PACK)) else { return Ok(()) };
+    let Ok(file) = open_for_writing(&store.pack_path(LEGACY_PACK)) else {
+        return Ok(());
+    };
     // The extent of a damaged row may cover the pages of other rows, so only verified rows are released. Without holes,
     // the space returns when the file is deleted.
     let mut holes = pages;
     for row in rows.into_iter().filter(|row| !row.own_pages.is_empty()) {
-        let is_moved =
-            |entry: Entry| store.is_present(&entry) && entry.n_bytes() == row.value.end - row.value.start;
-        holes.extend(store.entry(&row.key)?.is_some_and(is_moved).then_some(row.own_pages));
+        let is_moved = |entry: Entry| {
+            store.is_present(&entry) && entry.n_bytes() == row.value.end - row.value.start
+        };
+        holes.extend(
+            store
+                .entry(&row.key)?
+                .is_some_and(is_moved)
+                .then_some(row.own_pages),
+        );
     }
-    let _ =
-        holes.into_iter().try_for_each(|hole| files::punch_hole(&file, hole.start, hole.end - hole.start));
+    let _ = holes
+        .into_iter()
+        .try_for_each(|hole| files::punch_hole(&file, hole.start, hole.end - hole.start));
     Ok(())
 }

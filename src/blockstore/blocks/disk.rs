@@ -43,8 +43,15 @@ pub(crate) fn legacy_dir(dir: &Path) -> PathBuf {
 
 /// Returns whether a directory has pack files.
 pub(crate) fn has_packs(dir: &Path) -> bool {
-    let mut files = fs::read_dir(dir.join(PACKS)).into_iter().flatten().flatten();
-    files.any(|file| file.path().extension().is_some_and(|extension| extension == "pack"))
+    let mut files = fs::read_dir(dir.join(PACKS))
+        .into_iter()
+        .flatten()
+        .flatten();
+    files.any(|file| {
+        file.path()
+            .extension()
+            .is_some_and(|extension| extension == "pack")
+    })
 }
 
 /// Creates the subdirectory for packs. A directory without it is offline, so that an empty mount point gets no blocks.
@@ -54,10 +61,15 @@ pub(crate) fn initialize(dir: &Path) -> io::Result<()> {
 
 /// Marks a directory as belonging to a node. Fails if it belongs to another, whose blocks this node would collect.
 pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), String> {
-    let Ok(names) = fs::read_dir(dir.join(PACKS)) else { return Ok(()) };
-    let names = names.flatten().map(|file| file.file_name().to_string_lossy().into_owned());
-    let owners: Vec<String> =
-        names.filter_map(|name| name.strip_prefix(OWNER_PREFIX).map(str::to_owned)).collect();
+    let Ok(names) = fs::read_dir(dir.join(PACKS)) else {
+        return Ok(());
+    };
+    let names = names
+        .flatten()
+        .map(|file| file.file_name().to_string_lossy().into_owned());
+    let owners: Vec<String> = names
+        .filter_map(|name| name.strip_prefix(OWNER_PREFIX).map(str::to_owned))
+        .collect();
     match owners.iter().find(|other| other.as_str() != owner) {
         Some(other) => Err(format!(
             "{} holds the blocks of the IPFS node {other}: use another directory, or delete {PACKS}/{OWNER_PREFIX}{other} \
@@ -75,12 +87,19 @@ pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), String> {
 
 impl Disk {
     pub(super) fn new(dir: PathBuf, max_bytes: u64, owner: Option<String>) -> Self {
-        Self { dir, max_bytes, owner, faults: Mutex::default() }
+        Self {
+            dir,
+            max_bytes,
+            owner,
+            faults: Mutex::default(),
+        }
     }
 
     /// Fails if the directory belongs to another node. Another disk can be mounted in its place at any time.
     pub(super) fn check_owner(&self) -> Result<(), String> {
-        self.owner.as_deref().map_or(Ok(()), |owner| claim(&self.dir, owner))
+        self.owner
+            .as_deref()
+            .map_or(Ok(()), |owner| claim(&self.dir, owner))
     }
 
     pub(super) fn pack_path(&self, id: u64) -> PathBuf {
@@ -95,13 +114,20 @@ impl Disk {
     pub(super) fn list(&self) -> io::Result<Vec<(u64, u64)>> {
         let (dir, packs_dir, mut bad_pack) = (self.dir.display(), self.dir.join(PACKS), None);
         let mut list = || {
-            let mut packs =
-                Vec::from_iter(self.pack_path(LEGACY_PACK).metadata().map(|file| (LEGACY_PACK, file.len())));
+            let mut packs = Vec::from_iter(
+                self.pack_path(LEGACY_PACK)
+                    .metadata()
+                    .map(|file| (LEGACY_PACK, file.len())),
+            );
             for file in fs::read_dir(&packs_dir)? {
                 let path = file?.path();
-                let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".pack"));
+                let name = path
+                    .file_name()
+                    .and_then(|name| name.to_str()?.strip_suffix(".pack"));
                 let id = name.and_then(|name| u64::from_str_radix(name, 16).ok());
-                let Some(id) = id.filter(|id| (LEGACY_PACK + 1..1 << 62).contains(id)) else { continue };
+                let Some(id) = id.filter(|id| (LEGACY_PACK + 1..1 << 62).contains(id)) else {
+                    continue;
+                };
                 match fs::metadata(&path) {
                     Ok(file) if file.is_file() => packs.push((id, file.len())),
                     Ok(_) => bad_pack = Some(unreadable_pack(&path, &"it is not a regular file")),
@@ -150,7 +176,8 @@ impl Disk {
     /// Takes the directory out of use until [`Self::probe`] succeeds.
     pub(super) fn record_failed_write(&self, cause: &io::Error) {
         let dir = self.dir.display();
-        let fault = format!("Writing to the block directory {dir} failed: {cause}. Check its disk.");
+        let fault =
+            format!("Writing to the block directory {dir} failed: {cause}. Check its disk.");
         set_fault(&mut self.faults.lock().write, Some(fault));
     }
 
@@ -160,8 +187,15 @@ impl Disk {
             return;
         }
         let path = self.dir.join(PACKS).join(PROBE);
-        let write = |file: File| file.write_all_at(&[0xff; 4096], 0).and_then(|()| files::sync(&file));
-        if files::create(&path).and_then(write).and(fs::remove_file(&path)).is_ok() {
+        let write = |file: File| {
+            file.write_all_at(&[0xff; 4096], 0)
+                .and_then(|()| files::sync(&file))
+        };
+        if files::create(&path)
+            .and_then(write)
+            .and(fs::remove_file(&path))
+            .is_ok()
+        {
             self.faults.lock().write = None;
             tracing::info!(target: "node", "the block directory {} accepts writes again", self.dir.display());
         }
@@ -169,13 +203,20 @@ impl Disk {
 
     /// Returns the free space of the file system, or zero if the directory is out of use.
     pub(super) fn free_bytes(&self) -> u64 {
-        if self.outage().is_none() { files::free_bytes(&self.dir) } else { 0 }
+        if self.outage().is_none() {
+            files::free_bytes(&self.dir)
+        } else {
+            0
+        }
     }
 }
 
 /// Replaces a fault, and logs it if it is new.
 fn set_fault(current: &mut Option<String>, fault: Option<String>) {
-    if let Some(fault) = fault.as_ref().filter(|fault| current.as_ref() != Some(*fault)) {
+    if let Some(fault) = fault
+        .as_ref()
+        .filter(|fault| current.as_ref() != Some(*fault))
+    {
         tracing::error!(target: "node", "{fault}");
     }
     *current = fault;

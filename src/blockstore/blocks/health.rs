@@ -85,7 +85,8 @@ impl Health {
     pub(super) fn set_coverage(&self, coverage: Coverage) {
         let mut current = self.coverage.lock();
         if *current != Coverage::Damaged {
-            self.generation.fetch_add((coverage < Coverage::Complete).into(), Ordering::SeqCst);
+            self.generation
+                .fetch_add((coverage < Coverage::Complete).into(), Ordering::SeqCst);
             *current = coverage;
             self.coverage_changed.notify_all();
         }
@@ -107,7 +108,8 @@ impl Health {
     pub fn wait_for_within(&self, wanted: Coverage, timeout: Duration) -> bool {
         let mut coverage = self.coverage.lock();
         let is_pending = |coverage: &mut Coverage| *coverage < wanted && !self.is_stopping();
-        self.coverage_changed.wait_while_until(&mut coverage, is_pending, Instant::now() + timeout);
+        self.coverage_changed
+            .wait_while_until(&mut coverage, is_pending, Instant::now() + timeout);
         *coverage >= wanted
     }
 
@@ -166,7 +168,8 @@ impl Health {
     /// Waits until the maintenance thread has work, or until the timeout.
     pub(crate) fn sleep(&self, timeout: Duration) {
         let mut is_woken = self.is_woken.lock();
-        self.woken.wait_while_for(&mut is_woken, |is_woken| !*is_woken, timeout);
+        self.woken
+            .wait_while_for(&mut is_woken, |is_woken| !*is_woken, timeout);
         *is_woken = false;
     }
 

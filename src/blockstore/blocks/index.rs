@@ -64,9 +64,18 @@ impl Entry {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let Location { pack, offset, n_bytes } = self.location;
+        let Location {
+            pack,
+            offset,
+            n_bytes,
+        } = self.location;
         let numbers = [pack, offset, self.created, self.touched].map(u64::to_be_bytes);
-        let mut row = [numbers.as_flattened(), &n_bytes.to_be_bytes(), &[self.leaf_flags]].concat();
+        let mut row = [
+            numbers.as_flattened(),
+            &n_bytes.to_be_bytes(),
+            &[self.leaf_flags],
+        ]
+        .concat();
         row.extend(self.checksum.into_iter().flat_map(u32::to_be_bytes));
         row
     }
@@ -79,8 +88,18 @@ impl Entry {
         };
         let [pack, offset, created, touched] =
             [pack, offset, created, touched].map(|n| u64::from_be_bytes(*n));
-        let location = Location { pack, offset, n_bytes: u32::from_be_bytes([a, b, c, d]) };
-        Ok(Self { location, created, touched, leaf_flags, checksum })
+        let location = Location {
+            pack,
+            offset,
+            n_bytes: u32::from_be_bytes([a, b, c, d]),
+        };
+        Ok(Self {
+            location,
+            created,
+            touched,
+            leaf_flags,
+            checksum,
+        })
     }
 }
 
@@ -147,8 +166,13 @@ impl Index {
             Err(cause) => return Err(cause),
         };
         let (checkpoint_fault, merge_fault) = Default::default();
-        let index =
-            Self { dir: dir.to_owned(), rows, packs: RwLock::default(), checkpoint_fault, merge_fault };
+        let index = Self {
+            dir: dir.to_owned(),
+            rows,
+            packs: RwLock::default(),
+            checkpoint_fault,
+            merge_fault,
+        };
         index.edit_packs(|all| *all = packs);
         index.remove_unused_files(summary.is_some());
         Ok((index, summary))
@@ -163,10 +187,18 @@ impl Index {
 
     /// A directory that cannot be listed is left to the next checkpoint, which creates it or reports the fault.
     fn remove_unused_files(&self, keeps_manifest: bool) {
-        let mut used: Vec<PathBuf> =
-            self.rows.run_ids().into_iter().map(|id| run_path(&self.dir, id)).collect();
+        let mut used: Vec<PathBuf> = self
+            .rows
+            .run_ids()
+            .into_iter()
+            .map(|id| run_path(&self.dir, id))
+            .collect();
         used.extend(keeps_manifest.then(|| self.dir.join(MANIFEST)));
-        for file in fs::read_dir(&self.dir).into_iter().flatten().map_while(Result::ok) {
+        for file in fs::read_dir(&self.dir)
+            .into_iter()
+            .flatten()
+            .map_while(Result::ok)
+        {
             let path = file.path();
             // A damaged file may also refuse to be deleted. It is then only in the way of its own name.
             if path.is_file()
@@ -180,31 +212,50 @@ impl Index {
 
     /// Returns whether the runs still have their names. Open files would hide their deletion.
     pub(super) fn has_its_files(&self) -> bool {
-        self.rows.run_ids().into_iter().all(|id| run_path(&self.dir, id).try_exists().unwrap_or(true))
+        self.rows
+            .run_ids()
+            .into_iter()
+            .all(|id| run_path(&self.dir, id).try_exists().unwrap_or(true))
     }
 
     pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<Entry>> {
-        self.rows.get(key)?.map(|row| Entry::decode(&row)).transpose()
+        self.rows
+            .get(key)?
+            .map(|row| Entry::decode(&row))
+            .transpose()
     }
 
     pub(super) fn page(&self, after: &[u8]) -> io::Result<Vec<(Vec<u8>, Entry)>> {
-        self.rows.page(after)?.into_iter().map(|(key, row)| Ok((key, Entry::decode(&row)?))).collect()
+        self.rows
+            .page(after)?
+            .into_iter()
+            .map(|(key, row)| Ok((key, Entry::decode(&row)?)))
+            .collect()
     }
 
     /// Returns whether a location exists and is readable, as far as is known.
     pub(super) fn exists(&self, location: Location) -> bool {
-        self.packs.read().by_id.get(&location.pack).is_some_and(|pack| {
-            let is_readable = pack.open_fault.is_none()
-                && pack.unreadable.len() < MAX_UNREADABLE
-                && !pack.unreadable.contains(&location);
-            is_readable && location.end() <= pack.indexed_bytes.min(pack.file_bytes)
-        })
+        self.packs
+            .read()
+            .by_id
+            .get(&location.pack)
+            .is_some_and(|pack| {
+                let is_readable = pack.open_fault.is_none()
+                    && pack.unreadable.len() < MAX_UNREADABLE
+                    && !pack.unreadable.contains(&location);
+                is_readable && location.end() <= pack.indexed_bytes.min(pack.file_bytes)
+            })
     }
 
     /// Returns whether a location exists in a pack that can be relied on, so that its block need not be written again.
     pub(super) fn is_durable(&self, location: Location) -> bool {
         self.exists(location)
-            && self.packs.read().by_id.get(&location.pack).is_some_and(|pack| !pack.is_damaged)
+            && self
+                .packs
+                .read()
+                .by_id
+                .get(&location.pack)
+                .is_some_and(|pack| !pack.is_damaged)
     }
 
     /// Replaces the entry of a block, which must be `old` now. Returns whether a checkpoint is due.
@@ -213,12 +264,15 @@ impl Index {
         let Packs { by_id, live } = &mut *self.packs.write();
         for (entry, sign) in [(old, -1), (new, 1)] {
             if let Some(Entry { location, .. }) = entry
-                && let Some(pack) =
-                    by_id.get_mut(&location.pack).filter(|pack| location.end() <= pack.indexed_bytes)
+                && let Some(pack) = by_id
+                    .get_mut(&location.pack)
+                    .filter(|pack| location.end() <= pack.indexed_bytes)
             {
                 for stat in [&mut pack.live, live.entry(pack.disk).or_default()] {
                     stat.n_objects = stat.n_objects.saturating_add_signed(sign);
-                    stat.n_bytes = stat.n_bytes.saturating_add_signed(sign * i64::from(location.n_bytes));
+                    stat.n_bytes = stat
+                        .n_bytes
+                        .saturating_add_signed(sign * i64::from(location.n_bytes));
                 }
             }
         }
@@ -254,14 +308,37 @@ impl Index {
         files::create_dir(&self.dir)?;
         self.rows.flush()?;
         let runs = self.rows.run_ids();
-        let Summary { stamp, needs_pin_check, is_legacy_indexed, doubt } = summary;
+        let Summary {
+            stamp,
+            needs_pin_check,
+            is_legacy_indexed,
+            doubt,
+        } = summary;
         let mut numbers = vec![MANIFEST_MAGIC, stamp, doubt.until];
         numbers.extend([doubt.is_open, needs_pin_check, is_legacy_indexed].map(u64::from));
         numbers.push(runs.len() as u64);
         numbers.extend(runs);
-        for (id, pack) in self.packs().by_id.iter().filter(|(_, pack)| pack.unindexed.is_none()) {
-            let Pack { file_bytes, indexed_bytes, live, is_damaged, .. } = *pack;
-            numbers.extend([*id, file_bytes, indexed_bytes, live.n_objects, live.n_bytes, is_damaged.into()]);
+        for (id, pack) in self
+            .packs()
+            .by_id
+            .iter()
+            .filter(|(_, pack)| pack.unindexed.is_none())
+        {
+            let Pack {
+                file_bytes,
+                indexed_bytes,
+                live,
+                is_damaged,
+                ..
+            } = *pack;
+            numbers.extend([
+                *id,
+                file_bytes,
+                indexed_bytes,
+                live.n_objects,
+                live.n_bytes,
+                is_damaged.into(),
+            ]);
         }
         let mut bytes: Vec<u8> = numbers.into_iter().flat_map(u64::to_be_bytes).collect();
         bytes.extend(checksum(0, 0, &bytes));
@@ -272,25 +349,62 @@ impl Index {
 fn read_manifest(dir: &Path) -> io::Result<(Lsm, Summary, BTreeMap<u64, Pack>)> {
     let damaged = || io::Error::from(ErrorKind::InvalidData);
     let bytes = fs::read(dir.join(MANIFEST))?;
-    let (body, _) =
-        bytes.split_last_chunk().filter(|(body, sum)| checksum(0, 0, body) == **sum).ok_or_else(damaged)?;
-    let numbers: Vec<u64> = body.as_chunks().0.iter().map(|n| u64::from_be_bytes(*n)).collect();
-    let Some((&[MANIFEST_MAGIC, stamp, until, is_open, needs_pin_check, is_legacy_indexed, n_runs], rest)) =
-        numbers.split_first_chunk()
+    let (body, _) = bytes
+        .split_last_chunk()
+        .filter(|(body, sum)| checksum(0, 0, body) == **sum)
+        .ok_or_else(damaged)?;
+    let numbers: Vec<u64> = body
+        .as_chunks()
+        .0
+        .iter()
+        .map(|n| u64::from_be_bytes(*n))
+        .collect();
+    let Some((
+        &[
+            MANIFEST_MAGIC,
+            stamp,
+            until,
+            is_open,
+            needs_pin_check,
+            is_legacy_indexed,
+            n_runs,
+        ],
+        rest,
+    )) = numbers.split_first_chunk()
     else {
         return Err(damaged());
     };
     let (runs, packs) = rest.split_at_checked(n_runs as usize).ok_or_else(damaged)?;
-    let packs =
-        packs.as_chunks().0.iter().map(|&[id, file_bytes, indexed_bytes, n_objects, n_bytes, is_damaged]| {
+    let packs = packs.as_chunks().0.iter().map(
+        |&[
+            id,
+            file_bytes,
+            indexed_bytes,
+            n_objects,
+            n_bytes,
+            is_damaged,
+        ]| {
             let (live, is_damaged) = (Stat { n_objects, n_bytes }, is_damaged != 0);
-            (id, Pack { file_bytes, indexed_bytes, live, is_damaged, ..Pack::default() })
-        });
+            (
+                id,
+                Pack {
+                    file_bytes,
+                    indexed_bytes,
+                    live,
+                    is_damaged,
+                    ..Pack::default()
+                },
+            )
+        },
+    );
     let summary = Summary {
         stamp,
         needs_pin_check: needs_pin_check != 0,
         is_legacy_indexed: is_legacy_indexed != 0,
-        doubt: Doubt { until, is_open: is_open != 0 },
+        doubt: Doubt {
+            until,
+            is_open: is_open != 0,
+        },
     };
     Ok((Lsm::open(dir, runs)?, summary, packs.collect()))
 }
@@ -301,9 +415,25 @@ mod tests {
 
     #[test]
     fn entry_of_an_earlier_release_has_no_checksum() {
-        let location = Location { pack: 2, offset: 3, n_bytes: 4 };
-        let entry = Entry { location, created: 5, touched: 6, leaf_flags: 1, checksum: Some(7) };
+        let location = Location {
+            pack: 2,
+            offset: 3,
+            n_bytes: 4,
+        };
+        let entry = Entry {
+            location,
+            created: 5,
+            touched: 6,
+            leaf_flags: 1,
+            checksum: Some(7),
+        };
         assert_eq!(Entry::decode(&entry.encode()).unwrap(), entry);
-        assert_eq!(Entry::decode(&entry.encode()[..37]).unwrap(), Entry { checksum: None, ..entry });
+        assert_eq!(
+            Entry::decode(&entry.encode()[..37]).unwrap(),
+            Entry {
+                checksum: None,
+                ..entry
+            }
+        );
     }
 }

@@ -28,7 +28,12 @@ pub(super) fn start(store: &Blocks, summary: Option<Summary>, is_new: bool) -> i
     let mut writer = store.writer.lock();
     writer.is_legacy_indexed = summary.is_some_and(|summary| summary.is_legacy_indexed);
     update_packs(store, &mut writer)?;
-    let has_packs = store.index.packs().by_id.keys().any(|id| *id != LEGACY_PACK);
+    let has_packs = store
+        .index
+        .packs()
+        .by_id
+        .keys()
+        .any(|id| *id != LEGACY_PACK);
     match summary {
         Some(summary) if summary.needs_pin_check => store.health.request_pin_check(),
         Some(_) => {}
@@ -49,7 +54,9 @@ fn list(store: &Blocks) -> io::Result<BTreeMap<u64, (usize, u64)>> {
     let mut found = BTreeMap::new();
     for (i, disk) in store.disks.iter().enumerate() {
         for (id, n_bytes) in disk.list()? {
-            if (id != LEGACY_PACK || i == 0) && found.get(&id).is_none_or(|(_, other)| *other < n_bytes) {
+            if (id != LEGACY_PACK || i == 0)
+                && found.get(&id).is_none_or(|(_, other)| *other < n_bytes)
+            {
                 found.insert(id, (i, n_bytes));
             }
         }
@@ -135,10 +142,23 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
 fn probe_faults(store: &Blocks) {
     store.disks.iter().for_each(Disk::probe);
     let is_faulty = |(id, pack): (&u64, &Pack)| pack.has_read_errors().then(|| (*id, pack.clone()));
-    let faulty: Vec<(u64, Pack)> = store.index.packs().by_id.iter().filter_map(is_faulty).collect();
-    for (id, pack) in faulty.into_iter().filter(|(id, _)| File::open(store.pack_path(*id)).is_ok()) {
+    let faulty: Vec<(u64, Pack)> = store
+        .index
+        .packs()
+        .by_id
+        .iter()
+        .filter_map(is_faulty)
+        .collect();
+    for (id, pack) in faulty
+        .into_iter()
+        .filter(|(id, _)| File::open(store.pack_path(*id)).is_ok())
+    {
         // A bad sector takes long to fail, so the first one ends the probe, and is tried last in the next.
-        let n_readable = pack.unreadable.iter().take_while(|at| store.read(**at).is_ok()).count();
+        let n_readable = pack
+            .unreadable
+            .iter()
+            .take_while(|at| store.read(**at).is_ok())
+            .count();
         let tried = |at: &Location| pack.unreadable[..n_readable].contains(at);
         store.index.edit_pack(id, |pack| {
             pack.open_fault = None;
@@ -173,8 +193,14 @@ pub(super) fn merge_runs(store: &Blocks) -> Result<(), Error> {
         Err(cause) if cause.kind() == ErrorKind::Interrupted => return Ok(()),
         // The directory refuses the new run, which says nothing about the old ones.
         Err(cause) if cause.kind() == ErrorKind::PermissionDenied || !files::is_damage(&cause) => {
-            store.index.merge_fault.record("block index", dir, Some(&cause));
-            return Err(Error::Write(format!("merging the block index in {}: {cause}", dir.display())));
+            store
+                .index
+                .merge_fault
+                .record("block index", dir, Some(&cause));
+            return Err(Error::Write(format!(
+                "merging the block index in {}: {cause}",
+                dir.display()
+            )));
         }
         merged => merged.map_err(|cause| store.index_failed(&cause))?,
     };
@@ -182,7 +208,9 @@ pub(super) fn merge_runs(store: &Blocks) -> Result<(), Error> {
     if !replaced.is_empty() {
         store.writer.lock().count_bytes(0);
         checkpoint(store)?;
-        replaced.into_iter().for_each(|id| drop(fs::remove_file(run_path(dir, id))));
+        replaced
+            .into_iter()
+            .for_each(|id| drop(fs::remove_file(run_path(dir, id))));
     }
     Ok(())
 }
@@ -202,11 +230,16 @@ fn index_packs(store: &Blocks) -> Result<(), Error> {
         let next = {
             let packs = store.index.packs();
             let mut all = packs.by_id.range(from..).chain(packs.by_id.range(..from));
-            all.find(|(_, pack)| unindexed_bytes(pack) > 0).map(|(id, pack)| (*id, pack.clone()))
+            all.find(|(_, pack)| unindexed_bytes(pack) > 0)
+                .map(|(id, pack)| (*id, pack.clone()))
         };
         let Some((id, pack)) = next else {
             let needs_legacy = store.legacy.read().is_some() && !writer.is_legacy_indexed;
-            store.health.set_coverage(if needs_legacy { Coverage::Packs } else { Coverage::Complete });
+            store.health.set_coverage(if needs_legacy {
+                Coverage::Packs
+            } else {
+                Coverage::Complete
+            });
             drop(writer);
             if !needs_legacy {
                 break;
@@ -219,7 +252,13 @@ fn index_packs(store: &Blocks) -> Result<(), Error> {
         index_step(store, id, &pack)?;
         merge_runs(store)?;
         if logged_at.elapsed() >= LOG_EVERY {
-            let n_left: u64 = store.index.packs().by_id.values().map(unindexed_bytes).sum();
+            let n_left: u64 = store
+                .index
+                .packs()
+                .by_id
+                .values()
+                .map(unindexed_bytes)
+                .sum();
             info!(target: "node", "indexing the pack files: {} are left", size::bytes(n_left));
             logged_at = Instant::now();
         }
@@ -237,7 +276,10 @@ fn sync_tail(store: &Blocks, id: u64, pack: &Pack, file: &File) {
         // A file system that accepts no writes has none to sync.
         Err(cause)
             if !pack.is_damaged
-                && !matches!(cause.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::InvalidInput) =>
+                && !matches!(
+                    cause.kind(),
+                    ErrorKind::ReadOnlyFilesystem | ErrorKind::InvalidInput
+                ) =>
         {
             error!(target: "node", "{} cannot be synced, so its blocks are moved: {cause}", store.pack_path(id).display());
             store.index.edit_pack(id, |pack| pack.is_damaged = true);
@@ -267,12 +309,19 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
                 .finish()
                 .map_err(|cause| Error::message(format!("reading {}: {cause}", path.display())))?;
             (unreadable, has_gaps) = (scanner.unreadable.clone(), scanner.has_gaps);
-            end = Some(scanner.position()).filter(|end| *end > start).unwrap_or(end);
+            end = Some(scanner.position())
+                .filter(|end| *end > start)
+                .unwrap_or(end);
         }
         Err(cause) if files::is_damage(&cause) => {
             error!(target: "node", "{} cannot be indexed: {cause}", path.display());
         }
-        Err(cause) => return Err(Error::message(format!("opening {}: {cause}", path.display()))),
+        Err(cause) => {
+            return Err(Error::message(format!(
+                "opening {}: {cause}",
+                path.display()
+            )));
+        }
     }
     let mut writer = store.writer.lock();
     // An incomplete record is usually a write that was never acknowledged, but it may be damage.
@@ -286,20 +335,35 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
         let created = old.map_or(header.stamp, |old| old.created.min(header.stamp));
         // A lease may rely on a later write of the block, whose stamp only the lost index had.
         let touched = store.leases.next_stamp();
-        let location =
-            Location { pack: if is_intact { id } else { NO_PACK }, offset, n_bytes: header.n_bytes };
-        let new = Entry { location, created, touched, leaf_flags: header.flags, checksum };
+        let location = Location {
+            pack: if is_intact { id } else { NO_PACK },
+            offset,
+            n_bytes: header.n_bytes,
+        };
+        let new = Entry {
+            location,
+            created,
+            touched,
+            leaf_flags: header.flags,
+            checksum,
+        };
         // An entry from before the pack's disk was offline is not counted among the live blocks.
-        let is_leftover = old.is_some_and(|old| old.location.pack == id && old.location.offset >= offset);
-        store.index.edit_pack(id, |pack| pack.indexed_bytes = location.end().min(end));
+        let is_leftover =
+            old.is_some_and(|old| old.location.pack == id && old.location.offset >= offset);
+        store
+            .index
+            .edit_pack(id, |pack| pack.indexed_bytes = location.end().min(end));
         if is_intact || old.is_none() || is_leftover {
             writer.set(store, &header.key, old.filter(|_| !is_leftover), Some(new));
         }
     }
     store.index.edit_pack(id, |pack| {
         pack.indexed_bytes = end;
-        let place =
-            |at: Range<u64>| Location { pack: id, offset: at.start, n_bytes: (at.end - at.start) as u32 };
+        let place = |at: Range<u64>| Location {
+            pack: id,
+            offset: at.start,
+            n_bytes: (at.end - at.start) as u32,
+        };
         pack.unindexed = pack.unindexed.or_else(|| unreadable.map(place));
     });
     writer.count_bytes(end - start);

@@ -79,8 +79,9 @@ impl Writer {
     pub(super) fn commit(&mut self, store: &Blocks, jobs: &[Job]) -> Vec<Stored> {
         let stamp = store.leases.next_stamp();
         let mut results: Vec<Option<Stored>> = jobs.iter().map(|_| None).collect();
-        let mut disks: Vec<(u64, usize)> =
-            (0..store.disks.len()).map(|disk| (store.space_on(disk), disk)).collect();
+        let mut disks: Vec<(u64, usize)> = (0..store.disks.len())
+            .map(|disk| (store.space_on(disk), disk))
+            .collect();
         disks.sort_by_key(|(space, disk)| (std::cmp::Reverse(*space), *disk));
         let mut failure = None;
         for (space, disk) in disks {
@@ -91,13 +92,18 @@ impl Writer {
                     continue;
                 }
                 let space = match job.home == Some(disk) && store.disks[disk].max_bytes > 0 {
-                    true => store.disks[disk].free_bytes().saturating_sub(COMPACTION_RESERVE_BYTES),
+                    true => store.disks[disk]
+                        .free_bytes()
+                        .saturating_sub(COMPACTION_RESERVE_BYTES),
                     false if job.uses_reserve => store.space_with_reserve_on(disk),
                     false => space,
                 };
                 match self.select(store, job, stamp, &keys) {
                     Ok(new) if new.is_empty() && blocks.is_empty() => results[i] = Some(Ok(None)),
-                    Ok(new) if new.is_empty() || (space > 0 && n_bytes + size_of_all(&new) <= space) => {
+                    Ok(new)
+                        if new.is_empty()
+                            || (space > 0 && n_bytes + size_of_all(&new) <= space) =>
+                    {
                         n_bytes += size_of_all(&new);
                         keys.extend(new.iter().map(|(block, _)| &block.key[..]));
                         blocks.extend(new);
@@ -108,7 +114,9 @@ impl Writer {
                 }
             }
             match self.append(store, disk, &blocks, stamp) {
-                Ok(()) => admitted.into_iter().for_each(|i| results[i] = Some(Ok(None))),
+                Ok(()) => admitted
+                    .into_iter()
+                    .for_each(|i| results[i] = Some(Ok(None))),
                 Err(cause) if files::is_full(&cause) => {}
                 Err(cause) => {
                     let (disk, dir) = (&store.disks[disk], store.disks[disk].dir.display());
@@ -120,8 +128,16 @@ impl Writer {
             }
         }
         self.checkpoint_if_due(store);
-        let refuse = |job: &Job| failure.clone().map_or_else(|| Ok(Some(no_space(store, job))), Err);
-        results.into_iter().zip(jobs).map(|(result, job)| result.unwrap_or_else(|| refuse(job))).collect()
+        let refuse = |job: &Job| {
+            failure
+                .clone()
+                .map_or_else(|| Ok(Some(no_space(store, job))), Err)
+        };
+        results
+            .into_iter()
+            .zip(jobs)
+            .map(|(result, job)| result.unwrap_or_else(|| refuse(job)))
+            .collect()
     }
 
     /// Returns the blocks of a job that must be written. Stamps the others, so that a collection treats them as just
@@ -134,14 +150,24 @@ impl Writer {
         pending: &HashSet<&[u8]>,
     ) -> Result<Vec<Selected<'j>>, Error> {
         let (mut new, mut seen) = (Vec::<Selected<'j>>::new(), HashSet::new());
-        for block in
-            job.blocks.iter().filter(|block| !pending.contains(&block.key[..]) && seen.insert(&block.key))
+        for block in job
+            .blocks
+            .iter()
+            .filter(|block| !pending.contains(&block.key[..]) && seen.insert(&block.key))
         {
             let old = store.entry(&block.key)?;
             match (old, block.moved_from) {
                 (_, Some(from)) if old.is_none_or(|old| old.location != from) => {}
                 (Some(entry), None) if store.is_durable(&entry) => {
-                    self.set(store, &block.key, old, Some(Entry { touched: stamp, ..entry }));
+                    self.set(
+                        store,
+                        &block.key,
+                        old,
+                        Some(Entry {
+                            touched: stamp,
+                            ..entry
+                        }),
+                    );
                 }
                 _ => new.push((block, old)),
             }
@@ -150,12 +176,21 @@ impl Writer {
     }
 
     /// Appends blocks to a disk's open pack, syncs it, and only then indexes them.
-    fn append(&mut self, store: &Blocks, disk: usize, blocks: &[Selected<'_>], stamp: u64) -> io::Result<()> {
+    fn append(
+        &mut self,
+        store: &Blocks,
+        disk: usize,
+        blocks: &[Selected<'_>],
+        stamp: u64,
+    ) -> io::Result<()> {
         if blocks.is_empty() {
             return Ok(());
         }
         // Nothing is appended to a file that someone else has deleted or cut.
-        let open = self.open_packs.remove(&disk).filter(|pack| pack.is_intact(store, disk));
+        let open = self
+            .open_packs
+            .remove(&disk)
+            .filter(|pack| pack.is_intact(store, disk));
         let mut pack = open.map_or_else(|| OpenPack::create(store, disk), Ok)?;
         assert!(pack.id > LEGACY_PACK, "only packs are appended to");
         let (start, mut entries) = (pack.n_bytes, Vec::with_capacity(blocks.len()));
@@ -165,13 +200,26 @@ impl Writer {
                 let created = old.map_or(stamp, |old| old.created);
                 let (n_bytes, leaf_flags) = (block.data.len() as u32, block.leaf_flags);
                 assert!(
-                    block.moved_from.is_none_or(|from| old.is_some_and(|old| old.location == from)),
+                    block
+                        .moved_from
+                        .is_none_or(|from| old.is_some_and(|old| old.location == from)),
                     "only live blocks move"
                 );
-                let header = Header { key: block.key.clone(), stamp: created, flags: leaf_flags, n_bytes };
+                let header = Header {
+                    key: block.key.clone(),
+                    stamp: created,
+                    flags: leaf_flags,
+                    n_bytes,
+                };
                 header.encode(pack.id, at + buffer.len() as u64, &mut buffer);
-                let location = Location { pack: pack.id, offset: at + buffer.len() as u64, n_bytes };
-                let touched = old.filter(|_| block.moved_from.is_some()).map_or(stamp, |old| old.touched);
+                let location = Location {
+                    pack: pack.id,
+                    offset: at + buffer.len() as u64,
+                    n_bytes,
+                };
+                let touched = old
+                    .filter(|_| block.moved_from.is_some())
+                    .map_or(stamp, |old| old.touched);
                 entries.push(Entry {
                     location,
                     created,
@@ -199,7 +247,9 @@ impl Writer {
             Some(end),
             "the synced part ends with the last block"
         );
-        store.index.edit_pack(pack.id, |pack| (pack.file_bytes, pack.indexed_bytes) = (end, end));
+        store.index.edit_pack(pack.id, |pack| {
+            (pack.file_bytes, pack.indexed_bytes) = (end, end)
+        });
         for ((block, old), entry) in blocks.iter().zip(entries) {
             self.set(store, &block.key, *old, Some(entry));
         }
@@ -217,8 +267,17 @@ impl Writer {
     }
 
     /// Replaces the entry of a block, which must be `old` now.
-    pub(super) fn set(&mut self, store: &Blocks, key: &[u8], old: Option<Entry>, new: Option<Entry>) {
-        assert!(store.writer.is_locked(), "the index changes only under the write lock");
+    pub(super) fn set(
+        &mut self,
+        store: &Blocks,
+        key: &[u8],
+        old: Option<Entry>,
+        new: Option<Entry>,
+    ) {
+        assert!(
+            store.writer.is_locked(),
+            "the index changes only under the write lock"
+        );
         self.is_checkpoint_due |= store.index.set(key, old, new);
         self.has_unsaved_changes = true;
     }
@@ -242,16 +301,28 @@ impl Writer {
 
     /// Makes all changes of the index durable.
     pub(super) fn checkpoint(&mut self, store: &Blocks) -> Result<(), Error> {
-        let (needs_pin_check, is_legacy_indexed) = (store.health.needs_pin_check(), self.is_legacy_indexed);
-        let summary = Summary { stamp: 0, needs_pin_check, is_legacy_indexed, doubt: store.health.doubt() };
+        let (needs_pin_check, is_legacy_indexed) =
+            (store.health.needs_pin_check(), self.is_legacy_indexed);
+        let summary = Summary {
+            stamp: 0,
+            needs_pin_check,
+            is_legacy_indexed,
+            doubt: store.health.doubt(),
+        };
         let fault = &store.index.checkpoint_fault;
         if self.has_unsaved_changes || self.saved != Some(summary) || fault.get().is_some() {
-            let saved = store
-                .ballast
-                .spend(|| store.index.checkpoint(Summary { stamp: store.leases.stamp(), ..summary }));
+            let saved = store.ballast.spend(|| {
+                store.index.checkpoint(Summary {
+                    stamp: store.leases.stamp(),
+                    ..summary
+                })
+            });
             fault.record("block index", &store.index.dir, saved.as_ref().err());
             saved.map_err(|cause| {
-                Error::Write(format!("saving the block index in {}: {cause}", store.index.dir.display()))
+                Error::Write(format!(
+                    "saving the block index in {}: {cause}",
+                    store.index.dir.display()
+                ))
             })?;
             (self.unsaved_bytes, self.has_unsaved_changes, self.saved) = (0, false, Some(summary));
         }
@@ -266,13 +337,29 @@ impl OpenPack {
         let id = store.leases.next_stamp();
         let path = store.disks[disk].pack_path(id);
         let file = files::create(&path)?;
-        store.index.edit_packs(|packs| drop(packs.insert(id, Pack { disk, ..Pack::default() })));
+        store.index.edit_packs(|packs| {
+            drop(packs.insert(
+                id,
+                Pack {
+                    disk,
+                    ..Pack::default()
+                },
+            ))
+        });
         files::sync_parent(&path)?;
-        Ok(Self { id, file, n_bytes: 0, n_records: 0 })
+        Ok(Self {
+            id,
+            file,
+            n_bytes: 0,
+            n_records: 0,
+        })
     }
 
     fn is_intact(&self, store: &Blocks, disk: usize) -> bool {
-        let (named, open) = (store.disks[disk].pack_path(self.id).metadata(), self.file.metadata());
+        let (named, open) = (
+            store.disks[disk].pack_path(self.id).metadata(),
+            self.file.metadata(),
+        );
         matches!((named, open), (Ok(named), Ok(open)) if named.ino() == open.ino() && named.len() == self.n_bytes)
             && store
                 .index
@@ -282,31 +369,48 @@ impl OpenPack {
 }
 
 fn size_of_all(blocks: &[Selected<'_>]) -> u64 {
-    blocks.iter().map(|(block, _)| block.data.len() as u64).sum()
+    blocks
+        .iter()
+        .map(|(block, _)| block.data.len() as u64)
+        .sum()
 }
 
 /// Explains a refusal. Unless a fault is the reason, the message starts with Kubo's.
 fn no_space(store: &Blocks, job: &Job) -> NoSpace {
     let n_bytes: u64 = job.blocks.iter().map(|block| block.data.len() as u64).sum();
     if let Some(fault) = store.outage() {
-        return NoSpace { n_bytes, error: Error::Write(fault) };
+        return NoSpace {
+            n_bytes,
+            error: Error::Write(fault),
+        };
     }
     let keys = match store.disks.len() {
         1 => "ipfs_connector.embedded.storage_max_bytes",
-        _ => "ipfs_connector.embedded.storage_max_bytes or a limit in ipfs_connector.blockstore.directories",
+        _ => {
+            "ipfs_connector.embedded.storage_max_bytes or a limit in ipfs_connector.blockstore.directories"
+        }
     };
-    let is_at_limit =
-        (0..store.disks.len()).all(|disk| store.used_on(disk) + n_bytes > store.disks[disk].max_bytes);
+    let is_at_limit = (0..store.disks.len())
+        .all(|disk| store.used_on(disk) + n_bytes > store.disks[disk].max_bytes);
     let remedy = match is_at_limit {
         true => format!("raise {keys}"),
-        false => format!("free disk space, of which {} must stay free", size::ibytes(DISK_RESERVE_BYTES)),
+        false => format!(
+            "free disk space, of which {} must stay free",
+            size::ibytes(DISK_RESERVE_BYTES)
+        ),
     };
-    let (used, limit, needed) =
-        (size::bytes(store.stat().n_bytes), size::bytes(store.max_bytes()), size::bytes(n_bytes));
+    let (used, limit, needed) = (
+        size::bytes(store.stat().n_bytes),
+        size::bytes(store.max_bytes()),
+        size::bytes(n_bytes),
+    );
     let message = format!(
         "{} and run `ipfs-cluster-ctl ipfs gc`, or {remedy} (the limit is {limit}, {used} are used, and the next write \
          needs {needed})",
         Error::FULL
     );
-    NoSpace { n_bytes, error: Error::Write(message) }
+    NoSpace {
+        n_bytes,
+        error: Error::Write(message),
+    }
 }

@@ -32,9 +32,10 @@ pub(super) struct Policy {
 
 impl Policy {
     pub(super) fn of(config: &Blockstore) -> Option<Self> {
-        config
-            .auto_gc
-            .then(|| Self { watermark_percent: config.gc_watermark, grace: config.gc_grace.to_std() })
+        config.auto_gc.then(|| Self {
+            watermark_percent: config.gc_watermark,
+            grace: config.gc_grace.to_std(),
+        })
     }
 }
 
@@ -86,7 +87,10 @@ struct Usage {
 
 impl Usage {
     fn of(repo: &Repo) -> Self {
-        Self { used: repo.stat().n_bytes, free: repo.blocks().space() }
+        Self {
+            used: repo.stat().n_bytes,
+            free: repo.blocks().space(),
+        }
     }
 
     fn capacity(self) -> u64 {
@@ -95,7 +99,9 @@ impl Usage {
 
     /// Returns the free space below which the repository counts as full. It is left for pins that are in progress.
     fn headroom(self) -> u64 {
-        (self.capacity() / 50).min(1 << 30).max((self.capacity() / 20).min(8 << 20))
+        (self.capacity() / 50)
+            .min(1 << 30)
+            .max((self.capacity() / 20).min(8 << 20))
     }
 
     fn is_above(self, percent: u64) -> bool {
@@ -109,14 +115,20 @@ impl Usage {
 pub fn reported_limit(repo: &Repo) -> u64 {
     let usage = Usage::of(repo);
     let is_closed = usage.free < usage.headroom() || repo.write_fault().is_some();
-    let limit = if is_closed { usage.used } else { usage.capacity() };
+    let limit = if is_closed {
+        usage.used
+    } else {
+        usage.capacity()
+    };
     limit.min(repo.blocks().max_bytes())
 }
 
 /// Collects garbage if that is automatic and due. `needed_bytes` is the size of a write that was refused, or zero.
 /// Performs blocking I/O.
 pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
-    let Some(policy) = &repo.collector().policy else { return };
+    let Some(policy) = &repo.collector().policy else {
+        return;
+    };
     let mut last = repo.collector().running.lock();
     let usage = Usage::of(repo);
     // A directory that is out of use has no free space, however much is deleted.
@@ -125,12 +137,20 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     }
     let is_urgent = usage.free < usage.headroom().max(needed_bytes);
     let is_due = is_urgent || usage.is_above(policy.watermark_percent);
-    if !is_due || last.as_ref().is_some_and(|last| !last.is_worth_repeating(repo, is_urgent)) {
+    if !is_due
+        || last
+            .as_ref()
+            .is_some_and(|last| !last.is_worth_repeating(repo, is_urgent))
+    {
         return;
     }
     let (started_at, causes) = (Instant::now(), Causes::of(repo));
     // Twice the headroom keeps the next write from starting another collection.
-    let wanted_bytes = if is_urgent { needed_bytes.saturating_add(2 * usage.headroom()) } else { 0 };
+    let wanted_bytes = if is_urgent {
+        needed_bytes.saturating_add(2 * usage.headroom())
+    } else {
+        0
+    };
     match collect(repo, policy, wanted_bytes) {
         Ok(()) | Err(Error::Stopped) => {}
         Err(cause) => warn!(target: "node", "automatic garbage collection: {cause}"),
@@ -139,9 +159,15 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     if after.used < usage.used {
         info!(target: "node", "automatic garbage collection has freed {}", size::bytes(usage.used - after.used));
     }
-    let is_enough =
-        if is_urgent { after.free >= wanted_bytes } else { !after.is_above(policy.watermark_percent) };
-    let causes = Causes { used_bytes: after.used, ..causes };
+    let is_enough = if is_urgent {
+        after.free >= wanted_bytes
+    } else {
+        !after.is_above(policy.watermark_percent)
+    };
+    let causes = Causes {
+        used_bytes: after.used,
+        ..causes
+    };
     *last = (!is_enough).then(|| Attempt {
         ended_at: Instant::now(),
         took: started_at.elapsed(),
@@ -152,7 +178,11 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
 
 /// Forgets the unpins whose grace period is over. Performs blocking I/O.
 pub(crate) fn forget_old_unpins(repo: &Repo) -> Result<(), Error> {
-    let grace = repo.collector().policy.as_ref().map_or(Duration::ZERO, |policy| policy.grace);
+    let grace = repo
+        .collector()
+        .policy
+        .as_ref()
+        .map_or(Duration::ZERO, |policy| policy.grace);
     repo.pins().forget_unpins(stamp_before(grace))
 }
 
@@ -166,13 +196,24 @@ fn collect(repo: &Repo, policy: &Policy, wanted_bytes: u64) -> Result<(), Error>
     let collection = Collection::mark(repo, Some(stamp_before(policy.grace)))?;
     let mut grace = policy.grace;
     loop {
-        collection.sweep(if grace < MIN_GRACE { FOREVER } else { stamp_before(grace) }, &mut |_| {})?;
+        collection.sweep(
+            if grace < MIN_GRACE {
+                FOREVER
+            } else {
+                stamp_before(grace)
+            },
+            &mut |_| {},
+        )?;
         let usage = Usage::of(repo);
-        let is_disk_short = usage.free < wanted_bytes && usage.capacity() < repo.blocks().max_bytes();
+        let is_disk_short =
+            usage.free < wanted_bytes && usage.capacity() < repo.blocks().max_bytes();
         if is_disk_short {
             compact_packs(repo, URGENT_WASTE_DIVISOR);
         }
-        if grace < MIN_GRACE || Usage::of(repo).free >= wanted_bytes || repo.blocks().outage().is_some() {
+        if grace < MIN_GRACE
+            || Usage::of(repo).free >= wanted_bytes
+            || repo.blocks().outage().is_some()
+        {
             break;
         }
         grace /= GRACE_DIVISOR;

@@ -16,7 +16,10 @@ fn removed(repo: &Repo) -> Vec<Cid> {
 }
 
 fn recursive() -> Pin {
-    Pin { kind: PinKind::Recursive, name: String::new() }
+    Pin {
+        kind: PinKind::Recursive,
+        name: String::new(),
+    }
 }
 
 #[test]
@@ -24,9 +27,18 @@ fn collection_removes_only_unpinned_blocks() {
     let (_dir, repo) = repo();
     let (leaf, lone, direct) = (block(b"leaf"), block(b"lone"), block(b"direct"));
     let root = node(&[leaf.cid]);
-    repo.put(&[leaf.clone(), lone.clone(), direct.clone(), root.clone()]).unwrap();
+    repo.put(&[leaf.clone(), lone.clone(), direct.clone(), root.clone()])
+        .unwrap();
     repo.pins().set(root.cid, recursive()).unwrap();
-    repo.pins().set(direct.cid, Pin { kind: PinKind::Direct, name: "x".into() }).unwrap();
+    repo.pins()
+        .set(
+            direct.cid,
+            Pin {
+                kind: PinKind::Direct,
+                name: "x".into(),
+            },
+        )
+        .unwrap();
     assert_eq!(removed(&repo), [lone.cid]);
     assert_eq!(repo.stat().n_objects, 3);
     repo.pins().remove(root.cid, true).unwrap();
@@ -64,9 +76,14 @@ fn block_marked_during_a_collection_is_not_swept() {
     let leaf = block(b"leaf");
     repo.put(std::slice::from_ref(&leaf)).unwrap();
     let collection = Collection::mark(&repo, None).unwrap();
-    assert!(repo.leases().start_collection().is_none(), "only one collection may run at a time");
+    assert!(
+        repo.leases().start_collection().is_none(),
+        "only one collection may run at a time"
+    );
     repo.leases().mark([&leaf.cid]);
-    collection.sweep(FOREVER, &mut |cid| panic!("{cid} was removed")).unwrap();
+    collection
+        .sweep(FOREVER, &mut |cid| panic!("{cid} was removed"))
+        .unwrap();
     assert!(repo.get(&leaf.cid).unwrap().is_some());
 }
 
@@ -75,11 +92,20 @@ fn mfs_blocks_survive_even_if_linked_during_a_collection() {
     let (_dir, repo) = repo();
     let (leaf, other, lone) = (block(b"leaf"), block(b"other"), block(b"lone"));
     let (root, copied) = (node(&[leaf.cid]), node(&[other.cid]));
-    repo.put(&[leaf.clone(), other.clone(), lone.clone(), root.clone(), copied.clone()]).unwrap();
+    repo.put(&[
+        leaf.clone(),
+        other.clone(),
+        lone.clone(),
+        root.clone(),
+        copied.clone(),
+    ])
+    .unwrap();
     repo.set_mfs_root(root.cid).unwrap();
     let (collection, mut swept) = (Collection::mark(&repo, None).unwrap(), Vec::new());
     protect(&repo, copied.cid).unwrap();
-    collection.sweep(FOREVER, &mut |cid| swept.push(cid)).unwrap();
+    collection
+        .sweep(FOREVER, &mut |cid| swept.push(cid))
+        .unwrap();
     assert_eq!(swept, [lone.cid]);
 }
 
@@ -94,7 +120,9 @@ fn marking_is_complete_for_deep_wide_and_repetitive_dags() {
             level = vec![blocks[blocks.len() - 1].cid];
         }
         let garbage = block(b"garbage");
-        repo.put(&blocks).and_then(|()| repo.put(std::slice::from_ref(&garbage))).unwrap();
+        repo.put(&blocks)
+            .and_then(|()| repo.put(std::slice::from_ref(&garbage)))
+            .unwrap();
         pin(&repo, &blocks);
         assert_eq!(removed(&repo), [garbage.cid]);
     }
@@ -109,11 +137,16 @@ fn file(repo: &Repo, seed: u64, n: u64) -> Vec<Block> {
 }
 
 fn pin(repo: &Repo, file: &[Block]) {
-    repo.pins().set(file[file.len() - 1].cid, recursive()).unwrap();
+    repo.pins()
+        .set(file[file.len() - 1].cid, recursive())
+        .unwrap();
 }
 
 fn n_stored(repo: &Repo, blocks: &[Block]) -> usize {
-    blocks.iter().filter(|block| repo.get(&block.cid).unwrap().is_some()).count()
+    blocks
+        .iter()
+        .filter(|block| repo.get(&block.cid).unwrap().is_some())
+        .count()
 }
 
 #[test]
@@ -129,8 +162,14 @@ fn corrupt_root_keeps_its_leaves_but_not_newer_garbage() {
     for seed in 2..4 {
         let garbage = file(&repo, seed, 3);
         let refused = collect(&repo, |_| {}).unwrap_err().to_string();
-        assert!(refused.contains(&format!("could not find {}", pinned[5].cid)), "{refused}");
-        assert_eq!((n_stored(&repo, &pinned), n_stored(&repo, &garbage)), (5, 0));
+        assert!(
+            refused.contains(&format!("could not find {}", pinned[5].cid)),
+            "{refused}"
+        );
+        assert_eq!(
+            (n_stored(&repo, &pinned), n_stored(&repo, &garbage)),
+            (5, 0)
+        );
     }
     repo.put(&pinned).unwrap();
     assert_eq!((removed(&repo), n_stored(&repo, &pinned)), (vec![], 6));
@@ -144,17 +183,22 @@ fn lost_node_returns_from_the_reserve_of_a_store_that_is_full_of_older_garbage()
     pin(&repo, &pinned);
     corrupt(dir.path(), &pinned[4]);
     assert!(collect(&repo, |_| {}).is_err());
-    repo.put(&[noise(3, repo.blocks().space() as usize)]).unwrap();
+    repo.put(&[noise(3, repo.blocks().space() as usize)])
+        .unwrap();
     assert!(repo.put(&pinned[4..]).is_err() && repo.put_from_reserve(&[noise(4, 13_000)]).is_err());
     repo.put_from_reserve(&pinned[4..]).unwrap();
-    assert_eq!((removed(&repo).len(), n_stored(&repo, &pinned)), (garbage.len() + 1, 5));
+    assert_eq!(
+        (removed(&repo).len(), n_stored(&repo, &pinned)),
+        (garbage.len() + 1, 5)
+    );
 }
 
 #[test]
 fn forgotten_leaves_leave_the_reserve_to_dag_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let repo = open(&args(dir.path(), 1000));
-    let leaves = [1, 2].map(|n| block_with_codec(ipld::DAG_PB, &[&[0x0a, 100][..], &[n; 100]].concat()));
+    let leaves =
+        [1, 2].map(|n| block_with_codec(ipld::DAG_PB, &[&[0x0a, 100][..], &[n; 100]].concat()));
     let root = node(&[leaves[0].cid, leaves[1].cid]);
     repo.put(&[noise(1, 970)]).unwrap();
     repo.pins().set(root.cid, recursive()).unwrap();
@@ -171,7 +215,8 @@ fn error_names_every_pin_that_lacks_a_dag_node() {
     let (_dir, repo) = repo();
     let files = [1, 2, 3].map(|seed| file(&repo, seed, 1));
     files.iter().for_each(|file| pin(&repo, file));
-    repo.remove(&[files[0][1].cid, files[1][1].cid, files[2][0].cid]).unwrap();
+    repo.remove(&[files[0][1].cid, files[1][1].cid, files[2][0].cid])
+        .unwrap();
     let refused = collect(&repo, |_| {}).unwrap_err().to_string();
     assert_eq!(
         files.map(|file| refused.contains(&file[1].cid.to_string())),
@@ -187,7 +232,11 @@ fn corrupt_mfs_directory_keeps_its_files() {
     let root = node(&[inner[3].cid, node(&[]).cid]);
     repo.put(std::slice::from_ref(&root)).unwrap();
     repo.set_mfs_root(root.cid).unwrap();
-    assert_eq!(removed(&repo), [], "a block that was never fetched is no obstacle");
+    assert_eq!(
+        removed(&repo),
+        [],
+        "a block that was never fetched is no obstacle"
+    );
     corrupt(dir.path(), &inner[3]);
     assert!(collect(&repo, |_| {}).is_err() && collect(&repo, |_| {}).is_err());
     assert_eq!(n_stored(&repo, &inner), 3);
@@ -198,31 +247,56 @@ fn marking_reads_no_leaves_and_a_lost_leaf_is_no_obstacle() {
     let (dir, repo) = repo();
     let garbage = file(&repo, 1, 2);
     let leaves: Vec<Block> = (0..300_u32)
-        .map(|n| block_with_codec(ipld::DAG_PB, &[&[0x0a, 8][..], b"leaf", &n.to_be_bytes()].concat()))
+        .map(|n| {
+            block_with_codec(
+                ipld::DAG_PB,
+                &[&[0x0a, 8][..], b"leaf", &n.to_be_bytes()].concat(),
+            )
+        })
         .collect();
     let root = node(&Vec::from_iter(leaves.iter().map(|leaf| leaf.cid)));
-    repo.put(&leaves).and_then(|()| repo.put(std::slice::from_ref(&root))).unwrap();
+    repo.put(&leaves)
+        .and_then(|()| repo.put(std::slice::from_ref(&root)))
+        .unwrap();
     repo.pins().set(root.cid, recursive()).unwrap();
     corrupt(dir.path(), &leaves[0]);
     corrupt(dir.path(), &leaves[1]);
     assert_eq!(repo.get(&leaves[1].cid).unwrap(), None);
     Collection::mark(&repo, None).unwrap();
-    assert_eq!(repo.blocks().health.n_corrupt_blocks.load(Relaxed), 1, "the other leaf was not read");
-    assert_eq!((removed(&repo).len(), n_stored(&repo, &leaves)), (garbage.len(), 298));
+    assert_eq!(
+        repo.blocks().health.n_corrupt_blocks.load(Relaxed),
+        1,
+        "the other leaf was not read"
+    );
+    assert_eq!(
+        (removed(&repo).len(), n_stored(&repo, &leaves)),
+        (garbage.len(), 298)
+    );
 }
 
 #[test]
 fn collection_returns_the_space_of_small_and_large_blocks() {
     for n_bytes in [1000, 60_000] {
         let (dir, repo) = repo();
-        let all: Vec<Block> = (0..1_200_000 / n_bytes).map(|seed| noise(seed as u64, n_bytes)).collect();
-        all.chunks(100_000 / n_bytes).for_each(|chunk| repo.put(chunk).unwrap());
+        let all: Vec<Block> = (0..1_200_000 / n_bytes)
+            .map(|seed| noise(seed as u64, n_bytes))
+            .collect();
+        all.chunks(100_000 / n_bytes)
+            .for_each(|chunk| repo.put(chunk).unwrap());
         let kept: Vec<Block> = all.iter().step_by(4).cloned().collect();
         let root = node(&Vec::from_iter(kept.iter().map(|leaf| leaf.cid)));
-        repo.put(std::slice::from_ref(&root)).and_then(|()| repo.pins().set(root.cid, recursive())).unwrap();
-        assert_eq!((removed(&repo).len(), n_stored(&repo, &kept)), (all.len() - kept.len(), kept.len()));
+        repo.put(std::slice::from_ref(&root))
+            .and_then(|()| repo.pins().set(root.cid, recursive()))
+            .unwrap();
+        assert_eq!(
+            (removed(&repo).len(), n_stored(&repo, &kept)),
+            (all.len() - kept.len(), kept.len())
+        );
         let allocated = allocated_bytes(&dir.path().join("blocks/packs"));
-        assert!(allocated < 480_000, "{allocated} bytes hold 300,000 in blocks of {n_bytes}");
+        assert!(
+            allocated < 480_000,
+            "{allocated} bytes hold 300,000 in blocks of {n_bytes}"
+        );
     }
 }
 
@@ -243,12 +317,23 @@ fn watermark_spares_recent_writes_and_recent_unpins() {
     pin(&repo, &unpinned);
     std::thread::sleep(std::time::Duration::from_millis(5100));
     make_space(&repo, 0);
-    assert_eq!(n_stored(&repo, &old), 11, "nothing is collected below the watermark");
+    assert_eq!(
+        n_stored(&repo, &old),
+        11,
+        "nothing is collected below the watermark"
+    );
     let recent = file(&repo, 3, 10);
     repo.pins().remove(unpinned[10].cid, true).unwrap();
     make_space(&repo, 0);
-    assert_eq!([&old, &unpinned, &recent].map(|blocks| n_stored(&repo, blocks)), [0, 11, 11]);
-    assert_eq!(removed(&repo).len(), 22, "a requested collection spares nothing");
+    assert_eq!(
+        [&old, &unpinned, &recent].map(|blocks| n_stored(&repo, blocks)),
+        [0, 11, 11]
+    );
+    assert_eq!(
+        removed(&repo).len(),
+        22,
+        "a requested collection spares nothing"
+    );
 }
 
 #[test]
@@ -265,8 +350,16 @@ fn write_that_does_not_fit_displaces_recent_garbage_but_nothing_in_use() {
     let _lease = repo.leases().acquire(None);
     let upload = file(&repo, 8, 20);
     let too_much: Vec<Block> = (0..20).map(|seed| noise(seed + 9000, 20_000)).collect();
-    assert!(repo.put(&too_much).unwrap_err().to_string().starts_with("maximum storage limit exceeded"));
-    assert_eq!((n_stored(&repo, &pinned), n_stored(&repo, &upload)), (21, 21));
+    assert!(
+        repo.put(&too_much)
+            .unwrap_err()
+            .to_string()
+            .starts_with("maximum storage limit exceeded")
+    );
+    assert_eq!(
+        (n_stored(&repo, &pinned), n_stored(&repo, &upload)),
+        (21, 21)
+    );
 }
 
 #[test]
@@ -277,5 +370,8 @@ fn repository_counts_as_full_before_its_last_byte() {
     assert_eq!(reported_limit(&repo), 1_000_000);
     repo.put(&[noise(2, 60_000)]).unwrap();
     assert_eq!(reported_limit(&repo), 960_000);
-    assert!(repo.put(&[noise(3, 60_000)]).is_err(), "nothing is collected unless that is configured");
+    assert!(
+        repo.put(&[noise(3, 60_000)]).is_err(),
+        "nothing is collected unless that is configured"
+    );
 }

@@ -49,7 +49,11 @@ fn damaged() -> io::Error {
 
 fn encode_row((key, value): RowRef<'_>, out: &mut Vec<u8>) {
     out.extend_from_slice(&(key.len() as u16).to_be_bytes());
-    out.extend_from_slice(&value.map_or(TOMBSTONE, |value| value.len() as u32).to_be_bytes());
+    out.extend_from_slice(
+        &value
+            .map_or(TOMBSTONE, |value| value.len() as u32)
+            .to_be_bytes(),
+    );
     out.extend_from_slice(key);
     out.extend_from_slice(value.unwrap_or_default());
 }
@@ -60,13 +64,18 @@ fn decode_row(bytes: &[u8]) -> Option<(RowRef<'_>, &[u8])> {
     let (key, rest) = rest.split_at_checked(u16::from_be_bytes(*key_len).into())?;
     match u32::from_be_bytes(*value_len) {
         TOMBSTONE => Some(((key, None), rest)),
-        len => rest.split_at_checked(len as usize).map(|(value, rest)| ((key, Some(value)), rest)),
+        len => rest
+            .split_at_checked(len as usize)
+            .map(|(value, rest)| ((key, Some(value)), rest)),
     }
 }
 
 impl Page {
     fn read(file: &File, id: u64, start: u64, end: u64) -> io::Result<Self> {
-        let len = end.checked_sub(start).filter(|len| *len <= MAX_FENCE_BYTES).ok_or_else(damaged)?;
+        let len = end
+            .checked_sub(start)
+            .filter(|len| *len <= MAX_FENCE_BYTES)
+            .ok_or_else(damaged)?;
         let mut bytes = vec![0; len as usize];
         file.read_exact_at(&mut bytes, start)?;
         let (rows, sum) = bytes.split_last_chunk().ok_or_else(damaged)?;
@@ -82,7 +91,9 @@ impl Page {
     }
 
     fn row_at(&self, start: u32) -> RowRef<'_> {
-        decode_row(&self.bytes[start as usize..]).map(|(row, _)| row).unwrap_or_default()
+        decode_row(&self.bytes[start as usize..])
+            .map(|(row, _)| row)
+            .unwrap_or_default()
     }
 
     fn row(&self, i: usize) -> Option<RowRef<'_>> {
@@ -91,7 +102,8 @@ impl Page {
 
     /// Returns the number of rows whose keys are not greater than `key`.
     fn count_up_to(&self, key: &[u8]) -> usize {
-        self.starts.partition_point(|start| self.row_at(*start).0 <= key)
+        self.starts
+            .partition_point(|start| self.row_at(*start).0 <= key)
     }
 }
 
@@ -105,18 +117,30 @@ impl Run {
         let mut out = BufWriter::with_capacity(256 << 10, &file);
         let mut end_page = |page: &mut Vec<u8>, at: u64| {
             page.extend(checksum(id, at, page));
-            out.write_all(page).map(|()| at + std::mem::take(page).len() as u64)
+            out.write_all(page)
+                .map(|()| at + std::mem::take(page).len() as u64)
         };
-        let (mut page, mut fences, mut previous, mut at) = (Vec::new(), Vec::new(), Vec::new(), 0_u64);
+        let (mut page, mut fences, mut previous, mut at) =
+            (Vec::new(), Vec::new(), Vec::new(), 0_u64);
         for row in rows {
             let (key, value) = row?;
-            assert!(fences.is_empty() || previous < key, "the keys of a run ascend");
+            assert!(
+                fences.is_empty() || previous < key,
+                "the keys of a run ascend"
+            );
             if page.len() >= PAGE_BYTES {
                 at = end_page(&mut page, at)?;
             }
             if page.is_empty() {
-                let n_shared = key.iter().zip(&previous).take_while(|(a, b)| a == b).count();
-                encode_row((&key[..key.len().min(n_shared + 1)], Some(&at.to_be_bytes())), &mut fences);
+                let n_shared = key
+                    .iter()
+                    .zip(&previous)
+                    .take_while(|(a, b)| a == b)
+                    .count();
+                encode_row(
+                    (&key[..key.len().min(n_shared + 1)], Some(&at.to_be_bytes())),
+                    &mut fences,
+                );
             }
             encode_row((&key, value.as_deref()), &mut page);
             previous = key;
@@ -137,7 +161,14 @@ impl Run {
         file.read_exact_at(&mut trailer, end)?;
         let fences_at = u64::from_be_bytes(trailer);
         let fences = Page::read(&file, id, fences_at, end)?;
-        Ok(Self { id, n_bytes, file, fences, fences_at, last_read: Mutex::default() })
+        Ok(Self {
+            id,
+            n_bytes,
+            file,
+            fences,
+            fences_at,
+            last_read: Mutex::default(),
+        })
     }
 
     pub(super) fn file(&self) -> &File {
@@ -156,7 +187,9 @@ impl Run {
 
     /// Looks up a key. The inner `None` is a tombstone.
     pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<Option<Vec<u8>>>> {
-        let Some(i) = self.fences.count_up_to(key).checked_sub(1) else { return Ok(None) };
+        let Some(i) = self.fences.count_up_to(key).checked_sub(1) else {
+            return Ok(None);
+        };
         let cached = self.last_read.lock().clone().filter(|(at, _)| *at == i);
         let page = match cached {
             Some((_, page)) => page,
@@ -166,17 +199,28 @@ impl Run {
                 page
             }
         };
-        let row = page.count_up_to(key).checked_sub(1).and_then(|i| page.row(i));
-        Ok(row.filter(|row| row.0 == key).map(|row| row.1.map(<[u8]>::to_vec)))
+        let row = page
+            .count_up_to(key)
+            .checked_sub(1)
+            .and_then(|i| page.row(i));
+        Ok(row
+            .filter(|row| row.0 == key)
+            .map(|row| row.1.map(<[u8]>::to_vec)))
     }
 
     /// Iterates over the rows whose keys are greater than `after`.
-    pub(super) fn rows_after<'a>(&'a self, after: &'a [u8]) -> impl Iterator<Item = io::Result<Change>> {
+    pub(super) fn rows_after<'a>(
+        &'a self,
+        after: &'a [u8],
+    ) -> impl Iterator<Item = io::Result<Change>> {
         let first = self.fences.count_up_to(after).saturating_sub(1);
         (first..self.fences.starts.len()).flat_map(move |i| match self.read_page(i) {
             Ok(page) => {
-                let rows = page.starts[page.count_up_to(after)..].iter().map(|start| page.row_at(*start));
-                rows.map(|(key, value)| Ok((key.to_vec(), value.map(<[u8]>::to_vec)))).collect()
+                let rows = page.starts[page.count_up_to(after)..]
+                    .iter()
+                    .map(|start| page.row_at(*start));
+                rows.map(|(key, value)| Ok((key.to_vec(), value.map(<[u8]>::to_vec))))
+                    .collect()
             }
             Err(cause) => vec![Err(cause)],
         })

@@ -7,7 +7,10 @@ use super::*;
 /// Returns the arguments of a repository with 100 KB in its own directory and 200 KB in `other`.
 fn two_disks(dir: &Path) -> RepoArgs {
     let mut args = args(dir, 100_000);
-    args.blockstore.directories = vec![BlockDirectory { path: "other".into(), max_bytes: 200_000 }];
+    args.blockstore.directories = vec![BlockDirectory {
+        path: "other".into(),
+        max_bytes: 200_000,
+    }];
     args
 }
 
@@ -18,23 +21,42 @@ fn fill(repo: &Repo, n: u64) -> Vec<Block> {
 }
 
 fn n_readable(repo: &Repo, blocks: &[Block]) -> usize {
-    blocks.iter().filter(|block| repo.get(&block.cid).unwrap().is_some()).count()
+    blocks
+        .iter()
+        .filter(|block| repo.get(&block.cid).unwrap().is_some())
+        .count()
 }
 
 #[test]
 fn lost_disk_costs_only_its_blocks_and_they_return_with_it() {
     let dir = tempfile::tempdir().unwrap();
-    let (args, other, away) = (two_disks(dir.path()), dir.path().join("other"), dir.path().join("away"));
+    let (args, other, away) = (
+        two_disks(dir.path()),
+        dir.path().join("other"),
+        dir.path().join("away"),
+    );
     let repo = open(&args);
     let blocks = fill(&repo, 30);
-    assert!(repo.put(&[noise(99, 10)]).is_err(), "each directory is at its limit");
-    repo.pins().set(blocks[0].cid, pin(PinKind::Recursive, "")).unwrap();
+    assert!(
+        repo.put(&[noise(99, 10)]).is_err(),
+        "each directory is at its limit"
+    );
+    repo.pins()
+        .set(blocks[0].cid, pin(PinKind::Recursive, ""))
+        .unwrap();
 
-    fs::rename(&other, &away).and_then(|()| fs::create_dir(&other)).unwrap();
-    assert_eq!((n_readable(&repo, &blocks), repo.stat().n_objects), (10, 10));
+    fs::rename(&other, &away)
+        .and_then(|()| fs::create_dir(&other))
+        .unwrap();
+    assert_eq!(
+        (n_readable(&repo, &blocks), repo.stat().n_objects),
+        (10, 10)
+    );
     drop(repo);
     let repo = open_paused(&args);
-    assert!(repo.blocks().faults()[0].contains("is offline") && repo.blocks().health.needs_pin_check());
+    assert!(
+        repo.blocks().faults()[0].contains("is offline") && repo.blocks().health.needs_pin_check()
+    );
     assert!(
         repo.put(&[noise(99, 10)]).is_err() && files_in(&other).is_empty(),
         "an empty mount point gets nothing"
@@ -43,7 +65,10 @@ fn lost_disk_costs_only_its_blocks_and_they_return_with_it() {
 
     fs::rename(&away, &other).unwrap();
     maintain_once(&repo);
-    assert_eq!((n_readable(&repo, &blocks), repo.blocks().faults()), (30, vec![]));
+    assert_eq!(
+        (n_readable(&repo, &blocks), repo.blocks().faults()),
+        (30, vec![])
+    );
     assert_counted(&repo);
 }
 
@@ -63,24 +88,46 @@ fn directory_of_another_node_and_a_directory_named_twice_are_refused() {
     let (dir, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut args = two_disks(dir.path());
     drop(open(&args));
-    let stranger = RepoArgs { dir: second.path().to_owned(), owner: "stranger".into(), ..args.clone() };
+    let stranger = RepoArgs {
+        dir: second.path().to_owned(),
+        owner: "stranger".into(),
+        ..args.clone()
+    };
     assert!(
-        Repo::open(&stranger).err().unwrap().to_string().contains("holds the blocks of the IPFS node test")
+        Repo::open(&stranger)
+            .err()
+            .unwrap()
+            .to_string()
+            .contains("holds the blocks of the IPFS node test")
     );
-    args.blockstore.directories.push(BlockDirectory { path: "blocks/../other".into(), max_bytes: 1 });
-    assert!(Repo::open(&args).err().unwrap().to_string().contains("already in use"));
+    args.blockstore.directories.push(BlockDirectory {
+        path: "blocks/../other".into(),
+        max_bytes: 1,
+    });
+    assert!(
+        Repo::open(&args)
+            .err()
+            .unwrap()
+            .to_string()
+            .contains("already in use")
+    );
 }
 
 #[test]
 fn disk_of_another_node_that_is_mounted_later_is_not_used() {
     let (dir, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (ours, theirs) = (dir.path().join("other"), second.path().join("other"));
-    let stranger = RepoArgs { owner: "stranger".into(), ..two_disks(second.path()) };
+    let stranger = RepoArgs {
+        owner: "stranger".into(),
+        ..two_disks(second.path())
+    };
     fill(&open(&stranger), 8);
     let n_files = files_in(&theirs.join("packs")).len();
     let repo = open_paused(&two_disks(dir.path()));
 
-    fs::remove_dir_all(&ours).and_then(|()| fs::rename(&theirs, &ours)).unwrap();
+    fs::remove_dir_all(&ours)
+        .and_then(|()| fs::rename(&theirs, &ours))
+        .unwrap();
     // The write comes before the next listing, and may be refused.
     let _ = repo.put(&[noise(99, 10)]);
     maintain_once(&repo);
@@ -92,7 +139,10 @@ fn disk_of_another_node_that_is_mounted_later_is_not_used() {
 #[test]
 fn replaced_disk_is_marked_without_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let (repo, mark) = (open_paused(&two_disks(dir.path())), dir.path().join("other/packs/owner-test"));
+    let (repo, mark) = (
+        open_paused(&two_disks(dir.path())),
+        dir.path().join("other/packs/owner-test"),
+    );
     fs::remove_file(&mark).unwrap();
     maintain_once(&repo);
     assert!(mark.exists());

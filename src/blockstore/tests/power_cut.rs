@@ -40,7 +40,13 @@ impl Disk {
     /// Starts to follow a directory whose files are all durable.
     pub(super) fn follow(dir: &Path, seed: u64) {
         let (synced, names, images) = Default::default();
-        let mut disk = Self { dir: dir.to_owned(), chance: Chance::new(seed), synced, names, images };
+        let mut disk = Self {
+            dir: dir.to_owned(),
+            chance: Chance::new(seed),
+            synced,
+            names,
+            images,
+        };
         for path in files_in(dir) {
             disk.record_sync(&File::open(&path).unwrap());
             disk.record_sync(&File::open(path.parent().unwrap()).unwrap());
@@ -51,7 +57,11 @@ impl Disk {
     /// Passes the images of the power cuts since the last call to `check`.
     pub(super) fn check_images(mut check: impl FnMut(&Path)) -> usize {
         let mut disk = DISK.take().unwrap();
-        let n_images = disk.images.drain(..).inspect(|image| check(image.path())).count();
+        let n_images = disk
+            .images
+            .drain(..)
+            .inspect(|image| check(image.path()))
+            .count();
         DISK.set(Some(disk));
         n_images
     }
@@ -59,11 +69,16 @@ impl Disk {
     fn record_sync(&mut self, file: &File) {
         let synced = file.metadata().unwrap();
         if synced.is_file() {
-            self.synced.insert(synced.ino(), (file.try_clone().unwrap(), synced.len()));
+            self.synced
+                .insert(synced.ino(), (file.try_clone().unwrap(), synced.len()));
             return;
         }
-        let is_inside =
-            |path: &PathBuf| path.parent().unwrap().metadata().is_ok_and(|dir| dir.ino() == synced.ino());
+        let is_inside = |path: &PathBuf| {
+            path.parent()
+                .unwrap()
+                .metadata()
+                .is_ok_and(|dir| dir.ino() == synced.ino())
+        };
         self.names.retain(|path, _| !is_inside(path));
         for path in files_in(&self.dir).into_iter().filter(is_inside) {
             self.names.insert(path.clone(), File::open(path).unwrap());
@@ -78,15 +93,23 @@ impl Disk {
         paths.dedup();
         for path in paths {
             // A name that was created, replaced or deleted since the directory's last sync has either state.
-            let (old, new) =
-                (self.names.get(&path).map(|file| file.try_clone().unwrap()), File::open(&path).ok());
+            let (old, new) = (
+                self.names.get(&path).map(|file| file.try_clone().unwrap()),
+                File::open(&path).ok(),
+            );
             let copy = image.path().join(path.strip_prefix(&self.dir).unwrap());
             fs::create_dir_all(copy.parent().unwrap()).unwrap();
-            let Some(file) = (if self.chance.one_in(2) { old } else { new }) else { continue };
+            let Some(file) = (if self.chance.one_in(2) { old } else { new }) else {
+                continue;
+            };
             let state = file.metadata().unwrap();
             let mut bytes = vec![0; state.len() as usize];
             std::os::unix::fs::FileExt::read_exact_at(&file, &mut bytes, 0).unwrap();
-            let n_synced = self.synced.get(&state.ino()).map_or(0, |(_, len)| *len as usize).min(bytes.len());
+            let n_synced = self
+                .synced
+                .get(&state.ino())
+                .map_or(0, |(_, len)| *len as usize)
+                .min(bytes.len());
             bytes.truncate(n_synced + self.chance.below(2 * (bytes.len() - n_synced) + 1));
             for sector in bytes[n_synced..].chunks_mut(512) {
                 if self.chance.one_in(10) {
@@ -105,7 +128,10 @@ fn tail_that_recovery_indexes_is_synced_first() {
     let args = args(dir.path(), 1 << 30);
     // Without a checkpoint, the block is in the tail of its pack.
     open_paused(&args).put(&[noise(1, 5000)]).unwrap();
-    let pack = files_in(&dir.path().join("blocks/packs")).remove(0).metadata().unwrap();
+    let pack = files_in(&dir.path().join("blocks/packs"))
+        .remove(0)
+        .metadata()
+        .unwrap();
     Disk::follow(dir.path(), 0);
     DISK.with_borrow_mut(|disk| disk.as_mut().unwrap().synced.remove(&pack.ino()).unwrap());
     assert_eq!(open_paused(&args).stat().n_objects, 1);
@@ -125,18 +151,25 @@ fn acknowledged_blocks_and_pins_survive_power_cuts() {
             match chance.below(10) {
                 0..5 => {
                     let n_bytes = [300, 3000, 40_000][chance.below(3)];
-                    let mut blocks: Vec<Block> =
-                        (0..=chance.below(9)).map(|i| noise(step * 100 + i as u64, n_bytes)).collect();
+                    let mut blocks: Vec<Block> = (0..=chance.below(9))
+                        .map(|i| noise(step * 100 + i as u64, n_bytes))
+                        .collect();
                     // Some leaves are shared, and some come back after they were collected.
                     blocks.push(noise(chance.below(5) as u64 + 90, 20_000));
                     let root = node(&Vec::from_iter(blocks.iter().map(|leaf| leaf.cid)));
                     blocks.push(root.clone());
                     repo.put(&blocks).unwrap();
-                    repo.pins().set(root.cid, pin(PinKind::Recursive, "name")).unwrap();
+                    repo.pins()
+                        .set(root.cid, pin(PinKind::Recursive, "name"))
+                        .unwrap();
                     added = Some(blocks);
                 }
                 5 | 6 if !pinned.is_empty() => {
-                    let root = pinned.swap_remove(chance.below(pinned.len())).pop().unwrap().cid;
+                    let root = pinned
+                        .swap_remove(chance.below(pinned.len()))
+                        .pop()
+                        .unwrap()
+                        .cid;
                     repo.pins().remove(root, true).unwrap();
                     removed = Some(root);
                 }
@@ -153,14 +186,31 @@ fn acknowledged_blocks_and_pins_survive_power_cuts() {
                 scrub(&repo).unwrap();
                 gc::collect(&repo, |_| {}).unwrap();
                 for blocks in &pinned {
-                    assert!(repo.pins().get(&blocks.last().unwrap().cid).unwrap().is_some(), "step {step}");
                     assert!(
-                        blocks.iter().all(|block| repo.get(&block.cid).unwrap().is_some()),
+                        repo.pins()
+                            .get(&blocks.last().unwrap().cid)
+                            .unwrap()
+                            .is_some(),
+                        "step {step}"
+                    );
+                    assert!(
+                        blocks
+                            .iter()
+                            .all(|block| repo.get(&block.cid).unwrap().is_some()),
                         "step {step}"
                     );
                 }
-                assert!(unpinned.iter().all(|root| repo.pins().get(root).unwrap().is_none()), "step {step}");
-                assert_eq!(repo.blocks().health.n_index_rebuilds.load(Relaxed), 0, "step {step}");
+                assert!(
+                    unpinned
+                        .iter()
+                        .all(|root| repo.pins().get(root).unwrap().is_none()),
+                    "step {step}"
+                );
+                assert_eq!(
+                    repo.blocks().health.n_index_rebuilds.load(Relaxed),
+                    0,
+                    "step {step}"
+                );
                 assert_counted(&repo);
             });
             pinned.extend(added);

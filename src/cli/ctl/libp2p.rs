@@ -29,7 +29,13 @@ pub(in crate::cli) fn dialer(secret: Option<[u8; 32]>) -> Dialer {
 
 async fn start(secret: Option<[u8; 32]>, tasks: Tasks) -> Result<Host, Error> {
     let keypair = Keypair::generate_ed25519();
-    Host::start(HostArgs { keypair, secret, listen: Vec::new(), tasks }).await
+    Host::start(HostArgs {
+        keypair,
+        secret,
+        listen: Vec::new(),
+        tasks,
+    })
+    .await
 }
 
 async fn dial(host: &Host, address: &Multiaddr) -> Result<Box<dyn Duplex>, String> {
@@ -41,9 +47,9 @@ async fn dial(host: &Host, address: &Multiaddr) -> Result<Box<dyn Duplex>, Strin
     match host.open(peer, &[addr], HTTP).await {
         Ok(stream) => Ok(Box::new(stream.compat())),
         Err(error @ Error::Dial { .. }) => Err(format!("failed to dial: {error}")),
-        Err(Error::Unsupported { .. }) => {
-            Err(format!("failed to negotiate protocol: protocols not supported: [{HTTP}]"))
-        }
+        Err(Error::Unsupported { .. }) => Err(format!(
+            "failed to negotiate protocol: protocols not supported: [{HTTP}]"
+        )),
         Err(error) => Err(error.to_string()),
     }
 }

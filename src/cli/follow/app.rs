@@ -8,7 +8,9 @@ use std::path::Path;
 
 use super::pages::{self, Page};
 use crate::cli::service::VERSION;
-use crate::cli::table::{App, Command, Done, Flag, Stop, Values, apply_env, no_topic, parse_flags, printed};
+use crate::cli::table::{
+    App, Command, Done, Flag, Stop, Values, apply_env, no_topic, parse_flags, printed,
+};
 use crate::cli::{complete, man};
 
 pub(super) const NAME: &str = "ipfs-cluster-follow";
@@ -61,23 +63,34 @@ pub(in crate::cli) fn parse(
     let mut rest = parse_flags(&own, &mut globals, args, false).map_err(stopped)?;
     if globals.bool("man") {
         let program = self::program(Path::new("~/.ipfs-cluster-follow"));
-        return Err(printed(man::page_of_named(&program, &cluster("<clusterName>"))));
+        return Err(printed(man::page_of_named(
+            &program,
+            &cluster("<clusterName>"),
+        )));
     }
     if globals.is_set("completion") {
-        let levels = complete::levels_of_named(&program, &cluster("<clusterName>"), LIST_CLUSTERS_COMMAND);
-        return Err(match complete::script(NAME, &levels, globals.string("completion")) {
-            Ok(script) => printed(script),
-            Err(failure) => {
-                Done { stderr: format!("{}\n", failure.line), code: failure.code, ..Done::default() }
-            }
-        });
+        let levels =
+            complete::levels_of_named(&program, &cluster("<clusterName>"), LIST_CLUSTERS_COMMAND);
+        return Err(
+            match complete::script(NAME, &levels, globals.string("completion")) {
+                Ok(script) => printed(script),
+                Err(failure) => Done {
+                    stderr: format!("{}\n", failure.line),
+                    code: failure.code,
+                    ..Done::default()
+                },
+            },
+        );
     }
     if globals.bool("version") {
         return Err(printed(format!("{NAME} version {VERSION}\n")));
     }
     let folder = globals.string("config").to_owned();
     if rest.is_empty() {
-        return Ok(Request { folder, action: Action::Clusters });
+        return Ok(Request {
+            folder,
+            action: Action::Clusters,
+        });
     }
     let name = rest.remove(0).to_string_lossy().into_owned();
     if is_help(&name) {
@@ -86,7 +99,10 @@ pub(in crate::cli) fn parse(
             None => printed(pages::page(&Page::Program(&program))),
         });
     }
-    Ok(Request { folder, action: parse_cluster(name, rest, env)? })
+    Ok(Request {
+        folder,
+        action: parse_cluster(name, rest, env)?,
+    })
 }
 
 /// Parses the arguments that follow the cluster name.
@@ -99,10 +115,16 @@ fn parse_cluster(
     let rest = parse_flags(&[], &mut Values::default(), args, false)
         .map_err(|stop| stopped(stop, &Page::Cluster(&app)))?;
     let mut rest = rest.into_iter();
-    let word = rest.next().unwrap_or_default().to_string_lossy().into_owned();
+    let word = rest
+        .next()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .into_owned();
     let find = |word: &str| app.commands.iter().find(|command| command.name == word);
     if is_help(&word) {
-        let topic = rest.next().map(|topic| topic.to_string_lossy().into_owned());
+        let topic = rest
+            .next()
+            .map(|topic| topic.to_string_lossy().into_owned());
         return Err(match topic.as_deref().map(|topic| (topic, find(topic))) {
             None => printed(pages::page(&Page::Cluster(&app))),
             Some((_, Some(command))) => printed(pages::page(&Page::Command(&app, command))),
@@ -110,17 +132,30 @@ fn parse_cluster(
         });
     }
     let Some(command) = find(&word) else {
-        return Ok(Action::Cluster { name, command: "info", flags: Values::default(), args: Vec::new() });
+        return Ok(Action::Cluster {
+            name,
+            command: "info",
+            flags: Values::default(),
+            args: Vec::new(),
+        });
     };
     let page = Page::Command(&app, command);
     let mut flags = Values::defaults(&command.flags);
     apply_env(&command.flags, &mut flags, env).map_err(|stop| stopped(stop, &page))?;
     let args = parse_flags(&command.flags, &mut flags, rest.collect(), false)
         .map_err(|stop| stopped(stop, &page))?;
-    if args.first().is_some_and(|word| is_help(&word.to_string_lossy())) {
+    if args
+        .first()
+        .is_some_and(|word| is_help(&word.to_string_lossy()))
+    {
         return Err(printed(pages::page(&page)));
     }
-    Ok(Action::Cluster { name, command: command.name, flags, args })
+    Ok(Action::Cluster {
+        name,
+        command: command.name,
+        flags,
+        args,
+    })
 }
 
 fn is_help(word: &str) -> bool {
@@ -130,12 +165,21 @@ fn is_help(word: &str) -> bool {
 fn stopped(stop: Stop, page: &Page<'_>) -> Done {
     match stop {
         Stop::Help => printed(pages::page(page)),
-        Stop::Value { reason, advice } => {
-            Done { stdout: format!("Incorrect Usage: {reason}\n{advice}.\n"), code: 1, ..Done::default() }
-        }
+        Stop::Value { reason, advice } => Done {
+            stdout: format!("Incorrect Usage: {reason}\n{advice}.\n"),
+            code: 1,
+            ..Done::default()
+        },
         Stop::Usage(reason) | Stop::TwoForms(reason) => {
-            let stdout = format!("Incorrect Usage: {reason}\n\n{}", pages::after_usage_error(page));
-            Done { stdout, code: 1, ..Done::default() }
+            let stdout = format!(
+                "Incorrect Usage: {reason}\n\n{}",
+                pages::after_usage_error(page)
+            );
+            Done {
+                stdout,
+                code: 1,
+                ..Done::default()
+            }
         }
     }
 }
@@ -155,7 +199,11 @@ pub(in crate::cli) fn program(home: &Path) -> App {
             )
             .env("IPFS_CLUSTER_PATH"),
             // These options are flags and not subcommands, because any first argument could be the name of a cluster.
-            Flag::string("completion", "print a completion script for bash, zsh or fish", ""),
+            Flag::string(
+                "completion",
+                "print a completion script for bash, zsh or fish",
+                "",
+            ),
             Flag::bool("man", "print the manual page"),
         ],
         ..App::default()
@@ -189,8 +237,15 @@ pub(in crate::cli) fn cluster(name: &str) -> App {
                 usage: "runs the follower peer",
                 description: pages::RUN,
                 flags: vec![
-                    Flag::string("init", "initialize cluster peer with the given URL before running", ""),
-                    Flag::bool("embedded", "run an embedded IPFS node instead of using Kubo"),
+                    Flag::string(
+                        "init",
+                        "initialize cluster peer with the given URL before running",
+                        "",
+                    ),
+                    Flag::bool(
+                        "embedded",
+                        "run an embedded IPFS node instead of using Kubo",
+                    ),
                     Flag::bool(
                         "start-empty",
                         "start with an empty pinset although the directory has the data of a Go peer",
@@ -216,12 +271,21 @@ mod tests {
 
     fn parsed(line: &str) -> Result<Request, Done> {
         let env = |name: &str| (name == "IPFS_GATEWAY").then(|| "http://gw".to_owned());
-        parse(Path::new("/home"), line.split_whitespace().map(OsString::from).collect(), &env)
+        parse(
+            Path::new("/home"),
+            line.split_whitespace().map(OsString::from).collect(),
+            &env,
+        )
     }
 
     fn command(line: &str) -> (String, &'static str, Values, Vec<OsString>) {
         match parsed(line).unwrap().action {
-            Action::Cluster { name, command, flags, args } => (name, command, flags, args),
+            Action::Cluster {
+                name,
+                command,
+                flags,
+                args,
+            } => (name, command, flags, args),
             Action::Clusters => panic!("{line}: no cluster"),
         }
     }
@@ -234,8 +298,12 @@ mod tests {
     fn flags_are_parsed_only_before_positional_arguments() {
         let request = parsed("-c /x").unwrap();
         assert!(request.folder == "/x" && matches!(request.action, Action::Clusters));
-        let (name, command, flags, args) = command("--config=/x one init --gateway g url --gateway other");
-        assert_eq!((name.as_str(), command, flags.string("gateway")), ("one", "init", "g"));
+        let (name, command, flags, args) =
+            command("--config=/x one init --gateway g url --gateway other");
+        assert_eq!(
+            (name.as_str(), command, flags.string("gateway")),
+            ("one", "init", "g")
+        );
         assert_eq!(args, ["url", "--gateway", "other"]);
     }
 
@@ -245,7 +313,10 @@ mod tests {
             assert_eq!(command(line).1, "info", "{line}");
         }
         let (_, _, flags, _) = command("one run --init u");
-        assert_eq!((flags.string("gateway"), flags.string("init")), ("http://gw", "u"));
+        assert_eq!(
+            (flags.string("gateway"), flags.string("init")),
+            ("http://gw", "u")
+        );
     }
 
     #[test]
@@ -253,17 +324,38 @@ mod tests {
         for (line, first) in [
             ("--help", "ipfs-cluster-follow - IPFS Cluster Follower"),
             ("help", "ipfs-cluster-follow - IPFS Cluster Follower"),
-            ("one -h", "ipfs-cluster-follow one - Follower peer management for \"one\""),
-            ("one h", "ipfs-cluster-follow one - Follower peer management for \"one\""),
-            ("one help run", "ipfs-cluster-follow one run - runs the follower peer"),
-            ("one run -h", "ipfs-cluster-follow one run - runs the follower peer"),
-            ("one init help", "ipfs-cluster-follow one init - initializes the follower peer"),
+            (
+                "one -h",
+                "ipfs-cluster-follow one - Follower peer management for \"one\"",
+            ),
+            (
+                "one h",
+                "ipfs-cluster-follow one - Follower peer management for \"one\"",
+            ),
+            (
+                "one help run",
+                "ipfs-cluster-follow one run - runs the follower peer",
+            ),
+            (
+                "one run -h",
+                "ipfs-cluster-follow one run - runs the follower peer",
+            ),
+            (
+                "one init help",
+                "ipfs-cluster-follow one init - initializes the follower peer",
+            ),
         ] {
             let done = done(line);
-            assert!(done.code == 0 && done.stdout.starts_with(&format!("NAME:\n   {first}\n")), "{line}");
+            assert!(
+                done.code == 0 && done.stdout.starts_with(&format!("NAME:\n   {first}\n")),
+                "{line}"
+            );
         }
         for line in ["help one", "one help one"] {
-            assert_eq!((done(line).code, done(line).stderr.as_str()), (3, "No help topic for 'one'\n"));
+            assert_eq!(
+                (done(line).code, done(line).stderr.as_str()),
+                (3, "No help topic for 'one'\n")
+            );
         }
         assert_eq!(done("-v").stdout, "ipfs-cluster-follow version 1.1.6\n");
     }
@@ -285,9 +377,21 @@ mod tests {
             ),
         ] {
             let done = done(line);
-            assert!(done.code == 1 && done.stdout.starts_with(start), "{line}: {}", done.stdout);
+            assert!(
+                done.code == 1 && done.stdout.starts_with(start),
+                "{line}: {}",
+                done.stdout
+            );
         }
-        assert!(done("one --frob").stdout.contains("\nGLOBAL OPTIONS:\n   --help, -h  show help\n"));
-        assert!(done("one run --frob").stdout.contains("\nCOMMANDS:\n   help, h  Shows a list"));
+        assert!(
+            done("one --frob")
+                .stdout
+                .contains("\nGLOBAL OPTIONS:\n   --help, -h  show help\n")
+        );
+        assert!(
+            done("one run --frob")
+                .stdout
+                .contains("\nCOMMANDS:\n   help, h  Shows a list")
+        );
     }
 }

@@ -18,7 +18,10 @@ const PAGE_PINS: usize = 1024;
 
 /// Prints the clusters that are configured under `parent`, sorted by name.
 pub(super) fn clusters(parent: &Path) -> Result<(), Failure> {
-    let read = |cause: &std::io::Error| Failure { line: go_error("open", parent, cause), code: 1 };
+    let read = |cause: &std::io::Error| Failure {
+        line: go_error("open", parent, cause),
+        code: 1,
+    };
     let mut names = Vec::new();
     match std::fs::read_dir(parent) {
         Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
@@ -48,7 +51,10 @@ fn listing(names: &[String]) -> String {
              $ {NAME} <clusterName> info --help  - Help for the \"info\" subcommand (same for others).\n"
         );
     }
-    let lines: String = names.iter().map(|name| format!("{NAME} \"{}\"\n", one_line(name))).collect();
+    let lines: String = names
+        .iter()
+        .map(|name| format!("{NAME} \"{}\"\n", one_line(name)))
+        .collect();
     format!(
         "Configurations found for {} follower peers. For info and help, try running:\n\n{lines}\n\
          Tip: \"{NAME} --help\" for help and examples.\n",
@@ -61,13 +67,20 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
     follower.check_initialized()?;
     let (source, daemon) = match follower.load().await {
         Ok((config, _)) => {
-            let source = format!("Available ({})", config.source.as_deref().unwrap_or_default());
+            let source = format!(
+                "Available ({})",
+                config.source.as_deref().unwrap_or_default()
+            );
             (source, daemon_of(follower, &config))
         }
         Err(Error::Fetch(url)) => {
             let operation = "applying environment variables to ipfshttp config";
-            let daemon = IpfsHttp::from_env(&follower.env).map_err(|cause| failure(cause, operation))?;
-            (format!("failed retrieving configuration source ({url})"), daemon)
+            let daemon =
+                IpfsHttp::from_env(&follower.env).map_err(|cause| failure(cause, operation))?;
+            (
+                format!("failed retrieving configuration source ({url})"),
+                daemon,
+            )
         }
         Err(cause) => return Err(follower.load_failure(&cause)),
     };
@@ -133,8 +146,16 @@ fn line(cid: Option<&Cid>, name: &str, view: Option<&PinInfoShort>) -> String {
 
 fn row(status: &str, cid: Option<&Cid>, name: &str, error: &str) -> String {
     let cid = cid.map(ToString::to_string).unwrap_or_default();
-    let error = if error.is_empty() { String::new() } else { format!(" ({error})") };
-    format!("{status:<20} {cid} {}{}\n", one_line(name), one_line(&error))
+    let error = if error.is_empty() {
+        String::new()
+    } else {
+        format!(" ({error})")
+    };
+    format!(
+        "{status:<20} {cid} {}{}\n",
+        one_line(name),
+        one_line(&error)
+    )
 }
 
 /// Prints the pinset from the stopped peer's database. The remote configuration is not fetched, because it may be
@@ -142,10 +163,14 @@ fn row(status: &str, cid: Option<&Cid>, name: &str, error: &str) -> String {
 fn list_offline(follower: &Follower) -> Result<(), Failure> {
     let operation = "error obtaining the pinset";
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);
-    config.apply_env(&follower.env, false).map_err(|cause| failure(cause, operation))?;
+    config
+        .apply_env(&follower.env, false)
+        .map_err(|cause| failure(cause, operation))?;
     if !store::exists(&config.datastore.lmdb.path(&config.folder)) {
-        for pin in
-            takeover::pending_pins(&config).map_err(|cause| failure(cause, operation))?.into_iter().flatten()
+        for pin in takeover::pending_pins(&config)
+            .map_err(|cause| failure(cause, operation))?
+            .into_iter()
+            .flatten()
         {
             let pin = pin.map_err(|cause| failure(cause, operation))?;
             print(&row("offline", Some(&pin.cid), &pin.options.name, ""));
@@ -156,9 +181,13 @@ fn list_offline(follower: &Follower) -> Result<(), Failure> {
     let pinset = peer.pinset();
     let mut after = None;
     loop {
-        let (pins, cursor) = pinset.page(after, PAGE_PINS).map_err(|cause| failure(cause, operation))?;
-        let rows: String =
-            pins.iter().map(|pin| row("offline", Some(&pin.cid), &pin.options.name, "")).collect();
+        let (pins, cursor) = pinset
+            .page(after, PAGE_PINS)
+            .map_err(|cause| failure(cause, operation))?;
+        let rows: String = pins
+            .iter()
+            .map(|pin| row("offline", Some(&pin.cid), &pin.options.name, ""))
+            .collect();
         print(&rows);
         if cursor.is_none() {
             return Ok(());
@@ -173,7 +202,9 @@ mod tests {
 
     #[test]
     fn rows_are_padded_and_show_errors_after_the_name() {
-        let cid = "QmbrCtydGyPeHiLURSPMqrvE5mCgMCwFYq3UD4XLCeAYw6".parse().unwrap();
+        let cid = "QmbrCtydGyPeHiLURSPMqrvE5mCgMCwFYq3UD4XLCeAYw6"
+            .parse()
+            .unwrap();
         assert_eq!(
             row("pin_error", Some(&cid), "site", "context deadline exceeded"),
             "pin_error            QmbrCtydGyPeHiLURSPMqrvE5mCgMCwFYq3UD4XLCeAYw6 site (context deadline exceeded)\n"
@@ -189,12 +220,17 @@ mod tests {
         assert!(listing(&[]).starts_with("\nNo clusters configured yet!\n \nIf this is"));
         let text = listing(&["a".into(), "b c".into()]);
         assert!(text.starts_with("Configurations found for 2 follower peers."));
-        assert!(text.contains("\n\nipfs-cluster-follow \"a\"\nipfs-cluster-follow \"b c\"\n\nTip: "));
+        assert!(
+            text.contains("\n\nipfs-cluster-follow \"a\"\nipfs-cluster-follow \"b c\"\n\nTip: ")
+        );
     }
 
     #[test]
     fn names_and_errors_stay_on_their_row() {
         let text = row("pin_error", None, "a\npinned\x1b[2J", "b\u{9b}\u{202e}");
-        assert_eq!(text, "pin_error             a\\npinned\\u{1b}[2J (b\\u{9b}\\u{202e})\n");
+        assert_eq!(
+            text,
+            "pin_error             a\\npinned\\u{1b}[2J (b\\u{9b}\\u{202e})\n"
+        );
     }
 }

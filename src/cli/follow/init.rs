@@ -10,7 +10,10 @@ use crate::cli::table::Values;
 /// Runs `init`. Fails if the cluster's directory already exists.
 pub(super) fn init(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> {
     if url.is_empty() {
-        return Err(Failure { line: "configuration URL not provided".to_owned(), code: 1 });
+        return Err(Failure {
+            line: "configuration URL not provided".to_owned(),
+            code: 1,
+        });
     }
     if follower.folder.exists() {
         print_error(&format!(
@@ -23,7 +26,11 @@ pub(super) fn init(follower: &Follower, flags: &Values, url: &str) -> Result<(),
 }
 
 /// Initializes the cluster for `run --init`. An existing directory is left unchanged and is not an error.
-pub(super) fn init_if_missing(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> {
+pub(super) fn init_if_missing(
+    follower: &Follower,
+    flags: &Values,
+    url: &str,
+) -> Result<(), Failure> {
     if follower.folder.exists() {
         print(&format!(
             "Configuration for this cluster already exists. Skipping initialization.\nIf you wish to \
@@ -37,22 +44,34 @@ pub(super) fn init_if_missing(follower: &Follower, flags: &Values, url: &str) ->
 
 fn write(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> {
     let source = source(flags.string("gateway"), url);
-    let identity = Identity::generate().map_err(|cause| failure(cause, "error generating identity"))?;
-    let identity = identity
-        .with_env(&follower.env)
-        .map_err(|cause| failure(cause, "error applying environment variables to the identity"))?;
+    let identity =
+        Identity::generate().map_err(|cause| failure(cause, "error generating identity"))?;
+    let identity = identity.with_env(&follower.env).map_err(|cause| {
+        failure(
+            cause,
+            "error applying environment variables to the identity",
+        )
+    })?;
     // Only the source URL is saved, so the consensus and datastore chosen here do not matter.
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);
     config.source = Some(source);
     let path = follower.identity_json();
     let saving = format!("error saving {}", path.display());
     make_folder(&follower.folder).map_err(|cause| failure(cause, &saving))?;
-    identity.save(&path).map_err(|cause| failure(cause, &saving))?;
+    identity
+        .save(&path)
+        .map_err(|cause| failure(cause, &saving))?;
     print(&format!("Identity written to {}.\n", path.display()));
     let path = follower.service_json();
-    config.save(&path).map_err(|cause| failure(cause, &format!("saving {}", path.display())))?;
+    config
+        .save(&path)
+        .map_err(|cause| failure(cause, &format!("saving {}", path.display())))?;
     let name = &follower.name;
-    let reminder = if flags.bool("embedded") { "" } else { "(Remember to start your IPFS daemon before)\n" };
+    let reminder = if flags.bool("embedded") {
+        ""
+    } else {
+        "(Remember to start your IPFS daemon before)\n"
+    };
     print(&format!(
         "Configuration written to {}.\nCluster \"{name}\" follower peer initialized.\n\nYou can now use \"{NAME} \
          {name} run\" to start a follower peer for this cluster.\n{reminder}",
@@ -76,7 +95,11 @@ fn source(gateway: &str, url: &str) -> String {
 }
 
 fn at_gateway(gateway: &str, name: &str) -> String {
-    let gateway = if gateway.is_empty() { DEFAULT_GATEWAY } else { gateway };
+    let gateway = if gateway.is_empty() {
+        DEFAULT_GATEWAY
+    } else {
+        gateway
+    };
     let gateway = gateway.trim_end_matches('/');
     if name.starts_with("/ipfs/") || name.starts_with("/ipns/") {
         format!("{gateway}{name}")
@@ -92,7 +115,11 @@ mod tests {
     #[test]
     fn names_are_looked_up_at_the_gateway() {
         for (gateway, name, expected) in [
-            ("127.0.0.1:8080", "example.org", "127.0.0.1:8080/ipns/example.org"),
+            (
+                "127.0.0.1:8080",
+                "example.org",
+                "127.0.0.1:8080/ipns/example.org",
+            ),
             ("http://gw/", "example.org", "http://gw/ipns/example.org"),
             ("", "k51", "127.0.0.1:8080/ipns/k51"),
             ("http://gw", "/ipfs/bafy/x", "http://gw/ipfs/bafy/x"),

@@ -88,13 +88,17 @@ impl Follower {
 
     /// Converts an error of [`Follower::load`] to the failure that the user sees.
     fn load_failure(&self, cause: &Error) -> Failure {
-        failure(cause, &format!("reading the configurations in {}", self.folder.display()))
+        failure(
+            cause,
+            &format!("reading the configurations in {}", self.folder.display()),
+        )
     }
 
     /// Returns the multiaddress of the REST API's Unix socket.
     fn socket_address(&self) -> Result<Multiaddr, Failure> {
         let text = format!("/unix{}", self.socket().display());
-        parse_multiaddr(&text).map_err(|cause| failure(cause, &format!("error parsing socket: {text}")))
+        parse_multiaddr(&text)
+            .map_err(|cause| failure(cause, &format!("error parsing socket: {text}")))
     }
 
     /// Creates a client for the REST API of the running peer.
@@ -106,24 +110,38 @@ impl Follower {
             Some(list) => {
                 let first = list.split(',').next().unwrap_or_default();
                 parse_multiaddr(first).map_err(|cause| {
-                    failure(cause, &format!("error parsing the value of {API_VARIABLE}: {list}\n{operation}"))
+                    failure(
+                        cause,
+                        &format!("error parsing the value of {API_VARIABLE}: {list}\n{operation}"),
+                    )
                 })?
             }
             None => self.socket_address()?,
         };
-        let options = Options { hosts: vec![addr], ..Options::default() };
-        RestClient::new(options).await.map_err(|cause| failure(cause, operation))
+        let options = Options {
+            hosts: vec![addr],
+            ..Options::default()
+        };
+        RestClient::new(options)
+            .await
+            .map_err(|cause| failure(cause, operation))
     }
 }
 
 /// Builds a two-line failure: the cause, then the operation that failed.
 fn failure(cause: impl Display, operation: &str) -> Failure {
-    Failure { line: format!("{cause}\n{operation}"), code: 1 }
+    Failure {
+        line: format!("{cause}\n{operation}"),
+        code: 1,
+    }
 }
 
 /// Builds a failure without a message, for errors that have already been printed.
 fn silent_failure() -> Failure {
-    Failure { line: String::new(), code: 1 }
+    Failure {
+        line: String::new(),
+        code: 1,
+    }
 }
 
 /// Runs `ipfs-cluster-follow` with the arguments of the process.
@@ -138,15 +156,34 @@ pub fn main() -> ExitCode {
 }
 
 fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure> {
-    let parent = paths::absolute(&request.folder).map_err(failed("finding the configuration folder"))?;
+    let parent =
+        paths::absolute(&request.folder).map_err(failed("finding the configuration folder"))?;
     let (name, command, flags, args) = match request.action {
         Action::Clusters => return info::clusters(&parent),
-        Action::Cluster { name, command, flags, args } => (name, command, flags, args),
+        Action::Cluster {
+            name,
+            command,
+            flags,
+            args,
+        } => (name, command, flags, args),
     };
-    let folder = paths::clean(&parent.join(Path::new(&name).strip_prefix("/").unwrap_or(Path::new(&name))));
-    let follower = Follower { name, folder, env: Env::process() };
+    let folder = paths::clean(
+        &parent.join(
+            Path::new(&name)
+                .strip_prefix("/")
+                .unwrap_or(Path::new(&name)),
+        ),
+    );
+    let follower = Follower {
+        name,
+        folder,
+        env: Env::process(),
+    };
     if command == "init" {
-        let url = args.first().map(|url| url.to_string_lossy().into_owned()).unwrap_or_default();
+        let url = args
+            .first()
+            .map(|url| url.to_string_lossy().into_owned())
+            .unwrap_or_default();
         return init::init(&follower, &flags, &url);
     }
     let runtime = tokio::runtime::Runtime::new().map_err(failed("starting the runtime"))?;
@@ -175,7 +212,18 @@ async fn dispatch(
     }
 }
 
-fn start_log(program: Program, levels: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure> {
-    let args = LogArgs { program, levels, debug: false, env };
-    log::init(&args).map(drop).map_err(failed("setting up logging"))
+fn start_log(
+    program: Program,
+    levels: &str,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<(), Failure> {
+    let args = LogArgs {
+        program,
+        levels,
+        debug: false,
+        env,
+    };
+    log::init(&args)
+        .map(drop)
+        .map_err(failed("setting up logging"))
 }

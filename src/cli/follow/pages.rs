@@ -32,7 +32,10 @@ pub(super) fn after_usage_error(page: &Page<'_>) -> String {
 }
 
 fn program(app: &App) -> String {
-    let own = [Flag::bool("help, h", "show help"), Flag::bool("version, v", "print the version")];
+    let own = [
+        Flag::bool("help, h", "show help"),
+        Flag::bool("version, v", "print the version"),
+    ];
     format!(
         "NAME:\n   {} - {}\n\nUSAGE:\n   {} [global options] <clusterName> [subcommand]...\n\nVERSION:\n   {}\n\n\
          {}COMMANDS:\n{}\nGLOBAL OPTIONS:\n{}",
@@ -60,8 +63,11 @@ fn cluster(app: &App, title: &str) -> String {
 fn leaf(app: &App, command: &Command, with_help: bool) -> String {
     let name = format!("{} {}", app.name, command.name);
     let usage = format!("{name} [command options] {}", command.args_usage);
-    let help =
-        if with_help { format!("COMMANDS:\n{}\n", aligned(&commands(&[], true))) } else { String::new() };
+    let help = if with_help {
+        format!("COMMANDS:\n{}\n", aligned(&commands(&[], true)))
+    } else {
+        String::new()
+    };
     let own = [Flag::bool("help, h", "show help")];
     format!(
         "NAME:\n   {name} - {}\n\nUSAGE:\n   {}\n\n{}{help}OPTIONS:\n{}",

@@ -48,7 +48,10 @@ pub(super) async fn run(
         () = signals.first() => return Err(silent_failure()),
         prepared = prepare(follower, flags.bool("embedded"), env) => prepared?,
     };
-    let args = RunArgs { start_empty: flags.bool("start-empty"), ..args };
+    let args = RunArgs {
+        start_empty: flags.bool("start-empty"),
+        ..args
+    };
     let lock = lock(&args.config)?;
     let ended = daemon::run_until(args, signals).await;
     if let Err(cause) = lock.release() {
@@ -58,7 +61,10 @@ pub(super) async fn run(
         Ok(Ended::Stopped) => Ok(()),
         Ok(Ended::BeforeStart) => Err(silent_failure()),
         Err(daemon::Error::Step { step, cause }) => Err(failure(cause, step)),
-        Err(cause) => Err(Failure { line: cause.to_string(), code: 1 }),
+        Err(cause) => Err(Failure {
+            line: cause.to_string(),
+            code: 1,
+        }),
     }
 }
 
@@ -72,8 +78,10 @@ async fn prepare(
         wait_for_daemon(follower).await?;
     }
     start_log(Program::Service, LEVELS, env)?;
-    let (mut config, identity) =
-        follower.load_to_run().await.map_err(|cause| follower.load_failure(&cause))?;
+    let (mut config, identity) = follower
+        .load_to_run()
+        .await
+        .map_err(|cause| follower.load_failure(&cause))?;
     apply_follower_settings(follower, &mut config)?;
     Ok(RunArgs {
         config,
@@ -93,27 +101,44 @@ async fn prepare(
 async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
     print("Checking if IPFS is online (will wait for 2 minutes)...\n");
     let config = IpfsHttp::from_env(&follower.env).unwrap_or_default();
-    let client = kubo::Client::new(&config)
-        .map_err(|cause| failure(cause, "error creating an ipfshttp instance to wait for IPFS"))?;
+    let client = kubo::Client::new(&config).map_err(|cause| {
+        failure(
+            cause,
+            "error creating an ipfshttp instance to wait for IPFS",
+        )
+    })?;
     let waiting = async {
         let mut n_polls = 0;
         loop {
             if n_polls % POLLS_PER_MESSAGE == 0 {
                 let address = config.node_multiaddress.to_string();
-                print(&format!("waiting for IPFS to become available on {}...\n", one_line(&address)));
+                print(&format!(
+                    "waiting for IPFS to become available on {}...\n",
+                    one_line(&address)
+                ));
             }
             if client.id().await.is_ok() {
                 return;
             }
-            if n_polls == 0 && follower.load_to_run().await.is_ok_and(|(config, _)| config.embedded.present) {
+            if n_polls == 0
+                && follower
+                    .load_to_run()
+                    .await
+                    .is_ok_and(|(config, _)| config.embedded.present)
+            {
                 return;
             }
             n_polls += 1;
             tokio::time::sleep(POLL_EVERY).await;
         }
     };
-    let timed_out = |_| Failure { line: "timed out waiting for IPFS to be available".to_owned(), code: 1 };
-    tokio::time::timeout(DAEMON_TIMEOUT, waiting).await.map_err(timed_out)
+    let timed_out = |_| Failure {
+        line: "timed out waiting for IPFS to be available".to_owned(),
+        code: 1,
+    };
+    tokio::time::timeout(DAEMON_TIMEOUT, waiting)
+        .await
+        .map_err(timed_out)
 }
 
 /// Applies the settings that every follower has, regardless of its remote configuration: no writes, no metrics, no
@@ -122,17 +147,31 @@ async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
 fn apply_follower_settings(follower: &Follower, config: &mut Config) -> Result<(), Failure> {
     config.crdt.present = true;
     config.raft.present = false;
-    config.datastore.chosen().map_err(|cause| failure(cause, "creating datastore"))?;
+    config
+        .datastore
+        .chosen()
+        .map_err(|cause| failure(cause, "creating datastore"))?;
     config.cluster.follower_mode = true;
     let mut api = HttpApi::rest();
     api.http_listen_multiaddress = vec![follower.socket_address()?];
     let operation = "error applying environmental variables to restapi configuration";
-    let api = api.with_env(&follower.env, &follower.folder).map_err(|cause| failure(cause, operation))?;
-    config.restapi = Section { present: true, value: api };
+    let api = api
+        .with_env(&follower.env, &follower.folder)
+        .map_err(|cause| failure(cause, operation))?;
+    config.restapi = Section {
+        present: true,
+        value: api,
+    };
     config.pinsvcapi.present = false;
     config.ipfsproxy.present = false;
-    config.metrics.value = Metrics { enable_stats: false, ..Metrics::default() };
-    config.tracing.value = Tracing { enable_tracing: false, ..Tracing::default() };
+    config.metrics.value = Metrics {
+        enable_stats: false,
+        ..Metrics::default()
+    };
+    config.tracing.value = Tracing {
+        enable_tracing: false,
+        ..Tracing::default()
+    };
     Ok(())
 }
 
@@ -151,8 +190,15 @@ mod tests {
     use super::*;
 
     fn follower(folder: &std::path::Path, env: &[(&str, &str)]) -> Follower {
-        let env: Env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Follower { name: "one".to_owned(), folder: folder.to_owned(), env }
+        let env: Env = env
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        Follower {
+            name: "one".to_owned(),
+            folder: folder.to_owned(),
+            env,
+        }
     }
 
     #[test]
@@ -168,7 +214,10 @@ mod tests {
         assert!(config.cluster.follower_mode && config.consensus() == Some(Consensus::Crdt));
         assert!(config.restapi.present && !config.pinsvcapi.present && !config.ipfsproxy.present);
         assert!(!config.metrics.enable_stats && !config.tracing.enable_tracing);
-        assert_eq!(config.restapi.http_listen_multiaddress, [one.socket_address().unwrap()]);
+        assert_eq!(
+            config.restapi.http_listen_multiaddress,
+            [one.socket_address().unwrap()]
+        );
     }
 
     #[test]
@@ -176,8 +225,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut config = Config::defaults(Consensus::Crdt, Engine::Lmdb, folder.path());
         let addr = "/ip4/127.0.0.1/tcp/1234";
-        apply_follower_settings(&follower(folder.path(), &[(super::super::API_VARIABLE, addr)]), &mut config)
-            .unwrap();
-        assert_eq!(config.restapi.http_listen_multiaddress, [addr.parse().unwrap()]);
+        apply_follower_settings(
+            &follower(folder.path(), &[(super::super::API_VARIABLE, addr)]),
+            &mut config,
+        )
+        .unwrap();
+        assert_eq!(
+            config.restapi.http_listen_multiaddress,
+            [addr.parse().unwrap()]
+        );
     }
 }

@@ -17,7 +17,9 @@ const REFRESH_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(run: &Run) -> Result<(), Failure> {
     let requested = run.flags.int("peers");
-    let n_peers = usize::try_from(requested).ok().filter(|n| (1..=MAX_PEERS).contains(n));
+    let n_peers = usize::try_from(requested)
+        .ok()
+        .filter(|n| (1..=MAX_PEERS).contains(n));
     let n_peers = n_peers.ok_or_else(|| {
         Failure::new(
             "starting the demo",
@@ -35,8 +37,13 @@ pub(super) async fn run(run: &Run) -> Result<(), Failure> {
         }
     };
     let folder = std::env::temp_dir().join(format!("ipfs-cluster-demo-{}", std::process::id()));
-    let failed = |cause: crate::daemon::Error| Failure { line: cause.to_string(), code: 1 };
-    let demo = Demo::start_with(consensus, folder, n_peers).await.map_err(failed)?;
+    let failed = |cause: crate::daemon::Error| Failure {
+        line: cause.to_string(),
+        code: 1,
+    };
+    let demo = Demo::start_with(consensus, folder, n_peers)
+        .await
+        .map_err(failed)?;
     print(&addresses(&demo));
     let names: Vec<String> = demo.peers().iter().map(|peer| peer.name.clone()).collect();
     let is_terminal = std::io::stdout().is_terminal();
@@ -69,7 +76,10 @@ fn authority(addr: &Multiaddr) -> String {
 }
 
 fn addresses(demo: &Demo) -> String {
-    let mut text = format!("A cluster of {} peers, each with its own IPFS node.\n\n", demo.peers().len());
+    let mut text = format!(
+        "A cluster of {} peers, each with its own IPFS node.\n\n",
+        demo.peers().len()
+    );
     for peer in demo.peers() {
         text.push_str(&format!(
             "{}  {}\n  REST API         http://{}\n  IPFS proxy       http://{}\n  Pinning service  http://{}\n  \
@@ -116,13 +126,25 @@ mod tests {
 
     #[test]
     fn table_has_one_line_per_peer() {
-        let stats = Doing { n_peers: 3, n_pinned: 2, n_others: 1, n_blocks: 40, n_bytes: 2_000_000 };
+        let stats = Doing {
+            n_peers: 3,
+            n_pinned: 2,
+            n_others: 1,
+            n_blocks: 40,
+            n_bytes: 2_000_000,
+        };
         let text = table(&["peer0".into(), "peer1".into()], &[stats.clone(), stats]);
         assert_eq!(text.lines().count(), 3);
         assert!(
-            text.lines().nth(1).unwrap().starts_with("peer0          3        2        1       40"),
+            text.lines()
+                .nth(1)
+                .unwrap()
+                .starts_with("peer0          3        2        1       40"),
             "{text}"
         );
-        assert_eq!(authority(&"/ip4/127.0.0.1/tcp/9094".parse().unwrap()), "127.0.0.1:9094");
+        assert_eq!(
+            authority(&"/ip4/127.0.0.1/tcp/9094".parse().unwrap()),
+            "127.0.0.1:9094"
+        );
     }
 }

@@ -32,26 +32,46 @@ impl Domain {
 
     /// Changes `config` and its file at `path`, and returns the text for the user, which includes the Caddyfile. If the
     /// domain is already announced, the operator's later changes are kept. Performs blocking I/O.
-    pub(super) fn apply(&self, config: &mut Config, path: &Path, env: &Env) -> Result<String, String> {
+    pub(super) fn apply(
+        &self,
+        config: &mut Config,
+        path: &Path,
+        env: &Env,
+    ) -> Result<String, String> {
         let name = &self.0;
-        if config.names.hosts.keys().any(|host| host.eq_ignore_ascii_case(name)) {
+        if config
+            .names
+            .hosts
+            .keys()
+            .any(|host| host.eq_ignore_ascii_case(name))
+        {
             return Err(format!(
                 "--domain {name} is a site in ipfs_connector.names.hosts; choose another name"
             ));
         }
-        let gateway =
-            local_socket(&config.embedded.gateway_listen_multiaddress, &[], "gateway_listen_multiaddress")?;
+        let gateway = local_socket(
+            &config.embedded.gateway_listen_multiaddress,
+            &[],
+            "gateway_listen_multiaddress",
+        )?;
         let addrs = self.addresses();
-        let is_new = !addrs.iter().all(|addr| config.network.append_announce_multiaddress.contains(addr));
+        let is_new = !addrs
+            .iter()
+            .all(|addr| config.network.append_announce_multiaddress.contains(addr));
         if is_new {
             self.save(config, path)?;
             // The environment wins over the file, as it will at the next start.
-            config.apply_env(env, true).map_err(|cause| cause.to_string())?;
+            config
+                .apply_env(env, true)
+                .map_err(|cause| cause.to_string())?;
         }
         add_websocket(&mut config.embedded.swarm_listen_multiaddress);
         add_missing(&mut config.network.append_announce_multiaddress, addrs);
-        let websocket =
-            local_socket(&config.embedded.swarm_listen_multiaddress, &["ws"], "swarm_listen_multiaddress")?;
+        let websocket = local_socket(
+            &config.embedded.swarm_listen_multiaddress,
+            &["ws"],
+            "swarm_listen_multiaddress",
+        )?;
         let changed = if is_new {
             format!("Saved the settings for {name} in {}.\n", path.display())
         } else {
@@ -70,7 +90,10 @@ impl Domain {
 
     fn addresses(&self) -> [Multiaddr; 2] {
         let port = Multiaddr::from(Protocol::Dns4(self.0.as_str().into())).with(Protocol::Tcp(443));
-        [port.clone().with(Protocol::Https), port.with(Protocol::Tls).with(Protocol::Ws("/".into()))]
+        [
+            port.clone().with(Protocol::Https),
+            port.with(Protocol::Tls).with(Protocol::Ws("/".into())),
+        ]
     }
 
     fn save(&self, config: &mut Config, path: &Path) -> Result<(), String> {
@@ -87,18 +110,36 @@ impl Domain {
         }
         let texts = |addrs: &[Multiaddr]| addrs.iter().map(ToString::to_string).collect::<Value>();
         let values = [
-            ("embedded", "swarm_listen_multiaddress", texts(&config.embedded.swarm_listen_multiaddress)),
-            ("network", "append_announce_multiaddress", texts(&network.append_announce_multiaddress)),
+            (
+                "embedded",
+                "swarm_listen_multiaddress",
+                texts(&config.embedded.swarm_listen_multiaddress),
+            ),
+            (
+                "network",
+                "append_announce_multiaddress",
+                texts(&network.append_announce_multiaddress),
+            ),
             ("network", "cluster_only_gateway", json!(true)),
             ("network", "routing_api", json!(true)),
-            ("network", "gateway_allowed_origins", json!(network.gateway_allowed_origins)),
-            ("network", "gateway_allowed_hosts", json!(network.gateway_allowed_hosts)),
+            (
+                "network",
+                "gateway_allowed_origins",
+                json!(network.gateway_allowed_origins),
+            ),
+            (
+                "network",
+                "gateway_allowed_hosts",
+                json!(network.gateway_allowed_hosts),
+            ),
             ("network", "denylists", json!(network.denylists)),
             ("network", "address_filters", json!(network.address_filters)),
         ];
-        let changed = values.iter().try_fold(read_text(path)?, |text, (component, key, value)| {
-            with_connector_value(&text, component, key, &value.to_string())
-        });
+        let changed = values
+            .iter()
+            .try_fold(read_text(path)?, |text, (component, key, value)| {
+                with_connector_value(&text, component, key, &value.to_string())
+            });
         let changed = changed.ok_or_else(|| {
             let source = display_source(config.source.as_deref().unwrap_or("another file"));
             format!(
@@ -122,7 +163,10 @@ fn add_missing<T: PartialEq>(list: &mut Vec<T>, items: impl IntoIterator<Item = 
 
 /// Adds a WebSocket listener on the loopback interface, unless the proxy can use an existing one.
 fn add_websocket(listeners: &mut Vec<Multiaddr>) {
-    if listeners.iter().all(|addr| socket_of(addr, &["ws"]).is_none()) {
+    if listeners
+        .iter()
+        .all(|addr| socket_of(addr, &["ws"]).is_none())
+    {
         let port = Multiaddr::from(Ipv4Addr::LOCALHOST).with(Protocol::Tcp(WEBSOCKET_PORT));
         let wanted = vec![port.with(Protocol::Ws("/".into()))];
         listeners.extend(net::ports::moved(&wanted).unwrap_or(wanted));
@@ -139,16 +183,24 @@ fn socket_of(addr: &Multiaddr, suffix: &[&str]) -> Option<SocketAddr> {
         Protocol::Ip6(ip) => ip.into(),
         _ => return None,
     };
-    let Protocol::Tcp(port @ 1..) = parts.next()? else { return None };
-    parts.map(|part| part.tag()).eq(suffix.iter().copied()).then(|| SocketAddr::new(ip, port))
+    let Protocol::Tcp(port @ 1..) = parts.next()? else {
+        return None;
+    };
+    parts
+        .map(|part| part.tag())
+        .eq(suffix.iter().copied())
+        .then(|| SocketAddr::new(ip, port))
 }
 
 /// Returns the first suitable listener. Fails if its port is in use, because the node would move to another port, and
 /// the proxy would expose the other program.
 fn local_socket(listeners: &[Multiaddr], suffix: &[&str], key: &str) -> Result<SocketAddr, String> {
-    let found = listeners.iter().find_map(|addr| Some((addr, socket_of(addr, suffix)?)));
-    let (addr, socket) =
-        found.ok_or_else(|| format!("--domain needs a fixed TCP port in ipfs_connector.embedded.{key}"))?;
+    let found = listeners
+        .iter()
+        .find_map(|addr| Some((addr, socket_of(addr, suffix)?)));
+    let (addr, socket) = found.ok_or_else(|| {
+        format!("--domain needs a fixed TCP port in ipfs_connector.embedded.{key}")
+    })?;
     match net::ports::check_free(addr) {
         Ok(()) => Ok(socket),
         Err(cause) => Err(format!(
@@ -186,7 +238,10 @@ mod tests {
         let mut saved = Config::parse(&text, dir.path(), &env).unwrap();
         assert!(saved.network.cluster_only_gateway && dir.path().join(DENYLISTS).is_dir());
         assert_eq!(saved.network.value, config.network.value);
-        assert_eq!(saved.embedded.swarm_listen_multiaddress, config.embedded.swarm_listen_multiaddress);
+        assert_eq!(
+            saved.embedded.swarm_listen_multiaddress,
+            config.embedded.swarm_listen_multiaddress
+        );
         saved.network.address_filters.clear();
         domain.apply(&mut saved, &path, &env).unwrap();
         assert!(saved.network.address_filters.is_empty() && read_text(&path).unwrap() == text);

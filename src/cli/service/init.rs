@@ -17,7 +17,12 @@ pub(super) fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     let consensus = match run.flags.string("consensus") {
         "crdt" => Consensus::Crdt,
         "raft" => Consensus::Raft,
-        _ => return Err(Failure::new("choosing consensus", "flag value must be set to 'raft' or 'crdt'")),
+        _ => {
+            return Err(Failure::new(
+                "choosing consensus",
+                "flag value must be set to 'raft' or 'crdt'",
+            ));
+        }
     };
     let engine = match run.flags.string("datastore") {
         "badger" => Engine::Badger,
@@ -57,11 +62,17 @@ fn replace(
     }
     if let Ok(text) = flat_text(context)
         && run.args.is_empty()
-        && prompt::confirm("The configuration file is from a version 0.0.x. Convert it?", input)
+        && prompt::confirm(
+            "The configuration file is from a version 0.0.x. Convert it?",
+            input,
+        )
     {
         return convert(context, run, kind, &text);
     }
-    if prompt::confirm("The configuration file will be overwritten. Continue?", input) {
+    if prompt::confirm(
+        "The configuration file will be overwritten. Continue?",
+        input,
+    ) {
         return write(context, run, kind, input);
     }
     Ok(())
@@ -75,12 +86,20 @@ fn flat_text(context: &Context) -> Result<String, Failure> {
     if flat::is_flat(&text) {
         Ok(text)
     } else {
-        Err(Failure::new(operation, format!("{} is not in the layout of versions 0.0.x", path.display())))
+        Err(Failure::new(
+            operation,
+            format!("{} is not in the layout of versions 0.0.x", path.display()),
+        ))
     }
 }
 
 /// Converts a 0.0.x configuration to the current layout. The old file is kept as `service.json.0.0`.
-fn convert(context: &Context, run: &Run, kind: (Consensus, Engine), text: &str) -> Result<(), Failure> {
+fn convert(
+    context: &Context,
+    run: &Run,
+    kind: (Consensus, Engine),
+    text: &str,
+) -> Result<(), Failure> {
     let operation = "converting the configuration";
     let mut converted = flat::convert(text, kind, &context.folder).map_err(failed(operation))?;
     let config = &mut converted.config;
@@ -95,10 +114,18 @@ fn convert(context: &Context, run: &Run, kind: (Consensus, Engine), text: &str) 
     write_private(&old, text).map_err(failed(operation))?;
     print_error(&format!("old configuration kept as {}\n", old.display()));
     if !converted.dropped.is_empty() {
-        print_error(&format!("not carried over: {}\n", converted.dropped.join(", ")));
+        print_error(&format!(
+            "not carried over: {}\n",
+            converted.dropped.join(", ")
+        ));
     }
-    if let Some(identity) = converted.identity.filter(|_| !context.identity_json().exists()) {
-        identity.save(&context.identity_json()).map_err(failed("saving identity.json"))?;
+    if let Some(identity) = converted
+        .identity
+        .filter(|_| !context.identity_json().exists())
+    {
+        identity
+            .save(&context.identity_json())
+            .map_err(failed("saving identity.json"))?;
         print_error(&format!(
             "identity of the old configuration written to {}\n",
             context.identity_json().display()
@@ -115,7 +142,9 @@ pub(super) fn write_defaults(context: &Context, embedded: bool) -> Result<(), Fa
         embed(&mut config);
     }
     let operation = "applying environment variables to configuration";
-    config.apply_env(&context.env, true).map_err(failed(operation))?;
+    config
+        .apply_env(&context.env, true)
+        .map_err(failed(operation))?;
     save(context, &config, &[])
 }
 
@@ -132,7 +161,10 @@ fn write(
     (consensus, engine): (Consensus, Engine),
     input: &mut impl BufRead,
 ) -> Result<(), Failure> {
-    let source = run.args.first().map(|source| source.to_string_lossy().into_owned());
+    let source = run
+        .args
+        .first()
+        .map(|source| source.to_string_lossy().into_owned());
     let mut config = Config::defaults(consensus, engine, &context.folder);
     config.source = source.filter(|source| !source.is_empty());
     if run.flags.bool("embedded") {
@@ -142,10 +174,13 @@ fn write(
         randomize_ports(&mut config).map_err(failed("randomizing ports"))?;
     }
     let operation = "applying environment variables to configuration";
-    config.apply_env(&context.env, true).map_err(failed(operation))?;
+    config
+        .apply_env(&context.env, true)
+        .map_err(failed(operation))?;
     if run.flags.bool("custom-secret") && run.args.is_empty() {
         let typed = prompt::ask("Enter cluster secret (32-byte hex string): ", input);
-        config.cluster.secret = parse_secret(&typed).map_err(failed("parsing user-provided secret"))?;
+        config.cluster.secret =
+            parse_secret(&typed).map_err(failed("parsing user-provided secret"))?;
     }
     let addrs = parse_peers(run.flags.string("peers"))?;
     if !run.flags.string("peers").is_empty() {
@@ -159,15 +194,25 @@ fn write(
 
 /// Writes the configuration, an identity if there is none, and the peerstore file unless the configuration is remote.
 pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> Result<(), Failure> {
-    config.save(&context.service_json()).map_err(failed("saving default configuration"))?;
-    print_error(&format!("configuration written to {}.\n", context.service_json().display()));
+    config
+        .save(&context.service_json())
+        .map_err(failed("saving default configuration"))?;
+    print_error(&format!(
+        "configuration written to {}.\n",
+        context.service_json().display()
+    ));
     if !context.identity_json().exists() {
         let operation = "applying environment variables to the identity";
         let identity = Identity::generate()
             .and_then(|identity| identity.with_env(&context.env))
             .map_err(failed(operation))?;
-        identity.save(&context.identity_json()).map_err(failed("saving identity.json"))?;
-        print_error(&format!("new identity written to {}\n", context.identity_json().display()));
+        identity
+            .save(&context.identity_json())
+            .map_err(failed("saving identity.json"))?;
+        print_error(&format!(
+            "new identity written to {}\n",
+            context.identity_json().display()
+        ));
     }
     if config.source.is_some() {
         // The path of the peerstore file is unknown until the remote configuration is fetched.
@@ -175,14 +220,20 @@ pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> R
         return Ok(());
     }
     if addrs.iter().any(|addr| multiaddr_peer(addr).is_none()) {
-        return Err(Failure::new("getting AddrInfos from peer multiaddresses", "invalid p2p multiaddr"));
+        return Err(Failure::new(
+            "getting AddrInfos from peer multiaddresses",
+            "invalid p2p multiaddr",
+        ));
     }
     let path = config.peerstore_path();
     let lines: Vec<String> = addrs.iter().map(Multiaddr::to_string).collect();
     peerstore::write(&path, &lines).map_err(failed("saving peers to peerstore"))?;
     print_error(&match lines.len() {
         0 => format!("new empty peerstore written to {}.\n", path.display()),
-        n => format!("peerstore written to {} with {n} entries.\n", path.display()),
+        n => format!(
+            "peerstore written to {} with {n} entries.\n",
+            path.display()
+        ),
     });
     Ok(())
 }
@@ -193,7 +244,9 @@ fn parse_peers(text: &str) -> Result<Vec<Multiaddr>, Failure> {
     }
     let addrs = text.split(',').map(str::trim);
     addrs
-        .map(|addr| parse_multiaddr(addr).map_err(failed(&format!("parsing peer multiaddress: {addr}"))))
+        .map(|addr| {
+            parse_multiaddr(addr).map_err(failed(&format!("parsing peer multiaddress: {addr}")))
+        })
         .collect()
 }
 
@@ -232,7 +285,10 @@ enum ReservedPort {
     Udp { _socket: UdpSocket },
 }
 
-fn with_free_ports(addr: &Multiaddr, reserved: &mut Vec<ReservedPort>) -> Result<Multiaddr, String> {
+fn with_free_ports(
+    addr: &Multiaddr,
+    reserved: &mut Vec<ReservedPort>,
+) -> Result<Multiaddr, String> {
     let mut ip = IpAddr::from([0, 0, 0, 0]);
     let mut changed = Multiaddr::empty();
     for part in addr {
@@ -246,14 +302,22 @@ fn with_free_ports(addr: &Multiaddr, reserved: &mut Vec<ReservedPort>) -> Result
                 part
             }
             Protocol::Tcp(_) => {
-                let socket = TcpListener::bind((ip, 0)).map_err(|reason| format!("{addr}: {reason}"))?;
-                let port = socket.local_addr().map_err(|reason| format!("{addr}: {reason}"))?.port();
+                let socket =
+                    TcpListener::bind((ip, 0)).map_err(|reason| format!("{addr}: {reason}"))?;
+                let port = socket
+                    .local_addr()
+                    .map_err(|reason| format!("{addr}: {reason}"))?
+                    .port();
                 reserved.push(ReservedPort::Tcp { _socket: socket });
                 Protocol::Tcp(port)
             }
             Protocol::Udp(_) => {
-                let socket = UdpSocket::bind((ip, 0)).map_err(|reason| format!("{addr}: {reason}"))?;
-                let port = socket.local_addr().map_err(|reason| format!("{addr}: {reason}"))?.port();
+                let socket =
+                    UdpSocket::bind((ip, 0)).map_err(|reason| format!("{addr}: {reason}"))?;
+                let port = socket
+                    .local_addr()
+                    .map_err(|reason| format!("{addr}: {reason}"))?
+                    .port();
                 reserved.push(ReservedPort::Udp { _socket: socket });
                 Protocol::Udp(port)
             }
@@ -271,7 +335,9 @@ mod tests {
     fn random_ports_leave_the_rest_of_an_address_unchanged() {
         let mut reserved = Vec::new();
         for text in ["/ip4/127.0.0.1/tcp/9096", "/ip4/127.0.0.1/udp/9096/quic"] {
-            let changed = with_free_ports(&text.parse().unwrap(), &mut reserved).unwrap().to_string();
+            let changed = with_free_ports(&text.parse().unwrap(), &mut reserved)
+                .unwrap()
+                .to_string();
             let port: u16 = changed.split('/').nth(4).unwrap().parse().unwrap();
             assert_eq!(changed, text.replace("9096", &port.to_string()));
             assert!(port != 0 && port != 9096);
@@ -282,14 +348,15 @@ mod tests {
     #[test]
     fn peer_ids_are_parsed_and_deduplicated() {
         let id = |n: &str| {
-            format!("/ip4/10.0.0.{n}/tcp/1/p2p/12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt")
+            format!(
+                "/ip4/10.0.0.{n}/tcp/1/p2p/12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt"
+            )
         };
         let addrs = parse_peers(&format!("{}, /ip4/1.1.1.1/tcp/1 ,{}", id("1"), id("2"))).unwrap();
         assert_eq!(addrs.len(), 3);
         assert_eq!(peers_of(&addrs).len(), 1);
         let failure = parse_peers("foo").unwrap_err();
-        let expected =
-            "error parsing peer multiaddress: foo: failed to parse multiaddr \"foo\": must begin with /";
+        let expected = "error parsing peer multiaddress: foo: failed to parse multiaddr \"foo\": must begin with /";
         assert_eq!(failure.line, expected);
     }
 }

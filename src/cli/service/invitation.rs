@@ -51,7 +51,10 @@ impl Invitation {
     /// Writes the cluster's settings into a new configuration.
     pub(super) fn apply_to(&self, config: &mut Config) {
         config.cluster.secret = self.secret;
-        (config.cluster.replication_factor_min, config.cluster.replication_factor_max) = self.replication;
+        (
+            config.cluster.replication_factor_min,
+            config.cluster.replication_factor_max,
+        ) = self.replication;
         config.crdt.cluster_name.clone_from(&self.cluster_name);
         config.crdt.trust_all = self.trusted_peers.is_none();
         config.crdt.trusted_peers = self.trusted_peers.clone().unwrap_or_default();
@@ -59,7 +62,10 @@ impl Invitation {
 
     /// Returns the addresses of the inviting peer, each ending in its ID.
     pub(super) fn bootstrap(&self) -> Vec<Multiaddr> {
-        self.addrs.iter().map(|addr| addr.clone().with(Protocol::P2p(self.peer))).collect()
+        self.addrs
+            .iter()
+            .map(|addr| addr.clone().with(Protocol::P2p(self.peer)))
+            .collect()
     }
 
     pub(super) fn to_token(&self) -> Result<String, String> {
@@ -69,14 +75,19 @@ impl Invitation {
             secret: self.secret.map(hex::encode),
             consensus: consensus_name(self.consensus).to_owned(),
             name: self.cluster_name.clone(),
-            trusted: self.trusted_peers.as_ref().map(|peers| peers.iter().map(PeerId::to_string).collect()),
+            trusted: self
+                .trusted_peers
+                .as_ref()
+                .map(|peers| peers.iter().map(PeerId::to_string).collect()),
             replication: self.replication,
             swarm_key: self.swarm_key.map(hex::encode),
         };
         let json = serde_json::to_vec(&encoded).map_err(|cause| cause.to_string())?;
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json));
         if token.len() > MAX_BYTES {
-            return Err(format!("the invitation would exceed {MAX_BYTES} bytes; shorten trusted_peers"));
+            return Err(format!(
+                "the invitation would exceed {MAX_BYTES} bytes; shorten trusted_peers"
+            ));
         }
         Ok(token)
     }
@@ -88,7 +99,10 @@ impl Invitation {
                 "the invitation {problem}. Run `ipfs-cluster-service invite` on a member, and copy all of it"
             )
         };
-        let token = text.split_whitespace().next_back().ok_or_else(|| refuse("is empty"))?;
+        let token = text
+            .split_whitespace()
+            .next_back()
+            .ok_or_else(|| refuse("is empty"))?;
         if token.len() > MAX_BYTES {
             return Err(refuse(&format!("is longer than {MAX_BYTES} bytes")));
         }
@@ -105,10 +119,16 @@ impl Invitation {
             hex::decode_to_slice(text, &mut key).map(|()| key)
         };
         let peers = |texts: Vec<String>| {
-            texts.iter().map(|text| parse_peer_id(text)).collect::<Result<Vec<PeerId>, _>>()
+            texts
+                .iter()
+                .map(|text| parse_peer_id(text))
+                .collect::<Result<Vec<PeerId>, _>>()
         };
-        let addrs: Option<Vec<Multiaddr>> =
-            encoded.addrs.iter().map(|text| parse_multiaddr(text).ok()).collect();
+        let addrs: Option<Vec<Multiaddr>> = encoded
+            .addrs
+            .iter()
+            .map(|text| parse_multiaddr(text).ok())
+            .collect();
         Some(Self {
             peer: parse_peer_id(&encoded.peer).ok()?,
             addrs: addrs.filter(|addrs| !addrs.is_empty())?,
@@ -131,7 +151,9 @@ pub(super) const fn consensus_name(consensus: Consensus) -> &'static str {
 }
 
 pub(super) fn parse_consensus(name: &str) -> Option<Consensus> {
-    [Consensus::Crdt, Consensus::Raft].into_iter().find(|consensus| consensus_name(*consensus) == name)
+    [Consensus::Crdt, Consensus::Raft]
+        .into_iter()
+        .find(|consensus| consensus_name(*consensus) == name)
 }
 
 #[cfg(test)]
@@ -156,18 +178,30 @@ mod tests {
         }
 
         fn peer(&mut self) -> PeerId {
-            Keypair::ed25519_from_bytes(self.key()).unwrap().public().to_peer_id()
+            Keypair::ed25519_from_bytes(self.key())
+                .unwrap()
+                .public()
+                .to_peer_id()
         }
 
         fn invitation(&mut self) -> Invitation {
-            let addrs = ["/ip4/192.0.2.1/tcp/9096", "/ip6/2001:db8::1/tcp/1/ws", "/dns/a.example/tcp/2"];
+            let addrs = [
+                "/ip4/192.0.2.1/tcp/9096",
+                "/ip6/2001:db8::1/tcp/1/ws",
+                "/dns/a.example/tcp/2",
+            ];
             Invitation {
                 peer: self.peer(),
-                addrs: addrs[self.below(3)..].iter().map(|addr| addr.parse().unwrap()).collect(),
+                addrs: addrs[self.below(3)..]
+                    .iter()
+                    .map(|addr| addr.parse().unwrap())
+                    .collect(),
                 secret: (self.below(4) > 0).then(|| self.key()),
                 consensus: [Consensus::Crdt, Consensus::Raft][self.below(2)],
-                cluster_name: ["ipfs-cluster", "two \"words\"\n", "größe"][self.below(3)].to_owned(),
-                trusted_peers: (self.below(2) > 0).then(|| (0..self.below(4)).map(|_| self.peer()).collect()),
+                cluster_name: ["ipfs-cluster", "two \"words\"\n", "größe"][self.below(3)]
+                    .to_owned(),
+                trusted_peers: (self.below(2) > 0)
+                    .then(|| (0..self.below(4)).map(|_| self.peer()).collect()),
                 replication: [(-1, -1), (1, 3), (2, i64::MAX)][self.below(3)],
                 swarm_key: (self.below(2) > 0).then(|| self.key()),
             }
@@ -180,9 +214,16 @@ mod tests {
         for round in 0..100 {
             let invitation = rng.invitation();
             let token = invitation.to_token().unwrap();
-            assert!(token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)));
+            assert!(
+                token
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+            );
             for text in [format!("ipfs-cluster-service up --join {token}\r\n"), token] {
-                assert!(Invitation::parse(&text).unwrap() == invitation, "round {round}");
+                assert!(
+                    Invitation::parse(&text).unwrap() == invitation,
+                    "round {round}"
+                );
             }
         }
     }
@@ -191,9 +232,14 @@ mod tests {
     fn truncated_and_oversized_tokens_are_refused() {
         let token = Rng(2).invitation().to_token().unwrap();
         for length in 0..token.len() {
-            assert!(Invitation::parse(&token[..length]).is_err(), "{length} bytes");
+            assert!(
+                Invitation::parse(&token[..length]).is_err(),
+                "{length} bytes"
+            );
         }
-        let refusal = Invitation::parse(&token.repeat(MAX_BYTES / token.len() + 1)).err().unwrap();
+        let refusal = Invitation::parse(&token.repeat(MAX_BYTES / token.len() + 1))
+            .err()
+            .unwrap();
         assert!(refusal.contains("is longer than"), "{refusal}");
     }
 

@@ -24,20 +24,33 @@ const MAX_ADDRS: usize = 8;
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     if !run.args.is_empty() {
-        return Err(Failure::new(OPERATION, "invite takes no arguments; name an address with --address"));
+        return Err(Failure::new(
+            OPERATION,
+            "invite takes no arguments; name an address with --address",
+        ));
     }
     if !context.service_json().exists() {
-        let cause = format!("{} does not exist; run `{NAME} up` first", context.service_json().display());
+        let cause = format!(
+            "{} does not exist; run `{NAME} up` first",
+            context.service_json().display()
+        );
         return Err(Failure::new(OPERATION, cause));
     }
     let (config, identity) = context.load().await?;
     check_sections(&config)?;
     let addrs: Result<Vec<Multiaddr>, String> = match run.flags.list("address") {
         [] => interface_ips().and_then(|ips| detect(&config.cluster, &ips)),
-        given => given.iter().map(|text| parse_address(text, &config.cluster)).collect(),
+        given => given
+            .iter()
+            .map(|text| parse_address(text, &config.cluster))
+            .collect(),
     };
-    let addrs: Result<Vec<Multiaddr>, String> =
-        addrs.and_then(|addrs| addrs.iter().map(|addr| without_id(addr, identity.id)).collect());
+    let addrs: Result<Vec<Multiaddr>, String> = addrs.and_then(|addrs| {
+        addrs
+            .iter()
+            .map(|addr| without_id(addr, identity.id))
+            .collect()
+    });
     let consensus = config.consensus().unwrap_or(Consensus::Crdt);
     let trusted_peers = (consensus == Consensus::Crdt && !config.crdt.trust_all).then(|| {
         // A peer trusts itself without being listed, so the new peer has to be told.
@@ -54,7 +67,10 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
         consensus,
         cluster_name: config.crdt.cluster_name.clone(),
         trusted_peers,
-        replication: (config.cluster.replication_factor_min, config.cluster.replication_factor_max),
+        replication: (
+            config.cluster.replication_factor_min,
+            config.cluster.replication_factor_max,
+        ),
         swarm_key: swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?,
     };
     let token = invitation.to_token().map_err(failed(OPERATION))?;
@@ -66,7 +82,10 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
 /// Returns what the user should know before passing the invitation on.
 fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
     let addrs: Vec<String> = invitation.addrs.iter().map(Multiaddr::to_string).collect();
-    let mut notes = format!("The new peer will connect to {}. --address changes that.\n", addrs.join(", "));
+    let mut notes = format!(
+        "The new peer will connect to {}. --address changes that.\n",
+        addrs.join(", ")
+    );
     if invitation.addrs.iter().all(is_local) {
         notes.push_str("Warning: other machines cannot reach a loopback address.\n");
     }
@@ -77,7 +96,9 @@ fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
         }
     }
     if invitation.trusted_peers.is_some() {
-        notes.push_str("Its own pins are ignored until you add its ID to trusted_peers on every member.\n");
+        notes.push_str(
+            "Its own pins are ignored until you add its ID to trusted_peers on every member.\n",
+        );
     }
     notes.push_str(match invitation.secret {
         Some(_) => {
@@ -107,14 +128,20 @@ fn detect(cluster: &config::Cluster, ips: &[IpAddr]) -> Result<Vec<Multiaddr>, S
             None => listening.push(addr.clone()),
         }
     }
-    let mut addrs =
-        net::announced(listening.iter(), &cluster.announce_multiaddress, &cluster.no_announce_multiaddress);
+    let mut addrs = net::announced(
+        listening.iter(),
+        &cluster.announce_multiaddress,
+        &cluster.no_announce_multiaddress,
+    );
     if !addrs.iter().all(is_local) {
         addrs.retain(|addr| !is_local(addr));
     }
     addrs.truncate(MAX_ADDRS);
     if addrs.is_empty() {
-        return Err("the peer announces no address with a fixed TCP port; name one with --address".to_owned());
+        return Err(
+            "the peer announces no address with a fixed TCP port; name one with --address"
+                .to_owned(),
+        );
     }
     Ok(addrs)
 }
@@ -136,7 +163,9 @@ pub(super) fn wildcard(addr: &Multiaddr) -> Option<IpAddr> {
 
 /// Replaces the first component of an address with `ip`.
 pub(super) fn with_ip(addr: &Multiaddr, ip: IpAddr) -> Multiaddr {
-    addr.iter().skip(1).fold(Multiaddr::from(ip), Multiaddr::with)
+    addr.iter()
+        .skip(1)
+        .fold(Multiaddr::from(ip), Multiaddr::with)
 }
 
 /// Parses a value of `--address`, and refuses one that no peer can dial.
@@ -148,8 +177,13 @@ fn parse_address(text: &str, cluster: &config::Cluster) -> Result<Multiaddr, Str
         ));
     }
     // The DNS records behind a `/dnsaddr` contain the port.
-    if !addr.iter().any(|part| matches!(part, Protocol::Tcp(1..) | Protocol::Dnsaddr(_))) {
-        return Err(format!("--address {text:?} has no TCP port; write it like /ip4/192.0.2.1/tcp/9096"));
+    if !addr
+        .iter()
+        .any(|part| matches!(part, Protocol::Tcp(1..) | Protocol::Dnsaddr(_)))
+    {
+        return Err(format!(
+            "--address {text:?} has no TCP port; write it like /ip4/192.0.2.1/tcp/9096"
+        ));
     }
     Ok(addr)
 }
@@ -169,16 +203,24 @@ fn to_multiaddr(text: &str, cluster: &config::Cluster) -> Result<Multiaddr, Stri
             Some((name, number)) => (name, number.parse::<u16>().ok()),
             None => (text, listen_port),
         };
-        (is_host_name(name).then(|| Multiaddr::from(Protocol::Dns(name.into()))), tcp_port)
+        (
+            is_host_name(name).then(|| Multiaddr::from(Protocol::Dns(name.into()))),
+            tcp_port,
+        )
     };
     match (host, tcp_port) {
         (Some(host), Some(tcp_port @ 1..)) => Ok(host.with(Protocol::Tcp(tcp_port))),
-        _ => Err(format!("--address {text:?} is invalid; write HOST:PORT or a multiaddress")),
+        _ => Err(format!(
+            "--address {text:?} is invalid; write HOST:PORT or a multiaddress"
+        )),
     }
 }
 
 pub(super) fn is_host_name(name: &str) -> bool {
-    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+    !name.is_empty()
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }
 
 /// Removes the final `/p2p/<id>` from an address of `peer`. Fails if it names another peer.
@@ -186,7 +228,9 @@ fn without_id(addr: &Multiaddr, peer: PeerId) -> Result<Multiaddr, String> {
     let mut bare = addr.clone();
     match bare.pop() {
         Some(Protocol::P2p(named)) if named == peer && !bare.is_empty() => Ok(bare),
-        Some(Protocol::P2p(_)) => Err(format!("{addr} is not an address of this peer, whose ID is {peer}")),
+        Some(Protocol::P2p(_)) => Err(format!(
+            "{addr} is not an address of this peer, whose ID is {peer}"
+        )),
         _ => Ok(addr.clone()),
     }
 }
@@ -197,7 +241,11 @@ mod tests {
 
     fn detected(cluster: &config::Cluster, ips: &[&str]) -> Vec<String> {
         let ips: Vec<IpAddr> = ips.iter().map(|ip| ip.parse().unwrap()).collect();
-        detect(cluster, &ips).unwrap_or_default().iter().map(Multiaddr::to_string).collect()
+        detect(cluster, &ips)
+            .unwrap_or_default()
+            .iter()
+            .map(Multiaddr::to_string)
+            .collect()
     }
 
     #[test]

@@ -47,7 +47,10 @@ pub(super) fn commands() -> Command {
                 usage: "save a key to a file",
                 args_usage: "<name>",
                 description: EXPORT,
-                flags: vec![Flag::string("output, o", "write the key to `FILE`", ""), format()],
+                flags: vec![
+                    Flag::string("output, o", "write the key to `FILE`", ""),
+                    format(),
+                ],
                 ..Command::default()
             },
             Command {
@@ -81,7 +84,9 @@ pub(super) async fn run(context: &Context, run: &Run, command: &str) -> Result<(
         "import" => import(&keystore, run).map_err(failed("importing the key"))?,
         _ => {
             let keys = keystore.list().map_err(failed("listing the keys"))?;
-            keys.iter().map(|(name, key)| format!("{} {name}\n", key.ipns_name())).collect()
+            keys.iter()
+                .map(|(name, key)| format!("{} {name}\n", key.ipns_name()))
+                .collect()
         }
     };
     print(&output);
@@ -91,7 +96,11 @@ pub(super) async fn run(context: &Context, run: &Run, command: &str) -> Result<(
 fn key_format(run: &Run) -> Result<KeyFormat, String> {
     let name = run.flags.string("format");
     KeyFormat::parse(name).ok_or_else(|| {
-        format!("unknown format {name:?}; use {} or {}", KeyFormat::Protobuf.name(), KeyFormat::Pem.name())
+        format!(
+            "unknown format {name:?}; use {} or {}",
+            KeyFormat::Protobuf.name(),
+            KeyFormat::Pem.name()
+        )
     })
 }
 
@@ -101,27 +110,44 @@ fn export(keystore: &Keystore, run: &Run) -> Result<String, String> {
     };
     let (name, format) = (name.to_string_lossy(), key_format(run)?);
     if name == "self" {
-        return Err("the key 'self' is the node's identity; copy ipfs/identity.json instead".into());
+        return Err(
+            "the key 'self' is the node's identity; copy ipfs/identity.json instead".into(),
+        );
     }
     let key = keystore.get(&name).map_err(|cause| cause.to_string())?;
-    let key = key.ok_or_else(|| format!("no key is named {name:?}; \"key list\" shows the names"))?;
+    let key =
+        key.ok_or_else(|| format!("no key is named {name:?}; \"key list\" shows the names"))?;
     let bytes = key.encode(format).map_err(|cause| cause.to_string())?;
-    let extension = if format == KeyFormat::Pem { "pem" } else { "key" };
+    let extension = if format == KeyFormat::Pem {
+        "pem"
+    } else {
+        "key"
+    };
     let path = match run.flags.string("output") {
         // A key's name may contain slashes, which must not select another directory.
         "" => PathBuf::from(format!("{}.{extension}", name.replace('/', "_"))),
         path => PathBuf::from(path),
     };
     as_caller(|| write_private(&path, &bytes)).map_err(|cause| match cause.kind() {
-        ErrorKind::AlreadyExists => format!("{} exists; name another file with --output", path.display()),
+        ErrorKind::AlreadyExists => {
+            format!("{} exists; name another file with --output", path.display())
+        }
         _ => format!("{}: {cause}", path.display()),
     })?;
-    Ok(format!("Saved the key of {} to {}\n", key.ipns_name(), path.display()))
+    Ok(format!(
+        "Saved the key of {} to {}\n",
+        key.ipns_name(),
+        path.display()
+    ))
 }
 
 /// Writes a new file with mode 0600. An existing file is refused, because it may be the only copy of another key.
 fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
     file.write_all(bytes)
         .and_then(|()| file.sync_all())
         .and_then(|()| sync_parent(path))
@@ -129,12 +155,20 @@ fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 fn import(keystore: &Keystore, run: &Run) -> Result<String, String> {
-    let [name, path] = &run.args[..] else { return Err("give a name for the key, and its file".into()) };
+    let [name, path] = &run.args[..] else {
+        return Err("give a name for the key, and its file".into());
+    };
     let (name, format, mut bytes) = (name.to_string_lossy(), key_format(run)?, Vec::new());
     let read = as_caller(|| File::open(path))
         .and_then(|file| file.take(MAX_KEY_BYTES as u64).read_to_end(&mut bytes));
     read.map_err(|cause| format!("{}: {cause}", path.display()))?;
-    let key = PrivateKey::decode(&bytes, format).map_err(|cause| format!("{}: {cause}", path.display()))?;
-    keystore.insert(&name, &key).map_err(|cause| cause.to_string())?;
-    Ok(format!("Imported the key of {} as {name}\n", key.ipns_name()))
+    let key = PrivateKey::decode(&bytes, format)
+        .map_err(|cause| format!("{}: {cause}", path.display()))?;
+    keystore
+        .insert(&name, &key)
+        .map_err(|cause| cause.to_string())?;
+    Ok(format!(
+        "Imported the key of {} as {name}\n",
+        key.ipns_name()
+    ))
 }

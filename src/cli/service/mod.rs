@@ -84,11 +84,15 @@ impl Context {
         self.with_identity(Config::load_to_run(&self.service_json(), &self.env).await)
     }
 
-    fn with_identity(&self, config: Result<Config, config::Error>) -> Result<(Config, Identity), Failure> {
+    fn with_identity(
+        &self,
+        config: Result<Config, config::Error>,
+    ) -> Result<(Config, Identity), Failure> {
         let operation = "loading configurations";
         let config = config.map_err(failed(operation))?;
-        let (identity, is_extracted) = Identity::load(&self.identity_json(), &self.service_json(), &self.env)
-            .map_err(failed(operation))?;
+        let (identity, is_extracted) =
+            Identity::load(&self.identity_json(), &self.service_json(), &self.env)
+                .map_err(failed(operation))?;
         if is_extracted {
             exit::print_error(&format!(
                 "\nNOTICE: identity information extracted from {} and saved as {}.\n\n",
@@ -120,10 +124,12 @@ pub fn main() -> ExitCode {
     let app = app(&paths::home(".ipfs-cluster"));
     match app.parse(std::env::args_os().skip(1).collect::<Vec<OsString>>(), &env) {
         Parsed::Done(done) => exit::done(&done),
-        Parsed::Run(run) => match complete::answer(&self::app(Path::new("~/.ipfs-cluster")), &run, false) {
-            Some(answer) => exit::finish(answer.map(|text| exit::print(&text))),
-            None => exit::finish(start(&run, &env)),
-        },
+        Parsed::Run(run) => {
+            match complete::answer(&self::app(Path::new("~/.ipfs-cluster")), &run, false) {
+                Some(answer) => exit::finish(answer.map(|text| exit::print(&text))),
+                None => exit::finish(start(&run, &env)),
+            }
+        }
     }
 }
 
@@ -140,7 +146,12 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
         (None, "GOLOG_FILE", Ok(context)) if has_shell => Some(shell::log_file(&context.folder)),
         (value, ..) => value,
     };
-    let log = LogArgs { program: Program::Service, levels, debug: run.globals.bool("debug"), env: &log_env };
+    let log = LogArgs {
+        program: Program::Service,
+        levels,
+        debug: run.globals.bool("debug"),
+        env: &log_env,
+    };
     for line in base::observe::log::init(&log).map_err(failed("setting up logging"))? {
         exit::print(&format!("{line}\n"));
     }
@@ -180,7 +191,10 @@ async fn dispatch(context: &Context, run: &Run) -> Result<(), Failure> {
         ["state", "import"] => state::import(context, run).await,
         ["state", "cleanup"] => state::cleanup(context, run).await,
         ["state", "crdt", command] => state::crdt(context, run, command).await,
-        _ => Err(Failure::new("", format!("{} is not known", run.path.join(" ")))),
+        _ => Err(Failure::new(
+            "",
+            format!("{} is not known", run.path.join(" ")),
+        )),
     }
 }
 
@@ -207,10 +221,17 @@ pub(super) fn app(folder: &Path) -> App {
                 folder.to_string_lossy(),
             )
             .env("IPFS_CLUSTER_PATH"),
-            Flag::bool("force, f", "forcefully proceed with some actions. i.e. overwriting configuration"),
+            Flag::bool(
+                "force, f",
+                "forcefully proceed with some actions. i.e. overwriting configuration",
+            ),
             Flag::bool("debug, d", "enable full debug logging (very verbose)"),
-            Flag::string("loglevel, l", "set overall and component-wise log levels", "")
-                .env("IPFS_CLUSTER_LOG_LEVEL"),
+            Flag::string(
+                "loglevel, l",
+                "set overall and component-wise log levels",
+                "",
+            )
+            .env("IPFS_CLUSTER_LOG_LEVEL"),
         ],
         commands: vec![
             Command {
@@ -218,9 +239,16 @@ pub(super) fn app(folder: &Path) -> App {
                 usage: "Runs a peer with the recommended settings, and creates it if necessary",
                 description: help::UP,
                 flags: vec![
-                    Flag::string("join", "join a cluster with an `INVITATION` from \"invite\"", ""),
+                    Flag::string(
+                        "join",
+                        "join a cluster with an `INVITATION` from \"invite\"",
+                        "",
+                    ),
                     Flag::string("join-file", "read the invitation from `FILE`", ""),
-                    Flag::bool("private", "keep the embedded IPFS node out of the public IPFS network"),
+                    Flag::bool(
+                        "private",
+                        "keep the embedded IPFS node out of the public IPFS network",
+                    ),
                     Flag::string(
                         "storage",
                         "storage `LIMIT` of the embedded node, such as 500GB, 2TiB or 80% of the disk",
@@ -297,8 +325,14 @@ pub(super) fn app(folder: &Path) -> App {
                         "",
                     ),
                     Flag::bool("force, f", "overwrite configuration without prompting"),
-                    Flag::bool("randomports", "configure random ports to listen on instead of defaults"),
-                    Flag::bool("embedded", "run an embedded IPFS node instead of using Kubo"),
+                    Flag::bool(
+                        "randomports",
+                        "configure random ports to listen on instead of defaults",
+                    ),
+                    Flag::bool(
+                        "embedded",
+                        "run an embedded IPFS node instead of using Kubo",
+                    ),
                     Flag::bool("convert", "convert a service.json of versions 0.0.x"),
                 ],
                 ..Command::default()
@@ -307,7 +341,10 @@ pub(super) fn app(folder: &Path) -> App {
                 name: "daemon",
                 usage: "Runs the IPFS Cluster peer",
                 flags: vec![
-                    Flag::bool("upgrade, u", "run state migrations before starting (deprecated/unused)"),
+                    Flag::bool(
+                        "upgrade, u",
+                        "run state migrations before starting (deprecated/unused)",
+                    ),
                     Flag::string(
                         "bootstrap, j",
                         "join a cluster providing a comma-separated list of existing peers multiaddress(es)",
@@ -319,12 +356,18 @@ pub(super) fn app(folder: &Path) -> App {
                     ),
                     Flag::bool("stats", "enable stats collection"),
                     Flag::bool("tracing", "enable tracing collection"),
-                    Flag::bool("no-trust", "do not trust bootstrap peers (only for \"crdt\" consensus)"),
+                    Flag::bool(
+                        "no-trust",
+                        "do not trust bootstrap peers (only for \"crdt\" consensus)",
+                    ),
                     Flag::bool(
                         "start-empty",
                         "start with an empty pinset although the directory has the data of a Go peer",
                     ),
-                    Flag::bool("embedded", "run an embedded IPFS node instead of using Kubo"),
+                    Flag::bool(
+                        "embedded",
+                        "run an embedded IPFS node instead of using Kubo",
+                    ),
                     Flag::bool("init", "create a configuration first if there is none"),
                     Flag::bool(
                         "shell",
@@ -356,7 +399,10 @@ pub(super) fn app(folder: &Path) -> App {
             Command {
                 name: "version",
                 usage: "Prints the ipfs-cluster version",
-                flags: vec![Flag::bool("all", "also print the version of this implementation")],
+                flags: vec![Flag::bool(
+                    "all",
+                    "also print the version of this implementation",
+                )],
                 ..Command::default()
             },
         ],
@@ -379,7 +425,10 @@ fn state_commands() -> Command {
                 description: help::EXPORT,
                 flags: vec![
                     Flag::string("file, f", "writes to an output file", ""),
-                    Flag::bool("allow-empty", "replaces the file even if the pinset is empty"),
+                    Flag::bool(
+                        "allow-empty",
+                        "replaces the file even if the pinset is empty",
+                    ),
                 ],
                 ..Command::default()
             },
@@ -420,7 +469,11 @@ fn state_commands() -> Command {
 }
 
 fn crdt_commands() -> Command {
-    let plain = |name, usage| Command { name, usage, ..Command::default() };
+    let plain = |name, usage| Command {
+        name,
+        usage,
+        ..Command::default()
+    };
     Command {
         name: "crdt",
         usage: "CRDT-state commands",
@@ -429,7 +482,11 @@ fn crdt_commands() -> Command {
             Command {
                 name: "dot",
                 usage: "Write the CRDT-DAG as DOT file",
-                flags: vec![Flag::string("file, f", "writes to file instead of stdout", "")],
+                flags: vec![Flag::string(
+                    "file, f",
+                    "writes to file instead of stdout",
+                    "",
+                )],
                 ..Command::default()
             },
             plain("mark-dirty", "Marks the CRDT-store as dirty"),

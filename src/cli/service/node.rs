@@ -19,7 +19,10 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
             is_alone: true,
         };
         let ended = run_node_with(args, options, announce).await;
-        ended.map_err(|cause| Failure { line: cause.to_string(), code: 1 })
+        ended.map_err(|cause| Failure {
+            line: cause.to_string(),
+            code: 1,
+        })
     };
     let result = result.await;
     release_lock(lock, result)
@@ -29,7 +32,9 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
 pub(super) async fn config(context: &Context) -> Result<Config, Failure> {
     let failed = failed("loading configurations");
     if context.service_json().exists() {
-        return Config::load(&context.service_json(), &context.env).await.map_err(failed);
+        return Config::load(&context.service_json(), &context.env)
+            .await
+            .map_err(failed);
     }
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &context.folder);
     config.embedded.present = true;

@@ -25,16 +25,28 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
         return Ok(());
     }
     // The identity shows who created the peer. Root may run its own peer in a volume that another user owns.
-    let identity = folder.join("identity.json").metadata().ok().filter(|_| !is_service);
-    let Some(owner) = identity.or_else(|| folder.metadata().ok()).filter(|owner| owner.uid() != 0) else {
+    let identity = folder
+        .join("identity.json")
+        .metadata()
+        .ok()
+        .filter(|_| !is_service);
+    let Some(owner) = identity
+        .or_else(|| folder.metadata().ok())
+        .filter(|owner| owner.uid() != 0)
+    else {
         return Ok(());
     };
     let (uid, gid, directory) = (owner.uid(), owner.gid(), folder.display());
     let failed = |cause: io::Error| {
-        Failure::new(OPERATION, format!("{cause}; run the command as user {uid}, who owns {directory}"))
+        Failure::new(
+            OPERATION,
+            format!("{cause}; run the command as user {uid}, who owns {directory}"),
+        )
     };
     let (root_gid, root_groups) = (getegid(), rustix::process::getgroups().unwrap_or_default());
-    set_groups(Gid::from_raw(gid), &[]).and_then(|()| set_user(Uid::from_raw(uid))).map_err(failed)?;
+    set_groups(Gid::from_raw(gid), &[])
+        .and_then(|()| set_user(Uid::from_raw(uid)))
+        .map_err(failed)?;
     // `doctor` reports such files itself.
     let Some(path) = first_inaccessible(folder).filter(|_| command != ["doctor"]) else {
         HAS_SWITCHED.store(true, Ordering::Relaxed);
@@ -44,12 +56,18 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
         "user {uid} owns the peer, but cannot use {}. Run `chown -R USER: {directory}` with the user that runs the peer",
         path.display()
     );
-    if is_service && command != ["state", "export"] || matches!(command, ["state", "import" | "cleanup"]) {
+    if is_service && command != ["state", "export"]
+        || matches!(command, ["state", "import" | "cleanup"])
+    {
         return Err(Failure::new(OPERATION, problem));
     }
     // Root may always have run this peer, which must continue to work.
-    print_error(&format!("Warning: continuing as root, because {problem}.\n"));
-    set_user(Uid::ROOT).and_then(|()| set_groups(root_gid, &root_groups)).map_err(failed)
+    print_error(&format!(
+        "Warning: continuing as root, because {problem}.\n"
+    ));
+    set_user(Uid::ROOT)
+        .and_then(|()| set_groups(root_gid, &root_groups))
+        .map_err(failed)
 }
 
 /// Runs `open` with the rights of the user who started the process. It is for files that the command line names.
@@ -67,8 +85,13 @@ pub(super) fn as_caller<T>(open: impl FnOnce() -> io::Result<T>) -> io::Result<T
 /// Returns the first of a peer's main files and directories that exists, and that the current user cannot use.
 fn first_inaccessible(folder: &Path) -> Option<PathBuf> {
     let (read, write) = (Access::READ_OK, Access::READ_OK | Access::WRITE_OK);
-    let needs =
-        [("", write), ("service.json", read), ("identity.json", read), ("lmdb", write), ("raft", write)];
+    let needs = [
+        ("", write),
+        ("service.json", read),
+        ("identity.json", read),
+        ("lmdb", write),
+        ("raft", write),
+    ];
     needs.into_iter().find_map(|(name, access)| {
         let path = folder.join(name);
         (rustix::fs::access(&path, access) == Err(rustix::io::Errno::ACCESS)).then_some(path)

@@ -35,7 +35,9 @@ pub(super) fn ask(question: &str, input: &mut impl BufRead) -> String {
 fn read_line(input: &mut impl BufRead) -> String {
     let mut line = Vec::new();
     match input.read_until(b'\n', &mut line) {
-        Ok(_) => String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned(),
+        Ok(_) => String::from_utf8_lossy(&line)
+            .trim_end_matches(['\r', '\n'])
+            .to_owned(),
         Err(_) => String::new(),
     }
 }

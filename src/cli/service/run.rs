@@ -31,8 +31,15 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
             embedded: run.flags.bool("embedded"),
             follows: false,
         };
-        let ended = if run.flags.bool("shell") { shell::run(args).await } else { daemon::run(args).await };
-        ended.map(drop).map_err(|cause| Failure { line: cause.to_string(), code: 1 })
+        let ended = if run.flags.bool("shell") {
+            shell::run(args).await
+        } else {
+            daemon::run(args).await
+        };
+        ended.map(drop).map_err(|cause| Failure {
+            line: cause.to_string(),
+            code: 1,
+        })
     };
     let result = result.await;
     release_lock(lock, result)
@@ -44,7 +51,10 @@ fn bootstrap(list: &str) -> Result<Vec<Multiaddr>, Failure> {
     items
         .map(|item| {
             parse_multiaddr(item.trim()).map_err(|cause| {
-                Failure::new(&format!("error parsing bootstrap multiaddress ({item})"), cause)
+                Failure::new(
+                    &format!("error parsing bootstrap multiaddress ({item})"),
+                    cause,
+                )
             })
         })
         .collect()
@@ -53,8 +63,15 @@ fn bootstrap(list: &str) -> Result<Vec<Multiaddr>, Failure> {
 /// Checks that the configuration selects a consensus and, for CRDT, a datastore. Go: `cmdutils/state.go`, `daemon.go`.
 pub(super) fn check_sections(config: &Config) -> Result<(), Failure> {
     match config.consensus() {
-        None => Err(Failure::new("creating state manager", "could not determine the consensus component")),
-        Some(Consensus::Crdt) => config.datastore.chosen().map(drop).map_err(failed("creating datastore")),
+        None => Err(Failure::new(
+            "creating state manager",
+            "could not determine the consensus component",
+        )),
+        Some(Consensus::Crdt) => config
+            .datastore
+            .chosen()
+            .map(drop)
+            .map_err(failed("creating datastore")),
         Some(Consensus::Raft) => Ok(()),
     }
 }

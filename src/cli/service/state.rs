@@ -30,7 +30,8 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
         let mut source = Exported::open(&config)?;
         let file = run.flags.string("file");
         let is_empty = source.is_empty().map_err(failed(operation))?;
-        let holds_pins = || as_caller(|| Ok(may_hold_pins(Path::new(file)))).map_err(failed(operation));
+        let holds_pins =
+            || as_caller(|| Ok(may_hold_pins(Path::new(file)))).map_err(failed(operation));
         if is_empty && !run.flags.bool("allow-empty") && holds_pins()? {
             let cause = format!(
                 "the pinset is empty, so {file} was not replaced; choose another file, or use --allow-empty"
@@ -41,7 +42,8 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
             && !is_empty
             && !peer.is_synced().map_err(failed(operation))?
         {
-            let cause = "this peer has not received the pinset since its state was created or cleaned";
+            let cause =
+                "this peer has not received the pinset since its state was created or cleaned";
             if holds_pins()? {
                 return Err(Failure::new(
                     operation,
@@ -51,7 +53,9 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
             tracing::warn!(target: "service", "{cause}, so the export may be incomplete");
         }
         let create = |path: &Path| open_private(File::options().write(true).truncate(true), path);
-        let n_pins = source.write(output(file, create)?).map_err(failed(operation))?;
+        let n_pins = source
+            .write(output(file, create)?)
+            .map_err(failed(operation))?;
         as_caller(|| sync_output(Path::new(file))).map_err(failed(operation))?;
         tracing::info!(target: "service", n_pins, "state successfully exported");
         Ok(())
@@ -71,7 +75,9 @@ impl Exported {
     fn open(config: &Config) -> Result<Self, Failure> {
         match takeover::pending_pins(config).map_err(failed("opening datastore"))? {
             Some(pins) => Ok(Self::Go(Box::new(pins.peekable()))),
-            None => take_over(config).and_then(|()| open(config)).map(|peer| Self::Own(Box::new(peer))),
+            None => take_over(config)
+                .and_then(|()| open(config))
+                .map(|peer| Self::Own(Box::new(peer))),
         }
     }
 
@@ -85,9 +91,10 @@ impl Exported {
     fn write(self, out: impl Write) -> Result<u64, state::Error> {
         match self {
             Self::Own(peer) => peer.export(out),
-            Self::Go(pins) => {
-                state::export_pins(pins.map(|pin| pin.map_err(|e| state::Error::Export(e.to_string()))), out)
-            }
+            Self::Go(pins) => state::export_pins(
+                pins.map(|pin| pin.map_err(|e| state::Error::Export(e.to_string()))),
+                out,
+            ),
         }
     }
 }
@@ -107,7 +114,11 @@ pub(super) async fn import(context: &Context, run: &Run) -> Result<(), Failure> 
 async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<(), Failure> {
     let operation = "importing state";
     let (config, peer) = load(context).await?;
-    let path = run.args.first().filter(|path| !path.is_empty()).map(PathBuf::from);
+    let path = run
+        .args
+        .first()
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from);
     let reader: Box<dyn Read + '_> = match path {
         Some(path) => Box::new(open_import(&path)?),
         None => {
@@ -133,11 +144,19 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
 
 /// Parses `--allocations`. A stopped peer cannot look up names. As in Go, a list with some valid IDs is accepted.
 fn allocations(list: &str) -> Result<Vec<PeerId>, String> {
-    let entries = list.split(',').map(str::trim).filter(|text| !text.is_empty());
-    let peers: Vec<PeerId> = entries.clone().filter_map(|text| parse_peer_id(text).ok()).collect();
+    let entries = list
+        .split(',')
+        .map(str::trim)
+        .filter(|text| !text.is_empty());
+    let peers: Vec<PeerId> = entries
+        .clone()
+        .filter_map(|text| parse_peer_id(text).ok())
+        .collect();
     for text in entries.filter(|text| parse_peer_id(text).is_err()) {
         if peers.is_empty() {
-            return Err(format!("{text:?} is not a peer ID; --allocations takes no names here"));
+            return Err(format!(
+                "{text:?} is not a peer ID; --allocations takes no names here"
+            ));
         }
         tracing::warn!(target: "service", "ignoring {text:?} in --allocations, because it is not a peer ID");
     }
@@ -195,11 +214,15 @@ fn run_crdt_command(config: &Config, run: &Run, command: &str) -> Result<(), Fai
             open(config)?.dot(out).map_err(failed("generating graph"))?;
         }
         "mark-dirty" => {
-            open_to_write(config)?.mark_dirty(true).map_err(failed(operation))?;
+            open_to_write(config)?
+                .mark_dirty(true)
+                .map_err(failed(operation))?;
             print("Datastore marked 'dirty'\n");
         }
         _ => {
-            open_to_write(config)?.mark_dirty(false).map_err(failed(operation))?;
+            open_to_write(config)?
+                .mark_dirty(false)
+                .map_err(failed(operation))?;
             print("Datastore marked 'clean'\n");
         }
     }
@@ -211,7 +234,10 @@ async fn load(context: &Context) -> Result<(Config, PeerId), Failure> {
     let (config, identity) = context.load().await?;
     match config.consensus() {
         Some(_) => Ok((config, identity.id)),
-        None => Err(Failure::new("creating state manager", "could not determine the consensus component")),
+        None => Err(Failure::new(
+            "creating state manager",
+            "could not determine the consensus component",
+        )),
     }
 }
 
@@ -226,8 +252,11 @@ fn check_datastore(config: &Config, operation: &str) -> Result<(), Failure> {
 /// Takes over a Go peer's datastore as a start would, so that a command sees the same pinset.
 fn take_over(config: &Config) -> Result<(), Failure> {
     let found = GoDatastore::find(config);
-    let taken = found
-        .and_then(|found| found.map_or(Ok(()), |found| found.take_over(offline::knows_peers(config), &drop)));
+    let taken = found.and_then(|found| {
+        found.map_or(Ok(()), |found| {
+            found.take_over(offline::knows_peers(config), &drop)
+        })
+    });
     taken.map_err(failed("opening datastore"))
 }
 
@@ -243,25 +272,44 @@ fn open_import(path: &Path) -> Result<File, Failure> {
     let file = as_caller(|| File::open(path))
         .map_err(|reason| Failure::new("reading import file", go_error("open", path, &reason)))?;
     if file.metadata().is_ok_and(|file| file.is_dir()) {
-        return Err(Failure::new("importing state", format!("read {}: is a directory", path.display())));
+        return Err(Failure::new(
+            "importing state",
+            format!("read {}: is a directory", path.display()),
+        ));
     }
     Ok(file)
 }
 
 /// Creates the output file with `create`, or returns standard output if `path` is empty.
-fn output(path: &str, create: fn(&Path) -> std::io::Result<File>) -> Result<Box<dyn Write>, Failure> {
+fn output(
+    path: &str,
+    create: fn(&Path) -> std::io::Result<File>,
+) -> Result<Box<dyn Write>, Failure> {
     if path.is_empty() {
-        return Ok(Box::new(BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, std::io::stdout())));
+        return Ok(Box::new(BufWriter::with_capacity(
+            OUTPUT_BUFFER_BYTES,
+            std::io::stdout(),
+        )));
     }
     let created = as_caller(|| create(Path::new(path)));
-    let file = created
-        .map_err(|reason| Failure::new("creating output file", go_error("open", Path::new(path), &reason)))?;
-    Ok(Box::new(BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, file)))
+    let file = created.map_err(|reason| {
+        Failure::new(
+            "creating output file",
+            go_error("open", Path::new(path), &reason),
+        )
+    })?;
+    Ok(Box::new(BufWriter::with_capacity(
+        OUTPUT_BUFFER_BYTES,
+        file,
+    )))
 }
 
 /// Syncs an output file to disk, because the user's next command may delete the state. Pipes and devices are skipped.
 fn sync_output(path: &Path) -> std::io::Result<()> {
-    let Some(path) = path.canonicalize().ok().filter(|path| path.is_file()) else { return Ok(()) };
+    let Some(path) = path.canonicalize().ok().filter(|path| path.is_file()) else {
+        return Ok(());
+    };
     File::options().write(true).open(&path)?.sync_all()?;
-    path.parent().map_or(Ok(()), cluster_compat::file::sync_directory)
+    path.parent()
+        .map_or(Ok(()), cluster_compat::file::sync_directory)
 }

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use cluster_compat::config::{Config, display_source, read_text, with_storage_limit, write_private};
+use cluster_compat::config::{
+    Config, display_source, read_text, with_storage_limit, write_private,
+};
 use cluster_compat::go::size;
 
 /// The environment variable that overrides the saved limit.
@@ -19,12 +21,17 @@ pub(super) enum StorageLimit {
 impl StorageLimit {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let limit = match text.trim().strip_suffix('%') {
-            Some(number) => {
-                number.trim().parse().ok().filter(|share| *share > 0.0 && *share <= 100.0).map(Self::Percent)
-            }
+            Some(number) => number
+                .trim()
+                .parse()
+                .ok()
+                .filter(|share| *share > 0.0 && *share <= 100.0)
+                .map(Self::Percent),
             // A bare number is refused, because `80` is more likely a share or gigabytes than 80 bytes.
             None if !text.trim().ends_with(char::is_alphabetic) => None,
-            None => size::parse_bytes(text).filter(|bytes| *bytes > 0).map(Self::Bytes),
+            None => size::parse_bytes(text)
+                .filter(|bytes| *bytes > 0)
+                .map(Self::Bytes),
         };
         limit.ok_or_else(|| {
             format!(
@@ -42,7 +49,10 @@ impl StorageLimit {
         };
         let directory = config.embedded.path(&config.folder);
         // A directory that does not exist yet will be on the file system of its closest existing ancestor.
-        let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+        let existing = directory
+            .ancestors()
+            .find(|path| path.exists())
+            .unwrap_or(Path::new("."));
         let failed = |cause: &dyn std::fmt::Display| {
             format!(
                 "cannot compute {percent}% of the disk of {}: {cause}; give --storage a size such as 500GB",
@@ -59,7 +69,11 @@ impl StorageLimit {
 
 /// Changes the limit in `config` and in its file at `path`, and leaves the rest of the file as it is. Returns a sentence
 /// for the user if the limit has changed.
-pub(super) fn change(config: &mut Config, path: &Path, bytes: u64) -> Result<Option<String>, String> {
+pub(super) fn change(
+    config: &mut Config,
+    path: &Path,
+    bytes: u64,
+) -> Result<Option<String>, String> {
     let before = std::mem::replace(&mut config.embedded.storage_max_bytes, bytes);
     if before == bytes {
         return Ok(None);
@@ -73,14 +87,24 @@ pub(super) fn change(config: &mut Config, path: &Path, bytes: u64) -> Result<Opt
     })?;
     write_private(path, &text)?;
     let (before, after) = (size::bytes(before), size::bytes(bytes));
-    Ok(Some(format!("Changed the storage limit in {} from {before} to {after}.\n", path.display())))
+    Ok(Some(format!(
+        "Changed the storage limit in {} from {before} to {after}.\n",
+        path.display()
+    )))
 }
 
 /// States the node's storage limit, and whether it collects garbage automatically.
 pub(super) fn describe(config: &Config) -> String {
-    let (own, further) = (config.embedded.storage_max_bytes, &config.blockstore.directories);
-    let total =
-        size::bytes(further.iter().map(|directory| directory.max_bytes).fold(own, u64::saturating_add));
+    let (own, further) = (
+        config.embedded.storage_max_bytes,
+        &config.blockstore.directories,
+    );
+    let total = size::bytes(
+        further
+            .iter()
+            .map(|directory| directory.max_bytes)
+            .fold(own, u64::saturating_add),
+    );
     let limit = match further.len() {
         0 => format!("{total} (--storage changes it)"),
         n => format!(
@@ -112,15 +136,35 @@ mod tests {
         ] {
             assert_eq!(StorageLimit::parse(text), Ok(expected));
         }
-        for text in ["", "80", "0GB", "-1GB", "GB", "5 parsecs", "0%", "101%", "NaN%", "%", "99999999EB"] {
-            assert!(StorageLimit::parse(text).unwrap_err().contains(&format!("{text:?}")), "{text}");
+        for text in [
+            "",
+            "80",
+            "0GB",
+            "-1GB",
+            "GB",
+            "5 parsecs",
+            "0%",
+            "101%",
+            "NaN%",
+            "%",
+            "99999999EB",
+        ] {
+            assert!(
+                StorageLimit::parse(text)
+                    .unwrap_err()
+                    .contains(&format!("{text:?}")),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn printed_limit_includes_the_further_directories() {
         let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x"));
-        config.blockstore.directories = vec![BlockDirectory { path: "a".into(), max_bytes: 30_000_000_000 }];
+        config.blockstore.directories = vec![BlockDirectory {
+            path: "a".into(),
+            max_bytes: 30_000_000_000,
+        }];
         assert!(describe(&config).starts_with("The storage limit is 40 GB in 2 directories"));
     }
 }

@@ -24,7 +24,10 @@ pub(super) fn context(
     is_chosen: bool,
     command: &[&str],
 ) -> Result<(Context, bool), Failure> {
-    let unit = Unit { directory: Path::new(DIRECTORY), environment_file: Path::new(ENVIRONMENT_FILE) };
+    let unit = Unit {
+        directory: Path::new(DIRECTORY),
+        environment_file: Path::new(ENVIRONMENT_FILE),
+    };
     unit.context(folder, is_chosen, command)
 }
 
@@ -43,7 +46,9 @@ impl Unit<'_> {
         let is_managing = command.first().is_some_and(|name| MANAGING.contains(name));
         let text = std::fs::read_to_string(self.environment_file);
         let mut variables = text.as_deref().map(parse_variables).unwrap_or_default();
-        let moved = variables.iter().rfind(|(name, _)| name == "IPFS_CLUSTER_PATH");
+        let moved = variables
+            .iter()
+            .rfind(|(name, _)| name == "IPFS_CLUSTER_PATH");
         let directory = moved.map_or(self.directory.to_owned(), |(_, path)| path.into());
         let mut is_service = folder == directory;
         if is_managing && !is_chosen && !folder.join("service.json").exists() {
@@ -56,13 +61,25 @@ impl Unit<'_> {
                 Failure::new("finding the configuration folder", cause)
             })?;
             if is_service {
-                print_error(&format!("Using the service's directory {}.\n", directory.display()));
+                print_error(&format!(
+                    "Using the service's directory {}.\n",
+                    directory.display()
+                ));
             }
         }
         if !is_service || !is_managing {
-            return Ok((Context { folder, env: Env::process() }, is_service));
+            return Ok((
+                Context {
+                    folder,
+                    env: Env::process(),
+                },
+                is_service,
+            ));
         }
-        if let Some(cause) = text.err().filter(|cause| cause.kind() != ErrorKind::NotFound) {
+        if let Some(cause) = text
+            .err()
+            .filter(|cause| cause.kind() != ErrorKind::NotFound)
+        {
             let file = self.environment_file.display();
             print_error(&format!(
                 "Warning: the settings in {file} are ignored: {cause}. Run this as root.\n"
@@ -71,7 +88,13 @@ impl Unit<'_> {
         // The caller's own variables come last, and so take precedence.
         let lossy = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         variables.extend(std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))));
-        Ok((Context { folder: directory, env: variables.into_iter().collect() }, true))
+        Ok((
+            Context {
+                folder: directory,
+                env: variables.into_iter().collect(),
+            },
+            true,
+        ))
     }
 }
 
@@ -80,9 +103,13 @@ fn parse_variables(text: &str) -> Vec<(String, String)> {
     let (mut variables, mut rest) = (Vec::new(), text.trim_start());
     while !rest.is_empty() {
         let (line, next) = rest.split_once('\n').unwrap_or((rest, ""));
-        rest = match line.split_once('=').filter(|_| !line.starts_with(['#', ';'])) {
+        rest = match line
+            .split_once('=')
+            .filter(|_| !line.starts_with(['#', ';']))
+        {
             Some((name, _)) => {
-                let (value, next) = parse_value(rest[name.len() + 1..].trim_start_matches([' ', '\t']));
+                let (value, next) =
+                    parse_value(rest[name.len() + 1..].trim_start_matches([' ', '\t']));
                 variables.push((name.trim_end().to_owned(), value));
                 next
             }
@@ -96,7 +123,10 @@ fn parse_variables(text: &str) -> Vec<(String, String)> {
 /// Splits `text` into the value at its start and the remaining lines.
 fn parse_value(text: &str) -> (String, &str) {
     let (mut value, mut chars) = (String::new(), text.chars());
-    let quote = text.chars().next().filter(|first| matches!(first, '"' | '\''));
+    let quote = text
+        .chars()
+        .next()
+        .filter(|first| matches!(first, '"' | '\''));
     if quote.is_some() {
         chars.next();
     }
@@ -104,13 +134,22 @@ fn parse_value(text: &str) -> (String, &str) {
         match next {
             '\\' if quote != Some('\'') => match chars.next() {
                 None | Some('\n') => {}
-                Some(other) if quote.is_some() && !"\"\\`$".contains(other) => value.extend(['\\', other]),
+                Some(other) if quote.is_some() && !"\"\\`$".contains(other) => {
+                    value.extend(['\\', other])
+                }
                 Some(escaped) => value.push(escaped),
             },
             _ => value.push(next),
         }
     }
-    (if quote.is_some() { value } else { value.trim_end().to_owned() }, chars.as_str())
+    (
+        if quote.is_some() {
+            value
+        } else {
+            value.trim_end().to_owned()
+        },
+        chars.as_str(),
+    )
 }
 
 #[cfg(test)]
@@ -119,20 +158,39 @@ mod tests {
 
     #[test]
     fn environment_file_is_read_as_systemd_reads_it() {
-        let text =
-            "# A=1\n; B=2\n\n C = x y \r\nD=\"a \\\"b\\n\"\nE='{\"a\":\n1}'\nF=one\\\ntwo\nG=\nnothing\nH=é";
-        let found: Vec<String> =
-            parse_variables(text).iter().map(|(name, value)| format!("{name}={value}")).collect();
-        assert_eq!(found, ["C=x y", "D=a \"b\\n", "E={\"a\":\n1}", "F=onetwo", "G=", "H=é"]);
+        let text = "# A=1\n; B=2\n\n C = x y \r\nD=\"a \\\"b\\n\"\nE='{\"a\":\n1}'\nF=one\\\ntwo\nG=\nnothing\nH=é";
+        let found: Vec<String> = parse_variables(text)
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        assert_eq!(
+            found,
+            [
+                "C=x y",
+                "D=a \"b\\n",
+                "E={\"a\":\n1}",
+                "F=onetwo",
+                "G=",
+                "H=é"
+            ]
+        );
     }
 
     #[test]
     fn managing_commands_use_the_service_unless_the_user_has_a_peer() {
         let temp = tempfile::tempdir().unwrap();
-        let [home, service, file] = ["home", "service", "default"].map(|name| temp.path().join(name));
-        let unit = Unit { directory: &service, environment_file: &file };
-        let find =
-            |is_chosen, command: &str| unit.context(home.clone(), is_chosen, &[command]).ok().unwrap().0;
+        let [home, service, file] =
+            ["home", "service", "default"].map(|name| temp.path().join(name));
+        let unit = Unit {
+            directory: &service,
+            environment_file: &file,
+        };
+        let find = |is_chosen, command: &str| {
+            unit.context(home.clone(), is_chosen, &[command])
+                .ok()
+                .unwrap()
+                .0
+        };
         let create_peer = |folder: &Path| {
             std::fs::create_dir(folder).unwrap();
             std::fs::write(folder.join("service.json"), "{}").unwrap();
@@ -142,12 +200,18 @@ mod tests {
         create_peer(&service);
         for command in ["doctor", "invite", "state"] {
             let context = find(false, command);
-            assert_eq!((&context.folder, context.env.get("CLUSTER_OF_THE_UNIT")), (&service, Some("yes")));
+            assert_eq!(
+                (&context.folder, context.env.get("CLUSTER_OF_THE_UNIT")),
+                (&service, Some("yes"))
+            );
         }
         assert_eq!(find(false, "up").folder, home);
         assert_eq!(find(true, "state").folder, home);
         create_peer(&home);
         let context = find(false, "state");
-        assert_eq!((&context.folder, context.env.get("CLUSTER_OF_THE_UNIT")), (&home, None));
+        assert_eq!(
+            (&context.folder, context.env.get("CLUSTER_OF_THE_UNIT")),
+            (&home, None)
+        );
     }
 }

@@ -70,14 +70,23 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
     request.check(&config, key, &advice)?;
     if let Some(limit) = request.storage.filter(|_| !is_new) {
         let bytes = limit.to_bytes(&config).map_err(failed(OPERATION))?;
-        let notice =
-            storage::change(&mut config, &context.service_json(), bytes).map_err(failed(OPERATION))?;
+        let notice = storage::change(&mut config, &context.service_json(), bytes)
+            .map_err(failed(OPERATION))?;
         print(&notice.unwrap_or_default());
     }
     if let Some(domain) = &request.domain {
-        print(&domain.apply(&mut config, &context.service_json(), &context.env).map_err(failed(OPERATION))?);
+        print(
+            &domain
+                .apply(&mut config, &context.service_json(), &context.env)
+                .map_err(failed(OPERATION))?,
+        );
     }
-    print(&summary(&config, identity.id, key.is_some(), request.invitation.as_ref()));
+    print(&summary(
+        &config,
+        identity.id,
+        key.is_some(),
+        request.invitation.as_ref(),
+    ));
     let args = RunArgs {
         config,
         identity,
@@ -90,14 +99,23 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
         embedded: false,
         follows: false,
     };
-    daemon::run(args).await.map(drop).map_err(|cause| Failure { line: cause.to_string(), code: 1 })
+    daemon::run(args).await.map(drop).map_err(|cause| Failure {
+        line: cause.to_string(),
+        code: 1,
+    })
 }
 
 /// Writes the configuration, the identity, the peerstore file and, for a private IPFS network, the swarm key.
 fn create(context: &Context, request: &Request) -> Result<(), Failure> {
     let invitation = request.invitation.as_ref();
-    let consensus = invitation.map(|invitation| invitation.consensus).or(request.consensus);
-    let mut config = Config::defaults(consensus.unwrap_or(Consensus::Crdt), Engine::Pebble, &context.folder);
+    let consensus = invitation
+        .map(|invitation| invitation.consensus)
+        .or(request.consensus);
+    let mut config = Config::defaults(
+        consensus.unwrap_or(Consensus::Crdt),
+        Engine::Pebble,
+        &context.folder,
+    );
     let hosts = own_hosts(&config);
     recommend(&mut config, &hosts);
     match &request.kubo {
@@ -117,20 +135,33 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
         invitation.apply_to(&mut config);
     }
     if let Some(factors) = request.replication {
-        (config.cluster.replication_factor_min, config.cluster.replication_factor_max) = factors;
+        (
+            config.cluster.replication_factor_min,
+            config.cluster.replication_factor_max,
+        ) = factors;
     }
     config.validate().map_err(failed(OPERATION))?;
     let operation = "applying environment variables to configuration";
-    config.apply_env(&context.env, true).map_err(failed(operation))?;
+    config
+        .apply_env(&context.env, true)
+        .map_err(failed(operation))?;
     if let Some(limit) = request.storage {
         config.embedded.storage_max_bytes = limit.to_bytes(&config).map_err(failed(OPERATION))?;
     }
 
-    let existing_key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
+    let existing_key =
+        swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
     let mut key = existing_key.or(invitation.and_then(|invitation| invitation.swarm_key));
     if key.is_none() && request.is_private == Some(true) {
-        let no_secret = || Failure::new(OPERATION, "--private needs a cluster secret, but it is empty");
-        key = Some(swarm_key::derive(&config.cluster.secret.ok_or_else(no_secret)?));
+        let no_secret = || {
+            Failure::new(
+                OPERATION,
+                "--private needs a cluster secret, but it is empty",
+            )
+        };
+        key = Some(swarm_key::derive(
+            &config.cluster.secret.ok_or_else(no_secret)?,
+        ));
     }
     if key.is_some() && config.embedded.bootstrap == Embedded::default().bootstrap {
         config.embedded.bootstrap.clear();
@@ -144,7 +175,11 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
         // Private networks have no QUIC.
         listeners.retain(|addr| addr.iter().all(|part| part != Protocol::QuicV1));
     }
-    request.check(&config, key, "Change the command or the CLUSTER_* environment variables.")?;
+    request.check(
+        &config,
+        key,
+        "Change the command or the CLUSTER_* environment variables.",
+    )?;
     // The key is written first, so that a crash cannot leave a configuration that joins the public network.
     if let (Some(key), None) = (key, existing_key) {
         swarm_key::save(&config.folder, &key).map_err(failed("saving the swarm key"))?;
@@ -190,24 +225,37 @@ impl Request {
         }
         let given = |name: &str| flags.is_set(name).then(|| flags.string(name));
         let consensus = given("consensus").map(|name| {
-            parse_consensus(name).ok_or_else(|| format!("--consensus {name:?} is neither crdt nor raft"))
+            parse_consensus(name)
+                .ok_or_else(|| format!("--consensus {name:?} is neither crdt nor raft"))
         });
         let (kubo_source, kubo) = match given("kubo") {
             Some(addr) => ("--kubo", Some(addr)),
-            None => (KUBO_VARIABLE, env.get(KUBO_VARIABLE).filter(|addr| !addr.is_empty())),
+            None => (
+                KUBO_VARIABLE,
+                env.get(KUBO_VARIABLE).filter(|addr| !addr.is_empty()),
+            ),
         };
-        let kubo = kubo.map(|addr| parse_multiaddr(addr).map_err(|cause| format!("{kubo_source}: {cause}")));
-        let replication = match (flags.is_set("replication-min"), flags.is_set("replication-max")) {
+        let kubo = kubo
+            .map(|addr| parse_multiaddr(addr).map_err(|cause| format!("{kubo_source}: {cause}")));
+        let replication = match (
+            flags.is_set("replication-min"),
+            flags.is_set("replication-max"),
+        ) {
             (true, true) => Some((flags.int("replication-min"), flags.int("replication-max"))),
             (false, false) => None,
             _ => return Err("give --replication-min and --replication-max together".to_owned()),
         };
         let storage = given("storage").map(StorageLimit::parse).transpose()?;
         if let (Some(_), Some(value)) = (storage, env.get(LIMIT_VARIABLE)) {
-            return Err(format!("both --storage and {LIMIT_VARIABLE}={value} are given; use one of them"));
+            return Err(format!(
+                "both --storage and {LIMIT_VARIABLE}={value} are given; use one of them"
+            ));
         }
         Ok(Self {
-            invitation: read_token(flags, env)?.as_deref().map(Invitation::parse).transpose()?,
+            invitation: read_token(flags, env)?
+                .as_deref()
+                .map(Invitation::parse)
+                .transpose()?,
             consensus: consensus.transpose()?,
             kubo: kubo.transpose()?,
             kubo_source,
@@ -219,7 +267,10 @@ impl Request {
     }
 
     fn bootstrap(&self) -> Vec<Multiaddr> {
-        self.invitation.as_ref().map(Invitation::bootstrap).unwrap_or_default()
+        self.invitation
+            .as_ref()
+            .map(Invitation::bootstrap)
+            .unwrap_or_default()
     }
 
     /// Fails with a list of all contradictions between this request and a configuration with its swarm key.
@@ -232,22 +283,34 @@ impl Request {
             return Ok(());
         }
         let list = conflicts.join("\n  - ");
-        Err(Failure::new(OPERATION, format!("the settings contradict each other:\n  - {list}\n{advice}")))
+        Err(Failure::new(
+            OPERATION,
+            format!("the settings contradict each other:\n  - {list}\n{advice}"),
+        ))
     }
 
     fn flag_conflicts(&self, config: &Config, has_key: bool) -> Vec<String> {
         let mut conflicts = Vec::new();
-        if let Some(wanted) = self.consensus.filter(|wanted| config.consensus() != Some(*wanted)) {
+        if let Some(wanted) = self
+            .consensus
+            .filter(|wanted| config.consensus() != Some(*wanted))
+        {
             let (wanted, actual) = (consensus_name(wanted), mode(config));
-            conflicts.push(format!("--consensus is {wanted}, but the peer is in {actual} mode"));
+            conflicts.push(format!(
+                "--consensus is {wanted}, but the peer is in {actual} mode"
+            ));
         }
         let (source, daemon) = (self.kubo_source, &config.ipfshttp.node_multiaddress);
         match &self.kubo {
             Some(addr) if config.embedded.present => {
-                conflicts.push(format!("{source} is {addr}, but the peer has an embedded IPFS node"));
+                conflicts.push(format!(
+                    "{source} is {addr}, but the peer has an embedded IPFS node"
+                ));
             }
             Some(addr) if addr != daemon => {
-                conflicts.push(format!("{source} is {addr}, but the peer uses the daemon at {daemon}"));
+                conflicts.push(format!(
+                    "{source} is {addr}, but the peer uses the daemon at {daemon}"
+                ));
             }
             _ => {}
         }
@@ -269,7 +332,9 @@ impl Request {
             );
         }
         if self.domain.is_some() && (has_key || !config.embedded.present) {
-            conflicts.push("--domain needs an embedded node that is on the public IPFS network".to_owned());
+            conflicts.push(
+                "--domain needs an embedded node that is on the public IPFS network".to_owned(),
+            );
         }
         if let Some((min, max)) = self.replication.filter(|wanted| *wanted != factors(config)) {
             let (own_min, own_max) = factors(config);
@@ -290,10 +355,16 @@ fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32
     }
     if config.consensus() != Some(invitation.consensus) {
         let (wanted, actual) = (consensus_name(invitation.consensus), mode(config));
-        conflicts.push(format!("the invitation is for {wanted} mode, but the peer is in {actual} mode"));
-    } else if invitation.consensus == Consensus::Crdt && invitation.cluster_name != config.crdt.cluster_name {
+        conflicts.push(format!(
+            "the invitation is for {wanted} mode, but the peer is in {actual} mode"
+        ));
+    } else if invitation.consensus == Consensus::Crdt
+        && invitation.cluster_name != config.crdt.cluster_name
+    {
         let (wanted, actual) = (&invitation.cluster_name, &config.crdt.cluster_name);
-        conflicts.push(format!("the invitation's cluster_name is {wanted:?}, but the peer's is {actual:?}"));
+        conflicts.push(format!(
+            "the invitation's cluster_name is {wanted:?}, but the peer's is {actual:?}"
+        ));
     }
     let privacy = match (invitation.swarm_key, key) {
         (Some(_), _) if !config.embedded.present => Some(
@@ -320,7 +391,10 @@ fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
     let flag = |name: &str| flags.is_set(name).then(|| flags.string(name));
     let variable = |name: &str| env.get(name).filter(|value| !value.is_empty());
     let sources = match (flag("join"), flag("join-file")) {
-        (None, None) => (variable("IPFS_CLUSTER_JOIN"), variable("IPFS_CLUSTER_JOIN_FILE")),
+        (None, None) => (
+            variable("IPFS_CLUSTER_JOIN"),
+            variable("IPFS_CLUSTER_JOIN_FILE"),
+        ),
         given => given,
     };
     match sources {
@@ -349,11 +423,19 @@ fn mode(config: &Config) -> &'static str {
 }
 
 fn factors(config: &Config) -> (i64, i64) {
-    (config.cluster.replication_factor_min, config.cluster.replication_factor_max)
+    (
+        config.cluster.replication_factor_min,
+        config.cluster.replication_factor_max,
+    )
 }
 
 /// Describes the peer that is about to start.
-fn summary(config: &Config, peer: PeerId, has_key: bool, invitation: Option<&Invitation>) -> String {
+fn summary(
+    config: &Config,
+    peer: PeerId,
+    has_key: bool,
+    invitation: Option<&Invitation>,
+) -> String {
     let mut lines = vec![format!("Starting peer {peer} in {} mode.", mode(config))];
     lines.push(match (config.embedded.present, has_key) {
         (true, true) => "The IPFS node is private: it does not join the public IPFS network.".to_owned(),
@@ -372,23 +454,34 @@ fn summary(config: &Config, peer: PeerId, has_key: bool, invitation: Option<&Inv
         (min, max) => format!("Each pin is stored on at least {min} and at most {max} peers."),
     });
     if config.cluster.disable_repinning {
-        lines.push("Repair is off. To turn it on, set cluster.disable_repinning to false.".to_owned());
+        lines.push(
+            "Repair is off. To turn it on, set cluster.disable_repinning to false.".to_owned(),
+        );
     }
     let is_restricted = config.consensus() == Some(Consensus::Crdt) && !config.crdt.trust_all;
     if let Some(invitation) = invitation {
         // These settings may change after the join, so a difference must not prevent a restart.
         if invitation.replication != factors(config) {
             lines.push(
-                "Warning: the invitation has other replication factors. The peer keeps its own.".to_owned(),
+                "Warning: the invitation has other replication factors. The peer keeps its own."
+                    .to_owned(),
             );
         }
-        if invitation.trusted_peers.as_ref() != is_restricted.then_some(&config.crdt.trusted_peers) {
-            lines.push("Warning: the invitation has other trusted_peers. The peer keeps its own.".to_owned());
+        if invitation.trusted_peers.as_ref() != is_restricted.then_some(&config.crdt.trusted_peers)
+        {
+            lines.push(
+                "Warning: the invitation has other trusted_peers. The peer keeps its own."
+                    .to_owned(),
+            );
         }
     }
     if is_restricted {
-        lines.push("Other members accept this peer's pins only if their trusted_peers list it.".to_owned());
+        lines.push(
+            "Other members accept this peer's pins only if their trusted_peers list it.".to_owned(),
+        );
     }
-    lines.push(format!("To add a machine, run `{NAME} invite`. If something fails, run `{NAME} doctor`.\n"));
+    lines.push(format!(
+        "To add a machine, run `{NAME} invite`. If something fails, run `{NAME} doctor`.\n"
+    ));
     lines.join("\n")
 }

@@ -29,25 +29,45 @@ pub(super) struct AddRef<'a> {
 impl<'a> From<&'a Add> for AddRef<'a> {
     fn from(add: &'a Add) -> Self {
         let stands_for = add.stands_for.as_deref();
-        Self { node: add.node.clone(), priority: add.priority, value: &add.value, stands_for }
+        Self {
+            node: add.node.clone(),
+            priority: add.priority,
+            value: &add.value,
+            stands_for,
+        }
     }
 }
 
 impl<'a> AddRef<'a> {
     /// Returns the add (one write of a key) that is stored in the same database row as the key's current value.
     pub(super) fn of_row(row: &Row<'a>) -> Self {
-        Self { node: row.add.to_vec(), priority: row.priority, value: row.value, stands_for: None }
+        Self {
+            node: row.add.to_vec(),
+            priority: row.priority,
+            value: row.value,
+            stands_for: None,
+        }
     }
 
     /// Returns the add that results from merging `element`, one key-value write in the DAG node `node`.
     pub(super) fn of_element(node: &[u8], priority: u64, element: &Element<'a>) -> Self {
         let stands_for = Some(element.id).filter(|id| !id.is_empty());
-        Self { node: node.to_vec(), priority, value: element.value, stands_for }
+        Self {
+            node: node.to_vec(),
+            priority,
+            value: element.value,
+            stands_for,
+        }
     }
 
     pub(super) fn to_add(&self) -> Add {
         let stands_for = self.stands_for.map(str::to_owned);
-        Add { node: self.node.clone(), priority: self.priority, value: self.value.to_vec(), stands_for }
+        Add {
+            node: self.node.clone(),
+            priority: self.priority,
+            value: self.value.to_vec(),
+            stands_for,
+        }
     }
 
     /// Returns the id by which tombstones refer to this add.
@@ -80,9 +100,18 @@ impl<'a> AddRef<'a> {
     fn parse(node: &[u8], row: &'a [u8]) -> Option<Self> {
         let (priority, rest) = row.split_first_chunk::<8>()?;
         let (length, rest) = rest.split_first_chunk::<4>()?;
-        let (id, value) = rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
-        let element = Element { key: "", id: std::str::from_utf8(id).ok()?, value };
-        Some(Self::of_element(node, u64::from_be_bytes(*priority), &element))
+        let (id, value) =
+            rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
+        let element = Element {
+            key: "",
+            id: std::str::from_utf8(id).ok()?,
+            value,
+        };
+        Some(Self::of_element(
+            node,
+            u64::from_be_bytes(*priority),
+            &element,
+        ))
     }
 }
 
@@ -94,15 +123,28 @@ pub(super) fn read<'a>(
     prefix_len: usize,
     view: &'a dyn KvRead,
 ) -> Result<Option<AddRef<'a>>, Error> {
-    let Some(node) = keys::node_of_pair(&pair[prefix_len..]) else { return Ok(None) };
+    let Some(node) = keys::node_of_pair(&pair[prefix_len..]) else {
+        return Ok(None);
+    };
     if let Some(block) = blocks::get(view, node)? {
         let decoded = crdt_pb::decode_node(block.data);
-        let delta = decoded.map_err(|e| Error::Damaged(format!("node {}: {e}", encode_key(node))))?.delta;
-        let elements = delta.elements.iter().filter(|element| keys::clean(element.key) == key);
-        let element = elements.max_by_key(|element| element.value).copied().unwrap_or_default();
+        let delta = decoded
+            .map_err(|e| Error::Damaged(format!("node {}: {e}", encode_key(node))))?
+            .delta;
+        let elements = delta
+            .elements
+            .iter()
+            .filter(|element| keys::clean(element.key) == key);
+        let element = elements
+            .max_by_key(|element| element.value)
+            .copied()
+            .unwrap_or_default();
         return Ok(Some(AddRef::of_element(node, delta.priority, &element)));
     }
-    if let Some(add) = view.get(Table::Adds, pair)?.and_then(|row| AddRef::parse(node, row)) {
+    if let Some(add) = view
+        .get(Table::Adds, pair)?
+        .and_then(|row| AddRef::parse(node, row))
+    {
         return Ok(Some(add));
     }
     match Row::read(key, view)? {
@@ -131,13 +173,19 @@ pub(super) fn is_live(key: &str, node: &[u8], view: &dyn KvRead) -> Result<bool,
 }
 
 /// Returns the winning add: the one with the highest priority, with ties broken by the greatest value.
-pub(super) fn best<'a, 'b>(adds: impl IntoIterator<Item = &'b AddRef<'a>>) -> Option<&'b AddRef<'a>> {
+pub(super) fn best<'a, 'b>(
+    adds: impl IntoIterator<Item = &'b AddRef<'a>>,
+) -> Option<&'b AddRef<'a>> {
     adds.into_iter().max_by_key(|add| add.rank())
 }
 
 /// Returns the database keys (set key and add id) of all recorded adds of a key. This includes tombstoned adds, and the
 /// add that is stored inline with the key's current value.
-pub(super) fn recorded_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
+pub(super) fn recorded_pairs(
+    key: &str,
+    prefix: &[u8],
+    view: &dyn KvRead,
+) -> Result<Vec<Vec<u8>>, Error> {
     let mut pairs = Vec::new();
     view.scan(Table::Adds, prefix, None, &mut |pair, _| {
         pairs.push(pair.to_vec());
@@ -155,7 +203,11 @@ pub(super) fn recorded_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Res
 }
 
 /// Returns the database keys (set key and add id) of the adds of a key that are not tombstoned.
-pub(super) fn live_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
+pub(super) fn live_pairs(
+    key: &str,
+    prefix: &[u8],
+    view: &dyn KvRead,
+) -> Result<Vec<Vec<u8>>, Error> {
     let mut live = Vec::new();
     for pair in recorded_pairs(key, prefix, view)? {
         if !view.has(Table::Tombs, &pair)? {
@@ -173,15 +225,21 @@ pub(super) fn is_dead(key: &str, id: &str, view: &dyn KvRead) -> Result<bool, Er
     if view.has(Table::Tombs, &pair)? {
         return Ok(true);
     }
-    let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else { return Ok(false) };
-    Ok(causal_context::is_merged(node, view)? && !recorded_pairs(key, &prefix, view)?.contains(&pair))
+    let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else {
+        return Ok(false);
+    };
+    Ok(causal_context::is_merged(node, view)?
+        && !recorded_pairs(key, &prefix, view)?.contains(&pair))
 }
 
 /// Returns the ids of the live adds of a key, which a delete must tombstone.
 pub(super) fn live_ids(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
     let prefix = keys::pair_prefix(key);
     let live = live_pairs(key, &prefix, view)?;
-    let mut ids: Vec<_> = live.iter().filter_map(|pair| keys::id_of_pair(&pair[prefix.len()..])).collect();
+    let mut ids: Vec<_> = live
+        .iter()
+        .filter_map(|pair| keys::id_of_pair(&pair[prefix.len()..]))
+        .collect();
     // go-ds-crdt orders tombstones by the text of their ids.
     ids.sort_unstable();
     Ok(ids)

@@ -49,7 +49,9 @@ impl State {
 
     /// Returns whether the backfill is waiting for the block `cid`.
     pub(super) fn is_backfilling(&self, cid: &Cid) -> bool {
-        self.backfill.as_ref().is_some_and(|backfill| backfill.waiting.contains(cid))
+        self.backfill
+            .as_ref()
+            .is_some_and(|backfill| backfill.waiting.contains(cid))
     }
 
     /// Stores a backfilled block and requests the next blocks.
@@ -60,7 +62,9 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let Some(backfill) = &mut self.backfill else { return Ok(()) };
+        let Some(backfill) = &mut self.backfill else {
+            return Ok(());
+        };
         backfill.waiting.remove(&cid);
         let node = blocks::key(&cid);
         if causal_context::is_merged(&node, view)? && !view.has(Table::Blocks, &node)? {
@@ -94,8 +98,14 @@ impl State {
     }
 
     /// Requests the next missing blocks, and ends the backfill if none are left.
-    pub(super) fn backfill_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        let Some(backfill) = &mut self.backfill else { return Ok(()) };
+    pub(super) fn backfill_step(
+        &mut self,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let Some(backfill) = &mut self.backfill else {
+            return Ok(());
+        };
         for _ in 0..PAGE_NAMES {
             if backfill.waiting.len() >= MAX_FETCHES {
                 break;
@@ -103,7 +113,9 @@ impl State {
             if backfill.queue.is_empty() && !backfill.is_at_end {
                 backfill.read_names(view)?;
             }
-            let Some(cid) = backfill.queue.pop_front() else { break };
+            let Some(cid) = backfill.queue.pop_front() else {
+                break;
+            };
             let node = blocks::key(&cid);
             if !is_covered(&node, view)?
                 && !view.has(Table::Blocks, &node)?
@@ -130,8 +142,11 @@ fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     if checkpoint::is_needed(view)? {
         return Ok(true);
     }
-    let Some(checkpoint) = checkpoint::Checkpoint::load(view)? else { return Ok(false) };
-    Ok(causal_context::merged_node(node, view)?.is_some_and(|name| name.merged_in <= checkpoint.n_snapshots))
+    let Some(checkpoint) = checkpoint::Checkpoint::load(view)? else {
+        return Ok(false);
+    };
+    Ok(causal_context::merged_node(node, view)?
+        .is_some_and(|name| name.merged_in <= checkpoint.n_snapshots))
 }
 
 impl Backfill {
@@ -143,7 +158,11 @@ impl Backfill {
             queue.extend(crdt_pb::cid_of_multihash(node));
             last = node.to_vec();
             n_read += 1;
-            if n_read < PAGE_NAMES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if n_read < PAGE_NAMES {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })?;
         self.after = last;
         self.is_at_end = n_read < PAGE_NAMES;

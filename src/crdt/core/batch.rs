@@ -45,7 +45,12 @@ struct Pending {
 
 impl Pending {
     fn encoded_len(&self) -> usize {
-        Element { key: &self.key, id: "", value: &self.value }.encoded_len()
+        Element {
+            key: &self.key,
+            id: "",
+            value: &self.value,
+        }
+        .encoded_len()
     }
 }
 
@@ -60,7 +65,11 @@ impl Batch {
 
     /// Returns whether the batch writes or deletes `key`.
     pub(super) fn touches(&self, key: &str) -> bool {
-        self.has_write_of(key) || self.tombstones.iter().any(|(tombstoned, _)| tombstoned == key)
+        self.has_write_of(key)
+            || self
+                .tombstones
+                .iter()
+                .any(|(tombstoned, _)| tombstoned == key)
     }
 
     pub(super) fn is_too_large(&self) -> bool {
@@ -75,8 +84,17 @@ impl Batch {
             ControlFlow::Continue(())
         })?;
         for (number, row) in rows {
-            let damaged = || Error::Damaged(format!("journal row {} cannot be read", hex::encode(&number)));
-            let number = number.as_slice().try_into().map(u64::from_be_bytes).map_err(|_| damaged())?;
+            let damaged = || {
+                Error::Damaged(format!(
+                    "journal row {} cannot be read",
+                    hex::encode(&number)
+                ))
+            };
+            let number = number
+                .as_slice()
+                .try_into()
+                .map(u64::from_be_bytes)
+                .map_err(|_| damaged())?;
             let (key, value) = parse_row(&row).ok_or_else(damaged)?;
             self.insert_item(key, value, is_compacted, view)?;
             if self.journalled.is_empty() {
@@ -98,7 +116,11 @@ impl Batch {
     ) -> Result<(), Error> {
         self.insert_item(key, value, is_compacted, view)?;
         if is_journalled {
-            effects.put(Table::Journal, self.journalled.end.to_be_bytes().to_vec(), row(key, value));
+            effects.put(
+                Table::Journal,
+                self.journalled.end.to_be_bytes().to_vec(),
+                row(key, value),
+            );
             self.journalled.end += 1;
         }
         Ok(())
@@ -115,12 +137,19 @@ impl Batch {
     ) -> Result<(), Error> {
         self.n_items += 1;
         if let Some(value) = value {
-            let element = Pending { key: key.to_owned(), value: value.to_vec() };
+            let element = Pending {
+                key: key.to_owned(),
+                value: value.to_vec(),
+            };
             self.delta_bytes += element.encoded_len();
             *self.n_by_key.entry(key.to_owned()).or_default() += 1;
             self.elements.push(element);
             let supersedes = is_compacted && conditional_add::may_supersede(key, value, view)?;
-            return if supersedes { self.tombstone_live_adds(key, view) } else { Ok(()) };
+            return if supersedes {
+                self.tombstone_live_adds(key, view)
+            } else {
+                Ok(())
+            };
         }
         if self.n_by_key.remove(key).is_some() {
             self.elements.retain(|element| {
@@ -135,10 +164,19 @@ impl Batch {
         // Deleting a key takes two more kinds of tombstones. If a repair or an edit replaced a version of the key that
         // has not arrived yet, that version must be tombstoned. So must the key's entries in checkpoints, because Go
         // peers that joined after a compaction know the key only by those entries.
-        if self.tombstones.last().is_some_and(|(tombstoned, _)| tombstoned == key) {
+        if self
+            .tombstones
+            .last()
+            .is_some_and(|(tombstoned, _)| tombstoned == key)
+        {
             let bases = conditional_add::unmerged_bases(key, view)?;
             for id in bases.into_iter().chain(checkpoint::aliases(key, view)?) {
-                self.delta_bytes += Element { key, id: &id, value: b"" }.encoded_len();
+                self.delta_bytes += Element {
+                    key,
+                    id: &id,
+                    value: b"",
+                }
+                .encoded_len();
                 self.tombstones.push((key.to_owned(), id));
             }
         }
@@ -147,7 +185,12 @@ impl Batch {
 
     fn tombstone_live_adds(&mut self, key: &str, view: &dyn KvRead) -> Result<(), Error> {
         for id in adds::live_ids(key, view)? {
-            self.delta_bytes += Element { key, id: &id, value: b"" }.encoded_len();
+            self.delta_bytes += Element {
+                key,
+                id: &id,
+                value: b"",
+            }
+            .encoded_len();
             self.tombstones.push((key.to_owned(), id));
         }
         Ok(())
@@ -160,9 +203,21 @@ impl Batch {
             elements: self
                 .elements
                 .iter()
-                .map(|e| Element { key: &e.key, id: "", value: &e.value })
+                .map(|e| Element {
+                    key: &e.key,
+                    id: "",
+                    value: &e.value,
+                })
                 .collect(),
-            tombstones: self.tombstones.iter().map(|(key, id)| Element { key, id, value: b"" }).collect(),
+            tombstones: self
+                .tombstones
+                .iter()
+                .map(|(key, id)| Element {
+                    key,
+                    id,
+                    value: b"",
+                })
+                .collect(),
             priority: 0,
         }
     }
@@ -172,7 +227,10 @@ impl Batch {
         for number in self.journalled.clone() {
             effects.delete(Table::Journal, number.to_be_bytes().to_vec());
         }
-        Self { journalled: self.journalled.end..self.journalled.end, ..Self::default() }
+        Self {
+            journalled: self.journalled.end..self.journalled.end,
+            ..Self::default()
+        }
     }
 }
 
@@ -197,7 +255,8 @@ fn parse_row(row: &[u8]) -> Option<(&str, Option<&[u8]>)> {
     match row {
         [WRITE, rest @ ..] => {
             let (length, rest) = rest.split_first_chunk::<4>()?;
-            let (key, value) = rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
+            let (key, value) =
+                rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
             Some((std::str::from_utf8(key).ok()?, Some(value)))
         }
         [DELETE, key @ ..] => Some((std::str::from_utf8(key).ok()?, None)),

@@ -38,9 +38,14 @@ pub(super) struct MergedNode {
 impl MergedNode {
     pub(super) fn parse(row: &[u8]) -> Option<Self> {
         let (merged_in, listed_in) = row.split_first_chunk::<NUMBER>()?;
-        let (merged_in, listed_in) =
-            (u32::from_be_bytes(*merged_in), u32::from_be_bytes(listed_in.try_into().ok()?));
-        Some(Self { merged_in, listed_in })
+        let (merged_in, listed_in) = (
+            u32::from_be_bytes(*merged_in),
+            u32::from_be_bytes(listed_in.try_into().ok()?),
+        );
+        Some(Self {
+            merged_in,
+            listed_in,
+        })
     }
 
     pub(super) fn row(self) -> Vec<u8> {
@@ -49,7 +54,10 @@ impl MergedNode {
 }
 
 fn number(key: &[u8], view: &dyn KvRead) -> Result<Option<u32>, store::Error> {
-    Ok(view.get(Table::Meta, key)?.and_then(|row| row.try_into().ok()).map(u32::from_be_bytes))
+    Ok(view
+        .get(Table::Meta, key)?
+        .and_then(|row| row.try_into().ok())
+        .map(u32::from_be_bytes))
 }
 
 /// Returns the number of the last completely merged snapshot, or 0 if there was none.
@@ -69,11 +77,17 @@ pub(super) fn last_snapshot_row(number: u32) -> (Vec<u8>, Vec<u8>) {
 
 /// Encodes the database row that holds the sequence number of the snapshot that is being received.
 pub(super) fn incoming_snapshot_row(number: u32) -> (Vec<u8>, Vec<u8>) {
-    (INCOMING_SNAPSHOT_KEY.to_vec(), number.to_be_bytes().to_vec())
+    (
+        INCOMING_SNAPSHOT_KEY.to_vec(),
+        number.to_be_bytes().to_vec(),
+    )
 }
 
 /// Reads the [`Table::Merged`] row of a DAG node.
-pub(super) fn merged_node(node: &[u8], view: &dyn KvRead) -> Result<Option<MergedNode>, store::Error> {
+pub(super) fn merged_node(
+    node: &[u8],
+    view: &dyn KvRead,
+) -> Result<Option<MergedNode>, store::Error> {
     Ok(view.get(Table::Merged, node)?.and_then(MergedNode::parse))
 }
 

@@ -67,17 +67,27 @@ impl Checkpoint {
         Ok(view.get(Table::Meta, CHECKPOINT)?.and_then(|row| {
             let (height, rest) = row.split_first_chunk::<8>()?;
             let n_snapshots = u32::from_be_bytes(rest.try_into().ok()?);
-            Some(Self { height: u64::from_be_bytes(*height), n_snapshots })
+            Some(Self {
+                height: u64::from_be_bytes(*height),
+                n_snapshots,
+            })
         }))
     }
 
     /// Records a new checkpoint, whose top DAG node has the height `height`, and clears the flag that says one is
     /// needed.
-    pub(super) fn record(height: u64, view: &dyn KvRead, effects: &mut Effects) -> Result<(), store::Error> {
+    pub(super) fn record(
+        height: u64,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), store::Error> {
         effects.delete(Table::Meta, NEEDED.to_vec());
         if Self::load(view)?.is_none_or(|latest| latest.height <= height) {
-            let row =
-                [&height.to_be_bytes()[..], &causal_context::last_snapshot(view)?.to_be_bytes()].concat();
+            let row = [
+                &height.to_be_bytes()[..],
+                &causal_context::last_snapshot(view)?.to_be_bytes(),
+            ]
+            .concat();
             effects.put(Table::Meta, CHECKPOINT.to_vec(), row);
         }
         Ok(())
@@ -92,13 +102,22 @@ pub(super) fn is_known_chunk(multihash: &[u8], view: &dyn KvRead) -> Result<bool
 
 /// Returns whether a DAG node is a chunk or the top node of a checkpoint.
 pub(super) fn is_checkpoint_node(node: &Node<'_>) -> bool {
-    node.delta.tombstones.first().is_some_and(|tombstone| tombstone.key == MARKER_KEY)
+    node.delta
+        .tombstones
+        .first()
+        .is_some_and(|tombstone| tombstone.key == MARKER_KEY)
 }
 
 /// Returns the heads from before a checkpoint, which its top node stores as the ids of special tombstones.
 pub(super) fn covered_heads(node: &Node<'_>) -> Vec<Cid> {
-    let marks = node.delta.tombstones.iter().filter(|tombstone| tombstone.key == MARKER_KEY);
-    marks.filter_map(|mark| crdt_pb::cid_of_multihash(&decode_key(mark.id.as_bytes())?)).collect()
+    let marks = node
+        .delta
+        .tombstones
+        .iter()
+        .filter(|tombstone| tombstone.key == MARKER_KEY);
+    marks
+        .filter_map(|mark| crdt_pb::cid_of_multihash(&decode_key(mark.id.as_bytes())?))
+        .collect()
 }
 
 /// Returns the parents of a DAG node as Rust peers see them: its links and, for the top node of a checkpoint, the heads
@@ -113,11 +132,19 @@ pub(super) fn parents(node: &Node<'_>) -> Vec<Cid> {
 
 /// Splits the `id` field of a checkpoint entry into the ids of the original writes that the entry stands for.
 pub(super) fn listed_ids(list: &str) -> impl Iterator<Item = String> {
-    list.split('/').filter(|id| !id.is_empty()).map(|id| format!("/{id}"))
+    list.split('/')
+        .filter(|id| !id.is_empty())
+        .map(|id| format!("/{id}"))
 }
 
 fn position(name: &str, height: u64, key: &str) -> Vec<u8> {
-    [POSITION, name.as_bytes(), &height.to_be_bytes(), key.as_bytes()].concat()
+    [
+        POSITION,
+        name.as_bytes(),
+        &height.to_be_bytes(),
+        key.as_bytes(),
+    ]
+    .concat()
 }
 
 /// Returns whether Go peers need a new checkpoint, because blocks of the history are missing.
@@ -131,15 +158,29 @@ pub(super) fn mark_needed(effects: &mut Effects) {
     effects.delete(Table::Meta, CHECKPOINT.to_vec());
 }
 
-pub(super) fn index_chunk(name: &str, height: u64, last: &str, multihash: &[u8], effects: &mut Effects) {
+pub(super) fn index_chunk(
+    name: &str,
+    height: u64,
+    last: &str,
+    multihash: &[u8],
+    effects: &mut Effects,
+) {
     let position = position(name, height, last);
     effects.put(Table::Meta, [CHUNK, multihash].concat(), position.clone());
     effects.put(Table::Meta, position, multihash.to_vec());
-    effects.put(Table::Meta, [NAME, name.as_bytes(), &height.to_be_bytes()].concat(), Vec::new());
+    effects.put(
+        Table::Meta,
+        [NAME, name.as_bytes(), &height.to_be_bytes()].concat(),
+        Vec::new(),
+    );
 }
 
 /// Removes a chunk from the chunk index when compaction deletes its block.
-pub(super) fn forget(multihash: &[u8], view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+pub(super) fn forget(
+    multihash: &[u8],
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<(), Error> {
     let row = [CHUNK, multihash].concat();
     if let Some(position) = view.get(Table::Meta, &row)? {
         effects.delete(Table::Meta, position.to_vec());
@@ -182,15 +223,28 @@ pub(super) fn aliased_adds(
 ) -> Result<Vec<Vec<u8>>, Error> {
     let mut aliased_adds = Vec::new();
     for pair in tombstoned {
-        let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else { continue };
+        let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else {
+            continue;
+        };
         if !is_known_chunk(node, view)? {
             continue;
         }
-        let Some(block) = blocks::get(view, node)? else { continue };
-        let Ok(node) = crdt_pb::decode_node(block.data) else { continue };
-        let elements = node.delta.elements.iter().filter(|element| element.key == key);
-        aliased_adds
-            .extend(elements.flat_map(|element| listed_ids(element.id)).map(|id| keys::pair(prefix, &id)));
+        let Some(block) = blocks::get(view, node)? else {
+            continue;
+        };
+        let Ok(node) = crdt_pb::decode_node(block.data) else {
+            continue;
+        };
+        let elements = node
+            .delta
+            .elements
+            .iter()
+            .filter(|element| element.key == key);
+        aliased_adds.extend(
+            elements
+                .flat_map(|element| listed_ids(element.id))
+                .map(|id| keys::pair(prefix, &id)),
+        );
     }
     Ok(aliased_adds)
 }

@@ -47,35 +47,49 @@ pub(super) fn checkpoint_name(head: &Cid) -> String {
 impl State {
     /// Starts writing a checkpoint unless one is being written.
     pub(super) fn on_checkpoint(&mut self) {
-        let Some(head) = self.heads.list().first().copied() else { return };
-        self.checkpoint_builder.get_or_insert_with(|| CheckpointBuilder {
-            name: checkpoint_name(&head),
-            after: String::new(),
-            chunks: Vec::new(),
-            changed: BTreeSet::new(),
-        });
+        let Some(head) = self.heads.list().first().copied() else {
+            return;
+        };
+        self.checkpoint_builder
+            .get_or_insert_with(|| CheckpointBuilder {
+                name: checkpoint_name(&head),
+                after: String::new(),
+                chunks: Vec::new(),
+                changed: BTreeSet::new(),
+            });
     }
 
     /// Records changes to keys that the checkpoint in progress has already written, so that they are written again.
     pub(super) fn track_checkpoint_changes(&mut self, effects: &Effects) {
         if let Some(checkpoint_builder) = &mut self.checkpoint_builder {
             let keys = effects.changes.iter().map(super::Change::key);
-            checkpoint_builder
-                .changed
-                .extend(keys.filter(|key| *key <= checkpoint_builder.after.as_str()).map(str::to_owned));
+            checkpoint_builder.changed.extend(
+                keys.filter(|key| *key <= checkpoint_builder.after.as_str())
+                    .map(str::to_owned),
+            );
         }
     }
 
     /// Writes the next chunk of the checkpoint. After the last chunk, writes the top DAG node, which links to all
     /// chunks.
-    pub(super) fn checkpoint_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        let Some(mut checkpoint_builder) = self.checkpoint_builder.take() else { return Ok(()) };
+    pub(super) fn checkpoint_step(
+        &mut self,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let Some(mut checkpoint_builder) = self.checkpoint_builder.take() else {
+            return Ok(());
+        };
         let mut writer = ChunkWriter::new(&checkpoint_builder.name, CHUNK_HEIGHTS[0]);
         let mut last = None;
         snapshot_export::each_ref(view, "", &checkpoint_builder.after, &mut |entry| {
             writer.add(&entry.key, Vec::new(), &entry.adds, effects);
             last = Some(entry.key);
-            if writer.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if writer.is_full() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         })?;
         checkpoint_builder.chunks.extend(writer.finish(effects));
         if let Some(last) = last {
@@ -92,19 +106,43 @@ impl State {
             }
         }
         checkpoint_builder.chunks.extend(writer.finish(effects));
-        let covered_heads: Vec<_> =
-            self.heads.list().iter().map(|head| encode_key(&blocks::key(head))).collect();
+        let covered_heads: Vec<_> = self
+            .heads
+            .list()
+            .iter()
+            .map(|head| encode_key(&blocks::key(head)))
+            .collect();
         let height = self.make_top(checkpoint_builder.chunks, &covered_heads, effects);
         Ok(Checkpoint::record(height, view, effects)?)
     }
 
     /// Writes the top DAG node of a checkpoint, makes it the only head, and returns its height. It links to `links`.
     /// Each id in `marks` is stored in a special tombstone, which identifies the DAG node as part of a checkpoint.
-    pub(super) fn make_top(&mut self, mut links: Vec<Cid>, marks: &[String], effects: &mut Effects) -> u64 {
+    pub(super) fn make_top(
+        &mut self,
+        mut links: Vec<Cid>,
+        marks: &[String],
+        effects: &mut Effects,
+    ) -> u64 {
         links.sort_unstable_by_key(Cid::to_bytes);
-        let tombstones = marks.iter().map(|id| Element { key: MARKER_KEY, id, value: b"" }).collect();
+        let tombstones = marks
+            .iter()
+            .map(|id| Element {
+                key: MARKER_KEY,
+                id,
+                value: b"",
+            })
+            .collect();
         let priority = self.heads.max_height().wrapping_add(1);
-        let top = super::store_node(&links, &Delta { elements: Vec::new(), tombstones, priority }, effects);
+        let top = super::store_node(
+            &links,
+            &Delta {
+                elements: Vec::new(),
+                tombstones,
+                priority,
+            },
+            effects,
+        );
         self.replace_heads(top, priority, effects);
         debug_assert!(
             effects.changes.is_empty(),
@@ -130,7 +168,14 @@ pub(super) struct ChunkWriter<'a> {
 
 impl<'a> ChunkWriter<'a> {
     pub(super) fn new(name: &'a str, priority: u64) -> Self {
-        Self { name, priority, elements: Vec::new(), tombstones: Vec::new(), n_bytes: 0, chunks: Vec::new() }
+        Self {
+            name,
+            priority,
+            elements: Vec::new(),
+            tombstones: Vec::new(),
+            n_bytes: 0,
+            chunks: Vec::new(),
+        }
     }
 
     /// Returns whether enough has been written for one step of background work.
@@ -140,15 +185,39 @@ impl<'a> ChunkWriter<'a> {
 
     /// Writes one key into the checkpoint: tombstones for the ids in `dead`, and the value of the winning add in
     /// `live`. A value that is too large to fetch is omitted, because Go peers would wait for its chunk forever.
-    pub(super) fn add(&mut self, key: &str, dead: Vec<String>, live: &[AddRef<'a>], effects: &mut Effects) {
-        let value = adds::best(live).map(|add| add.value).filter(|value| value.len() <= MAX_VALUE_BYTES);
+    pub(super) fn add(
+        &mut self,
+        key: &str,
+        dead: Vec<String>,
+        live: &[AddRef<'a>],
+        effects: &mut Effects,
+    ) {
+        let value = adds::best(live)
+            .map(|add| add.value)
+            .filter(|value| value.len() <= MAX_VALUE_BYTES);
         let (beside, more) = live.split_at(live.len().min(MAX_IDS_WITH_VALUE));
         let listed_ids: String = beside.iter().map(AddRef::id).collect();
-        let element_bytes = value.map_or(0, |value| Element { key, id: &listed_ids, value }.encoded_len());
-        let tombstone_bytes = |id: &String| Element { key, id, value: b"" }.encoded_len();
+        let element_bytes = value.map_or(0, |value| {
+            Element {
+                key,
+                id: &listed_ids,
+                value,
+            }
+            .encoded_len()
+        });
+        let tombstone_bytes = |id: &String| {
+            Element {
+                key,
+                id,
+                value: b"",
+            }
+            .encoded_len()
+        };
         // A Go peer unpins at every tombstone and pins at every new value, so a key's tombstones and value share a
         // chunk if they fit.
-        if self.n_bytes + element_bytes + dead.iter().map(tombstone_bytes).sum::<usize>() > CHUNK_BYTES {
+        if self.n_bytes + element_bytes + dead.iter().map(tombstone_bytes).sum::<usize>()
+            > CHUNK_BYTES
+        {
             self.flush(effects);
         }
         for id in dead {
@@ -166,8 +235,19 @@ impl<'a> ChunkWriter<'a> {
         self.elements.push((key.to_owned(), listed_ids, value));
         for adds in more.chunks(IDS_PER_CHUNK) {
             let listed_ids: String = adds.iter().map(AddRef::id).collect();
-            let elements = vec![Element { key, id: &listed_ids, value: b"" }];
-            self.chunks.push(write_chunk(self.name, Delta { elements, ..Delta::default() }, effects));
+            let elements = vec![Element {
+                key,
+                id: &listed_ids,
+                value: b"",
+            }];
+            self.chunks.push(write_chunk(
+                self.name,
+                Delta {
+                    elements,
+                    ..Delta::default()
+                },
+                effects,
+            ));
         }
     }
 
@@ -181,11 +261,23 @@ impl<'a> ChunkWriter<'a> {
         if std::mem::take(&mut self.n_bytes) == 0 {
             return;
         }
-        let (elements, tombstones) =
-            (std::mem::take(&mut self.elements), std::mem::take(&mut self.tombstones));
+        let (elements, tombstones) = (
+            std::mem::take(&mut self.elements),
+            std::mem::take(&mut self.tombstones),
+        );
         let delta = Delta {
-            elements: elements.iter().map(|(key, id, value)| Element { key, id, value }).collect(),
-            tombstones: tombstones.iter().map(|(key, id)| Element { key, id, value: b"" }).collect(),
+            elements: elements
+                .iter()
+                .map(|(key, id, value)| Element { key, id, value })
+                .collect(),
+            tombstones: tombstones
+                .iter()
+                .map(|(key, id)| Element {
+                    key,
+                    id,
+                    value: b"",
+                })
+                .collect(),
             priority: self.priority,
         };
         self.chunks.push(write_chunk(self.name, delta, effects));
@@ -193,10 +285,23 @@ impl<'a> ChunkWriter<'a> {
 }
 
 fn write_chunk<'a>(name: &'a str, mut delta: Delta<'a>, effects: &mut Effects) -> Cid {
-    delta.tombstones.insert(0, Element { key: MARKER_KEY, id: name, value: b"" });
+    delta.tombstones.insert(
+        0,
+        Element {
+            key: MARKER_KEY,
+            id: name,
+            value: b"",
+        },
+    );
     let chunk = super::store_node(&[], &delta, effects);
     if let Some(last) = delta.elements.last() {
-        index_chunk(name, delta.priority, last.key, &blocks::key(&chunk), effects);
+        index_chunk(
+            name,
+            delta.priority,
+            last.key,
+            &blocks::key(&chunk),
+            effects,
+        );
     }
     chunk
 }

@@ -32,21 +32,34 @@ struct Entry {
 }
 
 fn decode(value: &[u8]) -> Option<Pin> {
-    pin_pb::decode(value).or_else(|_| pin_pb::decode_as(Cid::default(), value)).ok()
+    pin_pb::decode(value)
+        .or_else(|_| pin_pb::decode_as(Cid::default(), value))
+        .ok()
 }
 
 fn claims_of(pin: &Pin) -> Claims {
-    pin.claims().into_iter().map(|claim| (format!("{CLAIM_PREFIX}{}", claim.party), claim)).collect()
+    pin.claims()
+        .into_iter()
+        .map(|claim| (format!("{CLAIM_PREFIX}{}", claim.party), claim))
+        .collect()
 }
 
 /// Returns the versions that an add states or implies. `None` for a conditional add that states none.
 fn versions_of(add: &AddRef<'_>, claims: &Claims) -> Option<BTreeMap<String, u64>> {
     let stated = pin_pb::claim_versions(add.value).unwrap_or_default();
     match stated.is_empty() {
-        false => Some(stated.into_iter().map(|stated| (stated.key, stated.version)).collect()),
-        true => {
-            add.stands_for.is_none().then(|| claims.keys().map(|key| (key.clone(), add.priority)).collect())
-        }
+        false => Some(
+            stated
+                .into_iter()
+                .map(|stated| (stated.key, stated.version))
+                .collect(),
+        ),
+        true => add.stands_for.is_none().then(|| {
+            claims
+                .keys()
+                .map(|key| (key.clone(), add.priority))
+                .collect()
+        }),
     }
 }
 
@@ -68,8 +81,9 @@ fn inferred_versions(
         return None;
     }
     let base = adds.iter().find(|other| other.id() == base);
-    let mut versions =
-        base.and_then(|base| versions_of(base, &claims_of(&decode(base.value)?))).unwrap_or_default();
+    let mut versions = base
+        .and_then(|base| versions_of(base, &claims_of(&decode(base.value)?)))
+        .unwrap_or_default();
     for key in claims.keys() {
         let version = versions.entry(key.clone()).or_default();
         // An edit may have changed any claim, but a repair changes none.
@@ -83,14 +97,22 @@ fn inferred_versions(
 impl Merged {
     /// Merges the live adds of a key. Adds whose values are not pins are ignored.
     pub(super) fn of(adds: &[AddRef<'_>]) -> Self {
-        let mut merged = Self { by_key: BTreeMap::new(), max_depth: None };
+        let mut merged = Self {
+            by_key: BTreeMap::new(),
+            max_depth: None,
+        };
         let mut ascending: Vec<&AddRef<'_>> = adds.iter().collect();
         ascending.sort_by_key(|add| add.rank());
         for add in ascending {
-            let Some(pin) = decode(add.value) else { continue };
+            let Some(pin) = decode(add.value) else {
+                continue;
+            };
             let mut claims = claims_of(&pin);
-            let versions = versions_of(add, &claims).or_else(|| inferred_versions(add, &claims, adds));
-            merged.max_depth = Some(pin.max_depth).filter(|depth| *depth != 0).or(merged.max_depth);
+            let versions =
+                versions_of(add, &claims).or_else(|| inferred_versions(add, &claims, adds));
+            merged.max_depth = Some(pin.max_depth)
+                .filter(|depth| *depth != 0)
+                .or(merged.max_depth);
             for (key, version) in versions.unwrap_or_default() {
                 let claim = claims.remove(&key);
                 let entry = merged.by_key.entry(key).or_insert_with(|| Entry {
@@ -112,30 +134,48 @@ impl Merged {
         let claims = |value| decode(value).as_ref().map(claims_of).unwrap_or_default();
         let (before, now) = (decode(read), decode(value));
         // A party that pins again with the same options changes only the timestamp. That must beat a concurrent release.
-        let renewed = before.zip(now).filter(|(before, now)| before.timestamp != now.timestamp);
-        let renewed = renewed.and_then(|(_, now)| now.claims().into_iter().next()).map(|lead| lead.party);
+        let renewed = before
+            .zip(now)
+            .filter(|(before, now)| before.timestamp != now.timestamp);
+        let renewed = renewed
+            .and_then(|(_, now)| now.claims().into_iter().next())
+            .map(|lead| lead.party);
         let (before, now) = (claims(read), claims(value));
         let mut versions = Vec::new();
         for (key, claim) in &now {
             let is_unchanged = before.get(key).is_some_and(|old| old.is_same(claim))
                 && renewed.as_ref() != Some(&claim.party);
             // If the writer has not seen the latest version of a claim, its copy must not compete with that version.
-            let current = self
-                .by_key
-                .get(key)
-                .filter(|entry| entry.claim.as_ref().is_some_and(|other| other.is_same(claim)));
-            let version = if is_unchanged { current.map_or(0, |entry| entry.version) } else { height };
-            versions.push(ClaimVersion { key: key.clone(), version });
+            let current = self.by_key.get(key).filter(|entry| {
+                entry
+                    .claim
+                    .as_ref()
+                    .is_some_and(|other| other.is_same(claim))
+            });
+            let version = if is_unchanged {
+                current.map_or(0, |entry| entry.version)
+            } else {
+                height
+            };
+            versions.push(ClaimVersion {
+                key: key.clone(),
+                version,
+            });
         }
-        for (key, entry) in
-            self.by_key.iter().filter(|(key, entry)| entry.is_stored && !now.contains_key(*key))
+        for (key, entry) in self
+            .by_key
+            .iter()
+            .filter(|(key, entry)| entry.is_stored && !now.contains_key(*key))
         {
             if entry
                 .claim
                 .as_ref()
                 .is_none_or(|claim| before.get(key).is_some_and(|seen| seen.is_same(claim)))
             {
-                versions.push(ClaimVersion { key: key.clone(), version: entry.version });
+                versions.push(ClaimVersion {
+                    key: key.clone(),
+                    version: entry.version,
+                });
             }
         }
         let mut value = value.to_vec();
@@ -147,9 +187,15 @@ impl Merged {
     pub(super) fn correct(&self, value: &[u8]) -> Option<Vec<u8>> {
         let mut pin = decode(value)?;
         let shown = pin.claims();
-        let mut claims: Vec<Claim> = self.by_key.values().filter_map(|entry| entry.claim.clone()).collect();
+        let mut claims: Vec<Claim> = self
+            .by_key
+            .values()
+            .filter_map(|entry| entry.claim.clone())
+            .collect();
         if claims.len() == shown.len()
-            && shown.iter().all(|claim| claims.iter().any(|other| other.is_same(claim)))
+            && shown
+                .iter()
+                .all(|claim| claims.iter().any(|other| other.is_same(claim)))
         {
             return None;
         }
@@ -157,7 +203,10 @@ impl Merged {
             return Some(Vec::new());
         }
         claims.sort_by_key(|claim| {
-            shown.iter().position(|other| other.party == claim.party).unwrap_or(usize::MAX)
+            shown
+                .iter()
+                .position(|other| other.party == claim.party)
+                .unwrap_or(usize::MAX)
         });
         let (was_everywhere, factors) = (pin.is_pin_everywhere(), pin.options.factors());
         pin.set_claims(claims);
@@ -167,16 +216,24 @@ impl Merged {
             // The pin has no allocations, and only a peer with metrics can choose them.
             pin.options.set_factors(factors);
         }
-        if let Some(depth) = self.max_depth.filter(|_| pin.max_depth == 0 && pin.reference.is_none()) {
+        if let Some(depth) = self
+            .max_depth
+            .filter(|_| pin.max_depth == 0 && pin.reference.is_none())
+        {
             (pin.max_depth, pin.options.mode) = (depth, PinMode::Recursive);
         }
         let mut corrected = pin_pb::encode(&pin);
         if decode(value).is_some_and(|shown| pin_pb::encode(&shown) == corrected) {
             return None;
         }
-        let version =
-            |(key, entry): (&String, &Entry)| ClaimVersion { key: key.clone(), version: entry.version };
-        pin_pb::put_claim_versions(&mut corrected, &self.by_key.iter().map(version).collect::<Vec<_>>());
+        let version = |(key, entry): (&String, &Entry)| ClaimVersion {
+            key: key.clone(),
+            version: entry.version,
+        };
+        pin_pb::put_claim_versions(
+            &mut corrected,
+            &self.by_key.iter().map(version).collect::<Vec<_>>(),
+        );
         Some(corrected)
     }
 }

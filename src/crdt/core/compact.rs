@@ -11,7 +11,9 @@ use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 
 use super::adds::AddRef;
-use super::{COMPACTED_KEY, Effects, Error, Row, State, causal_context, checkpoint, keys, reconcile};
+use super::{
+    COMPACTED_KEY, Effects, Error, Row, State, causal_context, checkpoint, keys, reconcile,
+};
 
 /// Maximum number of blocks examined in one compaction step.
 const STEP_ROWS: usize = 256;
@@ -61,16 +63,25 @@ impl State {
         let n_over = self.past_max_heights.len().saturating_sub(n_kept);
         let height = self.past_max_heights.drain(..n_over).next_back();
         if let Some(height) = height.filter(|_| self.compacting.is_none()) {
-            self.compacting = Some(CompactionPass { height, after: Vec::new() });
+            self.compacting = Some(CompactionPass {
+                height,
+                after: Vec::new(),
+            });
         }
     }
 
     /// Examines the next blocks of the running compaction pass.
-    pub(super) fn compaction_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+    pub(super) fn compaction_step(
+        &mut self,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
         if reconcile::sweep(view, effects)? {
             return Ok(());
         }
-        let Some(mut compacting) = self.compacting.take() else { return Ok(()) };
+        let Some(mut compacting) = self.compacting.take() else {
+            return Ok(());
+        };
         let (mut n_rows, mut n_bytes, mut failure) = (0, 0, None);
         let after = (!compacting.after.is_empty()).then_some(compacting.after.clone());
         view.scan(Table::Blocks, b"", after.as_deref(), &mut |node, row| {
@@ -105,10 +116,13 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<usize, Error> {
-        let Some(cid) = crdt_pb::cid_of_multihash(node).filter(|_| blocks::is_processed(row)) else {
+        let Some(cid) = crdt_pb::cid_of_multihash(node).filter(|_| blocks::is_processed(row))
+        else {
             return Ok(0);
         };
-        let Ok(decoded) = crdt_pb::decode_node(&row[1..]) else { return Ok(0) };
+        let Ok(decoded) = crdt_pb::decode_node(&row[1..]) else {
+            return Ok(0);
+        };
         let is_checkpoint_node = checkpoint::is_checkpoint_node(&decoded);
         let delta = decoded.delta;
         if delta.priority > height || self.heads.contains(&cid) || self.walk.has_tip(&cid) {
@@ -133,16 +147,32 @@ impl State {
             }
             // If one DAG node writes a key several times, keep the greatest value. The same rule applies when a key's
             // value is recomputed after a delete.
-            let same = delta.elements.iter().filter(|other| keys::clean(other.key) == key);
-            let Some(greatest) = same.max_by_key(|other| other.value) else { continue };
-            effects.put(Table::Adds, pair, AddRef::of_element(node, delta.priority, greatest).row());
+            let same = delta
+                .elements
+                .iter()
+                .filter(|other| keys::clean(other.key) == key);
+            let Some(greatest) = same.max_by_key(|other| other.value) else {
+                continue;
+            };
+            effects.put(
+                Table::Adds,
+                pair,
+                AddRef::of_element(node, delta.priority, greatest).row(),
+            );
         }
         effects.put(
             Table::Merged,
             node.to_vec(),
-            causal_context::MergedNode { merged_in: 0, listed_in: 0 }.row(),
+            causal_context::MergedNode {
+                merged_in: 0,
+                listed_in: 0,
+            }
+            .row(),
         );
-        debug_assert!(self.is_compacted && !self.heads.contains(&cid), "compaction must keep the heads");
+        debug_assert!(
+            self.is_compacted && !self.heads.contains(&cid),
+            "compaction must keep the heads"
+        );
         effects.delete(Table::Blocks, node.to_vec());
         checkpoint::mark_needed(effects);
         effects.n_compacted += 1;

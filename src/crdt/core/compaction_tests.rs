@@ -10,8 +10,13 @@ use crate::protocol::set_pb::{Entry, SnapshotHeader};
 /// Makes the replica `to` merge all DAG nodes of the replica `from`.
 fn receive(from: &Replica, to: &mut Replica) {
     for (key, row) in from.rows(Table::Blocks) {
-        assert!(row.len() <= MAX_BLOCK_BYTES, "Go peers cannot fetch a node of {} bytes", row.len());
-        to.known.insert(crdt_pb::cid_of_multihash(&key).unwrap(), row[1..].to_vec());
+        assert!(
+            row.len() <= MAX_BLOCK_BYTES,
+            "Go peers cannot fetch a node of {} bytes",
+            row.len()
+        );
+        to.known
+            .insert(crdt_pb::cid_of_multihash(&key).unwrap(), row[1..].to_vec());
     }
     to.feed(Event::Announced(&from.state.heads().list()));
 }
@@ -24,15 +29,35 @@ fn find(replica: &Replica) -> Option<prune::Plan> {
 fn with_many_adds(n_adds: u64, value: &[u8]) -> Replica {
     let cid = |n: u64| crdt_pb::node_cid(&n.to_be_bytes());
     let add = |n| {
-        let value = if n == n_adds { value.to_vec() } else { b"old".to_vec() };
-        Add { node: blocks::key(&cid(n)), priority: n, value, stands_for: None }
+        let value = if n == n_adds {
+            value.to_vec()
+        } else {
+            b"old".to_vec()
+        };
+        Add {
+            node: blocks::key(&cid(n)),
+            priority: n,
+            value,
+            stands_for: None,
+        }
     };
-    let rows = [Entry { key: "/K".into(), adds: (1..=n_adds).map(add).collect() }];
+    let rows = [Entry {
+        key: "/K".into(),
+        adds: (1..=n_adds).map(add).collect(),
+    }];
     let nodes: Vec<_> = rows[0].adds.iter().map(|add| add.node.clone()).collect();
-    let header = SnapshotHeader { heads: vec![(cid(n_adds), n_adds)], ..SnapshotHeader::default() };
+    let header = SnapshotHeader {
+        heads: vec![(cid(n_adds), n_adds)],
+        ..SnapshotHeader::default()
+    };
     let mut replica = Replica::new();
     replica.feed(Event::Lean(true));
-    let rows = Step::Rows { range: "", after: "", to: None, rows: &rows };
+    let rows = Step::Rows {
+        range: "",
+        after: "",
+        to: None,
+        rows: &rows,
+    };
     for step in [Step::Begin, Step::Nodes(&nodes), rows, Step::End(&header)] {
         replica.feed(Event::Take(step));
     }
@@ -47,21 +72,35 @@ fn pruning_leaves_one_add_of_a_key_that_was_written_often() {
     replica.feed(Event::Prune(&plan));
     assert_eq!(replica.live(&["/K"])[0].len(), 1);
     assert_eq!(replica.values()["/K"], (100, b"new".to_vec()));
-    assert!(replica.changes.is_empty() && replica.rows(Table::Adds).is_empty() && find(&replica).is_none());
+    assert!(
+        replica.changes.is_empty()
+            && replica.rows(Table::Adds).is_empty()
+            && find(&replica).is_none()
+    );
 }
 
 #[test]
 fn pruning_keeps_an_add_that_a_late_delete_has_not_seen() {
     let (mut one, mut other) = (Replica::new(), Replica::new());
-    one.feed(Event::Put { key: "/K", value: b"concurrent" });
-    other.feed(Event::Put { key: "/OTHER", value: b"v" });
-    other.feed(Event::Put { key: "/K", value: b"higher" });
+    one.feed(Event::Put {
+        key: "/K",
+        value: b"concurrent",
+    });
+    other.feed(Event::Put {
+        key: "/OTHER",
+        value: b"v",
+    });
+    other.feed(Event::Put {
+        key: "/K",
+        value: b"higher",
+    });
     receive(&other, &mut one);
     other.feed(Event::Delete { key: "/K" });
     one.feed(Event::Lean(true));
     let mut plan = find(&one).unwrap();
-    let confirm =
-        |other: &Replica| kv::read(&other.kv, |view| prune::complete_heads(&plan.heads, view)).unwrap();
+    let confirm = |other: &Replica| {
+        kv::read(&other.kv, |view| prune::complete_heads(&plan.heads, view)).unwrap()
+    };
     assert_eq!(confirm(&other), None);
     receive(&one, &mut other);
     let theirs = confirm(&other).unwrap();
@@ -77,7 +116,11 @@ fn pruning_keeps_an_add_that_a_late_delete_has_not_seen() {
 fn pruning_keeps_base_of_conditional_add() {
     let mut replica = with_many_adds(3, b"pinned");
     for (read, value) in [(&b"pinned"[..], &b"repaired"[..]), (b"repaired", b"again")] {
-        replica.feed(Event::Replace(&[Replacement { key: "/K", read, value }]));
+        replica.feed(Event::Replace(&[Replacement {
+            key: "/K",
+            read,
+            value,
+        }]));
     }
     let plan = find(&replica).unwrap();
     replica.feed(Event::Prune(&plan));
@@ -91,7 +134,12 @@ fn large_tombstone_sets_are_split_into_nodes_that_go_peers_can_fetch() {
     let largest = vec![7; crdt_pb::MAX_VALUE_BYTES];
     for (n_adds, value) in [(70_000, None), (1000, Some(&largest))] {
         let (mut replica, mut other) = (with_many_adds(n_adds, b"v"), with_many_adds(n_adds, b"v"));
-        replica.feed(value.map_or(Event::Delete { key: "/K" }, |value| Event::Put { key: "/K", value }));
+        replica.feed(
+            value.map_or(Event::Delete { key: "/K" }, |value| Event::Put {
+                key: "/K",
+                value,
+            }),
+        );
         receive(&replica, &mut other);
         assert_eq!(other.live(&["/K"])[0].len(), usize::from(value.is_some()));
         assert!(other.values() == replica.values());
@@ -136,7 +184,11 @@ fn pruned_key_is_added_again_for_go_peers_because_they_unpin_for_any_tombstone()
         }
         let (checkpoint, values) = (replica.state.heads().list(), replica.values());
         (0..3).for_each(|_| replica.feed(Event::Reconcile(&[])));
-        assert_eq!(replica.state.heads().list() != checkpoint, is_pruned, "whether a correction was written");
+        assert_eq!(
+            replica.state.heads().list() != checkpoint,
+            is_pruned,
+            "whether a correction was written"
+        );
         assert_eq!(replica.values(), values);
     }
 }

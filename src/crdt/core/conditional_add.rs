@@ -44,7 +44,9 @@ pub struct Replacement<'a> {
 }
 
 /// Splits compare-and-swap writes into groups that each fit into one DAG node.
-pub fn split_into_nodes<'a, 'b>(items: &'a [Replacement<'b>]) -> impl Iterator<Item = &'a [Replacement<'b>]> {
+pub fn split_into_nodes<'a, 'b>(
+    items: &'a [Replacement<'b>],
+) -> impl Iterator<Item = &'a [Replacement<'b>]> {
     let mut rest = items;
     std::iter::from_fn(move || {
         let mut n_bytes = 0;
@@ -75,24 +77,48 @@ impl State {
             let is_as_read = Row::read(item.key, view)?.is_some_and(|row| row.value == item.read)
                 && !self.batch.touches(item.key)
                 && seen.insert(item.key);
-            let adds = if is_as_read { live(item.key, view)? } else { Vec::new() };
+            let adds = if is_as_read {
+                live(item.key, view)?
+            } else {
+                Vec::new()
+            };
             writes.push(best(&adds).map(|add| {
                 let value = match claims::are_involved(&adds) || may_have_marks(item.value) {
                     true => Merged::of(&adds)
-                        .stamp(item.read, item.value, self.heads.max_height().wrapping_add(1))
+                        .stamp(
+                            item.read,
+                            item.value,
+                            self.heads.max_height().wrapping_add(1),
+                        )
                         .into(),
                     false => Cow::from(item.value),
                 };
-                (item.key, n_edits.map(|n_edits| name_after(add, n_edits)).unwrap_or_default(), value)
+                (
+                    item.key,
+                    n_edits
+                        .map(|n_edits| name_after(add, n_edits))
+                        .unwrap_or_default(),
+                    value,
+                )
             }));
         }
         effects.replaced = writes.iter().map(Option::is_some).collect();
-        let elements: Vec<_> =
-            writes.iter().flatten().map(|(key, id, value)| Element { key, id, value }).collect();
+        let elements: Vec<_> = writes
+            .iter()
+            .flatten()
+            .map(|(key, id, value)| Element { key, id, value })
+            .collect();
         if elements.is_empty() {
             return Ok(());
         }
-        self.make_node(Delta { elements, ..Delta::default() }, view, effects)
+        self.make_node(
+            Delta {
+                elements,
+                ..Delta::default()
+            },
+            view,
+            effects,
+        )
     }
 
     /// Resolves a conflict on `key`. If a repair or an edit has undone a concurrent delete, deletes the key again. If
@@ -113,13 +139,26 @@ impl State {
                 None => return Ok(()),
             },
         };
-        let corrected = claims::are_involved(&adds).then(|| Merged::of(&adds).correct(add.value)).flatten();
+        let corrected = claims::are_involved(&adds)
+            .then(|| Merged::of(&adds).correct(add.value))
+            .flatten();
         match corrected.as_deref().or(is_hidden.then_some(add.value)) {
             Some([]) if corrected.is_some() => self.on_delete(key, view, effects),
             Some(value) if value.len() <= MAX_VALUE_BYTES => {
                 let id = name_after(&add, 0);
-                let elements = vec![Element { key, id: &id, value }];
-                self.make_node(Delta { elements, ..Delta::default() }, view, effects)
+                let elements = vec![Element {
+                    key,
+                    id: &id,
+                    value,
+                }];
+                self.make_node(
+                    Delta {
+                        elements,
+                        ..Delta::default()
+                    },
+                    view,
+                    effects,
+                )
             }
             _ => Ok(()),
         }
@@ -166,7 +205,9 @@ pub(super) fn on_element(
 /// Splits the `id` field of a repair or an edit into the id of the ordinary write that it replaces and the number of
 /// user edits since that write.
 pub(super) fn split_name(name: &str) -> (&str, u64) {
-    name.split_once('#').and_then(|(id, n)| Some((id, n.parse().ok()?))).unwrap_or((name, 0))
+    name.split_once('#')
+        .and_then(|(id, n)| Some((id, n.parse().ok()?)))
+        .unwrap_or((name, 0))
 }
 
 /// Returns the `id` field for a repair or an edit that replaces `add`. It holds the id of the original ordinary write
@@ -182,10 +223,18 @@ fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
 
 /// Among the repairs and edits that replace the write `base`, returns the one with the highest count of user edits, if
 /// that count exceeds `generation`.
-fn latest_edit<'a, 'b>(adds: &'b [AddRef<'a>], base: &str, generation: u64) -> Option<&'b AddRef<'a>> {
-    let named = adds.iter().filter_map(|add| Some((split_name(add.stands_for?), add)));
+fn latest_edit<'a, 'b>(
+    adds: &'b [AddRef<'a>],
+    base: &str,
+    generation: u64,
+) -> Option<&'b AddRef<'a>> {
+    let named = adds
+        .iter()
+        .filter_map(|add| Some((split_name(add.stands_for?), add)));
     let later = named.filter(|((id, other), _)| *id == base && *other > generation);
-    later.max_by_key(|((_, generation), add)| (*generation, add.rank())).map(|(_, add)| add)
+    later
+        .max_by_key(|((_, generation), add)| (*generation, add.rank()))
+        .map(|(_, add)| add)
 }
 
 /// After a delete has been merged, records whether the key's remaining value was written by a repair or an edit. If so,
@@ -237,7 +286,8 @@ pub(super) fn unmerged_bases(key: &str, view: &dyn KvRead) -> Result<Vec<String>
     }
     let live = live(key, view)?;
     for (base, _) in live.iter().filter_map(|add| add.stands_for).map(split_name) {
-        let is_known = bases.iter().any(|other| other == base) || live.iter().any(|add| add.id() == base);
+        let is_known =
+            bases.iter().any(|other| other == base) || live.iter().any(|add| add.id() == base);
         if !is_known && !adds::is_dead(key, base, view)? {
             bases.push(base.to_owned());
         }
@@ -252,8 +302,14 @@ pub fn is_unsettled(key: &str, view: &dyn KvRead) -> Result<bool, store::Error> 
 
 /// Returns whether a new value of a key may tombstone the earlier adds. It must not if they can have a claim that its
 /// writer has not seen.
-pub(super) fn may_supersede(key: &str, value: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
-    let Some(row) = Row::read(key, view)? else { return Ok(true) };
+pub(super) fn may_supersede(
+    key: &str,
+    value: &[u8],
+    view: &dyn KvRead,
+) -> Result<bool, store::Error> {
+    let Some(row) = Row::read(key, view)? else {
+        return Ok(true);
+    };
     Ok(!may_have_marks(value) && !may_have_marks(row.value) && !is_unsettled(key, view)?)
 }
 
@@ -274,7 +330,10 @@ pub fn unsettled(view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
 fn flagged_keys(prefix: &[u8], view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
     let mut found = Vec::new();
     view.scan(Table::Meta, prefix, None, &mut |row, _| {
-        found.extend(row.get(prefix.len()..).and_then(|key| String::from_utf8(key.to_vec()).ok()));
+        found.extend(
+            row.get(prefix.len()..)
+                .and_then(|key| String::from_utf8(key.to_vec()).ok()),
+        );
         ControlFlow::Continue(())
     })?;
     Ok(found)
@@ -319,7 +378,9 @@ pub(super) fn evaluate_adds<'a>(
     let edit = match evaluate_base(adds, base, is_dead)? {
         Verdict::Valid => latest_edit(adds, base, generation),
         Verdict::Hides(add) => {
-            return Ok(Verdict::Hides(latest_edit(adds, &add.id(), 0).cloned().unwrap_or(add)));
+            return Ok(Verdict::Hides(
+                latest_edit(adds, &add.id(), 0).cloned().unwrap_or(add),
+            ));
         }
         Verdict::Dead => return Ok(Verdict::Dead),
     };
@@ -373,7 +434,10 @@ mod tests {
     /// Returns two replicas that share one key and only synchronize when the test tells them to.
     fn two_replicas() -> [Replica; 2] {
         let (mut one, mut other) = (Replica::new(), Replica::new());
-        one.feed(Event::Put { key: "/K", value: b"read" });
+        one.feed(Event::Put {
+            key: "/K",
+            value: b"read",
+        });
         exchange(&mut one, &mut other);
         [one, other]
     }
@@ -393,7 +457,11 @@ mod tests {
     }
 
     fn replace(replica: &mut Replica, read: &[u8], value: &[u8]) {
-        replica.feed(Event::Replace(&[Replacement { key: "/K", read, value }]));
+        replica.feed(Event::Replace(&[Replacement {
+            key: "/K",
+            read,
+            value,
+        }]));
     }
 
     fn resolved(one: &mut Replica, other: &mut Replica) -> Option<String> {
@@ -401,7 +469,10 @@ mod tests {
         one.feed(Event::Settle { key: "/K" });
         exchange(one, other);
         let value = |replica: &Replica| {
-            replica.values().remove("/K").map(|(_, value)| String::from_utf8(value).unwrap())
+            replica
+                .values()
+                .remove("/K")
+                .map(|(_, value)| String::from_utf8(value).unwrap())
         };
         assert_eq!(value(one), value(other));
         value(one)
@@ -420,22 +491,34 @@ mod tests {
     fn delete_during_a_walk_also_removes_the_base_that_has_not_arrived() {
         for is_batched in [false, true] {
             let (mut writer, mut behind) = (Replica::new(), Replica::new());
-            writer.feed(Event::Put { key: "/K", value: b"read" });
+            writer.feed(Event::Put {
+                key: "/K",
+                value: b"read",
+            });
             replace(&mut writer, b"read", b"replaced");
             replace(&mut writer, b"replaced", b"again");
             let block_of = |cid: &Cid| {
                 let read = |view: &dyn KvRead| {
                     blocks::get(view, &blocks::key(cid)).map(|block| block.unwrap().data.to_vec())
                 };
-                Event::Block { cid: *cid, data: kv::read(&writer.kv, read).unwrap() }
+                Event::Block {
+                    cid: *cid,
+                    data: kv::read(&writer.kv, read).unwrap(),
+                }
             };
-            let [base, middle, head] = writer.made[..] else { panic!("each write makes one node") };
+            let [base, middle, head] = writer.made[..] else {
+                panic!("each write makes one node")
+            };
             behind.feed_one(Event::Announced(&[head]));
             behind.feed_one(block_of(&head));
             assert!(behind.values().contains_key("/K"));
 
             if is_batched {
-                behind.feed_one(Event::Queue { key: "/K", value: None, is_journalled: true });
+                behind.feed_one(Event::Queue {
+                    key: "/K",
+                    value: None,
+                    is_journalled: true,
+                });
                 behind.feed_one(Event::Commit);
             } else {
                 behind.feed_one(Event::Delete { key: "/K" });
@@ -449,20 +532,33 @@ mod tests {
     #[test]
     fn concurrent_put_wins_over_conditional_write() {
         let [mut one, mut other] = two_replicas();
-        one.feed(Event::Put { key: "/K", value: b"anew" });
+        one.feed(Event::Put {
+            key: "/K",
+            value: b"anew",
+        });
         replace(&mut other, b"read", b"replaced");
         replace(&mut other, b"replaced", b"z");
         assert_eq!(resolved(&mut one, &mut other).as_deref(), Some("anew"));
 
         let [mut one, mut other] = two_replicas();
         one.feed(Event::Delete { key: "/K" });
-        one.feed(Event::Put { key: "/K", value: b"anew" });
+        one.feed(Event::Put {
+            key: "/K",
+            value: b"anew",
+        });
         replace(&mut other, b"read", b"replaced");
         assert_eq!(resolved(&mut one, &mut other).as_deref(), Some("anew"));
     }
 
     fn edit(replica: &mut Replica, read: &[u8], value: &[u8], survives_deletes: bool) {
-        replica.feed(Event::Edit { item: Replacement { key: "/K", read, value }, survives_deletes });
+        replica.feed(Event::Edit {
+            item: Replacement {
+                key: "/K",
+                read,
+                value,
+            },
+            survives_deletes,
+        });
     }
 
     #[test]
@@ -493,7 +589,11 @@ mod tests {
     fn conditional_write_is_skipped_if_value_changed() {
         let [mut one, _] = two_replicas();
         replace(&mut one, b"something else", b"replaced");
-        one.feed(Event::Queue { key: "/K", value: None, is_journalled: true });
+        one.feed(Event::Queue {
+            key: "/K",
+            value: None,
+            is_journalled: true,
+        });
         replace(&mut one, b"read", b"replaced");
         assert_eq!(one.made.len(), 1);
     }

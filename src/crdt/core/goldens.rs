@@ -30,7 +30,12 @@ fn blocks_by_cid() -> HashMap<Cid, Vec<u8>> {
         blocks.insert(cid(node), hex::decode(block.as_str().unwrap()).unwrap());
     };
     for history in histories() {
-        for step in history["steps"].as_array().unwrap().iter().filter(|step| step.get("block").is_some()) {
+        for step in history["steps"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|step| step.get("block").is_some())
+        {
             insert(&step["node"], &step["block"]);
         }
     }
@@ -56,24 +61,55 @@ fn recorded_nodes_decode_and_encode_as_in_go() {
         let block = blocks.remove(&cid(&decoded["cid"])).unwrap();
         assert_eq!(crdt_pb::node_cid(&block), cid(&decoded["cid"]), "{title}");
 
-        let values: Vec<_> = decoded["elements"].as_array().unwrap().iter().map(|e| text_of(&e[1])).collect();
-        let values: Vec<_> = values.into_iter().map(|value| hex::decode(value).unwrap()).collect();
+        let values: Vec<_> = decoded["elements"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|e| text_of(&e[1]))
+            .collect();
+        let values: Vec<_> = values
+            .into_iter()
+            .map(|value| hex::decode(value).unwrap())
+            .collect();
         let elements = decoded["elements"].as_array().unwrap().iter().zip(&values);
         let tombstones = decoded["tombstones"].as_array().unwrap().iter();
         let delta = Delta {
-            elements: elements.map(|(e, value)| Element { key: text_of(&e[0]), id: "", value }).collect(),
+            elements: elements
+                .map(|(e, value)| Element {
+                    key: text_of(&e[0]),
+                    id: "",
+                    value,
+                })
+                .collect(),
             tombstones: tombstones
-                .map(|t| Element { key: text_of(&t[0]), id: text_of(&t[1]), value: b"" })
+                .map(|t| Element {
+                    key: text_of(&t[0]),
+                    id: text_of(&t[1]),
+                    value: b"",
+                })
                 .collect(),
             priority: decoded["priority"].as_u64().unwrap(),
         };
-        let parents: Vec<_> = decoded["parents"].as_array().unwrap().iter().map(cid).collect();
+        let parents: Vec<_> = decoded["parents"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(cid)
+            .collect();
 
         let node = crdt_pb::decode_node(&block).unwrap();
         assert_eq!(node.delta, delta, "{title}");
         assert_eq!(node.links, parents, "{title}");
-        assert_eq!(delta.encoded_len(), delta_len(&block, parents.len()), "{title}");
-        assert_eq!(hex::encode(crdt_pb::encode_node(&parents, &delta)), hex::encode(&block), "{title}");
+        assert_eq!(
+            delta.encoded_len(),
+            delta_len(&block, parents.len()),
+            "{title}"
+        );
+        assert_eq!(
+            hex::encode(crdt_pb::encode_node(&parents, &delta)),
+            hex::encode(&block),
+            "{title}"
+        );
     }
     let unreadable: Vec<_> = blocks.into_values().collect();
     assert_eq!(unreadable, [vec![0xff; 4]]);
@@ -93,11 +129,21 @@ fn recorded_histories_list_same_pins_as_go() {
     for history in histories() {
         // A recorded test history has an `ours` entry with a different expected result if ipfs-cluster-rs deliberately
         // differs from go-ds-crdt.
-        let variant = if history["ours"].is_null() { "expected" } else { "ours" };
+        let variant = if history["ours"].is_null() {
+            "expected"
+        } else {
+            "ours"
+        };
         let listed = history[variant]["listed"].as_array().unwrap();
-        let expected: BTreeMap<_, _> = listed.iter().map(|p| (cid(&p["cid"]), text_of(&p["name"]))).collect();
+        let expected: BTreeMap<_, _> = listed
+            .iter()
+            .map(|p| (cid(&p["cid"]), text_of(&p["name"])))
+            .collect();
         let (pins, _) = pinset(replay(&history)).page(None, 10_000).unwrap();
-        let found: BTreeMap<_, _> = pins.iter().map(|pin| (pin.cid, pin.options.name.as_str())).collect();
+        let found: BTreeMap<_, _> = pins
+            .iter()
+            .map(|pin| (pin.cid, pin.options.name.as_str()))
+            .collect();
         assert_eq!(found, expected, "history {}", history["name"]);
         assert_eq!(pins.len(), listed.len(), "history {}", history["name"]);
     }
@@ -116,10 +162,14 @@ fn pins_of_two_writers_are_listed_as_in_go() {
     let mut out = Vec::new();
     state::export(&pinset(replica), &mut out).unwrap();
     let found = String::from_utf8(out).unwrap();
-    let found: BTreeSet<_> =
-        lines(&found).map(|mut pin| pin.as_object_mut().map(|pin| format!("{pin:?}"))).collect();
+    let found: BTreeSet<_> = lines(&found)
+        .map(|mut pin| pin.as_object_mut().map(|pin| format!("{pin:?}")))
+        .collect();
     let listed = recorded["listed"].as_array().unwrap();
-    let expected: BTreeSet<_> = listed.iter().map(|pin| pin.as_object().map(|p| format!("{p:?}"))).collect();
+    let expected: BTreeSet<_> = listed
+        .iter()
+        .map(|pin| pin.as_object().map(|p| format!("{p:?}")))
+        .collect();
     assert_eq!(found, expected);
     assert_eq!(listed.len(), 51);
 }
@@ -140,7 +190,10 @@ fn go_rows(replica: &Replica) -> BTreeMap<String, String> {
         }
     }
     for (head, height) in replica.state.heads().heights() {
-        put(format!("/c/h{}", encode_key(&head.hash().to_bytes())), &uvarint(height));
+        put(
+            format!("/c/h{}", encode_key(&head.hash().to_bytes())),
+            &uvarint(height),
+        );
     }
     for (place, table) in [("s", Table::Adds), ("t", Table::Tombs)] {
         for pair in replica.pairs(table) {
@@ -158,11 +211,19 @@ fn go_rows(replica: &Replica) -> BTreeMap<String, String> {
 fn three_recorded_datastores_hold_the_same_rows() {
     let stores: Vec<_> = lines(include_str!("../../../fixtures/crdt/stores.jsonl")).collect();
     for store in &stores {
-        let history = histories().find(|history| history["name"] == store["name"]).unwrap();
+        let history = histories()
+            .find(|history| history["name"] == store["name"])
+            .unwrap();
         let rows = store["rows"].as_array().unwrap().iter();
-        let expected: BTreeMap<_, _> =
-            rows.map(|row| (text_of(&row[0]).to_owned(), text_of(&row[1]).to_owned())).collect();
-        assert_eq!(go_rows(&replay(&history)), expected, "history {}", store["name"]);
+        let expected: BTreeMap<_, _> = rows
+            .map(|row| (text_of(&row[0]).to_owned(), text_of(&row[1]).to_owned()))
+            .collect();
+        assert_eq!(
+            go_rows(&replay(&history)),
+            expected,
+            "history {}",
+            store["name"]
+        );
     }
     assert_eq!(stores.len(), 3);
 }
@@ -173,8 +234,9 @@ fn random_histories_produce_same_rows_as_go() {
     let mut n_histories = 0;
     for history in lines(include_str!("../../../fixtures/crdt/by-chance.jsonl")) {
         let rows = history["rows"].as_object().unwrap().iter();
-        let expected: BTreeMap<_, _> =
-            rows.map(|(key, value)| (key.clone(), text_of(value).to_owned())).collect();
+        let expected: BTreeMap<_, _> = rows
+            .map(|(key, value)| (key.clone(), text_of(value).to_owned()))
+            .collect();
         let mut found = go_rows(&replay(&history));
         found.retain(|key, _| !key.starts_with("/c/b/blocks/"));
         assert_eq!(found, expected, "history {}", history["name"]);
@@ -187,11 +249,27 @@ fn random_histories_produce_same_rows_as_go() {
 /// as one head, and skips unknown fields as protobuf specifies.
 #[test]
 fn legacy_and_extended_broadcasts_are_decoded() {
-    let history = histories().find(|history| history["name"] == "legacy-broadcast").unwrap();
+    let history = histories()
+        .find(|history| history["name"] == "legacy-broadcast")
+        .unwrap();
     let mut n_broadcasts = 0;
-    for step in history["steps"].as_array().unwrap().iter().filter(|step| step.get("broadcast").is_some()) {
-        let heads = crdt_pb::decode_heads(&hex::decode(text_of(&step["broadcast"])).unwrap()).unwrap();
-        assert_eq!(heads, step["heads"].as_array().unwrap().iter().map(cid).collect::<Vec<_>>());
+    for step in history["steps"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|step| step.get("broadcast").is_some())
+    {
+        let heads =
+            crdt_pb::decode_heads(&hex::decode(text_of(&step["broadcast"])).unwrap()).unwrap();
+        assert_eq!(
+            heads,
+            step["heads"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(cid)
+                .collect::<Vec<_>>()
+        );
         n_broadcasts += 1;
     }
     assert_eq!(n_broadcasts, 2);

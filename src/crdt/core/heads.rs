@@ -51,7 +51,11 @@ impl Heads {
 
     /// Returns the height of the highest head, or 0 if there are no heads.
     pub fn max_height(&self) -> u64 {
-        self.heights.values().map(|(_, height)| *height).max().unwrap_or(0)
+        self.heights
+            .values()
+            .map(|(_, height)| *height)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns whether there are no heads.
@@ -65,7 +69,11 @@ impl Heads {
 
     pub(super) fn add(&mut self, cid: Cid, height: u64, effects: &mut Effects) {
         self.heights.insert(cid.to_bytes(), (cid, height));
-        effects.put(Table::Heads, cid.hash().to_bytes(), height.to_be_bytes().to_vec());
+        effects.put(
+            Table::Heads,
+            cid.hash().to_bytes(),
+            height.to_be_bytes().to_vec(),
+        );
     }
 
     pub(super) fn remove(&mut self, cid: &Cid, effects: &mut Effects) {

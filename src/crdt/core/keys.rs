@@ -35,7 +35,9 @@ pub fn clean(key: &str) -> Cow<'_, str> {
 fn is_clean(key: &str) -> bool {
     match key.as_bytes() {
         [b'/', rest @ ..] if rest.iter().all(|b| !matches!(b, b'/' | b'.')) => true,
-        [b'/', ..] => key[1..].split('/').all(|part| !matches!(part, "" | "." | "..")),
+        [b'/', ..] => key[1..]
+            .split('/')
+            .all(|part| !matches!(part, "" | "." | "..")),
         _ => false,
     }
 }
@@ -62,7 +64,9 @@ pub fn pair_prefix(key: &str) -> Vec<u8> {
     match u8::try_from(out.len() - 1) {
         Ok(length) if length < 0xff => out[0] = length,
         _ => {
-            let length = u32::try_from(out.len() - 1).unwrap_or(u32::MAX).to_be_bytes();
+            let length = u32::try_from(out.len() - 1)
+                .unwrap_or(u32::MAX)
+                .to_be_bytes();
             out[0] = 0xff;
             out.splice(1..1, length);
         }
@@ -139,15 +143,29 @@ mod tests {
 
     #[test]
     fn pairs_of_a_key_are_distinguished_from_those_of_longer_keys() {
-        let texts = ["/", "/a", "/a/b", "/AFKREI", "/AFKREIAA", &format!("/{}", "x".repeat(300))];
+        let texts = [
+            "/",
+            "/a",
+            "/a/b",
+            "/AFKREI",
+            "/AFKREIAA",
+            &format!("/{}", "x".repeat(300)),
+        ];
         let prefixes: Vec<_> = texts.iter().map(|text| pair_prefix(text)).collect();
         for (i, a) in prefixes.iter().enumerate() {
             for b in &prefixes[i + 1..] {
                 assert!(!a.starts_with(b) && !b.starts_with(a));
             }
-            for id in ["/CIQO4PNZCNR3O4PO6WNREKBAN664UIMDBSINA7B3X5HRVUWNX2PVDSQ", "any/thing", ""] {
+            for id in [
+                "/CIQO4PNZCNR3O4PO6WNREKBAN664UIMDBSINA7B3X5HRVUWNX2PVDSQ",
+                "any/thing",
+                "",
+            ] {
                 assert_eq!(id_of_pair(&pair(a, id)[a.len()..]).as_deref(), Some(id));
-                assert_eq!(texts_of_pair(&pair(a, id)), Some((texts[i].to_owned(), id.to_owned())));
+                assert_eq!(
+                    texts_of_pair(&pair(a, id)),
+                    Some((texts[i].to_owned(), id.to_owned()))
+                );
             }
         }
     }

@@ -262,25 +262,68 @@ impl State {
         let mut effects = Effects::default();
         match event {
             Event::Put { key, value } => {
-                let supersedes = self.is_compacted && conditional_add::may_supersede(key, value, view)?;
-                let before = if supersedes { adds::live_ids(key, view)? } else { Vec::new() };
-                let tombstones = before.iter().map(|id| Element { key, id, value: b"" }).collect();
+                let supersedes =
+                    self.is_compacted && conditional_add::may_supersede(key, value, view)?;
+                let before = if supersedes {
+                    adds::live_ids(key, view)?
+                } else {
+                    Vec::new()
+                };
+                let tombstones = before
+                    .iter()
+                    .map(|id| Element {
+                        key,
+                        id,
+                        value: b"",
+                    })
+                    .collect();
                 let elements = vec![Element { key, id: "", value }];
-                self.make_node(Delta { elements, tombstones, priority: 0 }, view, &mut effects)?;
+                self.make_node(
+                    Delta {
+                        elements,
+                        tombstones,
+                        priority: 0,
+                    },
+                    view,
+                    &mut effects,
+                )?;
             }
             Event::Delete { key } => self.on_delete(key, view, &mut effects)?,
             // A delete of a key that does not exist is ignored, as in `Event::Delete`. Deletes that must be stored to
             // survive a restart (`is_journalled`) are always added to the batch.
-            Event::Queue { key, value: None, is_journalled: false } if !self.has_live_add(key, view)? => {}
-            Event::Queue { key, value, is_journalled } => {
-                self.batch.add(key, value, is_journalled, self.is_compacted, view, &mut effects)?;
+            Event::Queue {
+                key,
+                value: None,
+                is_journalled: false,
+            } if !self.has_live_add(key, view)? => {}
+            Event::Queue {
+                key,
+                value,
+                is_journalled,
+            } => {
+                self.batch.add(
+                    key,
+                    value,
+                    is_journalled,
+                    self.is_compacted,
+                    view,
+                    &mut effects,
+                )?;
                 if self.batch.is_too_large() {
                     self.on_commit(view, &mut effects)?;
                 }
             }
             Event::Replace(items) => self.on_replace(items, Some(0), view, &mut effects)?,
-            Event::Edit { item, survives_deletes } => {
-                self.on_replace(&[item], (!survives_deletes).then_some(1), view, &mut effects)?;
+            Event::Edit {
+                item,
+                survives_deletes,
+            } => {
+                self.on_replace(
+                    &[item],
+                    (!survives_deletes).then_some(1),
+                    view,
+                    &mut effects,
+                )?;
             }
             Event::Settle { key } => self.resolve_conflict(key, view, &mut effects)?,
             Event::Commit => self.on_commit(view, &mut effects)?,
@@ -358,15 +401,34 @@ impl State {
         }
     }
 
-    fn on_delete(&mut self, key: &str, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+    fn on_delete(
+        &mut self,
+        key: &str,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
         let mut ids = adds::live_ids(key, view)?;
         if ids.is_empty() {
             return Ok(());
         }
         ids.extend(conditional_add::unmerged_bases(key, view)?);
         ids.extend(checkpoint::aliases(key, view)?);
-        let tombstones = ids.iter().map(|id| Element { key, id, value: b"" }).collect();
-        self.make_node(Delta { tombstones, ..Delta::default() }, view, effects)
+        let tombstones = ids
+            .iter()
+            .map(|id| Element {
+                key,
+                id,
+                value: b"",
+            })
+            .collect();
+        self.make_node(
+            Delta {
+                tombstones,
+                ..Delta::default()
+            },
+            view,
+            effects,
+        )
     }
 
     fn has_live_add(&self, key: &str, view: &dyn KvRead) -> Result<bool, Error> {
@@ -397,12 +459,17 @@ impl State {
         let mut top = delta.clone();
         let mut n_bytes = top.encoded_len();
         while n_bytes > MAX_DELTA_BYTES && !top.tombstones.is_empty() {
-            let (mut tombstones, rest) = (Vec::new(), n_bytes.saturating_sub(SPLIT_TOMBSTONE_BYTES));
+            let (mut tombstones, rest) =
+                (Vec::new(), n_bytes.saturating_sub(SPLIT_TOMBSTONE_BYTES));
             while let Some(tombstone) = top.tombstones.pop_if(|_| n_bytes > rest) {
                 n_bytes -= tombstone.encoded_len();
                 tombstones.push(tombstone);
             }
-            let below = Delta { elements: Vec::new(), tombstones, priority: top.priority };
+            let below = Delta {
+                elements: Vec::new(),
+                tombstones,
+                priority: top.priority,
+            };
             parents = vec![store_node(&parents, &below, effects)];
             top.priority = top.priority.wrapping_add(1);
         }
@@ -469,6 +536,7 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
             ControlFlow::Continue(())
         })?;
     }
-    rows.iter().try_for_each(|row| transaction.delete(Table::Meta, row).map(drop))?;
+    rows.iter()
+        .try_for_each(|row| transaction.delete(Table::Meta, row).map(drop))?;
     conditional_add::forget(transaction)
 }

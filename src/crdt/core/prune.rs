@@ -63,7 +63,9 @@ pub fn complete_heads(merged: &[Cid], view: &dyn KvRead) -> Result<Option<Vec<Ci
 /// Searches the database for older versions of rewritten pins, starting after `cursor`, and advances the cursor. The
 /// cursor is reset at the end of the table.
 pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Error> {
-    let Some(heads) = complete_heads(&[], view)? else { return Ok(None) };
+    let Some(heads) = complete_heads(&[], view)? else {
+        return Ok(None);
+    };
     let (mut found, mut n_adds, mut last) = (Vec::new(), 0, Vec::new());
     let after = (!cursor.is_empty()).then_some(cursor.as_slice());
     view.scan(Table::Adds, b"", after, &mut |pair, _| {
@@ -77,12 +79,21 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
         ControlFlow::Break(())
     })?;
     *cursor = last;
-    let (mut plan, mut n_left) = (Plan { heads, keys: Vec::new() }, MAX_ADDS);
+    let (mut plan, mut n_left) = (
+        Plan {
+            heads,
+            keys: Vec::new(),
+        },
+        MAX_ADDS,
+    );
     for key in found {
-        let Some(mut superseded) = superseded(key, view)? else { continue };
+        let Some(mut superseded) = superseded(key, view)? else {
+            continue;
+        };
         superseded.removed.truncate(n_left);
         n_left -= superseded.removed.len();
-        plan.keys.extend(Some(superseded).filter(|superseded| !superseded.removed.is_empty()));
+        plan.keys
+            .extend(Some(superseded).filter(|superseded| !superseded.removed.is_empty()));
     }
     Ok(Some(plan).filter(|plan| !plan.keys.is_empty()))
 }
@@ -93,7 +104,9 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
 fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Error> {
     let live = adds::live(&key, view)?;
     let plain = live.iter().filter(|add| add.stands_for.is_none());
-    let Some(plain_height) = plain.map(|add| add.priority).max() else { return Ok(None) };
+    let Some(plain_height) = plain.map(|add| add.priority).max() else {
+        return Ok(None);
+    };
     if conditional_add::evaluate_adds(&live, |id| adds::is_dead(&key, id, view))?
         != conditional_add::Verdict::Valid
     {
@@ -105,14 +118,28 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
     }
     let height = adds::best(&live).map_or(0, |add| add.priority);
     let (mut kept, mut removed) = (Vec::new(), Vec::new());
-    for AddRef { node, priority, stands_for, .. } in live {
+    for AddRef {
+        node,
+        priority,
+        stands_for,
+        ..
+    } in live
+    {
         // Skip a key with a version that came from an aborted snapshot transfer. That version is not an ancestor of the
         // local heads, so confirming the heads would not show that other members have it.
         if !causal_context::is_merged(&node, view)? {
             return Ok(None);
         }
-        let needed = if stands_for.is_some() { height } else { plain_height };
-        if priority < needed { removed.push(node) } else { kept.push(node) }
+        let needed = if stands_for.is_some() {
+            height
+        } else {
+            plain_height
+        };
+        if priority < needed {
+            removed.push(node)
+        } else {
+            kept.push(node)
+        }
     }
     Ok(Some(Superseded { key, kept, removed }))
 }
@@ -146,7 +173,21 @@ impl State {
             return Ok(());
         }
         effects.n_pruned = dead.len();
-        let tombstones = dead.iter().map(|(key, id)| Element { key, id, value: b"" }).collect();
-        self.make_node(Delta { tombstones, ..Delta::default() }, view, effects)
+        let tombstones = dead
+            .iter()
+            .map(|(key, id)| Element {
+                key,
+                id,
+                value: b"",
+            })
+            .collect();
+        self.make_node(
+            Delta {
+                tombstones,
+                ..Delta::default()
+            },
+            view,
+            effects,
+        )
     }
 }

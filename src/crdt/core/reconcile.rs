@@ -102,7 +102,11 @@ pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Er
         view.scan(Table::Meta, ROWS, None, &mut |key, _| {
             effects.delete(Table::Meta, key.to_vec());
             n_rows += 1;
-            if n_rows < STEP_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if n_rows < STEP_ROWS {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })?;
     }
     Ok(n_rows > 0)
@@ -118,7 +122,9 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let Some(checkpoint) = Checkpoint::load(view)?.filter(|_| !self.is_compacted) else { return Ok(()) };
+        let Some(checkpoint) = Checkpoint::load(view)?.filter(|_| !self.is_compacted) else {
+            return Ok(());
+        };
         let heads = self.heads.list();
         for head in announced.iter().chain(&heads) {
             let node = blocks::key(head);
@@ -162,8 +168,13 @@ impl State {
 
     /// Writes the next corrections for outdated pins of Go peers, or visits the next DAG node in the search for such
     /// pins.
-    pub(super) fn reconcile_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        let (Some(checkpoint), Some(mut reconciling)) = (Checkpoint::load(view)?, self.reconciling.take())
+    pub(super) fn reconcile_step(
+        &mut self,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let (Some(checkpoint), Some(mut reconciling)) =
+            (Checkpoint::load(view)?, self.reconciling.take())
         else {
             return Ok(());
         };
@@ -208,7 +219,11 @@ impl State {
             // The correction tombstones every version of the key that a Go peer may have, and then adds the current
             // value. That value therefore wins, and the Go peer pins the content again.
             let live = adds::live(&key, view)?;
-            dead.extend(live.iter().map(adds::AddRef::id).chain(checkpoint::aliases(&key, view)?));
+            dead.extend(
+                live.iter()
+                    .map(adds::AddRef::id)
+                    .chain(checkpoint::aliases(&key, view)?),
+            );
             dead.sort_unstable();
             dead.dedup();
             writer.add(&key, dead, &live, effects);
@@ -221,11 +236,16 @@ impl State {
 }
 
 /// Returns the next few keys of which Go peers may hold outdated versions, each with the ids of those versions.
-fn stale_adds(checkpoint: Checkpoint, view: &dyn KvRead) -> Result<Vec<(String, Vec<String>)>, Error> {
+fn stale_adds(
+    checkpoint: Checkpoint,
+    view: &dyn KvRead,
+) -> Result<Vec<(String, Vec<String>)>, Error> {
     let prefix = row(checkpoint, STALE, b"");
     let (mut found, mut n_rows) = (Vec::<(String, Vec<String>)>::new(), 0);
     view.scan(Table::Meta, &prefix, None, &mut |row, _| {
-        let text = row.get(prefix.len()..).and_then(|rest| std::str::from_utf8(rest).ok());
+        let text = row
+            .get(prefix.len()..)
+            .and_then(|rest| std::str::from_utf8(rest).ok());
         let Some((key, id)) = text.and_then(|text| text.rsplit_once('\0')) else {
             return ControlFlow::Continue(());
         };
@@ -253,8 +273,14 @@ impl Reconciling {
         let mut queued = Vec::new();
         view.scan(Table::Meta, &prefix, None, &mut |row, _| {
             let cid = row.get(prefix.len()..).and_then(crdt_pb::cid_of_multihash);
-            queued.extend(cid.filter(|cid| !self.waiting.contains(cid) && !self.unavailable.contains(cid)));
-            if queued.len() < STEP_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            queued.extend(
+                cid.filter(|cid| !self.waiting.contains(cid) && !self.unavailable.contains(cid)),
+            );
+            if queued.len() < STEP_ROWS {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })?;
         for cid in queued {
             let node = blocks::key(&cid);
@@ -266,7 +292,10 @@ impl Reconciling {
             }
             if self.waiting.len() < MAX_FETCHES {
                 self.waiting.insert(cid);
-                effects.fetch.push(Fetch { cid, tip: fetch_tip() });
+                effects.fetch.push(Fetch {
+                    cid,
+                    tip: fetch_tip(),
+                });
             }
         }
         self.has_work = false;
@@ -282,7 +311,8 @@ impl Reconciling {
         effects: &mut Effects,
     ) -> Result<(), Error> {
         let id = encode_key(node);
-        let decoded = crdt_pb::decode_node(block).map_err(|e| Error::Damaged(format!("node {id}: {e}")))?;
+        let decoded =
+            crdt_pb::decode_node(block).map_err(|e| Error::Damaged(format!("node {id}: {e}")))?;
         for parent in checkpoint::parents(&decoded) {
             enqueue(&blocks::key(&parent), checkpoint, view, effects)?;
         }
@@ -304,11 +334,25 @@ impl Reconciling {
         }
         // A Go peer unpins at every tombstone, even if another version of the pin remains. So a pin that was tombstoned
         // but still exists needs a correction, which makes the Go peer pin it again.
-        let mut seen: HashSet<&str> = decoded.delta.elements.iter().map(|element| element.key).collect();
-        for tombstone in decoded.delta.tombstones.iter().filter(|tombstone| seen.insert(tombstone.key)) {
+        let mut seen: HashSet<&str> = decoded
+            .delta
+            .elements
+            .iter()
+            .map(|element| element.key)
+            .collect();
+        for tombstone in decoded
+            .delta
+            .tombstones
+            .iter()
+            .filter(|tombstone| seen.insert(tombstone.key))
+        {
             let key = keys::clean(tombstone.key);
             if view.has(Table::Values, key.as_bytes())? {
-                effects.put(Table::Meta, stale_row(checkpoint, &key, tombstone.id), Vec::new());
+                effects.put(
+                    Table::Meta,
+                    stale_row(checkpoint, &key, tombstone.id),
+                    Vec::new(),
+                );
             }
         }
         Ok(())
@@ -324,7 +368,12 @@ fn mark_missed_chunks(
     effects: &mut Effects,
 ) -> Result<(), Error> {
     let mut keys_by_chunk: HashMap<String, HashSet<&str>> = HashMap::new();
-    for key in delta.tombstones.iter().map(|tombstone| tombstone.key).collect::<HashSet<_>>() {
+    for key in delta
+        .tombstones
+        .iter()
+        .map(|tombstone| tombstone.key)
+        .collect::<HashSet<_>>()
+    {
         if view.has(Table::Values, key.as_bytes())? {
             continue;
         }
@@ -335,8 +384,9 @@ fn mark_missed_chunks(
             let block = blocks::get(view, &decode_key(id.as_bytes()).unwrap_or_default())?;
             let Some(block) = block else { continue };
             let keys = keys_by_chunk.entry(id.clone()).or_insert_with(|| {
-                let elements =
-                    crdt_pb::decode_node(block.data).into_iter().flat_map(|node| node.delta.elements);
+                let elements = crdt_pb::decode_node(block.data)
+                    .into_iter()
+                    .flat_map(|node| node.delta.elements);
                 elements.map(|element| element.key).collect()
             });
             if keys.contains(key) {

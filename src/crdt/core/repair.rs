@@ -34,18 +34,34 @@ impl State {
             self.start_backfill();
         }
         if self.walk.damage == DagDamage::Marked && self.repair.is_none() {
-            let queue = self.heads.heights().map(|(head, height)| (head, head, height)).collect();
-            self.repair = Some(Repair { queue, seen: HashSet::new() });
+            let queue = self
+                .heads
+                .heights()
+                .map(|(head, height)| (head, head, height))
+                .collect();
+            self.repair = Some(Repair {
+                queue,
+                seen: HashSet::new(),
+            });
         }
     }
 
     /// Checks the next nodes of the full DAG traversal.
-    pub(super) fn repair_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        let Some(mut repair) = self.repair.take() else { return Ok(()) };
+    pub(super) fn repair_step(
+        &mut self,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let Some(mut repair) = self.repair.take() else {
+            return Ok(());
+        };
         for _ in 0..NODES_PER_STEP {
             let Some((cid, head, height)) = repair.queue.pop_front() else {
-                let damage =
-                    if self.walk.n_unfinished() == 0 { DagDamage::None } else { DagDamage::Unfinished };
+                let damage = if self.walk.n_unfinished() == 0 {
+                    DagDamage::None
+                } else {
+                    DagDamage::Unfinished
+                };
                 self.walk.set_damage(damage, effects);
                 return Ok(());
             };

@@ -23,7 +23,11 @@ impl<'a> Row<'a> {
         let parts = row.split_first_chunk::<8>().and_then(|(priority, rest)| {
             let (length, rest) = rest.split_first()?;
             let (add, value) = rest.split_at_checked(usize::from(*length))?;
-            Some(Self { priority: u64::from_be_bytes(*priority), add, value })
+            Some(Self {
+                priority: u64::from_be_bytes(*priority),
+                add,
+                value,
+            })
         });
         parts.ok_or_else(|| store::Error::Damaged {
             table: Table::Values.name(),
@@ -38,7 +42,9 @@ impl<'a> Row<'a> {
 
     /// Reads the row of `key`, if the key has a value.
     pub(super) fn read(key: &str, view: &'a dyn KvRead) -> Result<Option<Self>, store::Error> {
-        view.get(Table::Values, key.as_bytes())?.map(Self::parse).transpose()
+        view.get(Table::Values, key.as_bytes())?
+            .map(Self::parse)
+            .transpose()
     }
 
     pub(super) fn write(&self, key: &str, effects: &mut Effects) {

@@ -40,7 +40,11 @@ pub(super) struct OwnedRow {
 
 impl OwnedRow {
     fn as_row(&self) -> Row<'_> {
-        Row { priority: self.priority, add: &self.add, value: &self.value }
+        Row {
+            priority: self.priority,
+            add: &self.add,
+            value: &self.value,
+        }
     }
 }
 
@@ -67,7 +71,11 @@ pub(super) fn merge_tombstones(
             Some(place) => *place,
             None => {
                 let prefix = keys::pair_prefix(&key);
-                tombstoned.push(TombstonedKey { key: key.clone().into_owned(), prefix, pairs: Vec::new() });
+                tombstoned.push(TombstonedKey {
+                    key: key.clone().into_owned(),
+                    prefix,
+                    pairs: Vec::new(),
+                });
                 places.insert(key.into_owned(), tombstoned.len() - 1);
                 tombstoned.len() - 1
             }
@@ -75,7 +83,12 @@ pub(super) fn merge_tombstones(
         let pair = keys::pair(&tombstoned[place].prefix, tombstone.id);
         tombstoned[place].pairs.push(pair);
     }
-    for TombstonedKey { key, prefix, mut pairs } in tombstoned {
+    for TombstonedKey {
+        key,
+        prefix,
+        mut pairs,
+    } in tombstoned
+    {
         let before = Row::read(&key, view)?;
         let mut left = best_value(&key, &prefix, &pairs, view)?;
         if left.row.is_some() {
@@ -87,7 +100,10 @@ pub(super) fn merge_tombstones(
                 left = best_value(&key, &prefix, &pairs, view)?;
             }
         }
-        let Winner { row: best, is_conditional } = left;
+        let Winner {
+            row: best,
+            is_conditional,
+        } = left;
         conditional_add::on_tombstoned(&key, is_conditional, view, effects)?;
         if best.is_some() && before.is_some_and(|row| may_have_marks(row.value)) {
             conditional_add::flag_conflict(&key, effects);
@@ -104,7 +120,11 @@ pub(super) fn merge_tombstones(
                 effects.put(Table::Adds, pair, displaced_add_row(&row, lives, view)?);
             }
         }
-        let left = best.map(|(priority, value)| OwnedRow { priority, add, value });
+        let left = best.map(|(priority, value)| OwnedRow {
+            priority,
+            add,
+            value,
+        });
         match &left {
             Some(row) => row.as_row().write(&key, effects),
             None => effects.delete(Table::Values, key.clone().into_bytes()),
@@ -131,7 +151,11 @@ pub(super) fn merge_tombstones(
             Some(left) if before.is_some_and(|before| before.value == left.value) => {}
             Some(left) => {
                 let before = before.map(|before| before.value.to_vec());
-                effects.changes.push(Change::Put { key: key.clone(), value: left.value.clone(), before });
+                effects.changes.push(Change::Put {
+                    key: key.clone(),
+                    value: left.value.clone(),
+                    before,
+                });
             }
         }
         deleted.insert(key, left);
@@ -149,7 +173,12 @@ struct Winner {
 
 /// Finds the write that determines a key's value, ignoring the writes that are already deleted or listed in
 /// `tombstoned`. Reads the values from the DAG nodes that wrote them.
-fn best_value(key: &str, prefix: &[u8], tombstoned: &[Vec<u8>], view: &dyn KvRead) -> Result<Winner, Error> {
+fn best_value(
+    key: &str,
+    prefix: &[u8],
+    tombstoned: &[Vec<u8>],
+    view: &dyn KvRead,
+) -> Result<Winner, Error> {
     let mut best_priority = 0;
     let mut best: &[u8] = b"";
     let tombstoned: HashSet<&Vec<u8>> = tombstoned.iter().collect();
@@ -158,7 +187,9 @@ fn best_value(key: &str, prefix: &[u8], tombstoned: &[Vec<u8>], view: &dyn KvRea
         if tombstoned.contains(&pair) || view.has(Table::Tombs, &pair)? {
             continue;
         }
-        let Some(add) = adds::read(key, &pair, prefix.len(), view)? else { continue };
+        let Some(add) = adds::read(key, &pair, prefix.len(), view)? else {
+            continue;
+        };
         if add.priority > best_priority || add.priority == best_priority && add.value > best {
             best_priority = add.priority;
             is_conditional = add.stands_for.is_some();
@@ -167,7 +198,10 @@ fn best_value(key: &str, prefix: &[u8], tombstoned: &[Vec<u8>], view: &dyn KvRea
     }
     // As in go-ds-crdt, an empty winning value means that the key has no value.
     let row = (!best.is_empty()).then(|| (best_priority, best.to_vec()));
-    Ok(Winner { row, is_conditional })
+    Ok(Winner {
+        row,
+        is_conditional,
+    })
 }
 
 /// Encodes the [`Table::Adds`] row for an add that is moved out of its key's value row. The new row is empty, unless
@@ -205,12 +239,15 @@ fn merge_elements(
         }
         let wins = !is_dead
             && match stored {
-                Some(row) => priority > row.priority || priority == row.priority && element.value > row.value,
+                Some(row) => {
+                    priority > row.priority || priority == row.priority && element.value > row.value
+                }
                 None => priority > 0 || !element.value.is_empty(),
             };
         if !is_dead {
             conditional_add::on_element(&key, element, wins, view, effects)?;
-            if stored.is_some_and(|row| may_have_marks(row.value) || may_have_marks(element.value)) {
+            if stored.is_some_and(|row| may_have_marks(row.value) || may_have_marks(element.value))
+            {
                 conditional_add::flag_conflict(&key, effects);
             }
         }
@@ -235,7 +272,12 @@ fn merge_elements(
             effects.put(Table::Adds, pair, Vec::new());
         }
         if wins {
-            Row { priority, add, value: element.value }.write(&key, effects);
+            Row {
+                priority,
+                add,
+                value: element.value,
+            }
+            .write(&key, effects);
             let before = stored.map(|row| row.value.to_vec());
             effects.changes.push(Change::Put {
                 key: key.into_owned(),
@@ -258,19 +300,33 @@ pub(super) fn merge_checkpoint_node(
     effects: &mut Effects,
 ) -> Result<(), Error> {
     let delta = &node.delta;
-    let Some(mark) = delta.tombstones.first() else { return Ok(()) };
+    let Some(mark) = delta.tombstones.first() else {
+        return Ok(());
+    };
     if !checkpoint::covered_heads(node).is_empty() {
         checkpoint::Checkpoint::record(delta.priority, view, effects)?;
     }
-    let Some(last) = delta.elements.last() else { return Ok(()) };
+    let Some(last) = delta.elements.last() else {
+        return Ok(());
+    };
     checkpoint::index_chunk(mark.id, delta.priority, last.key, multihash, effects);
     let id = encode_key(multihash);
     let mut dead = Vec::new();
     for element in &delta.elements {
-        if view.has(Table::Tombs, &keys::pair(&keys::pair_prefix(element.key), &id))? {
+        if view.has(
+            Table::Tombs,
+            &keys::pair(&keys::pair_prefix(element.key), &id),
+        )? {
             dead.extend(checkpoint::listed_ids(element.id).map(|id| (element.key, id)));
         }
     }
-    let dead: Vec<_> = dead.iter().map(|(key, id)| Element { key, id, value: b"" }).collect();
+    let dead: Vec<_> = dead
+        .iter()
+        .map(|(key, id)| Element {
+            key,
+            id,
+            value: b"",
+        })
+        .collect();
     merge_tombstones(&dead, is_compacted, view, effects).map(drop)
 }

@@ -20,13 +20,19 @@ const MAX_UNFINISHED: usize = 64 * 1024;
 /// Reads the snapshot header. Returns `None` if this replica cannot serve a snapshot: it is merging one itself, too
 /// many DAG nodes are missing, or the DAG was marked dirty.
 pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
-    if causal_context::incoming_snapshot(view)?.is_some() || DagDamage::load(view)? == DagDamage::Marked {
+    if causal_context::incoming_snapshot(view)?.is_some()
+        || DagDamage::load(view)? == DagDamage::Marked
+    {
         return Ok(None);
     }
     let mut unfinished = Vec::new();
     view.scan(Table::Unfinished, b"", None, &mut |key, row| {
         unfinished.push((key.to_vec(), row.to_vec()));
-        if unfinished.len() > MAX_UNFINISHED { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if unfinished.len() > MAX_UNFINISHED {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     })?;
     let heads = Heads::load(view)?.heights().collect();
     let mut roots = Vec::new();
@@ -35,11 +41,21 @@ pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
         ControlFlow::Continue(())
     })?;
     let n_keys = view.len(Table::Values)?;
-    Ok((unfinished.len() <= MAX_UNFINISHED).then_some(SnapshotHeader { heads, unfinished, roots, n_keys }))
+    Ok(
+        (unfinished.len() <= MAX_UNFINISHED).then_some(SnapshotHeader {
+            heads,
+            unfinished,
+            roots,
+            n_keys,
+        }),
+    )
 }
 
 /// Visits the multihashes of all merged DAG nodes.
-pub fn nodes(view: &dyn KvRead, visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>) -> Result<(), store::Error> {
+pub fn nodes(
+    view: &dyn KvRead,
+    visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,
+) -> Result<(), store::Error> {
     causal_context::scan(view, visit)
 }
 
@@ -83,7 +99,10 @@ impl EntryRef<'_> {
 
     /// Converts this borrowed snapshot entry to an owned one by copying its values.
     pub fn to_entry(&self) -> Entry {
-        Entry { key: self.key.clone(), adds: self.adds.iter().map(AddRef::to_add).collect() }
+        Entry {
+            key: self.key.clone(),
+            adds: self.adds.iter().map(AddRef::to_add).collect(),
+        }
     }
 
     /// Splits the key's adds into parts of at most `max_bytes`; a larger add gets a part of its own. The winning add
@@ -99,7 +118,10 @@ impl EntryRef<'_> {
                 n_bytes += add.size();
                 part.push(add.to_add());
             }
-            Some(Entry { key: key.clone(), adds: part })
+            Some(Entry {
+                key: key.clone(),
+                adds: part,
+            })
         })
     }
 }
@@ -113,7 +135,12 @@ pub enum Page<'a> {
 }
 
 /// Reads up to `max_bytes` of entries whose keys start with `range` and are greater than `after`.
-pub fn page<'a>(view: &'a dyn KvRead, range: &str, after: &str, max_bytes: usize) -> Result<Page<'a>, Error> {
+pub fn page<'a>(
+    view: &'a dyn KvRead,
+    range: &str,
+    after: &str,
+    max_bytes: usize,
+) -> Result<Page<'a>, Error> {
     let (mut found, mut large, mut n_bytes) = (Vec::new(), None, 0);
     each_ref(view, range, after, &mut |entry| {
         n_bytes += entry.size();
@@ -128,7 +155,12 @@ pub fn page<'a>(view: &'a dyn KvRead, range: &str, after: &str, max_bytes: usize
 }
 
 /// Like [`page`], but copies an oversized entry completely. An empty result marks the end of the key range.
-pub fn rows(view: &dyn KvRead, range: &str, after: &str, max_bytes: usize) -> Result<Vec<Entry>, Error> {
+pub fn rows(
+    view: &dyn KvRead,
+    range: &str,
+    after: &str,
+    max_bytes: usize,
+) -> Result<Vec<Entry>, Error> {
     Ok(match page(view, range, after, max_bytes)? {
         Page::Entries(entries) => entries,
         Page::Large(entry) => vec![entry.to_entry()],
@@ -154,13 +186,18 @@ pub fn each_ref<'a>(
 ) -> Result<(), Error> {
     let mut failure = None;
     let after = (!after.is_empty()).then_some(after.as_bytes());
-    view.scan(Table::Values, range.as_bytes(), after, &mut |key, _| match entry(key, view) {
-        Ok(entry) => visit(entry),
-        Err(cause) => {
-            failure = Some(cause);
-            ControlFlow::Break(())
-        }
-    })?;
+    view.scan(
+        Table::Values,
+        range.as_bytes(),
+        after,
+        &mut |key, _| match entry(key, view) {
+            Ok(entry) => visit(entry),
+            Err(cause) => {
+                failure = Some(cause);
+                ControlFlow::Break(())
+            }
+        },
+    )?;
     failure.map_or(Ok(()), Err)
 }
 

@@ -21,7 +21,9 @@ use store::{KvRead, Table, blocks};
 use wire::crdt_pb::{Element, cid_of_multihash};
 
 use super::adds::{self, Add, AddRef};
-use super::{Change, Effects, Error, Row, State, causal_context, checkpoint, conditional_add, keys, set};
+use super::{
+    Change, Effects, Error, Row, State, causal_context, checkpoint, conditional_add, keys, set,
+};
 use crate::protocol::set_pb::{Entry, SnapshotHeader};
 
 /// Maximum number of local keys that one snapshot step examines.
@@ -164,23 +166,41 @@ impl State {
             Step::Begin | Step::Abort => Ok(()),
             Step::Nodes(nodes) => on_nodes(nodes, view, effects),
             Step::Deletes(pairs) => {
-                let texts: Vec<_> = pairs.iter().filter_map(|pair| keys::texts_of_pair(pair)).collect();
-                let tombstones: Vec<_> =
-                    texts.iter().map(|(key, id)| Element { key, id, value: b"" }).collect();
+                let texts: Vec<_> = pairs
+                    .iter()
+                    .filter_map(|pair| keys::texts_of_pair(pair))
+                    .collect();
+                let tombstones: Vec<_> = texts
+                    .iter()
+                    .map(|(key, id)| Element {
+                        key,
+                        id,
+                        value: b"",
+                    })
+                    .collect();
                 set::merge_tombstones(&tombstones, self.is_compacted, view, effects).map(drop)
             }
             Step::Adds(entry) => self.split.add(entry, view, effects),
-            Step::Rows { range, after, to, rows } => {
-                on_rows(range, after, *to, rows, &mut self.split, view, effects)
-            }
+            Step::Rows {
+                range,
+                after,
+                to,
+                rows,
+            } => on_rows(range, after, *to, rows, &mut self.split, view, effects),
             Step::End(header) => self.on_end(header, view, effects),
         }
     }
 
     /// Deletes some of the DAG node hashes that an aborted snapshot left behind. Returns whether a cleanup was in
     /// progress.
-    pub(super) fn sweep_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Error> {
-        let SnapshotState::Sweeping(after) = &mut self.snapshot else { return Ok(false) };
+    pub(super) fn sweep_step(
+        &mut self,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<bool, Error> {
+        let SnapshotState::Sweeping(after) = &mut self.snapshot else {
+            return Ok(false);
+        };
         let last_snapshot = causal_context::last_snapshot(view)?;
         let (mut n_seen, mut last) = (0, Vec::new());
         let from = (!after.is_empty()).then_some(after.as_slice());
@@ -193,7 +213,11 @@ impl State {
                         effects.put(
                             Table::Merged,
                             node.to_vec(),
-                            causal_context::MergedNode { listed_in: 0, ..name }.row(),
+                            causal_context::MergedNode {
+                                listed_in: 0,
+                                ..name
+                            }
+                            .row(),
                         );
                     }
                 }
@@ -201,7 +225,11 @@ impl State {
             }
             n_seen += 1;
             last = node.to_vec();
-            if n_seen < SWEEP_STEP_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if n_seen < SWEEP_STEP_ROWS {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })?;
         *after = last;
         if n_seen < SWEEP_STEP_ROWS {
@@ -237,7 +265,10 @@ impl State {
         }
         self.walk.close_tips(is_below)?;
         for (head, height) in &header.heads {
-            if !self.heads.contains(head) && !is_local(head)? && self.walk.is_below_tip(head).is_none() {
+            if !self.heads.contains(head)
+                && !is_local(head)?
+                && self.walk.is_below_tip(head).is_none()
+            {
                 self.heads.add(*head, *height, effects);
             }
         }
@@ -249,7 +280,8 @@ impl State {
             let owner = match self.walk.is_below_tip(&tip) {
                 Some(owner) => owner,
                 None => {
-                    self.walk.open_tip(tip, height, is_promoted || is_local(&tip)?);
+                    self.walk
+                        .open_tip(tip, height, is_promoted || is_local(&tip)?);
                     tip
                 }
             };
@@ -262,7 +294,11 @@ impl State {
             }
         }
         self.walk.persist_tips(effects);
-        for (key, row) in header.roots.iter().filter(|(key, _)| key.starts_with(checkpoint::ROWS)) {
+        for (key, row) in header
+            .roots
+            .iter()
+            .filter(|(key, _)| key.starts_with(checkpoint::ROWS))
+        {
             effects.put(Table::Meta, key.clone(), row.clone());
         }
         let number = causal_context::incoming_snapshot(view)?.unwrap_or_default();
@@ -283,10 +319,22 @@ fn on_nodes(nodes: &[Vec<u8>], view: &dyn KvRead, effects: &mut Effects) -> Resu
     let listed_in = last_snapshot.wrapping_add(1);
     for node in nodes {
         if cid_of_multihash(node).is_none() {
-            return Err(Error::Damaged(format!("{} is the name of no node", hex::encode(node))));
+            return Err(Error::Damaged(format!(
+                "{} is the name of no node",
+                hex::encode(node)
+            )));
         }
-        let merged_in = causal_context::merged_node(node, view)?.map_or(listed_in, |name| name.merged_in);
-        effects.put(Table::Merged, node.clone(), causal_context::MergedNode { merged_in, listed_in }.row());
+        let merged_in =
+            causal_context::merged_node(node, view)?.map_or(listed_in, |name| name.merged_in);
+        effects.put(
+            Table::Merged,
+            node.clone(),
+            causal_context::MergedNode {
+                merged_in,
+                listed_in,
+            }
+            .row(),
+        );
     }
     Ok(())
 }
@@ -307,19 +355,31 @@ fn on_rows(
             return ControlFlow::Break(());
         }
         local.extend(String::from_utf8(key.to_vec()));
-        if local.len() < MAX_KEYS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if local.len() < MAX_KEYS {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     })?;
     effects.joined = local.last().filter(|_| local.len() >= MAX_KEYS).cloned();
     let mut local = local.into_iter().peekable();
     for entry in rows {
-        if effects.joined.as_ref().is_some_and(|last| entry.key > *last) {
+        if effects
+            .joined
+            .as_ref()
+            .is_some_and(|last| entry.key > *last)
+        {
             break;
         }
         while let Some(key) = local.next_if(|key| *key < entry.key) {
             join(&key, &[], &HashSet::new(), view, effects)?;
         }
         let _ = local.next_if(|key| *key == entry.key);
-        let earlier = if split.key == entry.key { std::mem::take(split).nodes } else { HashSet::new() };
+        let earlier = if split.key == entry.key {
+            std::mem::take(split).nodes
+        } else {
+            HashSet::new()
+        };
         join(&entry.key, &entry.adds, &earlier, view, effects)?;
     }
     local.try_for_each(|key| join(&key, &[], &HashSet::new(), view, effects))
@@ -328,10 +388,18 @@ fn on_rows(
 impl SplitEntry {
     /// Stores the new versions of a key that is split across several snapshot messages, one message at a time. The
     /// key's other versions are not read, so the cost is linear in the size of the message.
-    fn add(&mut self, entry: &Entry, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+    fn add(
+        &mut self,
+        entry: &Entry,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
         let key = entry.key.as_str();
         if self.key != key {
-            *self = Self { key: key.to_owned(), nodes: HashSet::new() };
+            *self = Self {
+                key: key.to_owned(),
+                nodes: HashSet::new(),
+            };
         }
         let mut new = Vec::new();
         for add in &entry.adds {
@@ -344,7 +412,8 @@ impl SplitEntry {
             self.nodes.insert(add.node.clone());
         }
         let before = Row::read(key, view)?;
-        let winner = adds::best(&new).filter(|add| before.is_none_or(|row| add.rank() > row.rank()));
+        let winner =
+            adds::best(&new).filter(|add| before.is_none_or(|row| add.rank() > row.rank()));
         let is_conditional = match winner {
             Some(add) => add.stands_for.is_some(),
             None => conditional_add::is_winner(key, view)?,
@@ -352,7 +421,12 @@ impl SplitEntry {
         conditional_add::on_tombstoned(key, is_conditional, view, effects)?;
         let prefix = keys::pair_prefix(key);
         let displaced = match before.filter(|row| winner.is_some() && !row.add.is_empty()) {
-            Some(row) => adds::read(key, &keys::pair_of_node(prefix.clone(), row.add), prefix.len(), view)?,
+            Some(row) => adds::read(
+                key,
+                &keys::pair_of_node(prefix.clone(), row.add),
+                prefix.len(),
+                view,
+            )?,
             None => None,
         };
         write(key, before, winner, new.iter().chain(&displaced), effects);
@@ -379,8 +453,10 @@ fn join(
     let prefix = keys::pair_prefix(key);
     let before = Row::read(key, view)?;
     let local = adds::live_pairs(key, &prefix, view)?;
-    let known: HashSet<&[u8]> =
-        local.iter().filter_map(|pair| keys::node_of_pair(&pair[prefix.len()..])).collect();
+    let known: HashSet<&[u8]> = local
+        .iter()
+        .filter_map(|pair| keys::node_of_pair(&pair[prefix.len()..]))
+        .collect();
     let (mut live, mut new, mut is_changed) = (Vec::new(), Vec::new(), false);
     for add in remote {
         if known.contains(add.node.as_slice()) {
@@ -392,7 +468,9 @@ fn join(
     let remote_nodes: HashSet<&[u8]> = remote.iter().map(|add| add.node.as_slice()).collect();
     for pair in &local {
         let node = keys::node_of_pair(&pair[prefix.len()..]);
-        let Some(node) = node.filter(|node| !remote_nodes.contains(node)) else { continue };
+        let Some(node) = node.filter(|node| !remote_nodes.contains(node)) else {
+            continue;
+        };
         if !listed.contains(node) && causal_context::is_in_snapshot(node, view)? {
             effects.delete(Table::Adds, pair.clone());
             is_changed = true;
@@ -410,12 +488,14 @@ fn join(
     let winner = adds::best(&live);
     if !is_plain || before.is_some() {
         let is_dead = |id: &str| -> Result<bool, Error> {
-            let Some(node) = wire::key::decode_key(id.as_bytes()) else { return Ok(false) };
+            let Some(node) = wire::key::decode_key(id.as_bytes()) else {
+                return Ok(false);
+            };
             Ok(!live.iter().any(|add| add.node == node)
                 && (adds::is_dead(key, id, view)? || causal_context::is_in_snapshot(&node, view)?))
         };
-        let is_valid =
-            is_plain || conditional_add::evaluate_adds(&live, is_dead)? == conditional_add::Verdict::Valid;
+        let is_valid = is_plain
+            || conditional_add::evaluate_adds(&live, is_dead)? == conditional_add::Verdict::Valid;
         let is_conditional = winner.is_some_and(|add| add.stands_for.is_some());
         conditional_add::on_joined(key, is_conditional, is_valid, view, effects)?;
     }
@@ -424,9 +504,13 @@ fn join(
     }
     if winner.is_none() && before.is_some() {
         effects.delete(Table::Values, key.as_bytes().to_vec());
-        effects.changes.push(Change::Deleted { key: key.to_owned() });
+        effects.changes.push(Change::Deleted {
+            key: key.to_owned(),
+        });
     }
-    let displaced = live.iter().find(|add| before.is_some_and(|row| row.add == add.node));
+    let displaced = live
+        .iter()
+        .find(|add| before.is_some_and(|row| row.add == add.node));
     write(key, before, winner, new.iter().chain(displaced), effects);
     Ok(())
 }
@@ -442,13 +526,26 @@ fn write<'a, 'b: 'a>(
 ) {
     for add in unwritten {
         if add.stands_for.is_some() || winner.is_none_or(|winner| winner.node != add.node) {
-            effects.put(Table::Adds, keys::pair_of_node(keys::pair_prefix(key), &add.node), add.row());
+            effects.put(
+                Table::Adds,
+                keys::pair_of_node(keys::pair_prefix(key), &add.node),
+                add.row(),
+            );
         }
     }
     let Some(add) = winner else { return };
-    Row { priority: add.priority, add: &add.node, value: add.value }.write(key, effects);
+    Row {
+        priority: add.priority,
+        add: &add.node,
+        value: add.value,
+    }
+    .write(key, effects);
     if before.is_none_or(|before| before.value != add.value) {
         let before = before.map(|before| before.value.to_vec());
-        effects.changes.push(Change::Put { key: key.to_owned(), value: add.value.to_vec(), before });
+        effects.changes.push(Change::Put {
+            key: key.to_owned(),
+            value: add.value.to_vec(),
+            before,
+        });
     }
 }

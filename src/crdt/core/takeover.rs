@@ -17,7 +17,10 @@ pub fn is_checkpoint(node: &Node<'_>) -> bool {
 
 /// Returns whether a repair or an edit of a Rust peer wrote to a DAG node.
 pub fn has_conditional_adds(node: &Node<'_>) -> bool {
-    node.delta.elements.iter().any(|element| !element.id.is_empty())
+    node.delta
+        .elements
+        .iter()
+        .any(|element| !element.id.is_empty())
 }
 
 /// Writes a DAG node. If the Go peer has merged a node but lost its block, only the hash is recorded.
@@ -29,21 +32,39 @@ pub fn put_node(
 ) -> Result<(), Error> {
     match block {
         Some(block) => t.put(Table::Blocks, hash, &blocks::row(block, is_merged))?,
-        None if is_merged => t.put(Table::Merged, hash, &MergedNode { merged_in: 0, listed_in: 0 }.row())?,
+        None if is_merged => t.put(
+            Table::Merged,
+            hash,
+            &MergedNode {
+                merged_in: 0,
+                listed_in: 0,
+            }
+            .row(),
+        )?,
         None => {}
     }
     Ok(())
 }
 
 /// Makes a merged DAG node a head.
-pub fn put_head(t: &mut dyn KvWrite, state: &mut State, head: Cid, height: u64) -> Result<(), Error> {
+pub fn put_head(
+    t: &mut dyn KvWrite,
+    state: &mut State,
+    head: Cid,
+    height: u64,
+) -> Result<(), Error> {
     let mut effects = Effects::default();
     state.heads.add(head, height, &mut effects);
     Ok(effects.apply(t)?)
 }
 
 /// Resumes the Go peer's walk at the unmerged node `parent`, if its child has been merged.
-pub fn resume_walk(t: &mut dyn KvWrite, state: &mut State, parent: Cid, child: Cid) -> Result<(), Error> {
+pub fn resume_walk(
+    t: &mut dyn KvWrite,
+    state: &mut State,
+    parent: Cid,
+    child: Cid,
+) -> Result<(), Error> {
     let mut effects = Effects::default();
     let block = blocks::get(t.as_read(), &blocks::key(&child))?.filter(|block| block.is_processed);
     if let Some(node) = block.and_then(|block| crdt_pb::decode_node(block.data).ok()) {
@@ -69,7 +90,13 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
             && let Some(node) = decode_key(id.as_bytes())
         {
             if has_lost_blocks && !t.has(Table::Blocks, &node)? {
-                row = AddRef { node, priority: *priority, value, stands_for: None }.row();
+                row = AddRef {
+                    node,
+                    priority: *priority,
+                    value,
+                    stands_for: None,
+                }
+                .row();
             } else if inline_add.is_none() && node.len() <= usize::from(u8::MAX) {
                 inline_add = Some(node);
                 continue;
@@ -81,7 +108,12 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
         effects.put(Table::Tombs, keys::pair(&prefix, id), Vec::new());
     }
     if let Some((priority, value)) = &entry.value {
-        Row { priority: *priority, add: &inline_add.unwrap_or_default(), value }.write(key, &mut effects);
+        Row {
+            priority: *priority,
+            add: &inline_add.unwrap_or_default(),
+            value,
+        }
+        .write(key, &mut effects);
     }
     effects.apply(t)?;
     // Merging a tombstone again finds the best live add, as the schema migration of go-ds-crdt does.
@@ -90,7 +122,16 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
         && (has_stale_values || entry.value.is_none())
     {
         let mut effects = Effects::default();
-        set::merge_tombstones(&[Element { key, id, value: b"" }], false, t.as_read(), &mut effects)?;
+        set::merge_tombstones(
+            &[Element {
+                key,
+                id,
+                value: b"",
+            }],
+            false,
+            t.as_read(),
+            &mut effects,
+        )?;
         effects.apply(t)?;
     }
     Ok(())
@@ -103,11 +144,15 @@ pub fn note_conditional_adds(t: &mut dyn KvWrite, hash: &[u8]) -> Result<(), Err
         && causal_context::is_merged(hash, view)?
         && let Ok(Node { delta, .. }) = crdt_pb::decode_node(block.data)
     {
-        for element in delta.elements.iter().filter(|element| !element.id.is_empty()) {
+        for element in delta
+            .elements
+            .iter()
+            .filter(|element| !element.id.is_empty())
+        {
             let key = keys::clean(element.key);
             if adds::is_live(&key, hash, view)? {
-                let wins =
-                    Row::read(&key, view)?.is_some_and(|row| row.rank() == (delta.priority, element.value));
+                let wins = Row::read(&key, view)?
+                    .is_some_and(|row| row.rank() == (delta.priority, element.value));
                 conditional_add::on_element(&key, element, wins, view, &mut effects)?;
             }
         }

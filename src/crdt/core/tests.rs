@@ -25,7 +25,14 @@ impl Replica {
     pub(super) fn new() -> Self {
         let kv = Mem::new();
         let state = kv::read(&kv, State::load).unwrap();
-        Self { kv, state, known: HashMap::new(), changes: Vec::new(), made: Vec::new(), is_go_peer: false }
+        Self {
+            kv,
+            state,
+            known: HashMap::new(),
+            changes: Vec::new(),
+            made: Vec::new(),
+            is_go_peer: false,
+        }
     }
 
     /// Handles an event, then serves the resulting fetches from `known` until none are left.
@@ -33,7 +40,10 @@ impl Replica {
         let mut fetch = self.feed_one(event);
         while let Some(Fetch { cid, .. }) = fetch.pop() {
             let event = match self.known.get(&cid) {
-                Some(data) => Event::Block { cid, data: data.clone() },
+                Some(data) => Event::Block {
+                    cid,
+                    data: data.clone(),
+                },
                 None => Event::Unavailable(cid),
             };
             fetch.extend(self.feed_one(event));
@@ -103,7 +113,11 @@ impl Replica {
             for (key, row) in self.rows(Table::Values) {
                 let row = Row::parse(&row).unwrap();
                 if !row.add.is_empty() {
-                    pairs.push(format!("{}{}", String::from_utf8(key).unwrap(), encode_key(row.add)));
+                    pairs.push(format!(
+                        "{}{}",
+                        String::from_utf8(key).unwrap(),
+                        encode_key(row.add)
+                    ));
                 }
             }
         }
@@ -113,8 +127,12 @@ impl Replica {
 
     /// Returns the ids of the live adds of each key.
     pub(super) fn live(&self, keys: &[&str]) -> Vec<Vec<String>> {
-        kv::read(&self.kv, |view| keys.iter().map(|key| adds::live_ids(key, view)).collect::<Result<_, _>>())
-            .unwrap()
+        kv::read(&self.kv, |view| {
+            keys.iter()
+                .map(|key| adds::live_ids(key, view))
+                .collect::<Result<_, _>>()
+        })
+        .unwrap()
     }
 
     /// Returns the sorted multihashes of all merged DAG nodes.
@@ -136,7 +154,10 @@ impl Replica {
         let rows = self.rows(Table::Values).into_iter();
         rows.map(|(key, row)| {
             let row = Row::parse(&row).unwrap();
-            (String::from_utf8(key).unwrap(), (row.priority, row.value.to_vec()))
+            (
+                String::from_utf8(key).unwrap(),
+                (row.priority, row.value.to_vec()),
+            )
         })
         .collect()
     }
@@ -144,11 +165,18 @@ impl Replica {
     /// Describes the replica's state in the JSON format of the recorded histories.
     fn describe(&self) -> Value {
         let values = self.values().into_iter().map(|(key, (priority, value))| {
-            (key, serde_json::json!({ "priority": priority, "value": hex::encode(value) }))
+            (
+                key,
+                serde_json::json!({ "priority": priority, "value": hex::encode(value) }),
+            )
         });
         let values: BTreeMap<_, _> = values.collect();
-        let heads: BTreeMap<_, _> =
-            self.state.heads().heights().map(|(cid, height)| (name(&cid), height)).collect();
+        let heads: BTreeMap<_, _> = self
+            .state
+            .heads()
+            .heights()
+            .map(|(cid, height)| (name(&cid), height))
+            .collect();
         let mut processed: Vec<_> = self
             .rows(Table::Blocks)
             .iter()
@@ -182,7 +210,11 @@ pub(super) fn replay(history: &Value) -> Replica {
     for step in history["steps"].as_array().unwrap() {
         if let Some(block) = step["block"].as_str() {
             let (cid, block) = (cid(&step["node"]), hex::decode(block).unwrap());
-            let place = if step["withheld"] == true { &mut withheld } else { &mut replica.known };
+            let place = if step["withheld"] == true {
+                &mut withheld
+            } else {
+                &mut replica.known
+            };
             place.insert(cid, block);
         } else if let Some(tips) = step["announce"].as_array() {
             let tips: Vec<_> = tips.iter().map(cid).collect();
@@ -202,7 +234,11 @@ fn recorded_histories_produce_same_state_as_go() {
         let replica = replay(&history);
         // A recorded test history has an `ours` entry with a different expected result if ipfs-cluster-rs deliberately
         // differs from go-ds-crdt.
-        let variant = if history["ours"].is_null() { "expected" } else { "ours" };
+        let variant = if history["ours"].is_null() {
+            "expected"
+        } else {
+            "ours"
+        };
         history[variant].as_object_mut().unwrap().remove("listed");
         let (found, expected) = (replica.describe(), &history[variant]);
         assert_eq!(found, *expected, "history {}", history["name"]);
@@ -227,25 +263,34 @@ fn merging_nodes_one_by_one_produces_same_values() {
                 replica.feed(Event::Announced(&[cid]));
             }
         }
-        assert_eq!(replica.describe()["values"], history["expected"]["values"], "history {name}");
+        assert_eq!(
+            replica.describe()["values"],
+            history["expected"]["values"],
+            "history {name}"
+        );
     }
 }
 
 #[test]
 fn go_nodes_round_trip_byte_for_byte() {
-    let recorded: Value = serde_json::from_str(include_str!("../../../fixtures/crdt/nodes.json")).unwrap();
+    let recorded: Value =
+        serde_json::from_str(include_str!("../../../fixtures/crdt/nodes.json")).unwrap();
     for node in recorded["nodes"].as_array().unwrap() {
         let block = hex::decode(node[1].as_str().unwrap()).unwrap();
         assert_eq!(crdt_pb::node_cid(&block), cid(&node[0]));
         let node = crdt_pb::decode_node(&block).unwrap();
-        assert_eq!(hex::encode(crdt_pb::encode_node(&node.links, &node.delta)), hex::encode(&block));
+        assert_eq!(
+            hex::encode(crdt_pb::encode_node(&node.links, &node.delta)),
+            hex::encode(&block)
+        );
     }
 }
 
 /// Repeats the writes of the recorded DAG nodes, and checks that each new node gets the recorded CID.
 #[test]
 fn same_writes_produce_same_cids_as_go() {
-    let recorded: Value = serde_json::from_str(include_str!("../../../fixtures/crdt/nodes.json")).unwrap();
+    let recorded: Value =
+        serde_json::from_str(include_str!("../../../fixtures/crdt/nodes.json")).unwrap();
     let mut replica = Replica::new();
     let mut n_created = 0;
     for recorded in recorded["nodes"].as_array().unwrap().iter().rev() {
@@ -255,13 +300,20 @@ fn same_writes_produce_same_cids_as_go() {
         if node.links == replica.state.heads().list() {
             let n_before = replica.made.len();
             match (&node.delta.elements[..], &node.delta.tombstones[..]) {
-                ([element], []) => replica.feed(Event::Put { key: element.key, value: element.value }),
+                ([element], []) => replica.feed(Event::Put {
+                    key: element.key,
+                    value: element.value,
+                }),
                 ([], [tombstone]) => replica.feed(Event::Delete { key: tombstone.key }),
                 (elements, tombstones) => {
                     let writes = elements.iter().map(|e| (e.key, Some(e.value)));
                     let deletes = tombstones.iter().map(|t| (t.key, None));
                     for (key, value) in deletes.chain(writes) {
-                        replica.feed(Event::Queue { key, value, is_journalled: true });
+                        replica.feed(Event::Queue {
+                            key,
+                            value,
+                            is_journalled: true,
+                        });
                     }
                     replica.feed(Event::Commit);
                 }
@@ -272,41 +324,84 @@ fn same_writes_produce_same_cids_as_go() {
         replica.known.insert(cid, block);
         replica.feed(Event::Announced(&[cid]));
     }
-    assert!(n_created > 20, "only {n_created} nodes were made over the recorded heads");
+    assert!(
+        n_created > 20,
+        "only {n_created} nodes were made over the recorded heads"
+    );
 }
 
 #[test]
 fn first_add_is_stored_inline_and_recorded_after_delete() {
     let mut replica = Replica::new();
-    replica.feed(Event::Put { key: "/K", value: b"v" });
+    replica.feed(Event::Put {
+        key: "/K",
+        value: b"v",
+    });
     assert!(replica.rows(Table::Adds).is_empty());
     let added = replica.pairs(Table::Adds);
     replica.feed(Event::Delete { key: "/K" });
-    assert_eq!((replica.rows(Table::Adds).len(), replica.pairs(Table::Adds)), (1, added));
-    replica.feed(Event::Put { key: "/K", value: b"w" });
-    replica.feed(Event::Put { key: "/K", value: b"x" });
+    assert_eq!(
+        (replica.rows(Table::Adds).len(), replica.pairs(Table::Adds)),
+        (1, added)
+    );
+    replica.feed(Event::Put {
+        key: "/K",
+        value: b"w",
+    });
+    replica.feed(Event::Put {
+        key: "/K",
+        value: b"x",
+    });
     assert_eq!(replica.pairs(Table::Adds).len(), 3);
     replica.feed(Event::Delete { key: "/K" });
-    assert_eq!((replica.values().len(), replica.pairs(Table::Tombs).len()), (0, 3));
+    assert_eq!(
+        (replica.values().len(), replica.pairs(Table::Tombs).len()),
+        (0, 3)
+    );
 }
 
 #[test]
 fn deleting_absent_key_creates_no_node() {
     let mut replica = Replica::new();
-    replica.feed(Event::Delete { key: "/AFKREIGH2AKISCAILDCQABSYG3DFR6CHU3FGPREGIYMSCK7E7AQA4S52ZY" });
+    replica.feed(Event::Delete {
+        key: "/AFKREIGH2AKISCAILDCQABSYG3DFR6CHU3FGPREGIYMSCK7E7AQA4S52ZY",
+    });
     assert!(replica.made.is_empty() && replica.state.heads().is_empty());
 }
 
 #[test]
 fn batched_delete_cancels_pending_writes_and_tombstones_stored_adds() {
     let mut replica = Replica::new();
-    replica.feed(Event::Put { key: "/K", value: b"old" });
-    replica.feed(Event::Queue { key: "/K", value: Some(b"new"), is_journalled: true });
-    replica.feed(Event::Queue { key: "/L", value: Some(b"other"), is_journalled: true });
-    replica.feed(Event::Queue { key: "/K", value: None, is_journalled: true });
-    assert_eq!(replica.rows(Table::Values).len(), 1, "batched writes are invisible before the commit");
+    replica.feed(Event::Put {
+        key: "/K",
+        value: b"old",
+    });
+    replica.feed(Event::Queue {
+        key: "/K",
+        value: Some(b"new"),
+        is_journalled: true,
+    });
+    replica.feed(Event::Queue {
+        key: "/L",
+        value: Some(b"other"),
+        is_journalled: true,
+    });
+    replica.feed(Event::Queue {
+        key: "/K",
+        value: None,
+        is_journalled: true,
+    });
+    assert_eq!(
+        replica.rows(Table::Values).len(),
+        1,
+        "batched writes are invisible before the commit"
+    );
     replica.feed(Event::Commit);
-    let keys: Vec<_> = replica.rows(Table::Values).into_iter().map(|(key, _)| key).collect();
+    let keys: Vec<_> = replica
+        .rows(Table::Values)
+        .into_iter()
+        .map(|(key, _)| key)
+        .collect();
     assert_eq!(keys, [b"/L"]);
     assert!(replica.rows(Table::Journal).is_empty());
 }
@@ -314,16 +409,34 @@ fn batched_delete_cancels_pending_writes_and_tombstones_stored_adds() {
 #[test]
 fn pending_batch_survives_a_restart() {
     let mut replica = Replica::new();
-    replica.feed(Event::Queue { key: "/K", value: Some(b"one"), is_journalled: true });
-    replica.feed(Event::Queue { key: "/L", value: None, is_journalled: true });
+    replica.feed(Event::Queue {
+        key: "/K",
+        value: Some(b"one"),
+        is_journalled: true,
+    });
+    replica.feed(Event::Queue {
+        key: "/L",
+        value: None,
+        is_journalled: true,
+    });
     replica.state = kv::read(&replica.kv, State::load).unwrap();
     assert_eq!(replica.state.n_pending(), 2);
-    replica.feed(Event::Queue { key: "/M", value: Some(b"two"), is_journalled: true });
+    replica.feed(Event::Queue {
+        key: "/M",
+        value: Some(b"two"),
+        is_journalled: true,
+    });
     replica.feed(Event::Commit);
     assert_eq!(replica.rows(Table::Values).len(), 2);
     assert!(replica.rows(Table::Journal).is_empty());
     replica.state = kv::read(&replica.kv, State::load).unwrap();
-    assert_eq!((replica.state.n_pending(), replica.state.heads().max_height()), (0, 1));
+    assert_eq!(
+        (
+            replica.state.n_pending(),
+            replica.state.heads().max_height()
+        ),
+        (0, 1)
+    );
 }
 
 #[test]
@@ -331,18 +444,33 @@ fn batch_that_grows_too_large_is_committed_at_once() {
     let mut replica = Replica::new();
     let value = vec![7; 300_000];
     for key in ["/A", "/B", "/C"] {
-        replica.feed(Event::Queue { key, value: Some(&value), is_journalled: false });
+        replica.feed(Event::Queue {
+            key,
+            value: Some(&value),
+            is_journalled: false,
+        });
     }
     assert_eq!(replica.made.len(), 0);
-    replica.feed(Event::Queue { key: "/D", value: Some(&value), is_journalled: false });
+    replica.feed(Event::Queue {
+        key: "/D",
+        value: Some(&value),
+        is_journalled: false,
+    });
     assert_eq!((replica.made.len(), replica.state.n_pending()), (1, 0));
 }
 
 #[test]
 fn cleaning_leaves_nothing() {
     let mut replica = Replica::new();
-    replica.feed(Event::Put { key: "/K", value: b"v" });
-    replica.feed(Event::Queue { key: "/L", value: Some(b"v"), is_journalled: true });
+    replica.feed(Event::Put {
+        key: "/K",
+        value: b"v",
+    });
+    replica.feed(Event::Queue {
+        key: "/L",
+        value: Some(b"v"),
+        is_journalled: true,
+    });
     replica.feed(Event::MarkDirty(true));
     replica
         .kv
@@ -364,7 +492,9 @@ fn chain(replica: &mut Replica) -> Vec<Cid> {
         writer.feed(Event::Put { key, value: b"v" });
     }
     for cid in &writer.made {
-        replica.known.insert(*cid, store::blocks::load(&writer.kv, cid).unwrap().unwrap());
+        replica
+            .known
+            .insert(*cid, store::blocks::load(&writer.kv, cid).unwrap().unwrap());
     }
     writer.made.into_iter().rev().collect()
 }
@@ -378,9 +508,15 @@ fn restart_resumes_a_walk_without_a_new_announcement() {
     assert_eq!((replica.values().len(), replica.state.n_stalled()), (2, 1));
     replica.known.insert(chain[2], bottom);
     replica.restart();
-    assert_eq!((replica.state.n_unfinished(), replica.state.has_more()), (1, true));
+    assert_eq!(
+        (replica.state.n_unfinished(), replica.state.has_more()),
+        (1, true)
+    );
     replica.feed(Event::Continue);
-    assert_eq!((replica.values().len(), replica.state.n_unfinished()), (3, 0));
+    assert_eq!(
+        (replica.values().len(), replica.state.n_unfinished()),
+        (3, 0)
+    );
     assert!(!kv::read(&replica.kv, is_dirty).unwrap());
 }
 
@@ -389,13 +525,18 @@ fn dirty_flag_triggers_full_dag_walk() {
     let mut replica = Replica::new();
     let chain = chain(&mut replica);
     replica.feed(Event::Announced(&chain[..1]));
-    kv::write(&replica.kv, |t| t.delete(Table::Blocks, &blocks::key(&chain[1]))).unwrap();
+    kv::write(&replica.kv, |t| {
+        t.delete(Table::Blocks, &blocks::key(&chain[1]))
+    })
+    .unwrap();
     replica.feed(Event::MarkDirty(true));
     replica.restart();
     replica.feed(Event::Repair);
     assert_eq!(replica.rows(Table::Blocks).len(), 3);
     assert_eq!(replica.state.heads().list(), chain[..1]);
-    assert!(!kv::read(&replica.kv, is_dirty).unwrap() && replica.rows(Table::Unfinished).is_empty());
+    assert!(
+        !kv::read(&replica.kv, is_dirty).unwrap() && replica.rows(Table::Unfinished).is_empty()
+    );
 }
 
 #[test]
@@ -413,11 +554,18 @@ fn unavailable_tip_is_dropped_until_announced_again() {
 #[test]
 fn delete_that_uncovers_older_value_is_reported_as_put() {
     let (mut one, mut other) = (Replica::new(), Replica::new());
-    one.feed(Event::Put { key: "/K", value: b"one" });
-    other.feed(Event::Put { key: "/K", value: b"other" });
+    one.feed(Event::Put {
+        key: "/K",
+        value: b"one",
+    });
+    other.feed(Event::Put {
+        key: "/K",
+        value: b"other",
+    });
     other.feed(Event::Delete { key: "/K" });
     for cid in &other.made {
-        one.known.insert(*cid, store::blocks::load(&other.kv, cid).unwrap().unwrap());
+        one.known
+            .insert(*cid, store::blocks::load(&other.kv, cid).unwrap().unwrap());
     }
     one.feed(Event::Announced(&other.made[..1]));
     assert_eq!(one.values()["/K"].1, b"other");
@@ -425,19 +573,28 @@ fn delete_that_uncovers_older_value_is_reported_as_put() {
     one.feed(Event::Announced(&other.made[1..]));
     assert_eq!(
         one.changes,
-        [Change::Put { key: "/K".into(), value: b"one".into(), before: Some(b"other".into()) }]
+        [Change::Put {
+            key: "/K".into(),
+            value: b"one".into(),
+            before: Some(b"other".into())
+        }]
     );
 }
 
 #[test]
 fn delete_merged_before_its_add_is_reported_once() {
     let mut one = Replica::new();
-    one.feed(Event::Put { key: "/K", value: b"one" });
+    one.feed(Event::Put {
+        key: "/K",
+        value: b"one",
+    });
     let add = one.made[0];
     one.feed(Event::Delete { key: "/K" });
     let (mut other, tip) = (Replica::new(), one.made[1]);
     for cid in [add, tip] {
-        other.known.insert(cid, store::blocks::load(&one.kv, &cid).unwrap().unwrap());
+        other
+            .known
+            .insert(cid, store::blocks::load(&one.kv, &cid).unwrap().unwrap());
     }
     other.feed(Event::Announced(&[tip]));
     assert!(other.values().is_empty());
@@ -452,12 +609,20 @@ fn compacted_set_keeps_one_row_per_key() {
     }
     replica.feed(Event::Lean(true));
     for n in 0..10_u8 {
-        replica.feed(Event::Put { key: "/K", value: &[n] });
-        replica.feed(Event::Queue { key: "/L", value: Some(&[n]), is_journalled: false });
+        replica.feed(Event::Put {
+            key: "/K",
+            value: &[n],
+        });
+        replica.feed(Event::Queue {
+            key: "/L",
+            value: Some(&[n]),
+            is_journalled: false,
+        });
         replica.feed(Event::Commit);
     }
     replica.feed(Event::Compact(0));
-    let n_rows = [Table::Values, Table::Adds, Table::Tombs, Table::Blocks].map(|t| replica.rows(t).len());
+    let n_rows =
+        [Table::Values, Table::Adds, Table::Tombs, Table::Blocks].map(|t| replica.rows(t).len());
     assert_eq!(n_rows, [2, 0, 0, 1]);
     // The compacted state is sufficient to delete a key after a restart.
     replica.restart();
@@ -468,8 +633,14 @@ fn compacted_set_keeps_one_row_per_key() {
 #[test]
 fn interrupted_snapshot_does_not_affect_next_snapshot() {
     let (mut from, mut to) = (Replica::new(), Replica::new());
-    from.feed(Event::Put { key: "/A", value: b"a" });
-    to.feed(Event::Put { key: "/B", value: b"b" });
+    from.feed(Event::Put {
+        key: "/A",
+        value: b"a",
+    });
+    to.feed(Event::Put {
+        key: "/B",
+        value: b"b",
+    });
     let mut nodes = from.merged();
     nodes.extend(to.merged());
     to.feed(Event::Take(Step::Begin));
@@ -480,7 +651,12 @@ fn interrupted_snapshot_does_not_affect_next_snapshot() {
     assert!(to.state.can_merge_snapshot() && to.rows(Table::Merged).is_empty());
     // The DAG node hashes of the interrupted snapshot must not count as part of the next snapshot.
     to.feed(Event::Take(Step::Begin));
-    to.feed(Event::Take(Step::Rows { range: "", after: "", to: None, rows: &[] }));
+    to.feed(Event::Take(Step::Rows {
+        range: "",
+        after: "",
+        to: None,
+        rows: &[],
+    }));
     assert_eq!(to.values().len(), 1);
 }
 
@@ -490,16 +666,33 @@ fn no_chunk_of_a_checkpoint_is_too_large_for_go_peers() {
     let mut replica = Replica::new();
     let sizes = [500 << 10, crdt_pb::MAX_VALUE_BYTES, 1, 5 << 20, 1];
     for (n, size) in sizes.into_iter().enumerate() {
-        replica.feed(Event::Put { key: &format!("/K{n}"), value: &vec![7; size] });
+        replica.feed(Event::Put {
+            key: &format!("/K{n}"),
+            value: &vec![7; size],
+        });
     }
     replica.feed(Event::Root);
     let block_of = |cid: &Cid| blocks::load(&replica.kv, cid).unwrap().unwrap();
     let top = block_of(replica.made.last().unwrap());
     let mut keys = Vec::new();
-    for chunk in crdt_pb::decode_node(&top).unwrap().links.iter().map(block_of) {
-        assert!(chunk.len() <= MAX_BLOCK_BYTES, "a chunk of {} bytes", chunk.len());
+    for chunk in crdt_pb::decode_node(&top)
+        .unwrap()
+        .links
+        .iter()
+        .map(block_of)
+    {
+        assert!(
+            chunk.len() <= MAX_BLOCK_BYTES,
+            "a chunk of {} bytes",
+            chunk.len()
+        );
         let node = crdt_pb::decode_node(&chunk).unwrap();
-        keys.extend(node.delta.elements.iter().map(|element| element.key.to_owned()));
+        keys.extend(
+            node.delta
+                .elements
+                .iter()
+                .map(|element| element.key.to_owned()),
+        );
     }
     keys.sort();
     assert_eq!(keys, ["/K0", "/K1", "/K2", "/K4"]);

@@ -18,8 +18,17 @@ pub fn version(key: &str, view: &dyn KvRead) -> Result<PinVersion, Error> {
     let mut adds = adds::live(key, view)?;
     adds.sort_by_key(|add| Reverse(add.rank()));
     let Some(best) = adds.first() else {
-        return Ok(PinVersion { height: 0, nodes: Heads::load(view)?.list() });
+        return Ok(PinVersion {
+            height: 0,
+            nodes: Heads::load(view)?.list(),
+        });
     };
-    let nodes = adds.iter().take(MAX_ADDS).filter_map(|add| crdt_pb::cid_of_multihash(&add.node));
-    Ok(PinVersion { height: best.priority, nodes: nodes.collect() })
+    let nodes = adds
+        .iter()
+        .take(MAX_ADDS)
+        .filter_map(|add| crdt_pb::cid_of_multihash(&add.node));
+    Ok(PinVersion {
+        height: best.priority,
+        nodes: nodes.collect(),
+    })
 }

@@ -73,7 +73,11 @@ struct Tip {
 
 impl Tip {
     fn height_at(&self, priority: u64) -> u64 {
-        if self.height == 0 { priority } else { self.height }
+        if self.height == 0 {
+            priority
+        } else {
+            self.height
+        }
     }
 
     fn row(&self) -> Vec<u8> {
@@ -92,23 +96,35 @@ fn row_key(kind: u8, cid: &Cid) -> Vec<u8> {
 impl Walk {
     /// Loads the interrupted DAG traversals from the database, and queues all nodes that they still have to merge.
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
-        let mut walk = Self { damage: DagDamage::load(view)?, ..Self::default() };
+        let mut walk = Self {
+            damage: DagDamage::load(view)?,
+            ..Self::default()
+        };
         let mut damaged = None;
-        view.scan(Table::Unfinished, b"", None, &mut |key, row| match walk.load_row(key, row) {
-            Some(()) => ControlFlow::Continue(()),
-            None => {
-                damaged = Some(hex::encode(key));
-                ControlFlow::Break(())
-            }
-        })?;
+        view.scan(
+            Table::Unfinished,
+            b"",
+            None,
+            &mut |key, row| match walk.load_row(key, row) {
+                Some(()) => ControlFlow::Continue(()),
+                None => {
+                    damaged = Some(hex::encode(key));
+                    ControlFlow::Break(())
+                }
+            },
+        )?;
         if let Some(key) = damaged {
-            return Err(Error::Damaged(format!("unfinished walk {key} cannot be read")));
+            return Err(Error::Damaged(format!(
+                "unfinished walk {key} cannot be read"
+            )));
         }
         for tip in walk.claims.values() {
             match walk.tips.get_mut(tip) {
                 Some(tip) => tip.n_claims += 1,
                 None => {
-                    return Err(Error::Damaged(format!("the tip {tip} of an unfinished walk is missing")));
+                    return Err(Error::Damaged(format!(
+                        "the tip {tip} of an unfinished walk is missing"
+                    )));
                 }
             }
         }
@@ -126,7 +142,12 @@ impl Walk {
         }
         let (height, rest) = row.split_first_chunk::<8>()?;
         let (height, is_promoted) = (u64::from_be_bytes(*height), rest == [1]);
-        let tip = Tip { height, is_promoted, n_claims: 0, stored: Some(is_promoted) };
+        let tip = Tip {
+            height,
+            is_promoted,
+            n_claims: 0,
+            stored: Some(is_promoted),
+        };
         self.tips.insert(cid, tip);
         Some(())
     }
@@ -170,7 +191,10 @@ impl Walk {
 
     fn resume_below(&mut self, tip: &Cid) {
         let claims = &self.claims;
-        let mut stalled: Vec<Cid> = self.stalled.extract_if(|cid| claims.get(cid) == Some(tip)).collect();
+        let mut stalled: Vec<Cid> = self
+            .stalled
+            .extract_if(|cid| claims.get(cid) == Some(tip))
+            .collect();
         stalled.sort_unstable();
         self.ready.extend(stalled);
     }
@@ -187,7 +211,9 @@ impl Walk {
     /// Moves the unmerged ancestors of the announced head `old` to the DAG traversal that started at `new`, a
     /// descendant of `old`.
     fn transfer_claims(&mut self, old: &Cid, new: &Cid, effects: &mut Effects) {
-        let Some(tip) = self.tips.remove(old) else { return };
+        let Some(tip) = self.tips.remove(old) else {
+            return;
+        };
         if tip.stored.is_some() {
             effects.delete(Table::Unfinished, row_key(TIP, old));
         }
@@ -202,7 +228,9 @@ impl Walk {
 
     /// Stops tracking a DAG node as pending, because it has been merged from its block or through a snapshot.
     fn release(&mut self, cid: &Cid, effects: &mut Effects) {
-        let Some(tip) = self.claims.remove(cid) else { return };
+        let Some(tip) = self.claims.remove(cid) else {
+            return;
+        };
         if tip == *cid {
             self.n_unfetched_tips -= 1;
             return;
@@ -215,7 +243,9 @@ impl Walk {
 
     /// Stores an announced head that still has unmerged ancestors, or deletes its row if all of them are merged.
     fn persist_tip(&mut self, tip: &Cid, effects: &mut Effects) {
-        let Some(state) = self.tips.get_mut(tip) else { return };
+        let Some(state) = self.tips.get_mut(tip) else {
+            return;
+        };
         if state.n_claims > 0 {
             if state.stored != Some(state.is_promoted) {
                 state.stored = Some(state.is_promoted);
@@ -242,7 +272,10 @@ impl Walk {
         for (key, row) in rows {
             let read = walk.load_row(key, row);
             read.ok_or_else(|| {
-                Error::Damaged(format!("unfinished walk {} cannot be read", hex::encode(key)))
+                Error::Damaged(format!(
+                    "unfinished walk {} cannot be read",
+                    hex::encode(key)
+                ))
             })?;
         }
         Ok(walk)
@@ -251,8 +284,11 @@ impl Walk {
     /// Returns the announced heads that are merged but have unmerged ancestors, sorted by CID. Each comes with its
     /// height and whether it has become a local head.
     pub(super) fn tips(&self) -> Vec<(Cid, u64, bool)> {
-        let mut tips: Vec<_> =
-            self.tips.iter().map(|(cid, tip)| (*cid, tip.height, tip.is_promoted)).collect();
+        let mut tips: Vec<_> = self
+            .tips
+            .iter()
+            .map(|(cid, tip)| (*cid, tip.height, tip.is_promoted))
+            .collect();
         tips.sort_unstable();
         tips
     }
@@ -280,7 +316,10 @@ impl Walk {
     }
 
     /// Prevents an announced head from becoming a local head if `is_below` reports that the head has a descendant.
-    pub(super) fn close_tips(&mut self, is_below: impl Fn(&Cid) -> Result<bool, Error>) -> Result<(), Error> {
+    pub(super) fn close_tips(
+        &mut self,
+        is_below: impl Fn(&Cid) -> Result<bool, Error>,
+    ) -> Result<(), Error> {
         for (cid, tip) in &mut self.tips {
             tip.is_promoted = tip.is_promoted || is_below(cid)?;
         }
@@ -289,7 +328,12 @@ impl Walk {
 
     /// Registers a merged DAG node as the start of a traversal that still has ancestors to merge.
     pub(super) fn open_tip(&mut self, cid: Cid, height: u64, is_promoted: bool) {
-        self.tips.entry(cid).or_insert(Tip { height, is_promoted, n_claims: 0, stored: None });
+        self.tips.entry(cid).or_insert(Tip {
+            height,
+            is_promoted,
+            n_claims: 0,
+            stored: None,
+        });
     }
 
     /// Stores the state of every DAG traversal ([`Walk::persist_tip`]), and clears the DAG's dirty flag if all of them
@@ -346,7 +390,9 @@ impl State {
     }
 
     fn abandon(&mut self, cid: Cid, effects: &mut Effects) {
-        let Some(tip) = self.walk.claims.get(&cid).copied() else { return };
+        let Some(tip) = self.walk.claims.get(&cid).copied() else {
+            return;
+        };
         effects.given_up.push(Fetch { cid, tip });
         match tip {
             tip if tip == cid => self.walk.forget_unfetched(&cid),
@@ -361,14 +407,20 @@ impl State {
 
     /// Merges the next pending DAG node whose block is available. Requests the missing blocks of the DAG nodes ahead of
     /// it in the queue.
-    pub(super) fn walk_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+    pub(super) fn walk_step(
+        &mut self,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
         while let Some((cid, data)) = self.walk.fetched.pop_front() {
             if self.try_process(cid, &data, view, effects)? {
                 return Ok(());
             }
         }
         while let Some(cid) = self.walk.ready.pop_front() {
-            let Some(tip) = self.walk.claims.get(&cid) else { continue };
+            let Some(tip) = self.walk.claims.get(&cid) else {
+                continue;
+            };
             match blocks::get(view, &blocks::key(&cid))? {
                 None => {
                     effects.fetch.push(Fetch { cid, tip: *tip });
@@ -410,14 +462,20 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let Some(tip) = self.walk.claims.get(&cid).copied() else { return Ok(()) };
+        let Some(tip) = self.walk.claims.get(&cid).copied() else {
+            return Ok(());
+        };
         let node = crdt_pb::decode_node(data).map_err(|e| Error::Node(e.to_string()))?;
         let multihash = blocks::key(&cid);
         let is_checkpoint_node = checkpoint::is_checkpoint_node(&node);
         // Simulated Go peers merge checkpoint nodes as ordinary nodes.
         #[cfg(test)]
         let is_checkpoint_node = is_checkpoint_node && !self.is_go_peer;
-        let parents = if is_checkpoint_node { checkpoint::parents(&node) } else { node.links.clone() };
+        let parents = if is_checkpoint_node {
+            checkpoint::parents(&node)
+        } else {
+            node.links.clone()
+        };
         if is_checkpoint_node {
             set::merge_checkpoint_node(&node, &multihash, self.is_compacted, view, effects)?;
         } else {
@@ -428,9 +486,21 @@ impl State {
         self.walk.release(&cid, effects);
         if tip == cid {
             let height = node.delta.priority;
-            self.walk.tips.insert(tip, Tip { height, is_promoted: false, n_claims: 0, stored: None });
+            self.walk.tips.insert(
+                tip,
+                Tip {
+                    height,
+                    is_promoted: false,
+                    n_claims: 0,
+                    stored: None,
+                },
+            );
         }
-        let height = self.walk.tips.get(&tip).map_or(0, |tip| tip.height_at(node.delta.priority));
+        let height = self
+            .walk
+            .tips
+            .get(&tip)
+            .map_or(0, |tip| tip.height_at(node.delta.priority));
         if self.walk.adopted.remove(&cid) || parents.is_empty() {
             self.promote_to_head(&tip, height, effects);
         }
@@ -502,7 +572,9 @@ impl State {
 
     /// Makes an announced head a local head, unless it has already been one and a descendant has replaced it.
     fn promote_to_head(&mut self, tip: &Cid, height: u64, effects: &mut Effects) {
-        let Some(state) = self.walk.tips.get_mut(tip) else { return };
+        let Some(state) = self.walk.tips.get_mut(tip) else {
+            return;
+        };
         if !state.is_promoted || self.heads.contains(tip) {
             state.is_promoted = true;
             self.heads.add(*tip, height, effects);
@@ -511,11 +583,22 @@ impl State {
 
     /// Queues `missing` for fetching. It is an ancestor of `head` that a check of the whole DAG has found to be
     /// unmerged.
-    pub(super) fn walk_below(&mut self, missing: Cid, head: Cid, height: u64, effects: &mut Effects) {
+    pub(super) fn walk_below(
+        &mut self,
+        missing: Cid,
+        head: Cid,
+        height: u64,
+        effects: &mut Effects,
+    ) {
         if self.walk.is_claimed(&missing) {
             return;
         }
-        self.walk.tips.entry(head).or_insert(Tip { height, is_promoted: true, n_claims: 0, stored: None });
+        self.walk.tips.entry(head).or_insert(Tip {
+            height,
+            is_promoted: true,
+            n_claims: 0,
+            stored: None,
+        });
         self.walk.claim(missing, &head, effects);
         self.walk.persist_tip(&head, effects);
         self.walk.ready.push_back(missing);

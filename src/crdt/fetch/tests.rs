@@ -47,7 +47,10 @@ impl Exchange for FakeExchange {
     async fn stream(&self, _peer: PeerId, request: Request) -> Result<Box<dyn NodeStream>, String> {
         let (_, chain, n) = self.chain.as_ref().ok_or("no streams here")?;
         let mut bytes = 0;
-        let left = chain.iter().skip_while(|block| node_cid(block) != request.want).take(*n);
+        let left = chain
+            .iter()
+            .skip_while(|block| node_cid(block) != request.want)
+            .take(*n);
         let left = left.take_while(|block| {
             bytes += block.len() as u64;
             bytes <= request.max_bytes
@@ -87,17 +90,33 @@ struct Fixture {
 }
 
 fn fixture(fake: FakeExchange) -> Fixture {
-    let fetcher = Arc::new(Fetcher { limits: SHORT, ..Fetcher::default() });
+    let fetcher = Arc::new(Fetcher {
+        limits: SHORT,
+        ..Fetcher::default()
+    });
     let (fake, tasks) = (Arc::new(fake), Tasks::new());
     let (arrivals_tx, arrivals) = mpsc::channel(64);
     let exchange: Arc<dyn Exchange> = fake.clone();
-    tasks.spawn("fetcher", fetcher.clone().run(exchange, Arc::new(EmptyDag), arrivals_tx, tasks.token()));
-    Fixture { fetcher, fake, arrivals, tasks }
+    tasks.spawn(
+        "fetcher",
+        fetcher
+            .clone()
+            .run(exchange, Arc::new(EmptyDag), arrivals_tx, tasks.token()),
+    );
+    Fixture {
+        fetcher,
+        fake,
+        arrivals,
+        tasks,
+    }
 }
 
 impl Fixture {
     fn want(&self, cid: Cid) {
-        self.fetcher.want(Want { cid, likely: Vec::new() });
+        self.fetcher.want(Want {
+            cid,
+            likely: Vec::new(),
+        });
     }
 
     async fn stop(self) {
@@ -113,19 +132,34 @@ fn block(n: usize) -> Vec<u8> {
 #[tokio::test(start_paused = true)]
 async fn unserved_node_times_out_without_blocking_other_fetches() {
     let (missing, there) = (node_cid(b"missing"), node_cid(&block(1)));
-    let mut fixture = fixture(FakeExchange { blocks: [(there, block(1))].into(), ..FakeExchange::default() });
+    let mut fixture = fixture(FakeExchange {
+        blocks: [(there, block(1))].into(),
+        ..FakeExchange::default()
+    });
     let started = Instant::now();
     fixture.want(missing);
     fixture.want(missing);
     fixture.want(there);
-    assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Block { cid: there, data: block(1) }));
+    assert_eq!(
+        fixture.arrivals.recv().await,
+        Some(Arrival::Block {
+            cid: there,
+            data: block(1)
+        })
+    );
     assert!(started.elapsed() < SHORT.fetch);
-    assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
+    assert_eq!(
+        fixture.arrivals.recv().await,
+        Some(Arrival::Unavailable(missing))
+    );
     assert!(started.elapsed() >= SHORT.fetch);
     assert_eq!(*fixture.fake.requested.lock(), [missing, there]);
     // A DAG node whose fetch timed out can be requested again.
     fixture.want(missing);
-    assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
+    assert_eq!(
+        fixture.arrivals.recv().await,
+        Some(Arrival::Unavailable(missing))
+    );
     fixture.stop().await;
 }
 
@@ -133,8 +167,10 @@ async fn unserved_node_times_out_without_blocking_other_fetches() {
 async fn chain_is_fetched_with_one_stream() {
     let chain: Vec<_> = (0..100).map(block).collect();
     let cids: Vec<_> = chain.iter().map(|block| node_cid(block)).collect();
-    let mut fixture =
-        fixture(FakeExchange { chain: Some((PeerId::random(), chain, 1000)), ..FakeExchange::default() });
+    let mut fixture = fixture(FakeExchange {
+        chain: Some((PeerId::random(), chain, 1000)),
+        ..FakeExchange::default()
+    });
     for cid in cids {
         let data = match fixture.fetcher.take_prefetched(&cid) {
             Some(data) => data,
@@ -165,9 +201,13 @@ async fn stream_that_hangs_does_not_keep_others_waiting() {
     });
     let started = Instant::now();
     fixture.want(cids[0]);
-    assert!(matches!(fixture.arrivals.recv().await, Some(Arrival::Block { cid, .. }) if cid == cids[0]));
+    assert!(
+        matches!(fixture.arrivals.recv().await, Some(Arrival::Block { cid, .. }) if cid == cids[0])
+    );
     fixture.want(elsewhere);
-    assert!(matches!(fixture.arrivals.recv().await, Some(Arrival::Block { cid, .. }) if cid == elsewhere));
+    assert!(
+        matches!(fixture.arrivals.recv().await, Some(Arrival::Block { cid, .. }) if cid == elsewhere)
+    );
     assert!(started.elapsed() < SHORT.fetch, "{:?}", started.elapsed());
     fixture.stop().await;
 }
@@ -176,15 +216,24 @@ async fn stream_that_hangs_does_not_keep_others_waiting() {
 async fn prefetch_buffer_is_bounded_and_expires() {
     let chain: Vec<_> = (0..40usize).map(|n| vec![n as u8; 1 << 20]).collect();
     let first = node_cid(&chain[0]);
-    let mut fixture =
-        fixture(FakeExchange { chain: Some((PeerId::random(), chain, 1000)), ..FakeExchange::default() });
+    let mut fixture = fixture(FakeExchange {
+        chain: Some((PeerId::random(), chain, 1000)),
+        ..FakeExchange::default()
+    });
     fixture.fetcher.lock().stream_bytes = MAX_STREAM_BYTES;
     fixture.want(first);
-    assert!(matches!(fixture.arrivals.recv().await, Some(Arrival::Block { .. })));
+    assert!(matches!(
+        fixture.arrivals.recv().await,
+        Some(Arrival::Block { .. })
+    ));
     let wait_for = async |n_bytes: usize| {
         let deadline = Instant::now() + Duration::from_secs(30);
         while fixture.fetcher.lock().prefetched_bytes != n_bytes {
-            assert!(Instant::now() < deadline, "{} bytes are kept", fixture.fetcher.lock().prefetched_bytes);
+            assert!(
+                Instant::now() < deadline,
+                "{} bytes are kept",
+                fixture.fetcher.lock().prefetched_bytes
+            );
             sleep(Duration::from_millis(1)).await;
         }
     };
@@ -196,15 +245,32 @@ async fn prefetch_buffer_is_bounded_and_expires() {
 #[tokio::test(start_paused = true)]
 async fn bogus_heads_delay_only_their_announcer() {
     let there = node_cid(&block(1));
-    let mut fixture = fixture(FakeExchange { blocks: [(there, block(1))].into(), ..FakeExchange::default() });
+    let mut fixture = fixture(FakeExchange {
+        blocks: [(there, block(1))].into(),
+        ..FakeExchange::default()
+    });
     let (liar, honest) = (PeerId::random(), PeerId::random());
-    let lies: HashSet<Cid> = (0..MAX_FETCHES_PER_PEER * 2).map(|n| node_cid(&n.to_be_bytes())).collect();
+    let lies: HashSet<Cid> = (0..MAX_FETCHES_PER_PEER * 2)
+        .map(|n| node_cid(&n.to_be_bytes()))
+        .collect();
     for cid in &lies {
-        fixture.fetcher.want(Want { cid: *cid, likely: vec![liar] });
+        fixture.fetcher.want(Want {
+            cid: *cid,
+            likely: vec![liar],
+        });
     }
     let started = Instant::now();
-    fixture.fetcher.want(Want { cid: there, likely: vec![honest, liar] });
-    assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Block { cid: there, data: block(1) }));
+    fixture.fetcher.want(Want {
+        cid: there,
+        likely: vec![honest, liar],
+    });
+    assert_eq!(
+        fixture.arrivals.recv().await,
+        Some(Arrival::Block {
+            cid: there,
+            data: block(1)
+        })
+    );
     assert!(started.elapsed() < SHORT.fetch);
     let mut unavailable = HashSet::new();
     while unavailable.len() < lies.len() {
@@ -215,28 +281,47 @@ async fn bogus_heads_delay_only_their_announcer() {
     }
     assert_eq!(unavailable, lies);
     assert!(started.elapsed() >= SHORT.fetch * 2);
-    assert!(fixture.fetcher.lock().queue.by_peer.is_empty() && fixture.fetcher.lock().requested.is_empty());
+    assert!(
+        fixture.fetcher.lock().queue.by_peer.is_empty()
+            && fixture.fetcher.lock().requested.is_empty()
+    );
     fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn stream_size_grows_only_while_streams_deliver_new_nodes() {
-    let chain: Vec<Vec<u8>> = (0..1000).map(|n| [block(n), vec![0; 2048]].concat()).collect();
+    let chain: Vec<Vec<u8>> = (0..1000)
+        .map(|n| [block(n), vec![0; 2048]].concat())
+        .collect();
     let cids: Vec<Cid> = chain.iter().map(|block| node_cid(block)).collect();
     let peer = PeerId::random();
-    let mut fixture =
-        fixture(FakeExchange { chain: Some((peer, chain, usize::MAX)), ..FakeExchange::default() });
+    let mut fixture = fixture(FakeExchange {
+        chain: Some((peer, chain, usize::MAX)),
+        ..FakeExchange::default()
+    });
     for cid in &cids {
         if fixture.fetcher.take_prefetched(cid).is_none() {
             fixture.want(*cid);
-            let arrival = timeout(Duration::from_secs(30), fixture.arrivals.recv()).await.unwrap();
-            assert!(matches!(arrival, Some(Arrival::Block { cid: came, .. }) if came == *cid), "{arrival:?}");
+            let arrival = timeout(Duration::from_secs(30), fixture.arrivals.recv())
+                .await
+                .unwrap();
+            assert!(
+                matches!(arrival, Some(Arrival::Block { cid: came, .. }) if came == *cid),
+                "{arrival:?}"
+            );
         }
     }
     // The last download of DAG nodes used less than half of its byte limit, so the next download starts with the
     // minimum limit again.
-    let requested =
-        |fixture: &Fixture| fixture.fake.streams.lock().iter().map(|r| r.max_bytes).collect::<Vec<_>>();
+    let requested = |fixture: &Fixture| {
+        fixture
+            .fake
+            .streams
+            .lock()
+            .iter()
+            .map(|r| r.max_bytes)
+            .collect::<Vec<_>>()
+    };
     let mut expected = vec![64 << 10, 512 << 10, 4 << 20];
     assert_eq!(requested(&fixture), expected);
     fixture.want(cids[999]);

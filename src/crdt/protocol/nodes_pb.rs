@@ -45,8 +45,9 @@ impl Request {
     /// Decodes a request for a DAG node and its ancestors.
     pub fn decode(message: &[u8]) -> Result<Self, Error> {
         let cid = |bytes: &[u8]| {
-            parse_cid(bytes)
-                .ok_or_else(|| malformed(format!("invalid CID {} in a request", hex::encode(bytes))))
+            parse_cid(bytes).ok_or_else(|| {
+                malformed(format!("invalid CID {} in a request", hex::encode(bytes)))
+            })
         };
         let (mut want, mut have, mut max_bytes) = (None, Vec::new(), 0);
         let mut fields = Fields::new(message);
@@ -59,7 +60,11 @@ impl Request {
             }
         }
         let want = want.ok_or_else(|| malformed("a request for no node".into()))?;
-        Ok(Self { want, have, max_bytes })
+        Ok(Self {
+            want,
+            have,
+            max_bytes,
+        })
     }
 }
 
@@ -73,7 +78,11 @@ mod tests {
     fn requests_round_trip() {
         for n_have in [0, 1, MAX_HAVE] {
             let have = (0..n_have).map(|n| node_cid(&n.to_be_bytes())).collect();
-            let request = Request { want: node_cid(b"tip"), have, max_bytes: 1 << 20 };
+            let request = Request {
+                want: node_cid(b"tip"),
+                have,
+                max_bytes: 1 << 20,
+            };
             let message = request.encode();
             assert!(message.len() <= MAX_REQUEST_BYTES);
             assert_eq!(Request::decode(&message).unwrap(), request);
@@ -83,7 +92,10 @@ mod tests {
     #[test]
     fn bad_requests_are_errors() {
         for bad in ["", "1801", "0a0101", "0a24", "0a0401701220"] {
-            assert!(Request::decode(&hex::decode(bad).unwrap()).is_err(), "{bad}");
+            assert!(
+                Request::decode(&hex::decode(bad).unwrap()).is_err(),
+                "{bad}"
+            );
         }
     }
 }

@@ -141,11 +141,18 @@ pub fn has_flag(message: &[u8]) -> bool {
 /// Cuts an oversized encoded frame into fragments. All but the last one carry the flag that says more parts follow.
 pub fn fragments(message: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let n_fragments = message.len().div_ceil(FRAGMENT_BYTES);
-    message.chunks(FRAGMENT_BYTES).enumerate().map(move |(n, bytes)| {
-        let mut out = if n + 1 < n_fragments { FLAG.to_vec() } else { Vec::new() };
-        put_bytes(&mut out, FRAGMENT, bytes);
-        out
-    })
+    message
+        .chunks(FRAGMENT_BYTES)
+        .enumerate()
+        .map(move |(n, bytes)| {
+            let mut out = if n + 1 < n_fragments {
+                FLAG.to_vec()
+            } else {
+                Vec::new()
+            };
+            put_bytes(&mut out, FRAGMENT, bytes);
+            out
+        })
 }
 
 /// Returns the payload of a message if the message is a fragment.
@@ -166,7 +173,9 @@ impl Request {
             Self::Rows { ranges, after } => {
                 put_number_if_any(&mut out, 1, 1);
                 put_bytes_if_any(&mut out, 2, after.as_bytes());
-                ranges.iter().for_each(|range| put_bytes(&mut out, 3, range.as_bytes()));
+                ranges
+                    .iter()
+                    .for_each(|range| put_bytes(&mut out, 3, range.as_bytes()));
             }
         }
         out
@@ -186,7 +195,10 @@ impl Request {
         }
         match kind {
             0 => Ok(Self::Extent),
-            1 => Ok(Self::Rows { ranges, after: after.to_owned() }),
+            1 => Ok(Self::Rows {
+                ranges,
+                after: after.to_owned(),
+            }),
             2 => Ok(Self::Digests),
             kind => Err(malformed(format!("a request of the unknown kind {kind}"))),
         }
@@ -204,7 +216,9 @@ impl Frame {
             Self::Digests(digests) => digests.iter().for_each(|one| {
                 put_bytes(&mut out, 7, &[&one.digest, one.range.as_bytes()].concat());
             }),
-            Self::Rows(rows) => rows.iter().for_each(|row| put_bytes(&mut out, 4, &row.encode())),
+            Self::Rows(rows) => rows
+                .iter()
+                .for_each(|row| put_bytes(&mut out, 4, &row.encode())),
             Self::End => put_number_if_any(&mut out, 5, 1),
             Self::Refused(cause) => put_bytes(&mut out, 6, cause.as_bytes()),
         }
@@ -227,13 +241,23 @@ impl Frame {
                     let (digest, range) = bytes
                         .split_first_chunk()
                         .ok_or_else(|| malformed("a digest that is cut short".into()))?;
-                    digests.push(Digest { range: text(range, "range")?.to_owned(), digest: *digest });
+                    digests.push(Digest {
+                        range: text(range, "range")?.to_owned(),
+                        digest: *digest,
+                    });
                 }
-                (6, Value::Bytes(bytes)) => return Ok(Self::Refused(text(bytes, "cause")?.to_owned())),
+                (6, Value::Bytes(bytes)) => {
+                    return Ok(Self::Refused(text(bytes, "cause")?.to_owned()));
+                }
                 _ => {}
             }
         }
-        match (nodes.is_empty(), deletes.is_empty(), digests.is_empty(), rows.is_empty()) {
+        match (
+            nodes.is_empty(),
+            deletes.is_empty(),
+            digests.is_empty(),
+            rows.is_empty(),
+        ) {
             (false, true, true, true) => Ok(Self::Nodes(nodes)),
             (true, false, true, true) => Ok(Self::Deletes(deletes)),
             (true, true, false, true) => Ok(Self::Digests(digests)),
@@ -245,7 +269,14 @@ impl Frame {
 
 fn node(bytes: &[u8]) -> Result<&[u8], Error> {
     let is_name = bytes.len() <= MAX_NODE_BYTES && wire::crdt_pb::cid_of_multihash(bytes).is_some();
-    if is_name { Ok(bytes) } else { Err(malformed(format!("{} is the name of no node", hex::encode(bytes)))) }
+    if is_name {
+        Ok(bytes)
+    } else {
+        Err(malformed(format!(
+            "{} is the name of no node",
+            hex::encode(bytes)
+        )))
+    }
 }
 
 impl SnapshotHeader {
@@ -276,13 +307,18 @@ impl SnapshotHeader {
             match field {
                 (1, Value::Bytes(bytes)) => {
                     let (first, _, height) = decode_pair(bytes)?;
-                    let head = parse_cid(first)
-                        .ok_or_else(|| malformed(format!("invalid CID {} of a head", hex::encode(first))))?;
+                    let head = parse_cid(first).ok_or_else(|| {
+                        malformed(format!("invalid CID {} of a head", hex::encode(first)))
+                    })?;
                     header.heads.push((head, height));
                 }
                 (number @ (2 | 4), Value::Bytes(bytes)) => {
                     let (key, row, _) = decode_pair(bytes)?;
-                    let rows = if number == 2 { &mut header.unfinished } else { &mut header.roots };
+                    let rows = if number == 2 {
+                        &mut header.unfinished
+                    } else {
+                        &mut header.roots
+                    };
                     rows.push((key.to_vec(), row.to_vec()));
                 }
                 (3, Value::Varint(number)) => header.n_keys = number,
@@ -317,14 +353,21 @@ impl Entry {
             put_bytes(&mut message, 1, &add.node);
             put_number_if_any(&mut message, 2, add.priority);
             put_bytes_if_any(&mut message, 3, &add.value);
-            put_bytes_if_any(&mut message, 4, add.stands_for.as_deref().unwrap_or_default().as_bytes());
+            put_bytes_if_any(
+                &mut message,
+                4,
+                add.stands_for.as_deref().unwrap_or_default().as_bytes(),
+            );
             put_bytes(&mut out, 2, &message);
         }
         out
     }
 
     fn decode(message: &[u8]) -> Result<Self, Error> {
-        let mut entry = Self { key: String::new(), adds: Vec::new() };
+        let mut entry = Self {
+            key: String::new(),
+            adds: Vec::new(),
+        };
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {
@@ -334,7 +377,11 @@ impl Entry {
             }
         }
         match entry.key.is_empty() || entry.adds.is_empty() {
-            true => Err(malformed(format!("a row of key {:?} with {} adds", entry.key, entry.adds.len()))),
+            true => Err(malformed(format!(
+                "a row of key {:?} with {} adds",
+                entry.key,
+                entry.adds.len()
+            ))),
             false => Ok(entry),
         }
     }
@@ -351,7 +398,12 @@ impl Add {
     }
 
     fn decode(message: &[u8]) -> Result<Self, Error> {
-        let mut add = Self { node: Vec::new(), priority: 0, value: Vec::new(), stands_for: None };
+        let mut add = Self {
+            node: Vec::new(),
+            priority: 0,
+            value: Vec::new(),
+            stands_for: None,
+        };
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {
@@ -378,16 +430,30 @@ mod tests {
         for request in [
             Request::Extent,
             Request::Digests,
-            Request::Rows { ranges: vec![String::new()], after: String::new() },
-            Request::Rows { ranges: vec!["/A".into(), "/B".into()], after: "/AB".into() },
+            Request::Rows {
+                ranges: vec![String::new()],
+                after: String::new(),
+            },
+            Request::Rows {
+                ranges: vec!["/A".into(), "/B".into()],
+                after: "/AB".into(),
+            },
         ] {
             assert_eq!(Request::decode(&request.encode()).unwrap(), request);
         }
         let node = node_cid(b"node").hash().to_bytes();
-        let add = |stands_for| Add { node: node.clone(), priority: 7, value: b"v".to_vec(), stands_for };
+        let add = |stands_for| Add {
+            node: node.clone(),
+            priority: 7,
+            value: b"v".to_vec(),
+            stands_for,
+        };
         let header = SnapshotHeader {
             heads: vec![(node_cid(b"a"), 3), (node_cid(b"b"), 0)],
-            unfinished: vec![(b"key".to_vec(), vec![]), (b"other".to_vec(), b"row".to_vec())],
+            unfinished: vec![
+                (b"key".to_vec(), vec![]),
+                (b"other".to_vec(), b"row".to_vec()),
+            ],
             roots: vec![(b"root".to_vec(), b"place".to_vec())],
             n_keys: 5,
         };
@@ -396,9 +462,15 @@ mod tests {
             Frame::Extent(SnapshotHeader::default()),
             Frame::Nodes(vec![node.clone(), node.clone()]),
             Frame::Deletes(vec![b"pair".to_vec()]),
-            Frame::Digests(vec![Digest { range: "/A".into(), digest: [7; 16] }]),
+            Frame::Digests(vec![Digest {
+                range: "/A".into(),
+                digest: [7; 16],
+            }]),
             Frame::Rows(vec![]),
-            Frame::Rows(vec![Entry { key: "/K".into(), adds: vec![add(None), add(Some("/ID".into()))] }]),
+            Frame::Rows(vec![Entry {
+                key: "/K".into(),
+                adds: vec![add(None), add(Some("/ID".into()))],
+            }]),
             Frame::End,
             Frame::Refused("not now".into()),
         ] {
@@ -410,8 +482,14 @@ mod tests {
     fn bad_frames_are_errors() {
         // Each of these frames must be rejected: an invalid node hash, an entry without adds, an add without a node, an
         // invalid head, fields of different frame types, and a digest that is too short.
-        for bad in ["120161", "22030a014b", "22070a014b12021001", "0a050a030a0161", "1a0161220161", "3a0161"]
-        {
+        for bad in [
+            "120161",
+            "22030a014b",
+            "22070a014b12021001",
+            "0a050a030a0161",
+            "1a0161220161",
+            "3a0161",
+        ] {
             assert!(Frame::decode(&hex::decode(bad).unwrap()).is_err(), "{bad}");
         }
         assert!(Request::decode(&[8, 9]).is_err());

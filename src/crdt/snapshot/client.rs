@@ -25,7 +25,8 @@ use tracing::{debug, info, warn};
 use crate::node_stream::{IO_TIMEOUT, read_length_prefixed};
 use crate::protocol::set_pb;
 use crate::protocol::set_pb::{
-    Digest, Entry, Frame, MAX_FRAME_BYTES, MAX_ITEM_BYTES, MAX_UNTRUSTED_FRAME_BYTES, PROTOCOL, Request,
+    Digest, Entry, Frame, MAX_FRAME_BYTES, MAX_ITEM_BYTES, MAX_UNTRUSTED_FRAME_BYTES, PROTOCOL,
+    Request,
 };
 use crate::snapshot::digests::{Digests, differing_ranges};
 use crate::snapshot::install::{InstallRequest, InstallStep};
@@ -88,13 +89,19 @@ impl SnapshotClient {
     /// CRDT's worker thread has stopped.
     pub(crate) async fn run(mut self) {
         loop {
-            let Ok(Some(since)) = self.walking.wait_for(Option::is_some).await.map(|since| *since) else {
+            let Ok(Some(since)) = self
+                .walking
+                .wait_for(Option::is_some)
+                .await
+                .map(|since| *since)
+            else {
                 return;
             };
             let mut pause = INITIAL_BACKOFF;
             loop {
                 let mut walking = self.walking.clone();
-                let walk_ended = async move { walking.wait_for(|now| *now != Some(since)).await.map(drop) };
+                let walk_ended =
+                    async move { walking.wait_for(|now| *now != Some(since)).await.map(drop) };
                 tokio::select! {
                     over = walk_ended => match over {
                         Ok(()) => break,
@@ -111,7 +118,9 @@ impl SnapshotClient {
                         }
                     }
                 }
-                pause = (pause * 2).min(MAX_BACKOFF).max(since.elapsed() + INITIAL_BACKOFF);
+                pause = (pause * 2)
+                    .min(MAX_BACKOFF)
+                    .max(since.elapsed() + INITIAL_BACKOFF);
             }
         }
     }
@@ -127,8 +136,15 @@ impl SnapshotClient {
     /// Sends one step of installing the snapshot to the CRDT's worker thread, and waits until it has been performed.
     async fn submit(&self, step: InstallStep) -> Result<(), Failure> {
         let (respond_to, response) = oneshot::channel();
-        self.parts.send(InstallRequest { step, respond_to }).await.map_err(|_| Failure::Unwanted)?;
-        if response.await.unwrap_or(false) { Ok(()) } else { Err(Failure::Unwanted) }
+        self.parts
+            .send(InstallRequest { step, respond_to })
+            .await
+            .map_err(|_| Failure::Unwanted)?;
+        if response.await.unwrap_or(false) {
+            Ok(())
+        } else {
+            Err(Failure::Unwanted)
+        }
     }
 
     async fn transfer(&self, peer: PeerId, is_overdue: bool) -> Result<(), Failure> {
@@ -136,7 +152,11 @@ impl SnapshotClient {
         let header = match response.next().await? {
             Frame::Extent(header) => header,
             Frame::Refused(cause) => return Err(Failure::Peer(cause)),
-            other => return Err(Failure::Peer(format!("sent {other:?} in place of an extent"))),
+            other => {
+                return Err(Failure::Peer(format!(
+                    "sent {other:?} in place of an extent"
+                )));
+            }
         };
         self.submit(InstallStep::Begin).await?;
         let outcome = async {
@@ -145,13 +165,16 @@ impl SnapshotClient {
                     Frame::Nodes(nodes) => self.submit(InstallStep::Nodes(nodes)).await?,
                     Frame::Deletes(pairs) => self.submit(InstallStep::Deletes(pairs)).await?,
                     Frame::End => break,
-                    other => return Err(Failure::Peer(format!("sent {other:?} in place of names"))),
+                    other => {
+                        return Err(Failure::Peer(format!("sent {other:?} in place of names")));
+                    }
                 }
             }
             // A few missing DAG nodes may hold most of the pins, for example after an import. So a snapshot is also
             // worthwhile if the server has many more keys than this peer.
             let n_missing = header.n_keys.saturating_sub(self.n_keys()?);
-            let is_overdue = is_overdue || n_missing >= MIN_KEYS.max(header.n_keys / MISSING_DIVISOR);
+            let is_overdue =
+                is_overdue || n_missing >= MIN_KEYS.max(header.n_keys / MISSING_DIVISOR);
             self.submit(InstallStep::CheckUseful { is_overdue }).await?;
             info!(target: "crdt", "downloading a snapshot of the pinset from {peer}: {} pins", header.n_keys);
             self.transfer_rows(peer, header.n_keys).await?;
@@ -165,19 +188,27 @@ impl SnapshotClient {
     }
 
     fn n_keys(&self) -> Result<u64, String> {
-        self.db.len(Table::Values).map_err(|cause| cause.to_string())
+        self.db
+            .len(Table::Values)
+            .map_err(|cause| cause.to_string())
     }
 
     /// Returns the key ranges that differ from those of `peer`. If few keys are stored locally, returns one range that
     /// covers all keys.
-    async fn differing_ranges(&self, peer: PeerId, n_remote_keys: u64) -> Result<Vec<String>, Failure> {
+    async fn differing_ranges(
+        &self,
+        peer: PeerId,
+        n_remote_keys: u64,
+    ) -> Result<Vec<String>, Failure> {
         if self.n_keys()? < MIN_KEYS.max(n_remote_keys / MISSING_DIVISOR) {
             return Ok(vec![String::new()]);
         }
         let remote = fetch_digests(&self.network, peer).await?;
         let (db, digests) = (self.db.clone(), Arc::clone(&self.digests));
         let local = tokio::task::spawn_blocking(move || digests.list(&db)).await;
-        let local = local.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())?;
+        let local = local
+            .map_err(|cause| cause.to_string())?
+            .map_err(|cause| cause.to_string())?;
         Ok(differing_ranges(&local, &remote))
     }
 
@@ -192,7 +223,9 @@ impl SnapshotClient {
             let before = rest.clone();
             match self.request_rows(peer, &mut rest).await {
                 Ok(()) => return Ok(()),
-                Err(Failure::Peer(cause)) if n_failures < MAX_FAILURES && self.trust.is_trusted(&peer) => {
+                Err(Failure::Peer(cause))
+                    if n_failures < MAX_FAILURES && self.trust.is_trusted(&peer) =>
+                {
                     n_failures = if rest == before { n_failures + 1 } else { 1 };
                     warn!(target: "crdt", "the snapshot transfer from {peer} was interrupted and will resume: {cause}");
                     sleep(INITIAL_BACKOFF * n_failures).await;
@@ -205,14 +238,19 @@ impl SnapshotClient {
     async fn request_rows(&self, peer: PeerId, rest: &mut RemainingRanges) -> Result<(), Failure> {
         while !rest.ranges.is_empty() {
             let ranges = rest.ranges.iter().take(MAX_RANGES).cloned().collect();
-            let request = Request::Rows { ranges, after: rest.after.clone() };
+            let request = Request::Rows {
+                ranges,
+                after: rest.after.clone(),
+            };
             let mut response = Response::of(&self.network, peer, &request).await?;
             let mut frame = response.next_flagged().await;
             loop {
                 let (rows, is_partial) = match frame? {
                     (Frame::Rows(rows), is_partial) => (rows, is_partial),
                     (Frame::End, _) => break,
-                    (other, _) => return Err(Failure::Peer(format!("sent {other:?} in place of rows"))),
+                    (other, _) => {
+                        return Err(Failure::Peer(format!("sent {other:?} in place of rows")));
+                    }
                 };
                 // The next snapshot message is downloaded while the current one is written to the database.
                 let next = async { Ok(response.next_flagged().await) };
@@ -234,7 +272,9 @@ impl SnapshotClient {
             return Err(Failure::Peer("sent more ranges than were requested".into()));
         };
         let is_in_order = rows.is_sorted_by(|a, b| a.key < b.key);
-        let is_of_range = rows.iter().all(|row| row.key.starts_with(&range) && row.key > rest.after);
+        let is_of_range = rows
+            .iter()
+            .all(|row| row.key.starts_with(&range) && row.key > rest.after);
         if !is_in_order || !is_of_range {
             return Err(Failure::Peer(format!(
                 "sent other keys than those of {range:?} after {:?}",
@@ -249,7 +289,13 @@ impl SnapshotClient {
         }
         let to = rows.last().map(|last| last.key.clone());
         let after = rest.after.clone();
-        self.submit(InstallStep::Rows { range, after, to: to.clone(), rows }).await?;
+        self.submit(InstallStep::Rows {
+            range,
+            after,
+            to: to.clone(),
+            rows,
+        })
+        .await?;
         match to {
             Some(last) => rest.after = last,
             None => {
@@ -291,16 +337,31 @@ pub(crate) struct Response {
 }
 
 impl Response {
-    pub(crate) async fn of(network: &Network, peer: PeerId, request: &Request) -> Result<Self, String> {
-        let (mut stream, _) = network.open(peer, &[PROTOCOL]).await.map_err(|cause| cause.to_string())?;
+    pub(crate) async fn of(
+        network: &Network,
+        peer: PeerId,
+        request: &Request,
+    ) -> Result<Self, String> {
+        let (mut stream, _) = network
+            .open(peer, &[PROTOCOL])
+            .await
+            .map_err(|cause| cause.to_string())?;
         let sent = async {
-            stream.write_all(&set_pb::set_flag(&request.encode())).await?;
+            stream
+                .write_all(&set_pb::set_flag(&request.encode()))
+                .await?;
             stream.close().await
         };
         sent.await.map_err(|cause| cause.to_string())?;
-        let max_joined_bytes =
-            if network.has_trusted_quota(&peer) { MAX_ITEM_BYTES } else { MAX_UNTRUSTED_FRAME_BYTES };
-        Ok(Self { stream: BufReader::with_capacity(256 * 1024, stream), max_joined_bytes })
+        let max_joined_bytes = if network.has_trusted_quota(&peer) {
+            MAX_ITEM_BYTES
+        } else {
+            MAX_UNTRUSTED_FRAME_BYTES
+        };
+        Ok(Self {
+            stream: BufReader::with_capacity(256 * 1024, stream),
+            max_joined_bytes,
+        })
     }
 
     pub(crate) async fn next(&mut self) -> Result<Frame, String> {
@@ -312,9 +373,14 @@ impl Response {
     pub(crate) async fn next_flagged(&mut self) -> Result<(Frame, bool), String> {
         let mut joined = Vec::new();
         let message = loop {
-            let read = timeout(IO_TIMEOUT, read_length_prefixed(&mut self.stream, MAX_FRAME_BYTES)).await;
-            let message =
-                read.map_err(|_| format!("silent for {IO_TIMEOUT:?}"))?.map_err(|cause| cause.to_string())?;
+            let read = timeout(
+                IO_TIMEOUT,
+                read_length_prefixed(&mut self.stream, MAX_FRAME_BYTES),
+            )
+            .await;
+            let message = read
+                .map_err(|_| format!("silent for {IO_TIMEOUT:?}"))?
+                .map_err(|cause| cause.to_string())?;
             let message = message.ok_or("the stream ended before the answer")?;
             let bytes = match set_pb::as_fragment(&message) {
                 Some(bytes) if !bytes.is_empty() => bytes,

@@ -34,16 +34,22 @@ pub(crate) async fn keys(
     let remote = fetch_digests(network, peer).await?;
     let (own_db, own_digests) = (db.clone(), Arc::clone(digests));
     let local = tokio::task::spawn_blocking(move || own_digests.list(&own_db)).await;
-    let local = local.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())?;
+    let local = local
+        .map_err(|cause| cause.to_string())?
+        .map_err(|cause| cause.to_string())?;
     let mut found = Vec::new();
     for ranges in differing_ranges(&local, &remote).chunks(MAX_RANGES) {
-        let request = Request::Rows { ranges: ranges.to_vec(), after: String::new() };
+        let request = Request::Rows {
+            ranges: ranges.to_vec(),
+            after: String::new(),
+        };
         let mut response = Response::of(network, peer, &request).await?;
         for range in ranges {
             let mut after = String::new();
             loop {
-                let Some(rows) =
-                    next_rows(&mut response).await.map_err(|cause| format!("{peer}: {cause}"))?
+                let Some(rows) = next_rows(&mut response)
+                    .await
+                    .map_err(|cause| format!("{peer}: {cause}"))?
                 else {
                     return Ok(None);
                 };
@@ -75,8 +81,10 @@ async fn next_rows(response: &mut Response) -> Result<Option<Vec<Row>>, String> 
         for entry in rows {
             nodes.extend(entry.adds.into_iter().map(|add| add.node));
             if !is_partial {
-                let digest =
-                    digest_of_entry(&entry.key, std::mem::take(&mut nodes).iter().map(Vec::as_slice));
+                let digest = digest_of_entry(
+                    &entry.key,
+                    std::mem::take(&mut nodes).iter().map(Vec::as_slice),
+                );
                 found.push((entry.key, digest));
             }
         }
@@ -89,7 +97,12 @@ async fn next_rows(response: &mut Response) -> Result<Option<Vec<Row>>, String> 
 
 /// Returns the local keys of `range` with their digests, from `after` (exclusive) to `last` (inclusive) or the end of
 /// the range.
-async fn local_rows(db: Db, range: String, after: String, last: Option<String>) -> Result<Vec<Row>, String> {
+async fn local_rows(
+    db: Db,
+    range: String,
+    after: String,
+    last: Option<String>,
+) -> Result<Vec<Row>, String> {
     let read = tokio::task::spawn_blocking(move || {
         let mut found = Vec::new();
         kv::read(&db, |view| {
@@ -104,7 +117,9 @@ async fn local_rows(db: Db, range: String, after: String, last: Option<String>) 
         })?;
         Ok::<_, core::Error>(found)
     });
-    read.await.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())
+    read.await
+        .map_err(|cause| cause.to_string())?
+        .map_err(|cause| cause.to_string())
 }
 
 /// Returns the keys that are in only one of two lists, or that have different digests in them.
@@ -115,5 +130,9 @@ fn differing_keys(local: &[Row], remote: &[Row]) -> Vec<String> {
             digests.entry(key).or_default()[side] = Some(*digest);
         }
     }
-    digests.into_iter().filter(|(_, [one, other])| one != other).map(|(key, _)| key.to_owned()).collect()
+    digests
+        .into_iter()
+        .filter(|(_, [one, other])| one != other)
+        .map(|(key, _)| key.to_owned())
+        .collect()
 }

@@ -55,8 +55,14 @@ struct CachedDigest {
 
 /// Returns the prefix that identifies the digest range of a key.
 pub(crate) fn range_of(key: &str) -> &str {
-    let length = if key.starts_with(V0_PREFIX) { V0_RANGE_BYTES } else { RANGE_BYTES };
-    let length = (0..=length.min(key.len())).rev().find(|at| key.is_char_boundary(*at));
+    let length = if key.starts_with(V0_PREFIX) {
+        V0_RANGE_BYTES
+    } else {
+        RANGE_BYTES
+    };
+    let length = (0..=length.min(key.len()))
+        .rev()
+        .find(|at| key.is_char_boundary(*at));
     &key[..length.unwrap_or(0)]
 }
 
@@ -69,13 +75,24 @@ impl Digests {
         for key in keys {
             let range = range_of(&key);
             match state.by_range.get_mut(range) {
-                Some(cached) => *cached = CachedDigest { changed_at: now, digest: None },
+                Some(cached) => {
+                    *cached = CachedDigest {
+                        changed_at: now,
+                        digest: None,
+                    }
+                }
                 None => {
                     if state.by_range.len() >= MAX_RANGES {
                         state.by_range.clear();
                         state.cleared_at = now;
                     }
-                    state.by_range.insert(range.to_owned(), CachedDigest { changed_at: now, digest: None });
+                    state.by_range.insert(
+                        range.to_owned(),
+                        CachedDigest {
+                            changed_at: now,
+                            digest: None,
+                        },
+                    );
                 }
             }
         }
@@ -90,8 +107,14 @@ impl Digests {
             let begun = Instant::now();
             let is_complete = kv::read(db, |view| {
                 while begun.elapsed() < MAX_READ_DURATION {
-                    let Some(range) = next_range(view, &after)? else { return Ok::<_, core::Error>(true) };
-                    let cached = self.lock().by_range.get(&range).and_then(|cached| cached.digest);
+                    let Some(range) = next_range(view, &after)? else {
+                        return Ok::<_, core::Error>(true);
+                    };
+                    let cached = self
+                        .lock()
+                        .by_range
+                        .get(&range)
+                        .and_then(|cached| cached.digest);
                     let digest = match cached {
                         Some(digest) => digest,
                         None => digest_of(view, &range)?,
@@ -114,8 +137,13 @@ impl Digests {
         if state.cleared_at > n_commits || state.by_range.len() >= MAX_RANGES {
             return;
         }
-        let cached =
-            state.by_range.entry(range.to_owned()).or_insert(CachedDigest { changed_at: 0, digest: None });
+        let cached = state
+            .by_range
+            .entry(range.to_owned())
+            .or_insert(CachedDigest {
+                changed_at: 0,
+                digest: None,
+            });
         if cached.changed_at <= n_commits {
             cached.digest = Some(digest);
         }
@@ -133,7 +161,9 @@ fn next_range(view: &dyn KvRead, after: &str) -> Result<Option<String>, store::E
     let mut found = None;
     let from = (!after.is_empty()).then_some(from.as_slice());
     view.scan(Table::Values, b"", from, &mut |key, _| {
-        found = std::str::from_utf8(key).ok().map(|key| range_of(key).to_owned());
+        found = std::str::from_utf8(key)
+            .ok()
+            .map(|key| range_of(key).to_owned());
         ControlFlow::Break(())
     })?;
     Ok(found)
@@ -157,17 +187,25 @@ pub(crate) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8
     nodes.sort_unstable();
     nodes.iter().for_each(|node| hash.update(node));
     let hash: [u8; 32] = hash.finalize().into();
-    hash.first_chunk().map_or(0, |half| u128::from_be_bytes(*half))
+    hash.first_chunk()
+        .map_or(0, |half| u128::from_be_bytes(*half))
 }
 
 /// Returns the sorted ranges whose digest differs between two lists or is missing from one list.
 pub(crate) fn differing_ranges(local: &[Digest], remote: &[Digest]) -> Vec<String> {
-    let cached: HashMap<&str, [u8; 16]> = local.iter().map(|one| (one.range.as_str(), one.digest)).collect();
-    let remote_by_range: HashMap<&str, [u8; 16]> =
-        remote.iter().map(|one| (one.range.as_str(), one.digest)).collect();
+    let cached: HashMap<&str, [u8; 16]> = local
+        .iter()
+        .map(|one| (one.range.as_str(), one.digest))
+        .collect();
+    let remote_by_range: HashMap<&str, [u8; 16]> = remote
+        .iter()
+        .map(|one| (one.range.as_str(), one.digest))
+        .collect();
     let all = local.iter().chain(remote).map(|one| one.range.as_str());
-    let mut ranges: Vec<String> =
-        all.filter(|range| cached.get(range) != remote_by_range.get(range)).map(str::to_owned).collect();
+    let mut ranges: Vec<String> = all
+        .filter(|range| cached.get(range) != remote_by_range.get(range))
+        .map(str::to_owned)
+        .collect();
     ranges.sort_unstable();
     ranges.dedup();
     ranges
@@ -190,15 +228,19 @@ mod tests {
     fn fixture() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let db = Db::open(dir.path(), 1 << 30).unwrap();
-        Fixture { _dir: dir, db, digests: Digests::default() }
+        Fixture {
+            _dir: dir,
+            db,
+            digests: Digests::default(),
+        }
     }
 
     impl Fixture {
         fn put(&self, n: u64, value: &[u8]) {
             let key = key::of_cid(&cid(n));
             kv::write(&self.db, |t| {
-                let effects =
-                    Core::load(t.as_read())?.handle(Event::Put { key: &key, value }, t.as_read())?;
+                let effects = Core::load(t.as_read())?
+                    .handle(Event::Put { key: &key, value }, t.as_read())?;
                 effects.apply(t)?;
                 Ok::<_, core::Error>(())
             })
@@ -219,8 +261,10 @@ mod tests {
         assert!(differing_ranges(&list(&one), &list(&other)).is_empty());
         one.put(7, b"other");
         other.put(1000, b"v");
-        let mut expected: Vec<_> =
-            [7, 1000].map(|n| range_of(&key::of_cid(&cid(n))).to_owned()).into_iter().collect();
+        let mut expected: Vec<_> = [7, 1000]
+            .map(|n| range_of(&key::of_cid(&cid(n))).to_owned())
+            .into_iter()
+            .collect();
         expected.sort_unstable();
         assert_eq!(differing_ranges(&list(&one), &list(&other)), expected);
         // Cached digests must equal freshly computed digests.

@@ -61,10 +61,20 @@ impl InstallStep {
             Self::Nodes(nodes) => Step::Nodes(nodes),
             Self::Deletes(pairs) => Step::Deletes(pairs),
             Self::CheckUseful { .. } => return None,
-            Self::Rows { range, after, to, rows } => {
+            Self::Rows {
+                range,
+                after,
+                to,
+                rows,
+            } => {
                 let after = joined.unwrap_or(after);
                 let rows = &rows[rows.partition_point(|row| row.key.as_str() <= after)..];
-                Step::Rows { range, after, to: to.as_deref(), rows }
+                Step::Rows {
+                    range,
+                    after,
+                    to: to.as_deref(),
+                    rows,
+                }
             }
             Self::Adds(entry) => Step::Adds(entry),
             Self::End { header, .. } => Step::End(header),

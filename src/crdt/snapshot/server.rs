@@ -16,15 +16,23 @@ use crate::core::snapshot_export::Page;
 use crate::core::{self, snapshot_export};
 use crate::node_stream::{IO_TIMEOUT, answer_each, read_request};
 use crate::protocol::set_pb;
-use crate::protocol::set_pb::{FRAGMENT_BYTES, Frame, MAX_FRAME_BYTES, MAX_REQUEST_BYTES, PROTOCOL, Request};
+use crate::protocol::set_pb::{
+    FRAGMENT_BYTES, Frame, MAX_FRAME_BYTES, MAX_REQUEST_BYTES, PROTOCOL, Request,
+};
 use crate::snapshot::digests::Digests;
 
 /// Maximum number of snapshot requests that wait to be served.
 const MAX_QUEUED_REQUESTS: usize = 16;
 
 /// Limits on concurrently served snapshot requests. Each one reads as fast as the disk and the client allow.
-const TRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 8 };
-const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 1, total: 4 };
+const TRUSTED_REQUESTS: Quota = Quota {
+    per_peer: 2,
+    total: 8,
+};
+const UNTRUSTED_REQUESTS: Quota = Quota {
+    per_peer: 1,
+    total: 4,
+};
 
 /// How long an untrusted peer may take to read one snapshot response. A slow reader keeps a database transaction open,
 /// which prevents the reuse of freed pages, and may keep other untrusted peers waiting. A client that is cut off while
@@ -48,14 +56,26 @@ pub(crate) fn serve(
     tasks: &Tasks,
 ) -> Result<(), net::Error> {
     let streams = network.accept(&[PROTOCOL], MAX_QUEUED_REQUESTS)?;
-    let admission = (network.clone(), Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS));
+    let admission = (
+        network.clone(),
+        Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS),
+    );
     let network = network.clone();
     let respond = move |peer, stream| {
         let responding = respond(stream, db.clone(), Arc::clone(&digests));
         let is_trusted = network.has_trusted_quota(&peer);
-        async move { if is_trusted { responding.await } else { timeout(UNTRUSTED_TIMEOUT, responding).await? } }
+        async move {
+            if is_trusted {
+                responding.await
+            } else {
+                timeout(UNTRUSTED_TIMEOUT, responding).await?
+            }
+        }
     };
-    tasks.spawn("crdt sets", answer_each(streams, "set", admission, respond, tasks.clone()));
+    tasks.spawn(
+        "crdt sets",
+        answer_each(streams, "set", admission, respond, tasks.clone()),
+    );
     Ok(())
 }
 
@@ -68,12 +88,18 @@ async fn respond(
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
     let request = Request::decode(&message).map_err(io::Error::other)?;
     let (out, mut frames) = mpsc::channel(MAX_BUFFERED_FRAMES);
-    let out = FrameSink { frames: out, can_split: set_pb::has_flag(&message) };
+    let out = FrameSink {
+        frames: out,
+        can_split: set_pb::has_flag(&message),
+    };
     let reading = tokio::task::spawn_blocking(move || send_response(&db, &digests, request, &out));
     while let Some(frame) = frames.recv().await {
         timeout(IO_TIMEOUT, stream.write_all(&frame)).await??;
     }
-    reading.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
+    reading
+        .await
+        .map_err(io::Error::other)?
+        .map_err(io::Error::other)?;
     timeout(IO_TIMEOUT, stream.close()).await?
 }
 
@@ -113,15 +139,28 @@ impl FrameSink {
     }
 
     /// Adds an item to `buffer`, and sends the buffer as a frame when it is full.
-    fn add(&self, buffer: &mut FrameBuffer, item: &[u8], make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
+    fn add(
+        &self,
+        buffer: &mut FrameBuffer,
+        item: &[u8],
+        make: fn(Vec<Vec<u8>>) -> Frame,
+    ) -> ControlFlow<()> {
         buffer.items.push(item.to_vec());
         buffer.n_bytes += item.len();
-        if buffer.n_bytes < PAGE_BYTES { ControlFlow::Continue(()) } else { self.finish(buffer, make) }
+        if buffer.n_bytes < PAGE_BYTES {
+            ControlFlow::Continue(())
+        } else {
+            self.finish(buffer, make)
+        }
     }
 
     fn finish(&self, buffer: &mut FrameBuffer, make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
         let items = std::mem::take(buffer).items;
-        if items.is_empty() { ControlFlow::Continue(()) } else { self.send(&make(items)) }
+        if items.is_empty() {
+            ControlFlow::Continue(())
+        } else {
+            self.send(&make(items))
+        }
     }
 
     /// Sends a page of entries. Returns the last key of the page, or `None` if the page is empty.
@@ -160,7 +199,12 @@ impl FrameSink {
 }
 
 /// Reads the requested data from the database and sends it as frames. Performs blocking I/O.
-fn send_response(db: &Db, digests: &Digests, request: Request, out: &FrameSink) -> Result<(), core::Error> {
+fn send_response(
+    db: &Db,
+    digests: &Digests,
+    request: Request,
+    out: &FrameSink,
+) -> Result<(), core::Error> {
     match request {
         Request::Extent => kv::read(db, |view| send_header(view, out)),
         Request::Digests => {
@@ -176,16 +220,23 @@ fn send_response(db: &Db, digests: &Digests, request: Request, out: &FrameSink) 
     }
 }
 
-fn send_rows(db: &Db, ranges: &[String], mut after: String, out: &FrameSink) -> Result<(), core::Error> {
+fn send_rows(
+    db: &Db,
+    ranges: &[String],
+    mut after: String,
+    out: &FrameSink,
+) -> Result<(), core::Error> {
     for range in ranges {
         loop {
             // The parts of an entry that is split across frames are sent within one read transaction, so that they are
             // consistent. Ordinary entries are sent after the transaction has ended.
             let sent = kv::read(db, |view| {
-                Ok::<_, core::Error>(match snapshot_export::page(view, range, &after, PAGE_BYTES)? {
-                    Page::Entries(rows) => Err(rows),
-                    large => Ok(out.send_page(large)),
-                })
+                Ok::<_, core::Error>(
+                    match snapshot_export::page(view, range, &after, PAGE_BYTES)? {
+                        Page::Entries(rows) => Err(rows),
+                        large => Ok(out.send_page(large)),
+                    },
+                )
             })?;
             match sent.unwrap_or_else(|rows| out.send_page(Page::Entries(rows))) {
                 ControlFlow::Continue(Some(last)) => after = last,

@@ -30,7 +30,9 @@ impl Peer {
     }
 
     fn start_in(dir: &Path, config: config::Crdt, network: Option<Network>) -> Self {
-        let peer = network.as_ref().map_or_else(PeerId::random, Network::local_peer);
+        let peer = network
+            .as_ref()
+            .map_or_else(PeerId::random, Network::local_peer);
         let db = Db::open(dir, MAP).unwrap();
         let (events_tx, events) = mpsc::channel(100_000);
         let tasks = Tasks::new();
@@ -45,7 +47,12 @@ impl Peer {
             trusted: Vec::new(),
         })
         .unwrap();
-        Self { crdt, events, tasks, db }
+        Self {
+            crdt,
+            events,
+            tasks,
+            db,
+        }
     }
 
     /// Stops the peer in the same order as the daemon does, and closes the database.
@@ -76,8 +83,17 @@ fn batching(size: i64, age: GoDuration) -> config::Crdt {
 
 fn subject(config: config::Crdt) -> Subject {
     let dir = TempDir::new().unwrap();
-    let Peer { crdt, events, tasks, .. } = Peer::start(dir.path(), config);
-    Subject { consensus: crdt, events, guard: Box::new((dir, tasks)) }
+    let Peer {
+        crdt,
+        events,
+        tasks,
+        ..
+    } = Peer::start(dir.path(), config);
+    Subject {
+        consensus: crdt,
+        events,
+        guard: Box::new((dir, tasks)),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,13 +158,17 @@ async fn group_commit_preserves_write_order() {
     for round in 0..20 {
         let pins = names.iter().map(|name| peer.crdt.log_pin(pin(round, name)));
         let unpins = (0..2).map(|_| peer.crdt.log_unpin(pin(round + 100, "")));
-        let (pinned, unpinned) =
-            tokio::join!(futures::future::join_all(pins), futures::future::join_all(unpins));
+        let (pinned, unpinned) = tokio::join!(
+            futures::future::join_all(pins),
+            futures::future::join_all(unpins)
+        );
         assert!(pinned.iter().chain(&unpinned).all(Result::is_ok));
         let kept = peer.crdt.pinset().get(&cid(round)).unwrap().unwrap();
         assert_eq!(kept.options.name, "third");
-        let (pin, unpin) =
-            tokio::join!(peer.crdt.log_pin(pin(round, "")), peer.crdt.log_unpin(pin(round, "")));
+        let (pin, unpin) = tokio::join!(
+            peer.crdt.log_pin(pin(round, "")),
+            peer.crdt.log_unpin(pin(round, ""))
+        );
         assert!(pin.is_ok() && unpin.is_ok());
         assert!(peer.crdt.pinset().get(&cid(round)).unwrap().is_none());
     }
@@ -189,7 +209,11 @@ async fn batch_is_committed_at_max_age() {
     let mut peer = Peer::start(dir.path(), batching(1000, GoDuration(50_000_000)));
     for round in 0..3 {
         peer.crdt.log_pin(pin(round, "")).await.unwrap();
-        next_event(&mut peer.events, "the batch of one pin, once it is old enough").await;
+        next_event(
+            &mut peer.events,
+            "the batch of one pin, once it is old enough",
+        )
+        .await;
     }
     assert_eq!(peer.db.len(Table::Journal).unwrap(), 0);
     peer.stop().await;
@@ -214,9 +238,15 @@ async fn full_batch_queue_returns_go_error_message() {
     config.batching.max_queue_size = 1;
     let peer = Peer::start(dir.path(), config);
     let writes = (0..2000).map(|n| peer.crdt.log_pin(pin(n, "")));
-    let refused: Vec<_> =
-        futures::future::join_all(writes).await.into_iter().filter_map(|written| written.err()).collect();
-    assert!(!refused.is_empty(), "a queue of size 1 accepted 2000 concurrent writes");
+    let refused: Vec<_> = futures::future::join_all(writes)
+        .await
+        .into_iter()
+        .filter_map(|written| written.err())
+        .collect();
+    assert!(
+        !refused.is_empty(),
+        "a queue of size 1 accepted 2000 concurrent writes"
+    );
     assert_eq!(refused[0].to_string(), QUEUE_FULL);
     peer.stop().await;
 }
@@ -226,8 +256,18 @@ async fn stopped_peer_returns_go_error_message() {
     let dir = TempDir::new().unwrap();
     let peer = Peer::start(dir.path(), config::Crdt::default());
     peer.crdt.stop().await.unwrap();
-    assert_eq!(peer.crdt.log_pin(pin(1, "")).await.unwrap_err().to_string(), SHUTTING_DOWN);
-    assert_eq!(peer.crdt.rm_peer(PeerId::random()).await.unwrap_err().to_string(), NO_REMOVAL);
+    assert_eq!(
+        peer.crdt.log_pin(pin(1, "")).await.unwrap_err().to_string(),
+        SHUTTING_DOWN
+    );
+    assert_eq!(
+        peer.crdt
+            .rm_peer(PeerId::random())
+            .await
+            .unwrap_err()
+            .to_string(),
+        NO_REMOVAL
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -244,7 +284,11 @@ async fn stopping_the_tasks_alone_flushes_too() {
 async fn trust_follows_configuration_and_runtime_changes() {
     let (friend, untrusted) = (PeerId::random(), PeerId::random());
     let dir = TempDir::new().unwrap();
-    let config = config::Crdt { trust_all: false, trusted_peers: vec![friend], ..config::Crdt::default() };
+    let config = config::Crdt {
+        trust_all: false,
+        trusted_peers: vec![friend],
+        ..config::Crdt::default()
+    };
     let peer = Peer::start(dir.path(), config);
     assert!(peer.crdt.is_trusted(&friend) && peer.crdt.is_trusted(&peer.crdt.peer));
     assert!(!peer.crdt.is_trusted(&untrusted));
@@ -295,16 +339,25 @@ async fn check_kill_loses_no_acknowledged_pin(test_name: &str, batch_size: i64) 
     let mut acknowledged = Vec::new();
     for line in BufReader::new(child.stdout.take().unwrap()).lines() {
         let Ok(line) = line else { break };
-        acknowledged.extend(line.strip_prefix("acknowledged ").and_then(|n| n.parse::<u64>().ok()));
+        acknowledged.extend(
+            line.strip_prefix("acknowledged ")
+                .and_then(|n| n.parse::<u64>().ok()),
+        );
         if acknowledged.len() == 300 {
             child.kill().unwrap();
         }
     }
     child.wait().unwrap();
     assert!(acknowledged.len() >= 300, "the child ended early");
-    let peer = Peer::start(dir.path(), batching(batch_size, GoDuration::from_secs(3600)));
+    let peer = Peer::start(
+        dir.path(),
+        batching(batch_size, GoDuration::from_secs(3600)),
+    );
     for n in acknowledged {
-        assert!(peer.crdt.pinset().contains(&cid(n)).unwrap(), "pin {n} was acknowledged and is lost");
+        assert!(
+            peer.crdt.pinset().contains(&cid(n)).unwrap(),
+            "pin {n} was acknowledged and is lost"
+        );
     }
     peer.stop().await;
 }
@@ -321,11 +374,20 @@ async fn batched_pins_survive_kill() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn journal_is_committed_before_pinset_is_readable() {
-    for config in [config::Crdt::default(), batching(1000, GoDuration::from_secs(3600))] {
+    for config in [
+        config::Crdt::default(),
+        batching(1000, GoDuration::from_secs(3600)),
+    ] {
         let dir = TempDir::new().unwrap();
         let db = Db::open(dir.path(), MAP).unwrap();
         let (key, value) = (key::of_cid(&cid(1)), pin_pb::encode(&pin(1, "left")));
-        let row = [&[1][..], &(key.len() as u32).to_be_bytes(), key.as_bytes(), &value].concat();
+        let row = [
+            &[1][..],
+            &(key.len() as u32).to_be_bytes(),
+            key.as_bytes(),
+            &value,
+        ]
+        .concat();
         store::kv::write(&db, |t| t.put(Table::Journal, &0u64.to_be_bytes(), &row)).unwrap();
         drop(db);
         let mut peer = Peer::start(dir.path(), config);
@@ -340,15 +402,28 @@ async fn batches_and_replacements_of_large_pins_make_nodes_that_go_peers_can_fet
     let dir = TempDir::new().unwrap();
     let peer = Peer::start(dir.path(), batching(3, GoDuration::from_secs(3600)));
     for (n, n_bytes) in [(0, 900 << 10), (1, 3500 << 10), (2, 900 << 10)] {
-        peer.crdt.log_pin(pin(n, &"a".repeat(n_bytes))).await.unwrap();
+        peer.crdt
+            .log_pin(pin(n, &"a".repeat(n_bytes)))
+            .await
+            .unwrap();
     }
     let replacements = (0..3).map(|n| {
         let read = peer.crdt.pinset().stored(&cid(n)).unwrap().unwrap();
-        let pin = Pin { allocations: Some(vec![PeerId::random()]), ..read.pin.clone() };
+        let pin = Pin {
+            allocations: Some(vec![PeerId::random()]),
+            ..read.pin.clone()
+        };
         Replacement { read, pin }
     });
-    assert_eq!(peer.crdt.replace(replacements.collect()).await.unwrap(), [true; 3]);
-    let error = peer.crdt.log_pin(pin(3, &"a".repeat(5 << 20))).await.unwrap_err();
+    assert_eq!(
+        peer.crdt.replace(replacements.collect()).await.unwrap(),
+        [true; 3]
+    );
+    let error = peer
+        .crdt
+        .log_pin(pin(3, &"a".repeat(5 << 20)))
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("at most 4161536"), "{error}");
     let mut largest = 0;
     store::kv::read(&peer.db, |view| {
@@ -358,6 +433,9 @@ async fn batches_and_replacements_of_large_pins_make_nodes_that_go_peers_can_fet
         })
     })
     .unwrap();
-    assert!((3500 << 10..3600 << 10).contains(&largest), "the largest node has {largest} bytes");
+    assert!(
+        (3500 << 10..3600 << 10).contains(&largest),
+        "the largest node has {largest} bytes"
+    );
     peer.stop().await;
 }

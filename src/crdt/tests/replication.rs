@@ -28,7 +28,11 @@ pub(super) struct Member {
 
 pub(super) fn trusting(trusted: &[PeerId]) -> config::Crdt {
     let (trust_all, trusted_peers) = (trusted.is_empty(), trusted.to_vec());
-    config::Crdt { trust_all, trusted_peers, ..config::Crdt::default() }
+    config::Crdt {
+        trust_all,
+        trusted_peers,
+        ..config::Crdt::default()
+    }
 }
 
 async fn network(keypair: Keypair, known: &[&Member]) -> (Network, Tasks) {
@@ -59,11 +63,18 @@ impl Member {
     pub(super) async fn start_in(dir: TempDir, config: config::Crdt, known: &[&Self]) -> Self {
         let (network, network_tasks) = network(Keypair::generate_ed25519(), known).await;
         let peer = Peer::start_in(dir.path(), config, Some(network.clone()));
-        Self { network, network_tasks, dir, peer }
+        Self {
+            network,
+            network_tasks,
+            dir,
+            peer,
+        }
     }
 
     fn addr(&self) -> Multiaddr {
-        self.network.listen_addrs()[0].clone().with(Protocol::P2p(self.network.local_peer()))
+        self.network.listen_addrs()[0]
+            .clone()
+            .with(Protocol::P2p(self.network.local_peer()))
     }
 
     pub(super) async fn pin(&self, n: u64) {
@@ -78,7 +89,11 @@ impl Member {
     pub(super) async fn wait_for_heads(&self, heads: &[Cid]) {
         let mut watch = self.peer.crdt.heads.clone();
         let reached = tokio::time::timeout(TIMEOUT, watch.wait_for(|found| found == heads)).await;
-        assert!(reached.is_ok(), "heads are {:?}, not {heads:?}", self.peer.crdt.heads());
+        assert!(
+            reached.is_ok(),
+            "heads are {:?}, not {heads:?}",
+            self.peer.crdt.heads()
+        );
     }
 
     pub(super) async fn stop(self) -> TempDir {
@@ -93,8 +108,13 @@ impl Member {
 /// because a new peer adopts its first heads before it has merged their ancestors.
 pub(super) async fn wait_for_convergence(members: &[&Member]) {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
-    let [first, others @ ..] = members else { return };
-    let mut watches: Vec<_> = members.iter().map(|member| member.peer.crdt.heads.clone()).collect();
+    let [first, others @ ..] = members else {
+        return;
+    };
+    let mut watches: Vec<_> = members
+        .iter()
+        .map(|member| member.peer.crdt.heads.clone())
+        .collect();
     loop {
         let heads = first.peer.crdt.heads();
         if others.iter().all(|other| other.peer.crdt.heads() == heads) {
@@ -103,13 +123,19 @@ pub(super) async fn wait_for_convergence(members: &[&Member]) {
         let changes = watches.iter_mut().map(|watch| Box::pin(watch.changed()));
         let changed = tokio::time::timeout_at(deadline, futures::future::select_all(changes)).await;
         if changed.is_err() {
-            let heads: Vec<_> = members.iter().map(|member| member.peer.crdt.heads()).collect();
+            let heads: Vec<_> = members
+                .iter()
+                .map(|member| member.peer.crdt.heads())
+                .collect();
             panic!("the heads did not converge: {heads:?}");
         }
     }
     for other in others {
         while rows(&first.peer) != rows(&other.peer) {
-            assert!(tokio::time::Instant::now() < deadline, "the sets below the same heads differ");
+            assert!(
+                tokio::time::Instant::now() < deadline,
+                "the sets below the same heads differ"
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -119,7 +145,10 @@ fn rows(peer: &Peer) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut rows = Vec::new();
     kv::read(&peer.db, |view| {
         view.scan(store::Table::Values, b"", None, &mut |key, row| {
-            rows.push((key.to_vec(), crate::core::Row::parse(row).unwrap().value.to_vec()));
+            rows.push((
+                key.to_vec(),
+                crate::core::Row::parse(row).unwrap().value.to_vec(),
+            ));
             std::ops::ControlFlow::Continue(())
         })
     })
@@ -154,7 +183,10 @@ async fn concurrent_writes_on_all_peers_converge() {
     futures::future::join_all(writes).await;
     let written = StdInstant::now();
     wait_for_convergence(&members).await;
-    eprintln!("150 pins on three peers: agreed {:?} after the last", written.elapsed());
+    eprintln!(
+        "150 pins on three peers: agreed {:?} after the last",
+        written.elapsed()
+    );
     assert_eq!(second.peer.pins().await, 150);
 }
 
@@ -173,7 +205,10 @@ async fn new_peer_fetches_long_history_in_streams() {
     let mut n_events = 0;
     while n_events < 599 {
         let event = tokio::time::timeout(TIMEOUT, second.peer.events.recv()).await;
-        n_events += usize::from(matches!(event.expect("all pins arrive"), Some(PinsetEvent::Pinned(_))));
+        n_events += usize::from(matches!(
+            event.expect("all pins arrive"),
+            Some(PinsetEvent::Pinned(_))
+        ));
     }
     eprintln!("a chain of 601 nodes took {:?}", started.elapsed());
     wait_for_convergence(&[&first, &second]).await;
@@ -200,7 +235,11 @@ async fn returning_peer_catches_up_and_replicates_its_offline_writes() {
 async fn writes_of_untrusted_peer_are_ignored() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     let untrusted = Member::start(config::Crdt::default(), &[&first]).await;
-    let selective = Member::start(trusting(&[first.network.local_peer()]), &[&first, &untrusted]).await;
+    let selective = Member::start(
+        trusting(&[first.network.local_peer()]),
+        &[&first, &untrusted],
+    )
+    .await;
     first.pin(1).await;
     wait_for_convergence(&[&first, &untrusted, &selective]).await;
     let heads = first.peer.crdt.heads();

@@ -18,13 +18,24 @@ impl Member {
     /// removes the versions of a pin that have arrived.
     async fn wait_until_caught_up(&self) {
         let mut walking = self.peer.crdt.walking.clone();
-        tokio::time::timeout(TIMEOUT, walking.wait_for(Option::is_none)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, walking.wait_for(Option::is_none))
+            .await
+            .unwrap()
+            .unwrap();
     }
 
     /// Enters compacted mode and waits until all blocks except the heads have been deleted.
     async fn compact_history(&self) {
-        for history in [HistoryCmd::EnableCompaction, HistoryCmd::Compact { n_kept: 0 }] {
-            self.peer.crdt.commands.send(Cmd::History(history)).await.unwrap();
+        for history in [
+            HistoryCmd::EnableCompaction,
+            HistoryCmd::Compact { n_kept: 0 },
+        ] {
+            self.peer
+                .crdt
+                .commands
+                .send(Cmd::History(history))
+                .await
+                .unwrap();
         }
         let n_heads = self.peer.crdt.heads().len() as u64;
         let removed = async {
@@ -32,7 +43,9 @@ impl Member {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(TIMEOUT, removed).await.expect("old nodes are removed");
+        tokio::time::timeout(TIMEOUT, removed)
+            .await
+            .expect("old nodes are removed");
     }
 }
 
@@ -48,7 +61,10 @@ async fn new_peer_installs_snapshot_from_compacted_peer() {
     let mut n_pinned = 0;
     while n_pinned < 49 {
         let event = tokio::time::timeout(TIMEOUT, second.peer.events.recv()).await;
-        n_pinned += usize::from(matches!(event.expect("all pins arrive"), Some(PinsetEvent::Pinned(_))));
+        n_pinned += usize::from(matches!(
+            event.expect("all pins arrive"),
+            Some(PinsetEvent::Pinned(_))
+        ));
     }
     wait_for_convergence(&[&first, &second]).await;
     // Both peers can still write and replicate after the snapshot transfer.
@@ -79,7 +95,10 @@ async fn peer_offline_during_compaction_keeps_its_own_writes() {
     let second = Member::start_in(dir, config::Crdt::default(), &[&first]).await;
     wait_for_convergence(&[&first, &second]).await;
     let is_pinned = |n| first.peer.crdt.pinset().contains(&cid(n)).unwrap();
-    assert_eq!([1, 2, 3, 20, 21].map(is_pinned), [false, false, true, true, true]);
+    assert_eq!(
+        [1, 2, 3, 20, 21].map(is_pinned),
+        [false, false, true, true, true]
+    );
     assert_eq!(first.peer.pins().await, 10);
 }
 
@@ -95,17 +114,28 @@ async fn untrusted_peer_is_not_a_snapshot_source() {
     let trust = Arc::clone(&selective.peer.crdt.trust);
     let walking = watch::channel(None).1;
     let (db, digests) = (selective.peer.db.clone(), Arc::default());
-    let snapshot_client =
-        SnapshotClient { network: selective.network.clone(), trust, parts, db, digests, walking };
+    let snapshot_client = SnapshotClient {
+        network: selective.network.clone(),
+        trust,
+        parts,
+        db,
+        digests,
+        walking,
+    };
     // The pin can arrive before both connections are open and the protocols of their peers are known.
     let connected = async {
-        while !selective.network.connected_peers().contains(&untrusted.network.local_peer())
+        while !selective
+            .network
+            .connected_peers()
+            .contains(&untrusted.network.local_peer())
             || snapshot_client.snapshot_sources().is_empty()
         {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, connected).await.expect("both peers are connected");
+    tokio::time::timeout(TIMEOUT, connected)
+        .await
+        .expect("both peers are connected");
     assert_eq!(snapshot_client.snapshot_sources(), [trusted]);
 }
 
@@ -115,7 +145,11 @@ fn rewrite(db: &Db, n_pins: u64, round: u64) {
     let mut step = |events: &mut dyn Iterator<Item = (String, Vec<u8>)>| {
         kv::write(db, |t| {
             for (key, value) in events {
-                let event = Event::Queue { key: &key, value: Some(&value), is_journalled: false };
+                let event = Event::Queue {
+                    key: &key,
+                    value: Some(&value),
+                    is_journalled: false,
+                };
                 let effects = state.handle(event, t.as_read())?;
                 effects.apply(t)?;
             }
@@ -125,7 +159,9 @@ fn rewrite(db: &Db, n_pins: u64, round: u64) {
         .unwrap();
     };
     let name = format!("round {round}");
-    let mut pins = (0..n_pins).map(|n| (key::of_cid(&cid(n)), pin_pb::encode(&pin(n, &name)))).peekable();
+    let mut pins = (0..n_pins)
+        .map(|n| (key::of_cid(&cid(n)), pin_pb::encode(&pin(n, &name))))
+        .peekable();
     while pins.peek().is_some() {
         step(&mut pins.by_ref().take(10_000));
     }
@@ -144,7 +180,11 @@ fn rewrite(db: &Db, n_pins: u64, round: u64) {
 /// `CRDT_PINS=10000000 CRDT_REWRITES=10 cargo test -p cluster_crdt --release large_snapshot -- --nocapture`
 #[tokio::test(flavor = "multi_thread")]
 async fn new_peer_installs_large_snapshot() {
-    let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse().ok());
+    let number = |name| {
+        std::env::var(name)
+            .ok()
+            .and_then(|text: String| text.parse().ok())
+    };
     let n_pins = number("CRDT_PINS").unwrap_or(12_000_u64);
     let n_rewrites = number("CRDT_REWRITES").unwrap_or(1_u64);
     let dir = tempfile::TempDir::new().unwrap();
@@ -160,7 +200,10 @@ async fn new_peer_installs_large_snapshot() {
             let begun = StdInstant::now();
             rewrite(&db, n_pins, round);
             let per_pin = db.size_bytes().unwrap() / n_pins;
-            eprintln!("round {round}: {:.1?}, {per_pin} bytes a pin", begun.elapsed());
+            eprintln!(
+                "round {round}: {:.1?}, {per_pin} bytes a pin",
+                begun.elapsed()
+            );
         }
         kv::write(&db, |t| t.clear(Table::Pending)).unwrap();
     }
@@ -177,7 +220,10 @@ async fn new_peer_installs_large_snapshot() {
         }
     }
     second.wait_for_heads(&first.peer.crdt.heads()).await;
-    let (took, per_pin) = (begun.elapsed(), second.peer.db.size_bytes().unwrap() / n_pins);
+    let (took, per_pin) = (
+        begun.elapsed(),
+        second.peer.db.size_bytes().unwrap() / n_pins,
+    );
     eprintln!("{n_pins} pins on a fresh peer after {took:.1?}, {per_pin} bytes a pin");
     assert_eq!(second.peer.db.len(Table::Values).unwrap(), n_pins);
 }
@@ -193,7 +239,11 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
         // Open libp2p streams that never send a request. If the server served streams in arrival order, these would
         // block its four request slots for much longer than the test's timeout.
         for _ in 0..16 {
-            let (mut stream, _) = stranger.network.open(id, &[set_pb::PROTOCOL]).await.unwrap();
+            let (mut stream, _) = stranger
+                .network
+                .open(id, &[set_pb::PROTOCOL])
+                .await
+                .unwrap();
             stream.flush().await.unwrap();
             streams.push(stream);
         }
@@ -201,7 +251,13 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
     }
     let trusted = Member::start(config::Crdt::default(), &[&server]).await;
     server.peer.crdt.trust(trusted.network.local_peer());
-    assert_eq!(client::fetch_digests(&trusted.network, id).await.unwrap().len(), 0);
+    assert_eq!(
+        client::fetch_digests(&trusted.network, id)
+            .await
+            .unwrap()
+            .len(),
+        0
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,7 +266,12 @@ async fn large_pins_reach_a_member_as_nodes_and_in_a_snapshot() {
     let second = Member::start(config::Crdt::default(), &[&first]).await;
     // All three versions of the pin stay live and form one entry of the snapshot.
     for letter in ["a", "b", "c"] {
-        first.peer.crdt.log_pin(pin(1, &letter.repeat(3_000_000))).await.unwrap();
+        first
+            .peer
+            .crdt
+            .log_pin(pin(1, &letter.repeat(3_000_000)))
+            .await
+            .unwrap();
     }
     first.pin(2).await;
     wait_for_convergence(&[&first, &second]).await;
@@ -232,7 +293,15 @@ async fn member_with(versions: impl IntoIterator<Item = (u64, String)>) -> Membe
         let mut state = State::load(t.as_read())?;
         for (n, name) in versions {
             let (key, value) = (key::of_cid(&cid(n)), pin_pb::encode(&pin(n, &name)));
-            state.handle(Event::Put { key: &key, value: &value }, t.as_read())?.apply(t)?;
+            state
+                .handle(
+                    Event::Put {
+                        key: &key,
+                        value: &value,
+                    },
+                    t.as_read(),
+                )?
+                .apply(t)?;
         }
         Ok::<_, crate::core::Error>(())
     });
@@ -244,13 +313,17 @@ async fn member_with(versions: impl IntoIterator<Item = (u64, String)>) -> Membe
 /// Sends an encoded snapshot request and returns the raw frames of the response.
 async fn frames(requester: &Member, server: &Member, request: &[u8]) -> Vec<Vec<u8>> {
     use futures::AsyncWriteExt as _;
-    let (mut stream, _) =
-        requester.network.open(server.network.local_peer(), &[set_pb::PROTOCOL]).await.unwrap();
+    let (mut stream, _) = requester
+        .network
+        .open(server.network.local_peer(), &[set_pb::PROTOCOL])
+        .await
+        .unwrap();
     stream.write_all(request).await.unwrap();
     stream.close().await.unwrap();
     let mut frames = Vec::new();
-    while let Some(frame) =
-        node_stream::read_length_prefixed(&mut stream, set_pb::MAX_FRAME_BYTES).await.unwrap()
+    while let Some(frame) = node_stream::read_length_prefixed(&mut stream, set_pb::MAX_FRAME_BYTES)
+        .await
+        .unwrap()
     {
         frames.push(frame);
     }
@@ -258,26 +331,43 @@ async fn frames(requester: &Member, server: &Member, request: &[u8]) -> Vec<Vec<
 }
 
 fn all_rows() -> Vec<u8> {
-    set_pb::Request::Rows { ranges: vec![String::new()], after: String::new() }.encode()
+    set_pb::Request::Rows {
+        ranges: vec![String::new()],
+        after: String::new(),
+    }
+    .encode()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_versions_and_large_values_travel_in_small_frames() {
     let often = (0..150).map(|round| (1, format!("{round:060000}")));
-    let first =
-        member_with(often.chain([(2, "a".repeat(9 << 20)), (3, String::new()), (4, String::new())])).await;
+    let first = member_with(often.chain([
+        (2, "a".repeat(9 << 20)),
+        (3, String::new()),
+        (4, String::new()),
+    ]))
+    .await;
     first.compact_history().await;
     let second = Member::start(config::Crdt::default(), &[&first]).await;
     wait_for_convergence(&[&first, &second]).await;
     let id = first.network.local_peer();
     second.wait_until_caught_up().await;
-    assert_eq!(second.peer.crdt.differing(id).await.unwrap(), Some(Vec::new()));
+    assert_eq!(
+        second.peer.crdt.differing(id).await.unwrap(),
+        Some(Vec::new())
+    );
     let split = frames(&second, &first, &set_pb::set_flag(&all_rows())).await;
-    assert!(split.iter().all(|frame| frame.len() <= set_pb::FRAGMENT_BYTES + 8));
+    assert!(
+        split
+            .iter()
+            .all(|frame| frame.len() <= set_pb::FRAGMENT_BYTES + 8)
+    );
 
     // The diff must count an entry that is split across frames as one key.
     let alone = Member::start(config::Crdt::default(), &[]).await;
-    let keys = diff::keys(&second.network, &alone.peer.db, &Arc::default(), id).await.unwrap();
+    let keys = diff::keys(&second.network, &alone.peer.db, &Arc::default(), id)
+        .await
+        .unwrap();
     assert_eq!(keys.unwrap().len(), 4);
 
     // The unpin only removes the pin everywhere if the snapshot delivered every version.
@@ -294,7 +384,9 @@ async fn older_release_gets_unsplit_entries_or_refusal() {
         let frames = frames(&requester, &server, &all_rows()).await;
         match set_pb::Frame::decode(&frames[0]).unwrap() {
             set_pb::Frame::Rows(rows) => assert!(fits && rows[0].adds.len() == n_versions),
-            set_pb::Frame::Refused(cause) => assert!(!fits && cause.ends_with("upgrade it"), "{cause}"),
+            set_pb::Frame::Refused(cause) => {
+                assert!(!fits && cause.ends_with("upgrade it"), "{cause}")
+            }
             other => panic!("{other:?}"),
         }
     }
@@ -313,10 +405,18 @@ async fn member_confirms_only_merged_heads_to_trusted_peers_and_commits_its_batc
     let heads = first.peer.crdt.heads();
     second.unpin(1).await;
     assert!(
-        confirm::request_confirmation(&first.network, id, &[crdt_pb::node_cid(b"unknown")]).await.is_err()
+        confirm::request_confirmation(&first.network, id, &[crdt_pb::node_cid(b"unknown")])
+            .await
+            .is_err()
     );
-    let theirs = confirm::request_confirmation(&first.network, id, &heads).await.unwrap();
+    let theirs = confirm::request_confirmation(&first.network, id, &heads)
+        .await
+        .unwrap();
     assert!(theirs != heads && theirs == second.peer.crdt.heads());
     second.peer.crdt.distrust(&first.network.local_peer());
-    assert!(confirm::request_confirmation(&first.network, id, &heads).await.is_err());
+    assert!(
+        confirm::request_confirmation(&first.network, id, &heads)
+            .await
+            .is_err()
+    );
 }

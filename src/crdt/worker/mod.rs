@@ -185,13 +185,21 @@ impl Worker {
         let replayed = std::mem::take(&mut self.replayed);
         self.publish(replayed);
         match kv::read(&*self.kv, core::unsettled) {
-            Ok(unsettled) => self.publish(Committed { unsettled, ..Committed::default() }),
-            Err(cause) => error!(target: "crdt", "error reading what is to be deleted again: {cause}"),
+            Ok(unsettled) => self.publish(Committed {
+                unsettled,
+                ..Committed::default()
+            }),
+            Err(cause) => {
+                error!(target: "crdt", "error reading what is to be deleted again: {cause}")
+            }
         }
         loop {
             let (mut group, mut input) = runtime.block_on(self.wait());
-            let is_closed = group.is_empty() && self.commands.is_closed() && self.commands.is_empty();
-            let stops_at = group.iter().position(|command| matches!(command, Cmd::Stop));
+            let is_closed =
+                group.is_empty() && self.commands.is_closed() && self.commands.is_empty();
+            let stops_at = group
+                .iter()
+                .position(|command| matches!(command, Cmd::Stop));
             let late = stops_at.map(|at| group.split_off(at));
             if !group.is_empty() {
                 self.on_group(group);
@@ -240,7 +248,9 @@ impl Worker {
             input.announced = self.inbox.take();
         }
         if takes_arrivals {
-            input.arrivals.extend(std::iter::from_fn(|| self.arrivals.try_recv().ok()));
+            input
+                .arrivals
+                .extend(std::iter::from_fn(|| self.arrivals.try_recv().ok()));
         }
         (group, input)
     }
@@ -265,15 +275,20 @@ impl Worker {
             Ok(mut done) => {
                 let mut replaced = std::mem::take(&mut done.replaced).into_iter();
                 self.publish(done);
-                group.into_iter().for_each(|command| respond(command, Ok(()), Some(&mut replaced)));
+                group
+                    .into_iter()
+                    .for_each(|command| respond(command, Ok(()), Some(&mut replaced)));
             }
-            Err(_) if group.len() > 1 => group.into_iter().for_each(|command| self.on_group(vec![command])),
+            Err(_) if group.len() > 1 => group
+                .into_iter()
+                .for_each(|command| self.on_group(vec![command])),
             Err(cause) => {
                 error!(target: "crdt", "error writing to the pinset: {cause}");
                 match (group.into_iter().next(), self.batching) {
                     // If committing a batch at its maximum age failed, try again after another `max_age`.
                     (Some(Cmd::BatchAge(_)), Some(batching)) => {
-                        self.due.send_replace(Some(Instant::now() + batching.max_age));
+                        self.due
+                            .send_replace(Some(Instant::now() + batching.max_age));
                     }
                     (Some(command), _) => respond(command, Err(from_core(cause)), None),
                     (None, _) => {}
@@ -292,11 +307,13 @@ impl Worker {
                 self.replication.go_peers.clone_from(go_peers);
             }
         }
-        let (state, batching, n_batched_now) = (&mut self.state, self.batching, &mut self.n_batched);
+        let (state, batching, n_batched_now) =
+            (&mut self.state, self.batching, &mut self.n_batched);
         let written = kv::write(&*self.kv, |transaction| {
             let mut done = Committed::default();
             let mut handle = |event: Event<'_>, done: &mut Committed| {
-                done.handle(state, event, transaction).map(|effects| effects.replaced)
+                done.handle(state, event, transaction)
+                    .map(|effects| effects.replaced)
             };
             let mut common = HashSet::new();
             for command in group {
@@ -306,10 +323,22 @@ impl Worker {
                 }
                 match (command, batching) {
                     // A write that shares its transaction with no other command gets its own DAG node, as in Go.
-                    (Cmd::Write { key, value: Some(value), .. }, None) if group.len() == 1 => {
+                    (
+                        Cmd::Write {
+                            key,
+                            value: Some(value),
+                            ..
+                        },
+                        None,
+                    ) if group.len() == 1 => {
                         handle(Event::Put { key, value }, &mut done)?;
                     }
-                    (Cmd::Write { key, value: None, .. }, None) if group.len() == 1 => {
+                    (
+                        Cmd::Write {
+                            key, value: None, ..
+                        },
+                        None,
+                    ) if group.len() == 1 => {
                         handle(Event::Delete { key }, &mut done)?;
                     }
                     (Cmd::Write { key, value, .. }, None) => {
@@ -320,13 +349,24 @@ impl Worker {
                             common = HashSet::from([key.as_str()]);
                         }
                         handle(
-                            Event::Queue { key, value: value.as_deref(), is_journalled: false },
+                            Event::Queue {
+                                key,
+                                value: value.as_deref(),
+                                is_journalled: false,
+                            },
                             &mut done,
                         )?;
                     }
                     (Cmd::Write { key, value, .. }, Some(batching)) => {
                         let value = value.as_deref();
-                        handle(Event::Queue { key, value, is_journalled: true }, &mut done)?;
+                        handle(
+                            Event::Queue {
+                                key,
+                                value,
+                                is_journalled: true,
+                            },
+                            &mut done,
+                        )?;
                         *n_batched_now += 1;
                         if *n_batched_now >= batching.max_size {
                             handle(Event::Commit, &mut done)?;
@@ -352,8 +392,18 @@ impl Worker {
                         }
                         done.replaced.push(replaced);
                     }
-                    (Cmd::Edit { item, survives_deletes, .. }, _) => {
-                        let edit = Event::Edit { item: item.borrowed(), survives_deletes: *survives_deletes };
+                    (
+                        Cmd::Edit {
+                            item,
+                            survives_deletes,
+                            ..
+                        },
+                        _,
+                    ) => {
+                        let edit = Event::Edit {
+                            item: item.borrowed(),
+                            survives_deletes: *survives_deletes,
+                        };
                         let replaced = handle(edit, &mut done)?;
                         done.replaced.push(replaced);
                     }
@@ -400,7 +450,8 @@ impl Worker {
     /// Publishes the results of a durable transaction: first the heads, then the pinset events in order.
     fn publish(&mut self, mut done: Committed) {
         if !done.touched.is_empty() {
-            self.digests.on_changed(std::mem::take(&mut done.touched).into_iter());
+            self.digests
+                .on_changed(std::mem::take(&mut done.touched).into_iter());
         }
         for (reason, n_items) in &done.commits {
             info!(target: "crdt", "batch commit ({reason}): {n_items} items");
@@ -422,7 +473,8 @@ impl Worker {
             }
         }
         if !done.made.is_empty() {
-            self.n_created.send_modify(|n_created| *n_created += done.made.len());
+            self.n_created
+                .send_modify(|n_created| *n_created += done.made.len());
         }
         for event in done.into_events() {
             if self.events.blocking_send(event).is_err() {
@@ -449,12 +501,15 @@ impl Worker {
         metrics::CRDT_UNFINISHED.set(of(self.state.n_unfinished()));
         metrics::CRDT_STALLED.set(of(self.state.n_stalled()));
         metrics::CRDT_HEADS.set(of(self.state.heads().heights().count()));
-        metrics::CRDT_MAX_HEIGHT.set(i64::try_from(self.state.heads().max_height()).unwrap_or(i64::MAX));
+        metrics::CRDT_MAX_HEIGHT
+            .set(i64::try_from(self.state.heads().max_height()).unwrap_or(i64::MAX));
     }
 
     /// Updates the deadline of the pending batch. The age of a batch counts from its first item.
     fn set_due(&self, is_new_batch: bool) {
-        let Some(batching) = self.batching else { return };
+        let Some(batching) = self.batching else {
+            return;
+        };
         self.due.send_if_modified(|due| {
             let before = *due;
             if self.n_batched == 0 {
@@ -473,7 +528,9 @@ pub(super) fn replay(kv: &dyn Kv, state: &mut State) -> Result<Committed, Error>
     match state.n_pending() {
         0 => Ok(Committed::default()),
         n_items => commit(kv, state, "restart", n_items).map_err(|cause| {
-            Error::Message(format!("cannot commit the {n_items} batched writes of the last run: {cause}"))
+            Error::Message(format!(
+                "cannot commit the {n_items} batched writes of the last run: {cause}"
+            ))
         }),
     }
 }
@@ -485,7 +542,10 @@ fn commit(
     n_items: usize,
 ) -> Result<Committed, core::Error> {
     kv::write(kv, |transaction| {
-        let mut done = Committed { commits: vec![(reason, n_items)], ..Committed::default() };
+        let mut done = Committed {
+            commits: vec![(reason, n_items)],
+            ..Committed::default()
+        };
         done.handle(state, Event::Commit, transaction)?;
         Ok(done)
     })

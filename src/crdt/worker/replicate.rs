@@ -35,7 +35,11 @@ const LONG_SYNC: Duration = Duration::from_secs(1);
 impl Worker {
     /// Merges announced heads and fetched DAG nodes in one transaction. Returns `false` if the transaction failed.
     pub(super) fn replicate(&mut self, input: RemoteInput) -> bool {
-        let tips: Vec<Cid> = input.announced.iter().map(|announced| node_id(&announced.head)).collect();
+        let tips: Vec<Cid> = input
+            .announced
+            .iter()
+            .map(|announced| node_id(&announced.head))
+            .collect();
         for announced in input.announced {
             let head = node_id(&announced.head);
             self.replication.remember(Announced { head, ..announced });
@@ -68,7 +72,9 @@ impl Worker {
                 events.push_back(Event::Repair);
             }
             loop {
-                let arrival = replication.backlog.pop_front_if(|_| !is_full && !state.is_merging_snapshot());
+                let arrival = replication
+                    .backlog
+                    .pop_front_if(|_| !is_full && !state.is_merging_snapshot());
                 let event = match arrival {
                     Some(Arrival::Block { cid, data }) => Event::Block { cid, data },
                     Some(Arrival::Unavailable(cid)) => Event::Unavailable(cid),
@@ -88,7 +94,10 @@ impl Worker {
                 }
                 for fetch in effects.fetch {
                     match replication.fetcher.take_prefetched(&fetch.cid) {
-                        Some(data) => replication.backlog.push_front(Arrival::Block { cid: fetch.cid, data }),
+                        Some(data) => replication.backlog.push_front(Arrival::Block {
+                            cid: fetch.cid,
+                            data,
+                        }),
                         None => replication.want(fetch),
                     }
                 }
@@ -104,7 +113,8 @@ impl Worker {
     fn log_sync(&mut self, done: &Committed) {
         let (n_merged, since) = self.replication.sync.unwrap_or_else(|| (0, Instant::now()));
         let n_merged = n_merged + done.stored.len();
-        let is_complete = self.state.n_unfinished() == self.state.n_stalled() && !self.state.has_more();
+        let is_complete =
+            self.state.n_unfinished() == self.state.n_stalled() && !self.state.has_more();
         if !is_complete && n_merged > 0 {
             self.replication.sync = Some((n_merged, since));
             return;

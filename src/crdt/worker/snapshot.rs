@@ -29,7 +29,10 @@ impl Worker {
                     false
                 }
             };
-        if let Some(mut ended) = self.install_progress.take_if(|_| !self.state.is_merging_snapshot()) {
+        if let Some(mut ended) = self
+            .install_progress
+            .take_if(|_| !self.state.is_merging_snapshot())
+        {
             self.send(ended.bulk.end());
         }
         let _ = part.respond_to.send(should_continue);
@@ -44,11 +47,18 @@ impl Worker {
 
     fn install(&mut self, part: &InstallStep) -> Result<bool, core::Error> {
         if let InstallStep::CheckUseful { is_overdue } = part {
-            let is_overdue =
-                *is_overdue || self.install_progress.as_ref().is_some_and(|progress| progress.was_stuck);
-            return kv::read(&*self.kv, |view| self.state.is_snapshot_useful(is_overdue, view));
+            let is_overdue = *is_overdue
+                || self
+                    .install_progress
+                    .as_ref()
+                    .is_some_and(|progress| progress.was_stuck);
+            return kv::read(&*self.kv, |view| {
+                self.state.is_snapshot_useful(is_overdue, view)
+            });
         }
-        let was_stuck = self.merged_at.is_none_or(|at| at.elapsed() >= INITIAL_BACKOFF);
+        let was_stuck = self
+            .merged_at
+            .is_none_or(|at| at.elapsed() >= INITIAL_BACKOFF);
         let mut joined: Option<String> = None;
         while let Some(step) = part.step(joined.as_deref()) {
             let begun = || InstallProgress {
@@ -56,7 +66,10 @@ impl Worker {
                 was_stuck,
                 bulk: Bulk::new(self.indexer.clone()),
             };
-            let (state, bulk) = (&mut self.state, &mut self.install_progress.get_or_insert_with(begun).bulk);
+            let (state, bulk) = (
+                &mut self.state,
+                &mut self.install_progress.get_or_insert_with(begun).bulk,
+            );
             let effects = kv::write(&*self.kv, |transaction| {
                 bulk.prepare(transaction)?;
                 let effects = state.handle(Event::Take(step), transaction.as_read())?;
@@ -68,7 +81,12 @@ impl Worker {
             let (mut changes, unsettled) = (effects.changes, effects.unsettled);
             changes.retain(|change| bulk.count(matches!(change, Change::Put { before: None, .. })));
             let others = bulk.progress();
-            self.publish(Committed { changes, unsettled, is_from_snapshot: true, ..Committed::default() });
+            self.publish(Committed {
+                changes,
+                unsettled,
+                is_from_snapshot: true,
+                ..Committed::default()
+            });
             self.send(others);
             if joined.is_none() {
                 break;

@@ -83,8 +83,12 @@ impl<'a> GoDatastore<'a> {
     /// Finds the datastore of the configured engine. If that has no files, finds the only datastore of another engine.
     pub(crate) fn find(config: &'a Config) -> Result<Option<Self>, Error> {
         let mut found = config.datastore.reference_folders(&config.folder);
-        found.retain(|(_, path)| config.consensus() != Some(Consensus::Raft) && gostore::has_files(path));
-        let configured = found.iter().find(|(engine, _)| Some(*engine) == config.datastore.present());
+        found.retain(|(_, path)| {
+            config.consensus() != Some(Consensus::Raft) && gostore::has_files(path)
+        });
+        let configured = found
+            .iter()
+            .find(|(engine, _)| Some(*engine) == config.datastore.present());
         let path = match (configured, &found[..]) {
             (Some((_, path)), _) | (None, [(_, path)]) => path.clone(),
             (None, [(_, one), (_, other), ..]) if !offline::has_database(config) => {
@@ -98,9 +102,17 @@ impl<'a> GoDatastore<'a> {
             (None, _) => return Ok(None),
         };
         let (fingerprint, record) = (Fingerprint::of(&path)?, Record::read(&config.folder)?);
-        let source =
-            Source { path, namespace: config.crdt.datastore_namespace.clone(), scratch: scratch(config) };
-        Ok(Some(Self { config, source, fingerprint, record }))
+        let source = Source {
+            path,
+            namespace: config.crdt.datastore_namespace.clone(),
+            scratch: scratch(config),
+        };
+        Ok(Some(Self {
+            config,
+            source,
+            fingerprint,
+            record,
+        }))
     }
 
     pub(crate) fn path(&self) -> std::path::Display<'_> {
@@ -109,13 +121,20 @@ impl<'a> GoDatastore<'a> {
 
     /// If the files have not changed since they were recorded, returns whether their history was taken over.
     pub(crate) fn recorded_outcome(&self) -> Option<bool> {
-        let record = self.record.as_ref().filter(|record| record.has_fingerprint(&self.fingerprint));
+        let record = self
+            .record
+            .as_ref()
+            .filter(|record| record.has_fingerprint(&self.fingerprint));
         record.map(|record| record.is_taken_over)
     }
 
     /// Returns the pins that the Go peer would list.
-    pub(crate) fn pins(&self) -> Result<impl Iterator<Item = Result<Pin, gostore::Error>> + use<>, Error> {
-        Ok(History::open(&self.source)?.read(|_| Ok::<_, Error>(()), drop)?.pins())
+    pub(crate) fn pins(
+        &self,
+    ) -> Result<impl Iterator<Item = Result<Pin, gostore::Error>> + use<>, Error> {
+        Ok(History::open(&self.source)?
+            .read(|_| Ok::<_, Error>(()), drop)?
+            .pins())
     }
 
     /// Records that the operator has chosen another pinset than the datastore's.
@@ -145,8 +164,8 @@ impl<'a> GoDatastore<'a> {
     fn create_database(&self, knows_peers: bool, progress: &dyn Fn(f64)) -> Result<(), Error> {
         let mut earlier = self.recorded_outcome();
         if let (None, Some(record)) = (earlier, &self.record) {
-            earlier =
-                (record.has_heads(&self.heads(progress)?) == Some(true)).then_some(record.is_taken_over);
+            earlier = (record.has_heads(&self.heads(progress)?) == Some(true))
+                .then_some(record.is_taken_over);
         }
         let (path, database) = (self.path(), data::path(self.config));
         match earlier {
@@ -181,16 +200,30 @@ impl<'a> GoDatastore<'a> {
         let comparison = match takeover::compare(&db, &self.source, progress) {
             // Earlier releases started without looking at the datastore.
             Err(takeover::Error::Read(cause))
-                if self.record.as_ref().is_none_or(|record| record.has_heads(&[]).is_none())
-                    && !matches!(cause.fault, gostore::Fault::Locked | gostore::Fault::Sort(_)) =>
+                if self
+                    .record
+                    .as_ref()
+                    .is_none_or(|record| record.has_heads(&[]).is_none())
+                    && !matches!(
+                        cause.fault,
+                        gostore::Fault::Locked | gostore::Fault::Sort(_)
+                    ) =>
             {
                 warn!(target: "service", "the pins of the Go peer are ignored, because {cause}");
                 return self.record(None, false);
             }
             compared => compared?,
         };
-        let Comparison { heads, has_news, is_related, .. } = &comparison;
-        let has_recorded_heads = self.record.as_ref().and_then(|record| record.has_heads(heads));
+        let Comparison {
+            heads,
+            has_news,
+            is_related,
+            ..
+        } = &comparison;
+        let has_recorded_heads = self
+            .record
+            .as_ref()
+            .and_then(|record| record.has_heads(heads));
         let datastore_modified_at = self.fingerprint.modified_at;
         match plan(&Facts {
             comparison: &comparison,
@@ -248,8 +281,14 @@ impl<'a> GoDatastore<'a> {
         info!(target: "service", "taking over the pins of the Go peer in {path}");
         let build = |fill: Fill, is_stale: bool| {
             offline::rebuild(self.config, OldState::Keep, |db: &Db, scratch| {
-                let heads =
-                    fill(db, &Source { scratch: scratch.to_owned(), ..self.source.clone() }, progress)?;
+                let heads = fill(
+                    db,
+                    &Source {
+                        scratch: scratch.to_owned(),
+                        ..self.source.clone()
+                    },
+                    progress,
+                )?;
                 if is_stale {
                     store::kv::write(db, |t| sync_state::set(t, false))?;
                 }
@@ -299,7 +338,9 @@ pub(crate) type GoPins = Box<dyn Iterator<Item = Result<Pin, gostore::Error>>>;
 pub(crate) fn pending_pins(config: &Config) -> Result<Option<GoPins>, Error> {
     let path = data::path(config);
     if config.consensus() == Some(Consensus::Raft) && backups::is_go_state(&path) {
-        return Ok(Some(Box::new(gostore::raft::read(&path, &scratch(config))?.1)));
+        return Ok(Some(Box::new(
+            gostore::raft::read(&path, &scratch(config))?.1,
+        )));
     }
     match GoDatastore::find(config)?.filter(|_| !offline::has_database(config)) {
         Some(found) => Ok(Some(Box::new(found.pins()?))),

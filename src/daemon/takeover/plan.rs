@@ -27,12 +27,21 @@ pub(super) enum Plan {
 }
 
 pub(super) fn plan(facts: &Facts<'_>) -> Plan {
-    let Facts { comparison, has_recorded_heads, datastore_modified_at, database_modified_at } = *facts;
+    let Facts {
+        comparison,
+        has_recorded_heads,
+        datastore_modified_at,
+        database_modified_at,
+    } = *facts;
     if !comparison.has_news || has_recorded_heads == Some(true) {
         return Plan::Keep;
     }
-    let since_epoch = database_modified_at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let has_later_pin = comparison.last_pinned_at.is_some_and(|at| at > since_epoch.as_secs().cast_signed());
+    let since_epoch = database_modified_at
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
+    let has_later_pin = comparison
+        .last_pinned_at
+        .is_some_and(|at| at > since_epoch.as_secs().cast_signed());
     let has_run_since = has_recorded_heads == Some(false) || has_later_pin;
     // Copying a directory also changes the times of its files. They suffice for a merge, which respects all unpins.
     match comparison.is_related {
@@ -49,10 +58,19 @@ mod tests {
     use super::*;
 
     /// The database was last written at 100.
-    fn check(is_related: bool, has_recorded_heads: Option<bool>, modified_at: u64, pinned_at: i64) -> Plan {
+    fn check(
+        is_related: bool,
+        has_recorded_heads: Option<bool>,
+        modified_at: u64,
+        pinned_at: i64,
+    ) -> Plan {
         let at = |seconds: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let comparison =
-            Comparison { heads: Vec::new(), has_news: true, is_related, last_pinned_at: Some(pinned_at) };
+        let comparison = Comparison {
+            heads: Vec::new(),
+            has_news: true,
+            is_related,
+            last_pinned_at: Some(pinned_at),
+        };
         let (datastore_modified_at, database_modified_at) = (at(modified_at), at(100));
         plan(&Facts {
             comparison: &comparison,
@@ -64,16 +82,27 @@ mod tests {
 
     #[test]
     fn recorded_heads_decide_whatever_the_clocks_say() {
-        assert_eq!([true, false].map(|is_related| check(is_related, Some(true), 200, 200)), [Plan::Keep; 2]);
+        assert_eq!(
+            [true, false].map(|is_related| check(is_related, Some(true), 200, 200)),
+            [Plan::Keep; 2]
+        );
         assert_eq!(check(true, Some(false), 0, 0), Plan::Merge);
         assert_eq!(check(false, Some(false), 0, 0), Plan::Replace);
     }
 
     #[test]
     fn without_a_record_only_a_later_pin_replaces_the_database() {
-        assert_eq!(check(false, None, 200, 100), Plan::Ignore, "the directory was copied");
+        assert_eq!(
+            check(false, None, 200, 100),
+            Plan::Ignore,
+            "the directory was copied"
+        );
         assert_eq!(check(false, None, 200, 101), Plan::Replace);
         assert_eq!(check(true, None, 50, 50), Plan::Ignore);
-        assert_eq!(check(true, None, 200, 50), Plan::Merge, "the Go peer only unpinned");
+        assert_eq!(
+            check(true, None, 200, 50),
+            Plan::Merge,
+            "the Go peer only unpinned"
+        );
     }
 }

@@ -26,8 +26,16 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn new(fingerprint: &Fingerprint, heads: Option<&[Cid]>, is_taken_over: bool) -> Self {
-        Self { fingerprint: hex::encode(fingerprint.digest), heads: heads.map(texts), is_taken_over }
+    pub(super) fn new(
+        fingerprint: &Fingerprint,
+        heads: Option<&[Cid]>,
+        is_taken_over: bool,
+    ) -> Self {
+        Self {
+            fingerprint: hex::encode(fingerprint.digest),
+            heads: heads.map(texts),
+            is_taken_over,
+        }
     }
 
     pub(super) fn path(config_directory: &Path) -> PathBuf {
@@ -40,7 +48,9 @@ impl Record {
 
     /// Returns whether the Go peer had these heads, or `None` if that is unknown.
     pub(super) fn has_heads(&self, heads: &[Cid]) -> Option<bool> {
-        self.heads.as_ref().map(|recorded| *recorded == texts(heads))
+        self.heads
+            .as_ref()
+            .map(|recorded| *recorded == texts(heads))
     }
 
     /// Reads the record, if there is one. Performs blocking I/O.
@@ -51,7 +61,10 @@ impl Record {
             read => read.and_then(|json| Ok(serde_json::from_slice(&json)?)),
         };
         record.map_err(|cause| {
-            Error::Other(format!("cannot read {}: {cause}. Delete the file", path.display()))
+            Error::Other(format!(
+                "cannot read {}: {cause}. Delete the file",
+                path.display()
+            ))
         })
     }
 

@@ -38,15 +38,29 @@ impl Header {
         let n_before = reader.rest.len();
         let (flags, n_key_bytes, n_value_bytes, expires_at) = match version {
             Version::One => {
-                let (n_key_bytes, n_value_bytes, expires_at) = (reader.be(4)?, reader.be(4)?, reader.be(8)?);
+                let (n_key_bytes, n_value_bytes, expires_at) =
+                    (reader.be(4)?, reader.be(4)?, reader.be(8)?);
                 (reader.take(2)?[0], n_key_bytes, n_value_bytes, expires_at)
             }
-            Version::Three => (reader.take(2)?[0], reader.varint()?, reader.varint()?, reader.varint()?),
+            Version::Three => (
+                reader.take(2)?[0],
+                reader.varint()?,
+                reader.varint()?,
+                reader.varint()?,
+            ),
         };
-        let is_plausible = (1..=1 << 16).contains(&n_key_bytes) && n_value_bytes < MAX_BLOCK_BYTES as u64 / 2;
+        let is_plausible =
+            (1..=1 << 16).contains(&n_key_bytes) && n_value_bytes < MAX_BLOCK_BYTES as u64 / 2;
         require(is_plausible, "an entry has an impossible size")?;
-        let n_bytes = (n_before - reader.rest.len()) as u64 + n_key_bytes + n_value_bytes + CHECKSUM_BYTES;
-        Ok(Self { flags, n_key_bytes, n_value_bytes, expires_at, n_bytes })
+        let n_bytes =
+            (n_before - reader.rest.len()) as u64 + n_key_bytes + n_value_bytes + CHECKSUM_BYTES;
+        Ok(Self {
+            flags,
+            n_key_bytes,
+            n_value_bytes,
+            expires_at,
+            n_bytes,
+        })
     }
 }
 
@@ -61,16 +75,28 @@ impl<'a> Entry<'a> {
     pub(crate) fn decode(data: &'a [u8], version: Version) -> Option<Self> {
         let mut reader = Reader::new(data);
         let mut header = Header::decode(&mut reader, version).ok()?;
-        let (key, value) = (reader.take(header.n_key_bytes).ok()?, reader.take(header.n_value_bytes).ok()?);
+        let (key, value) = (
+            reader.take(header.n_key_bytes).ok()?,
+            reader.take(header.n_value_bytes).ok()?,
+        );
         let checked = &data[..data.len() - reader.rest.len()];
         if version == Version::One {
             header.flags &= !IS_POINTER;
         }
-        (crc32c(checked) == be(reader.take(CHECKSUM_BYTES).ok()?)).then_some(Self { header, key, value })
+        (crc32c(checked) == be(reader.take(CHECKSUM_BYTES).ok()?)).then_some(Self {
+            header,
+            key,
+            value,
+        })
     }
 
     pub(crate) fn row(&self) -> Decoded<Row<'a>> {
-        super::row(self.key, self.header.flags, self.header.expires_at, self.value)
+        super::row(
+            self.key,
+            self.header.flags,
+            self.header.expires_at,
+            self.value,
+        )
     }
 }
 
@@ -86,19 +112,30 @@ impl Window {
     fn at(&mut self, offset: u64, n_bytes: u64) -> Decoded<&[u8]> {
         let end = (offset + n_bytes).min(self.input.len);
         if offset < self.offset || end > self.offset + self.data.len() as u64 {
-            (self.data, self.offset) = (self.input.read_up_to(offset, n_bytes.max(READ_BYTES))?, offset);
+            (self.data, self.offset) = (
+                self.input.read_up_to(offset, n_bytes.max(READ_BYTES))?,
+                offset,
+            );
         }
-        Ok(self.data.get((offset - self.offset) as usize..).unwrap_or_default())
+        Ok(self
+            .data
+            .get((offset - self.offset) as usize..)
+            .unwrap_or_default())
     }
 
     /// Returns the size that the entry at `offset` states.
     fn entry_size(&mut self, offset: u64, version: Version) -> Decoded<Option<u64>> {
-        let header = Header::decode(&mut Reader::new(self.at(offset, MAX_HEADER_BYTES)?), version);
+        let header = Header::decode(
+            &mut Reader::new(self.at(offset, MAX_HEADER_BYTES)?),
+            version,
+        );
         Ok(header.ok().map(|header| header.n_bytes))
     }
 
     fn entry(&mut self, offset: u64, version: Version) -> Decoded<Option<Entry<'_>>> {
-        let Some(n_bytes) = self.entry_size(offset, version)? else { return Ok(None) };
+        let Some(n_bytes) = self.entry_size(offset, version)? else {
+            return Ok(None);
+        };
         Ok(Entry::decode(self.at(offset, n_bytes)?, version))
     }
 
@@ -121,8 +158,15 @@ pub(crate) fn replay(
     is_last: bool,
     mut visit: impl FnMut(Row<'_>) -> Decoded<()>,
 ) -> Decoded<()> {
-    let mut window = Window { input: Input::open(path)?, offset: 0, data: Vec::new() };
-    require(start <= window.input.len, "it is shorter than the tables say")?;
+    let mut window = Window {
+        input: Input::open(path)?,
+        offset: 0,
+        data: Vec::new(),
+    };
+    require(
+        start <= window.input.len,
+        "it is shorter than the tables say",
+    )?;
     if version == Version::Three {
         if window.at(0, 8)?.iter().take(8).any(|key_id| *key_id != 0) {
             return Err(unsupported("encryption"));
@@ -137,8 +181,11 @@ pub(crate) fn replay(
             committed_end = offset;
         }
     }
-    let is_unused =
-        window.at(offset, MAX_HEADER_BYTES)?.iter().take(MAX_HEADER_BYTES as usize).all(|byte| *byte == 0);
+    let is_unused = window
+        .at(offset, MAX_HEADER_BYTES)?
+        .iter()
+        .take(MAX_HEADER_BYTES as usize)
+        .all(|byte| *byte == 0);
     // Badger 1 appends to its file, so its unfinished write is cut off. Badger 3 writes into a file full of zeros.
     let n_bytes = window.entry_size(offset, version)?;
     let is_torn = is_last

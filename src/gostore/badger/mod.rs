@@ -52,7 +52,12 @@ fn row<'a>(key: &'a [u8], flags: u8, expires_at: u64, value: &'a [u8]) -> Decode
         _ if flags & IS_POINTER != 0 => Kind::Pointer,
         _ => Kind::Value,
     };
-    Ok(Row { key: key.rest, version, kind, value })
+    Ok(Row {
+        key: key.rest,
+        version,
+        kind,
+        value,
+    })
 }
 
 /// Merges the tables and the logs of a store. The pointers among the rows refer to the returned value log.
@@ -66,22 +71,41 @@ pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, Valu
         && version == Version::Three
         && directory.numbers("mem").is_empty()
     {
-        return Err(damaged(format!("it does not list the table {number:06}.sst"))).in_file(&manifest_path);
+        return Err(damaged(format!(
+            "it does not list the table {number:06}.sst"
+        )))
+        .in_file(&manifest_path);
     }
     // A clean stop removes the file `LOCK` as well.
     let has_lost_log =
         version == Version::Three && directory.has("LOCK") && directory.numbers("mem").is_empty();
-    require(!has_lost_log, "it was not closed, and its write-ahead log (*.mem) is missing")
-        .in_file(&directory.path)?;
+    require(
+        !has_lost_log,
+        "it was not closed, and its write-ahead log (*.mem) is missing",
+    )
+    .in_file(&directory.path)?;
     let mut tables = Vec::new();
     for (number, (level, details)) in listed {
         let path = directory.numbered(number, "sst");
         let first = merge::first_key::<BadgerTable>(&path, &details.unverified()).in_file(&path)?;
-        tables.push(TableFile { number, level, first, path, details });
+        tables.push(TableFile {
+            number,
+            level,
+            first,
+            path,
+            details,
+        });
     }
     let (extension, logs) = match version {
         Version::One => ("vlog", unflushed_logs(directory, &tables)?),
-        Version::Three => ("mem", directory.numbers("mem").into_iter().map(|number| (number, 0)).collect()),
+        Version::Three => (
+            "mem",
+            directory
+                .numbers("mem")
+                .into_iter()
+                .map(|number| (number, 0))
+                .collect(),
+        ),
     };
     let merge = || {
         let mut sorter = LogSorter::new(&directory.path, scratch);
@@ -98,24 +122,53 @@ pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, Valu
     };
     // Garbage collection deletes log files, and leaves gaps in their numbers.
     let numbers = directory.numbers("vlog");
-    let has_moves =
-        version == Version::One && numbers.last().is_some_and(|last| *last >= numbers.len() as u64);
+    let has_moves = version == Version::One
+        && numbers
+            .last()
+            .is_some_and(|last| *last >= numbers.len() as u64);
     let moves = has_moves.then(merge).transpose()?;
     let (directory, files) = (directory.path.clone(), HashMap::new());
-    Ok((merge()?, ValueLog { directory, version, numbers, files, moves, value: Vec::new() }))
+    Ok((
+        merge()?,
+        ValueLog {
+            directory,
+            version,
+            numbers,
+            files,
+            moves,
+            value: Vec::new(),
+        },
+    ))
 }
 
 /// Returns the files of Badger 1's value log that have entries which are not in a table, each with the first such offset.
-fn unflushed_logs(directory: &Directory, tables: &[TableFile<Format>]) -> Result<Vec<(u64, u64)>, Error> {
+fn unflushed_logs(
+    directory: &Directory,
+    tables: &[TableFile<Format>],
+) -> Result<Vec<(u64, u64)>, Error> {
     let mut merge = Merge::new(merge::runs_of::<BadgerTable>(tables))?;
     let head = merge.seek(HEAD_KEY)?.filter(|row| row.key == HEAD_KEY);
-    let head =
-        head.map(|row| Pointer::decode(row.value, Version::One)).transpose().in_file(&directory.path)?;
-    let Pointer { file, offset, n_bytes } = head.unwrap_or_default();
-    let last = directory.numbers("vlog").last().map_or(file, |last| file.max(*last));
-    require(last - file <= directory.names.len() as u64, "files of its value log are missing")
+    let head = head
+        .map(|row| Pointer::decode(row.value, Version::One))
+        .transpose()
         .in_file(&directory.path)?;
-    Ok((file..=last).map(|number| (number, if number == file { offset + n_bytes } else { 0 })).collect())
+    let Pointer {
+        file,
+        offset,
+        n_bytes,
+    } = head.unwrap_or_default();
+    let last = directory
+        .numbers("vlog")
+        .last()
+        .map_or(file, |last| file.max(*last));
+    require(
+        last - file <= directory.names.len() as u64,
+        "files of its value log are missing",
+    )
+    .in_file(&directory.path)?;
+    Ok((file..=last)
+        .map(|number| (number, if number == file { offset + n_bytes } else { 0 }))
+        .collect())
 }
 
 /// The level and the format of each table, by its number.
@@ -139,11 +192,18 @@ pub(crate) fn decode_manifest(data: &[u8]) -> Decoded<(Version, ListedTables)> {
 }
 
 /// Applies a `ManifestChangeSet`. Badger 1.6.2, `pb/pb.proto`, and Badger 3.2103.5, `pb/badgerpb3.proto`.
-pub(crate) fn apply_changes(changes: &[u8], version: Version, tables: &mut ListedTables) -> Decoded<()> {
+pub(crate) fn apply_changes(
+    changes: &[u8],
+    version: Version,
+    tables: &mut ListedTables,
+) -> Decoded<()> {
     let mut changes = Fields::new(changes);
     while let Some(field) = changes.next()? {
-        let (1, Value::Bytes(change)) = field else { return Err(damaged("a record has an unknown field")) };
-        let (mut number, mut is_deletion, mut level, mut sha256, mut compression) = (0, false, 0, None, 0);
+        let (1, Value::Bytes(change)) = field else {
+            return Err(damaged("a record has an unknown field"));
+        };
+        let (mut number, mut is_deletion, mut level, mut sha256, mut compression) =
+            (0, false, 0, None, 0);
         let mut fields = Fields::new(change);
         while let Some(field) = fields.next()? {
             match field {
@@ -157,11 +217,17 @@ pub(crate) fn apply_changes(changes: &[u8], version: Version, tables: &mut Liste
             }
         }
         if is_deletion {
-            require(tables.remove(&number).is_some(), "it deletes a table that it does not list")?;
+            require(
+                tables.remove(&number).is_some(),
+                "it deletes a table that it does not list",
+            )?;
             continue;
         }
-        let format =
-            if version == Version::One { Format::One { sha256 } } else { Format::Three { compression } };
+        let format = if version == Version::One {
+            Format::One { sha256 }
+        } else {
+            Format::Three { compression }
+        };
         tables.insert(number, (level, format));
     }
     Ok(())
@@ -178,8 +244,18 @@ struct Pointer {
 impl Pointer {
     fn decode(value: &[u8], version: Version) -> Decoded<Self> {
         let mut reader = Reader::new(value);
-        let mut field = || if version == Version::One { reader.be(4) } else { reader.le(4) };
-        Ok(Self { file: field()?, n_bytes: field()?, offset: field()? })
+        let mut field = || {
+            if version == Version::One {
+                reader.be(4)
+            } else {
+                reader.le(4)
+            }
+        };
+        Ok(Self {
+            file: field()?,
+            n_bytes: field()?,
+            offset: field()?,
+        })
     }
 }
 
@@ -201,11 +277,16 @@ const MAX_OPEN_FILES: usize = 128;
 impl ValueLog {
     pub(crate) fn read(&mut self, row: Row<'_>) -> Result<&[u8], Error> {
         let mut pointer = Pointer::decode(row.value, self.version).in_file(&self.directory)?;
-        if let Some(moves) =
-            self.moves.as_mut().filter(|_| self.numbers.binary_search(&pointer.file).is_err())
+        if let Some(moves) = self
+            .moves
+            .as_mut()
+            .filter(|_| self.numbers.binary_search(&pointer.file).is_err())
         {
             let key = [MOVE_PREFIX, row.key].concat();
-            match moves.seek(&key)?.filter(|moved| moved.key == key && moved.version == row.version) {
+            match moves
+                .seek(&key)?
+                .filter(|moved| moved.key == key && moved.version == row.version)
+            {
                 Some(moved) if moved.kind == Kind::Value => {
                     moved.value.clone_into(&mut self.value);
                     return Ok(&self.value);
@@ -231,14 +312,19 @@ impl ValueLog {
             if self.files.len() == MAX_OPEN_FILES {
                 self.files.clear();
             }
-            self.files.insert(pointer.file, Input::open(&self.path_of(pointer))?);
+            self.files
+                .insert(pointer.file, Input::open(&self.path_of(pointer))?);
         }
         let data = self.files[&pointer.file].read(pointer.offset, pointer.n_bytes)?;
         let entry = log::Entry::decode(&data, self.version);
         let row = entry.as_ref().map(log::Entry::row).transpose()?;
         let row = row.filter(|row| row.key.strip_prefix(MOVE_PREFIX).unwrap_or(row.key) == key);
-        let row =
-            row.ok_or_else(|| damaged(format!("the value at byte {} is not intact", pointer.offset)))?;
+        let row = row.ok_or_else(|| {
+            damaged(format!(
+                "the value at byte {} is not intact",
+                pointer.offset
+            ))
+        })?;
         row.value.clone_into(&mut self.value);
         Ok(())
     }

@@ -55,10 +55,15 @@ impl Table for BadgerTable {
         };
         let blocks = match format {
             Format::One { sha256 } => {
-                sha256.iter().try_for_each(|sha256| verify_file(&input, sha256))?;
+                sha256
+                    .iter()
+                    .try_for_each(|sha256| verify_file(&input, sha256))?;
                 let (_bloom_filter, ends) = (read_part(1)?, read_part(4)?);
                 let mut start = 0;
-                ends.chunks(4).map(be).map(|end| std::mem::replace(&mut start, end)..end).collect()
+                ends.chunks(4)
+                    .map(be)
+                    .map(|end| std::mem::replace(&mut start, end)..end)
+                    .collect()
             }
             Format::Three { .. } => {
                 let (checksum, index) = (read_part(1)?, read_part(1)?);
@@ -67,12 +72,20 @@ impl Table for BadgerTable {
             }
         };
         require(!blocks.is_empty(), "it has no blocks")?;
-        Ok(Self { input, format: *format, blocks: blocks.into_iter() })
+        Ok(Self {
+            input,
+            format: *format,
+            blocks: blocks.into_iter(),
+        })
     }
 
     fn read_block(&mut self, rows: &mut Rows) -> Decoded<Option<u64>> {
-        let Some(Range { start, end }) = self.blocks.next() else { return Ok(None) };
-        let block = self.input.read(start, end.checked_sub(start).ok_or_else(ends_early)?)?;
+        let Some(Range { start, end }) = self.blocks.next() else {
+            return Ok(None);
+        };
+        let block = self
+            .input
+            .read(start, end.checked_sub(start).ok_or_else(ends_early)?)?;
         let block = match self.format {
             Format::One { .. } => return decode_block_1(&block, rows).map(|()| Some(end - start)),
             Format::Three { compression: 0 } => block,
@@ -93,7 +106,10 @@ fn verify_file(input: &Input, sha256: &[u8; 32]) -> Decoded<()> {
     for offset in (0..input.len).step_by(READ_BYTES as usize) {
         digest.update(input.read_up_to(offset, READ_BYTES)?);
     }
-    require(digest.finalize()[..] == sha256[..], "its checksum differs from the one in MANIFEST")
+    require(
+        digest.finalize()[..] == sha256[..],
+        "its checksum differs from the one in MANIFEST",
+    )
 }
 
 /// Checks `data` against a `Checksum` message of Badger 3.
@@ -115,8 +131,14 @@ pub(crate) fn decode_index(index: &[u8]) -> Decoded<Vec<Range<u64>>> {
     let follow = |at: u64| number(at, 4).map(|distance| at + distance);
     // A table starts with the distance back to the list of its fields' offsets. An absent field has the value zero.
     let field = |table: u64, field: u64| -> Decoded<Option<u64>> {
-        let list = table.checked_add_signed(-i64::from(number(table, 4)? as i32)).ok_or_else(ends_early)?;
-        let offset = if 4 + 2 * field < number(list, 2)? { number(list + 4 + 2 * field, 2)? } else { 0 };
+        let list = table
+            .checked_add_signed(-i64::from(number(table, 4)? as i32))
+            .ok_or_else(ends_early)?;
+        let offset = if 4 + 2 * field < number(list, 2)? {
+            number(list + 4 + 2 * field, 2)?
+        } else {
+            0
+        };
         Ok((offset != 0).then_some(table + offset))
     };
     let vector = follow(field(follow(0)?, 0)?.ok_or_else(ends_early)?)?;
@@ -137,8 +159,16 @@ struct Keys {
 }
 
 impl Keys {
-    fn push_row(&mut self, n_shared: u64, own: &[u8], value: &[u8], rows: &mut Rows) -> Decoded<()> {
-        Reader::new(&self.first).take(n_shared)?.clone_into(&mut self.current);
+    fn push_row(
+        &mut self,
+        n_shared: u64,
+        own: &[u8],
+        value: &[u8],
+        rows: &mut Rows,
+    ) -> Decoded<()> {
+        Reader::new(&self.first)
+            .take(n_shared)?
+            .clone_into(&mut self.current);
         self.current.extend_from_slice(own);
         if self.first.is_empty() {
             self.first.clone_from(&self.current);

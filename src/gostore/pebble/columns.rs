@@ -25,35 +25,61 @@ impl<'a> Columns<'a> {
     pub(crate) fn decode(block: &'a [u8], n_custom_bytes: u64, n_columns: u64) -> Decoded<Self> {
         let mut reader = Reader::at(block, n_custom_bytes)?;
         let (version, n_found, n_rows) = (reader.byte()?, reader.le(2)?, reader.le(4)?);
-        require(version == 1 && n_found == n_columns, "a block has unexpected columns")?;
+        require(
+            version == 1 && n_found == n_columns,
+            "a block has unexpected columns",
+        )?;
         // Columns of equal numbers take no space, but every row has a key or an offset that does.
         require(n_rows <= block.len() as u64, "a block has too many rows")?;
-        Ok(Self { block, headers: reader.take(5 * n_columns)?, n_rows })
+        Ok(Self {
+            block,
+            headers: reader.take(5 * n_columns)?,
+            n_rows,
+        })
     }
 
     fn column(&self, index: u64, data_type: u8) -> Decoded<Reader<'a>> {
         let mut header = Reader::at(self.headers, 5 * index)?;
-        require(header.byte()? == data_type, "a column has an unexpected type")?;
+        require(
+            header.byte()? == data_type,
+            "a column has an unexpected type",
+        )?;
         Reader::at(self.block, header.le(4)?)
     }
 
     /// Skips the padding that aligns the next value within the block.
     fn align(&self, reader: &mut Reader<'a>, width: u64) -> Decoded<()> {
         let offset = (self.block.len() - reader.rest.len()) as u64;
-        reader.take(offset.next_multiple_of(width.max(1)) - offset).map(drop)
+        reader
+            .take(offset.next_multiple_of(width.max(1)) - offset)
+            .map(drop)
     }
 
     fn read_numbers(&self, reader: &mut Reader<'a>, n_numbers: u64) -> Decoded<Numbers<'a>> {
         let encoding = reader.byte()?;
-        let base = if encoding & HAS_BASE == 0 { 0 } else { reader.le(8)? };
+        let base = if encoding & HAS_BASE == 0 {
+            0
+        } else {
+            reader.le(8)?
+        };
         let width = encoding & !HAS_BASE;
-        require(matches!(width, 0 | 1 | 2 | 4 | 8), "a column has an unknown encoding")?;
+        require(
+            matches!(width, 0 | 1 | 2 | 4 | 8),
+            "a column has an unknown encoding",
+        )?;
         self.align(reader, width.into())?;
-        Ok(Numbers { base, width: width.into(), data: reader.take(n_numbers * u64::from(width))? })
+        Ok(Numbers {
+            base,
+            width: width.into(),
+            data: reader.take(n_numbers * u64::from(width))?,
+        })
     }
 
     fn read_slices(&self, mut reader: Reader<'a>, n_slices: u64) -> Decoded<Slices<'a>> {
-        Ok(Slices { offsets: self.read_numbers(&mut reader, n_slices + 1)?, data: reader.rest })
+        Ok(Slices {
+            offsets: self.read_numbers(&mut reader, n_slices + 1)?,
+            data: reader.rest,
+        })
     }
 
     pub(crate) fn numbers(&self, index: u64) -> Decoded<Numbers<'a>> {
@@ -66,11 +92,15 @@ impl<'a> Columns<'a> {
 
     pub(crate) fn prefixed_slices(&self, index: u64) -> Decoded<PrefixedSlices<'a>> {
         let mut reader = self.column(index, PREFIXED_SLICES)?;
-        let bundle_rows =
-            1_u32.checked_shl(reader.byte()?.into()).ok_or_else(|| damaged("a bundle is too large"))?;
+        let bundle_rows = 1_u32
+            .checked_shl(reader.byte()?.into())
+            .ok_or_else(|| damaged("a bundle is too large"))?;
         let bundle_rows = u64::from(bundle_rows);
         let slices = self.read_slices(reader, self.n_rows + self.n_rows.div_ceil(bundle_rows))?;
-        Ok(PrefixedSlices { slices, bundle_rows })
+        Ok(PrefixedSlices {
+            slices,
+            bundle_rows,
+        })
     }
 
     /// Returns whether any row has its bit set in a bitmap column.
@@ -81,7 +111,10 @@ impl<'a> Columns<'a> {
             return Ok(false);
         }
         self.align(&mut reader, 8)?;
-        Ok(reader.take(self.n_rows.div_ceil(8))?.iter().any(|bits| *bits != 0))
+        Ok(reader
+            .take(self.n_rows.div_ceil(8))?
+            .iter()
+            .any(|bits| *bits != 0))
     }
 }
 
@@ -93,7 +126,11 @@ pub(crate) struct Numbers<'a> {
 
 impl Numbers<'_> {
     pub(crate) fn get(&self, row: u64) -> Decoded<u64> {
-        Ok(self.base.wrapping_add(le(slice(self.data, row * self.width, (row + 1) * self.width)?)))
+        Ok(self.base.wrapping_add(le(slice(
+            self.data,
+            row * self.width,
+            (row + 1) * self.width,
+        )?)))
     }
 }
 
@@ -104,7 +141,11 @@ pub(crate) struct Slices<'a> {
 
 impl<'a> Slices<'a> {
     pub(crate) fn get(&self, row: u64) -> Decoded<&'a [u8]> {
-        slice(self.data, self.offsets.get(row)?, self.offsets.get(row + 1)?)
+        slice(
+            self.data,
+            self.offsets.get(row)?,
+            self.offsets.get(row + 1)?,
+        )
     }
 }
 
@@ -117,7 +158,10 @@ pub(crate) struct PrefixedSlices<'a> {
 impl PrefixedSlices<'_> {
     /// Turns `key` from the key of the previous row into that of `row`.
     pub(crate) fn advance(&self, row: u64, key: &mut Vec<u8>) -> Decoded<()> {
-        let (bundle, position) = (row / self.bundle_rows * (self.bundle_rows + 1), row % self.bundle_rows);
+        let (bundle, position) = (
+            row / self.bundle_rows * (self.bundle_rows + 1),
+            row % self.bundle_rows,
+        );
         let rest = self.slices.get(bundle + 1 + position)?;
         // Within a bundle, an empty rest repeats the previous key.
         if position == 0 || !rest.is_empty() {
@@ -132,5 +176,7 @@ impl PrefixedSlices<'_> {
 
 fn slice(data: &[u8], start: u64, end: u64) -> Decoded<&[u8]> {
     let range = usize::try_from(start).ok().zip(usize::try_from(end).ok());
-    range.and_then(|(start, end)| data.get(start..end)).ok_or_else(ends_early)
+    range
+        .and_then(|(start, end)| data.get(start..end))
+        .ok_or_else(ends_early)
 }

@@ -59,7 +59,12 @@ pub(crate) fn decode_chunk(data: &[u8], number: Option<u64>) -> Chunk<'_> {
         if masked_crc32c(&chunk[6..]) != checksum {
             return Ok(Chunk::Altered(data));
         }
-        Ok(Chunk::Valid { is_first: position < 2, is_last: position % 3 == 0, data, n_bytes: chunk.len() })
+        Ok(Chunk::Valid {
+            is_first: position < 2,
+            is_last: position % 3 == 0,
+            data,
+            n_bytes: chunk.len(),
+        })
     };
     decode().unwrap_or(Chunk::Invalid)
 }
@@ -82,7 +87,15 @@ impl Log {
     pub(crate) fn open(path: &Path, number: Option<u64>) -> Decoded<Self> {
         let input = Input::open(path)?;
         let block = input.read_up_to(0, BLOCK_BYTES as u64)?;
-        Ok(Self { input, number, block, block_offset: 0, at: 0, record: Vec::new(), end: None })
+        Ok(Self {
+            input,
+            number,
+            block,
+            block_offset: 0,
+            at: 0,
+            record: Vec::new(),
+            end: None,
+        })
     }
 
     pub(crate) fn next(&mut self) -> Decoded<Option<&[u8]>> {
@@ -97,8 +110,16 @@ impl Log {
             }
             let offset = self.block_offset + self.at as u64;
             match decode_chunk(rest, self.number) {
-                Chunk::Valid { is_first, is_last, data, n_bytes } => {
-                    require(is_first != is_within_record, "the chunks of a record are out of order")?;
+                Chunk::Valid {
+                    is_first,
+                    is_last,
+                    data,
+                    n_bytes,
+                } => {
+                    require(
+                        is_first != is_within_record,
+                        "the chunks of a record are out of order",
+                    )?;
                     self.record.extend_from_slice(data);
                     (self.at, is_within_record) = (self.at + n_bytes, true);
                     if is_last {
@@ -112,7 +133,9 @@ impl Log {
                     let is_altered = self.number.is_none()
                         && matches!(chunk, Chunk::Altered(data) if !data.ends_with(&[0; 8]));
                     if is_altered || self.has_later_chunk()? {
-                        return Err(damaged(format!("the record at byte {offset} is not intact")));
+                        return Err(damaged(format!(
+                            "the record at byte {offset} is not intact"
+                        )));
                     }
                     self.end = Some(End::Torn);
                 }
@@ -123,15 +146,23 @@ impl Log {
 
     fn next_block(&mut self) -> Decoded<()> {
         self.block_offset += BLOCK_BYTES as u64;
-        (self.block, self.at) = (self.input.read_up_to(self.block_offset, BLOCK_BYTES as u64)?, 0);
+        (self.block, self.at) = (
+            self.input
+                .read_up_to(self.block_offset, BLOCK_BYTES as u64)?,
+            0,
+        );
         Ok(())
     }
 
     /// Searches the rest of this block and the starts of the later blocks for a chunk of this log.
     fn has_later_chunk(&mut self) -> Decoded<bool> {
         let number = self.number;
-        let is_chunk =
-            |data: &[u8]| matches!(decode_chunk(data, number), Chunk::Valid { .. } | Chunk::Trailer);
+        let is_chunk = |data: &[u8]| {
+            matches!(
+                decode_chunk(data, number),
+                Chunk::Valid { .. } | Chunk::Trailer
+            )
+        };
         let mut is_found = (self.at + 1..self.block.len()).any(|at| is_chunk(&self.block[at..]));
         while !is_found && self.block.len() == BLOCK_BYTES {
             self.next_block()?;

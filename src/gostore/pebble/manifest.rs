@@ -43,7 +43,8 @@ pub(crate) struct ListedTable {
 
 impl Manifest {
     pub(crate) fn read(path: &Path) -> Decoded<Self> {
-        let (mut log, mut manifest, mut has_edits) = (Log::open(path, None)?, Self::default(), false);
+        let (mut log, mut manifest, mut has_edits) =
+            (Log::open(path, None)?, Self::default(), false);
         while let Some(edit) = log.next()? {
             manifest.apply(edit)?;
             has_edits = true;
@@ -93,9 +94,20 @@ fn decode_table(tag: u64, reader: &mut Reader<'_>) -> Decoded<(u64, ListedTable)
             match reader.varint()? {
                 END_OF_ATTRIBUTES => break,
                 attribute if attribute & REQUIRED_ATTRIBUTE == 0 => _ = reader.sized()?,
-                attribute => return Err(unsupported(format!("tables with the attribute {attribute}"))),
+                attribute => {
+                    return Err(unsupported(format!(
+                        "tables with the attribute {attribute}"
+                    )));
+                }
             }
         }
     }
-    Ok((number, ListedTable { level, n_bytes, first: (first.rest.to_vec(), Reverse(version)) }))
+    Ok((
+        number,
+        ListedTable {
+            level,
+            n_bytes,
+            first: (first.rest.to_vec(), Reverse(version)),
+        },
+    ))
 }

@@ -58,7 +58,10 @@ pub(crate) struct Handle {
 
 impl Handle {
     fn decode(reader: &mut Reader<'_>) -> Decoded<Self> {
-        Ok(Self { offset: reader.varint()?, n_bytes: reader.varint()? })
+        Ok(Self {
+            offset: reader.varint()?,
+            n_bytes: reader.varint()?,
+        })
     }
 }
 
@@ -77,10 +80,18 @@ impl Table for SsTable {
     fn open(path: &Path, n_bytes: &u64) -> Decoded<Self> {
         let input = Input::open(path)?;
         if input.len != *n_bytes {
-            return Err(damaged(format!("it has {} bytes instead of {n_bytes}", input.len)));
+            return Err(damaged(format!(
+                "it has {} bytes instead of {n_bytes}",
+                input.len
+            )));
         }
         let (version, metaindex, index) = read_footer(&input)?;
-        let mut table = Self { input, version, indexes: vec![index], blocks: Vec::new() };
+        let mut table = Self {
+            input,
+            version,
+            indexes: vec![index],
+            blocks: Vec::new(),
+        };
         if table.has_two_level_index(metaindex)? {
             table.indexes = decode_index(&table.read(index)?, version)?;
         }
@@ -93,7 +104,9 @@ impl Table for SsTable {
                 decode_data(&self.read(handle)?, self.version, rows)?;
                 return Ok(Some(handle.n_bytes));
             }
-            let Some(index) = self.indexes.pop() else { return Ok(None) };
+            let Some(index) = self.indexes.pop() else {
+                return Ok(None);
+            };
             self.blocks = decode_index(&self.read(index)?, self.version)?;
         }
     }
@@ -101,10 +114,14 @@ impl Table for SsTable {
 
 impl SsTable {
     fn read(&self, Handle { offset, n_bytes }: Handle) -> Decoded<Vec<u8>> {
-        let mut block = self.input.read(offset, n_bytes.saturating_add(BLOCK_TRAILER_BYTES))?;
+        let mut block = self
+            .input
+            .read(offset, n_bytes.saturating_add(BLOCK_TRAILER_BYTES))?;
         let (checked, checksum) = block.split_at(block.len() - 4);
         if masked_crc32c(checked) != le(checksum) {
-            return Err(damaged(format!("the block at byte {offset} has a wrong checksum")));
+            return Err(damaged(format!(
+                "the block at byte {offset} has a wrong checksum"
+            )));
         }
         block.truncate(checked.len());
         match block.pop().unwrap_or_default() {
@@ -118,19 +135,30 @@ impl SsTable {
     /// Reads the type of the index from the metadata blocks, and refuses a table whose data is not all in data blocks.
     fn has_two_level_index(&self, metaindex: Handle) -> Decoded<bool> {
         let (mut properties, mut has_two_levels) = (None, false);
-        decode_pairs(&self.read(metaindex)?, self.version.has_columnar_metaindex(), |name, value| {
-            if name == PROPERTIES {
-                properties = Some(Handle::decode(&mut Reader::new(value))?);
-            } else if !name.starts_with(b"filter.") && !name.starts_with(b"fullfilter.") {
-                return Err(unsupported(format!("a block of type {:?}", String::from_utf8_lossy(name))));
-            }
-            Ok(())
-        })?;
-        if let Some(properties) = properties {
-            decode_pairs(&self.read(properties)?, self.version.has_columnar_properties(), |name, value| {
-                has_two_levels |= name == INDEX_TYPE && value.first() == Some(&TWO_LEVEL_INDEX);
+        decode_pairs(
+            &self.read(metaindex)?,
+            self.version.has_columnar_metaindex(),
+            |name, value| {
+                if name == PROPERTIES {
+                    properties = Some(Handle::decode(&mut Reader::new(value))?);
+                } else if !name.starts_with(b"filter.") && !name.starts_with(b"fullfilter.") {
+                    return Err(unsupported(format!(
+                        "a block of type {:?}",
+                        String::from_utf8_lossy(name)
+                    )));
+                }
                 Ok(())
-            })?;
+            },
+        )?;
+        if let Some(properties) = properties {
+            decode_pairs(
+                &self.read(properties)?,
+                self.version.has_columnar_properties(),
+                |name, value| {
+                    has_two_levels |= name == INDEX_TYPE && value.first() == Some(&TWO_LEVEL_INDEX);
+                    Ok(())
+                },
+            )?;
         }
         Ok(has_two_levels)
     }
@@ -154,13 +182,20 @@ fn read_footer(input: &Input) -> Decoded<(Version, Handle, Handle)> {
     if version >= 6 {
         let at = footer.len() - end.len() - 4;
         let checksum = le(&footer.drain(at..at + 4).collect::<Vec<u8>>());
-        require(masked_crc32c(&footer) == checksum, "its footer has a wrong checksum")?;
+        require(
+            masked_crc32c(&footer) == checksum,
+            "its footer has a wrong checksum",
+        )?;
     }
     let mut reader = Reader::new(&footer);
     if &end[4..] != LEVELDB_MAGIC && reader.byte()? != CRC32C_CHECKSUMS {
         return Err(unsupported("checksums other than CRC-32C"));
     }
-    Ok((Version(version), Handle::decode(&mut reader)?, Handle::decode(&mut reader)?))
+    Ok((
+        Version(version),
+        Handle::decode(&mut reader)?,
+        Handle::decode(&mut reader)?,
+    ))
 }
 
 /// Visits the keys and values of a block of rows, or of a block with these two columns.
@@ -179,7 +214,10 @@ fn decode_pairs(
     reader.take_last(4 * n_restart_points)?;
     while !reader.is_empty() {
         let (n_shared, n_own, n_value) = (reader.varint()?, reader.varint()?, reader.varint()?);
-        require(n_shared <= key.len() as u64, "a key shares more bytes than its predecessor has")?;
+        require(
+            n_shared <= key.len() as u64,
+            "a key shares more bytes than its predecessor has",
+        )?;
         key.truncate(n_shared as usize);
         key.extend_from_slice(reader.take(n_own)?);
         visit(&key, reader.take(n_value)?)?;
@@ -195,7 +233,10 @@ pub(crate) fn decode_index(block: &[u8], version: Version) -> Decoded<Vec<Handle
         let columns = Columns::decode(block, 0, 4)?;
         let (offsets, sizes) = (columns.numbers(1)?, columns.numbers(2)?);
         for row in 0..columns.n_rows {
-            handles.push(Handle { offset: offsets.get(row)?, n_bytes: sizes.get(row)? });
+            handles.push(Handle {
+                offset: offsets.get(row)?,
+                n_bytes: sizes.get(row)?,
+            });
         }
     } else {
         decode_pairs(block, false, |_, value| {
@@ -213,11 +254,18 @@ pub(crate) fn decode_data(block: &[u8], version: Version, rows: &mut Rows) -> De
         let code = trailer as u8 & !OBSOLETE;
         if code == SET
             && version.has_value_prefixes()
-            && value.split_off_first().is_none_or(|prefix| prefix & IS_INDIRECT != 0)
+            && value
+                .split_off_first()
+                .is_none_or(|prefix| prefix & IS_INDIRECT != 0)
         {
             return Err(indirect());
         }
-        rows.push(Row { key, version: trailer >> 8, kind: kind_of(code)?, value })
+        rows.push(Row {
+            key,
+            version: trailer >> 8,
+            kind: kind_of(code)?,
+            value,
+        })
     };
     if !version.has_columnar_data() {
         return decode_pairs(block, false, |key, value| {

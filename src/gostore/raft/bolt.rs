@@ -32,9 +32,18 @@ impl Bolt {
         let first = Meta::decode(&input.read(PAGE_HEADER_BYTES, META_BYTES)?)?;
         // Bolt would fall back to the older meta page, and so forget an acknowledged entry.
         let second = Meta::decode(&input.read(first.page_bytes + PAGE_HEADER_BYTES, META_BYTES)?)?;
-        let Meta { page_bytes, root, .. } =
-            if first.transaction > second.transaction { first } else { second };
-        Ok(Self { input, page_bytes, root })
+        let Meta {
+            page_bytes, root, ..
+        } = if first.transaction > second.transaction {
+            first
+        } else {
+            second
+        };
+        Ok(Self {
+            input,
+            page_bytes,
+            root,
+        })
     }
 
     /// Visits the keys and values of a top-level bucket in key order. Returns whether the bucket exists.
@@ -46,7 +55,9 @@ impl Bolt {
             }
             Ok(())
         })?;
-        let Some(bucket) = bucket else { return Ok(false) };
+        let Some(bucket) = bucket else {
+            return Ok(false);
+        };
         match Reader::new(&bucket).le(8)? {
             0 => self.scan_tree(Reader::at(&bucket, BUCKET_HEADER_BYTES)?.rest, visit)?,
             root => self.scan_tree(&self.page(root)?, visit)?,
@@ -67,7 +78,9 @@ impl Bolt {
     fn scan_page(&self, page: &[u8], depth: usize, visit: &mut Visit<'_>) -> Decoded<()> {
         let children = decode_page(page, depth == 0, visit)?;
         require(depth < MAX_DEPTH, "its pages form a cycle")?;
-        children.into_iter().try_for_each(|child| self.scan_page(&self.page(child)?, depth + 1, visit))
+        children
+            .into_iter()
+            .try_for_each(|child| self.scan_page(&self.page(child)?, depth + 1, visit))
     }
 
     /// Reads a page with its overflow pages.
@@ -77,7 +90,10 @@ impl Bolt {
         if le(&header[..8]) != id {
             return Err(damaged(format!("page {id} has another number")));
         }
-        self.input.read(offset, (1 + le(&header[12..])).saturating_mul(self.page_bytes))
+        self.input.read(
+            offset,
+            (1 + le(&header[12..])).saturating_mul(self.page_bytes),
+        )
     }
 }
 
@@ -108,7 +124,10 @@ pub(crate) fn decode_page(page: &[u8], is_root: bool, visit: &mut Visit<'_>) -> 
             }
         };
         // The first key follows the last element, so a changed count cannot hide entries.
-        require(index > 0 || position == n_elements * ELEMENT_BYTES, "a page has a wrong number of entries")?;
+        require(
+            index > 0 || position == n_elements * ELEMENT_BYTES,
+            "a page has a wrong number of entries",
+        )?;
     }
     Ok(children)
 }
@@ -123,10 +142,20 @@ impl Meta {
     fn decode(meta: &[u8]) -> Decoded<Self> {
         let field = |offset: u64, n_bytes: u64| Reader::at(meta, offset)?.le(n_bytes);
         let fnv1a = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        let checksum = Reader::new(meta).take(56)?.iter().fold(0xcbf2_9ce4_8422_2325, fnv1a);
-        require(field(0, 4)? == MAGIC && field(56, 8)? == checksum, "a meta page is not intact")?;
+        let checksum = Reader::new(meta)
+            .take(56)?
+            .iter()
+            .fold(0xcbf2_9ce4_8422_2325, fnv1a);
+        require(
+            field(0, 4)? == MAGIC && field(56, 8)? == checksum,
+            "a meta page is not intact",
+        )?;
         match field(4, 4)? {
-            VERSION => Ok(Self { page_bytes: field(8, 4)?, root: field(16, 8)?, transaction: field(48, 8)? }),
+            VERSION => Ok(Self {
+                page_bytes: field(8, 4)?,
+                root: field(16, 8)?,
+                transaction: field(48, 8)?,
+            }),
             other => Err(unsupported(format!("BoltDB's format version {other}"))),
         }
     }

@@ -60,7 +60,13 @@ pub fn read(directory: &Path, scratch: &Path) -> Result<(Position, Pins), Error>
         let len = file.metadata().in_file(&log_path)?.len();
         replay(Input { file, len }, &mut position, &mut sorter).in_file(&log_path)?;
     }
-    Ok((position, Pins { sorted: sorter.finish().in_file(directory)?, directory: directory.to_owned() }))
+    Ok((
+        position,
+        Pins {
+            sorted: sorter.finish().in_file(directory)?,
+            directory: directory.to_owned(),
+        },
+    ))
 }
 
 fn replay(input: Input, position: &mut Position, sorter: &mut Sorter) -> Decoded<()> {
@@ -73,7 +79,10 @@ fn replay(input: Input, position: &mut Position, sorter: &mut Sorter) -> Decoded
         if let Some((key, value)) = apply(entry, position)? {
             sorter.push(key.as_bytes(), &value)?;
         }
-        require(be(key) == position.index, "a log entry has another index than its key")
+        require(
+            be(key) == position.index,
+            "a log entry has another index than its key",
+        )
     })?;
     require(has_log, "it has no log")
 }
@@ -126,14 +135,18 @@ fn decode_command(data: &[u8]) -> Decoded<(String, Vec<u8>)> {
 fn decode_members(data: &[u8]) -> Decoded<Vec<PeerId>> {
     let mut ids = Vec::new();
     Reader::new(data).record(&["Servers"], |reader, _| {
-        reader.list(|server| server.record(&["ID"], |id, _| id.text().map(|id| ids.push(id)))).map(drop)
+        reader
+            .list(|server| server.record(&["ID"], |id, _| id.text().map(|id| ids.push(id))))
+            .map(drop)
     })?;
     parse_members(ids)
 }
 
 fn parse_members(ids: Vec<String>) -> Decoded<Vec<PeerId>> {
     require(!ids.is_empty(), "a membership is empty")?;
-    ids.iter().map(|id| parse_peer_id(id).map_err(|_| damaged(format!("{id:?} is not a peer id")))).collect()
+    ids.iter()
+        .map(|id| parse_peer_id(id).map_err(|_| damaged(format!("{id:?} is not a peer id"))))
+        .collect()
 }
 
 fn decode_pin(key: &[u8], value: &[u8]) -> Decoded<Pin> {

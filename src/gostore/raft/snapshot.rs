@@ -57,25 +57,48 @@ impl Snapshot {
         if !directory.exists() {
             return Ok(None);
         }
-        let numbers =
-            |name: &str| name.split('-').map(|part| part.parse().ok()).collect::<Option<Vec<u64>>>();
+        let numbers = |name: &str| {
+            name.split('-')
+                .map(|part| part.parse().ok())
+                .collect::<Option<Vec<u64>>>()
+        };
         let names = Directory::list(directory)?.names;
-        let newest = names.iter().filter_map(|name| Some((numbers(name)?, name))).max();
-        let Some((numbers, name)) = newest else { return Ok(None) };
+        let newest = names
+            .iter()
+            .filter_map(|name| Some((numbers(name)?, name)))
+            .max();
+        let Some((numbers, name)) = newest else {
+            return Ok(None);
+        };
         let meta_path = directory.join(name).join("meta.json");
-        Self::decode(&meta_path, &numbers).map(Some).in_file(&meta_path)
+        Self::decode(&meta_path, &numbers)
+            .map(Some)
+            .in_file(&meta_path)
     }
 
     fn decode(meta_path: &Path, name: &[u64]) -> Decoded<Self> {
-        let meta: Meta = serde_json::from_slice(&fs::read(meta_path)?).map_err(|e| damaged(e.to_string()))?;
+        let meta: Meta =
+            serde_json::from_slice(&fs::read(meta_path)?).map_err(|e| damaged(e.to_string()))?;
         if meta.version != 1 {
             return Err(unsupported(format!("the snapshot format {}", meta.version)));
         }
-        require(name.starts_with(&[meta.term, meta.index]), "its term or index differs from its name")?;
-        let members =
-            parse_members(meta.configuration.servers.into_iter().map(|server| server.id).collect())?;
+        require(
+            name.starts_with(&[meta.term, meta.index]),
+            "its term or index differs from its name",
+        )?;
+        let members = parse_members(
+            meta.configuration
+                .servers
+                .into_iter()
+                .map(|server| server.id)
+                .collect(),
+        )?;
         Ok(Self {
-            position: Position { term: meta.term, index: meta.index, members },
+            position: Position {
+                term: meta.term,
+                index: meta.index,
+                members,
+            },
             state_path: meta_path.with_file_name("state.bin"),
             n_bytes: meta.size,
             checksum: meta.crc,
@@ -89,7 +112,10 @@ impl Snapshot {
 
     fn scan_file(&self, mut visit: impl FnMut(&[u8], &[u8]) -> Decoded<()>) -> Decoded<()> {
         let input = Input::open(&self.state_path)?;
-        require(input.len == self.n_bytes, "its size differs from the one in meta.json")?;
+        require(
+            input.len == self.n_bytes,
+            "its size differs from the one in meta.json",
+        )?;
         let (mut digest, mut buffer) = (CRC64.digest(), Vec::new());
         for offset in (0..input.len).step_by(READ_BYTES as usize) {
             let data = input.read_up_to(offset, READ_BYTES)?;
@@ -98,8 +124,9 @@ impl Snapshot {
             let mut rest = &buffer[..];
             while let Some(n_bytes) = Scanner::new().scan(rest)? {
                 let mut pair = [Vec::new(), Vec::new()];
-                Reader::new(rest)
-                    .record(&["k", "v"], |reader, field| reader.bytes().map(|b| pair[field] = b))?;
+                Reader::new(rest).record(&["k", "v"], |reader, field| {
+                    reader.bytes().map(|b| pair[field] = b)
+                })?;
                 // The key lacks the slash of a datastore key.
                 visit(&[b"/", &pair[0][..]].concat(), &pair[1])?;
                 rest = &rest[n_bytes..];

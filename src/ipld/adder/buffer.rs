@@ -39,7 +39,10 @@ impl Pool {
     /// Returns an empty buffer with a capacity of at least `capacity` bytes.
     pub(super) fn take(&self, capacity: usize) -> Buffer {
         if capacity < MIN_POOLED_BYTES {
-            return Buffer { bytes: Vec::with_capacity(capacity), pool: None };
+            return Buffer {
+                bytes: Vec::with_capacity(capacity),
+                pool: None,
+            };
         }
         let pooled = {
             let mut free = self.free.lock();
@@ -51,7 +54,10 @@ impl Pool {
             Some(bytes) if bytes.capacity() >= capacity => bytes,
             _ => Vec::with_capacity(capacity),
         };
-        Buffer { bytes, pool: Some(self.clone()) }
+        Buffer {
+            bytes,
+            pool: Some(self.clone()),
+        }
     }
 
     fn recycle(&self, mut bytes: Vec<u8>) {
@@ -121,7 +127,11 @@ mod tests {
         let bytes = Bytes::from(buffer);
         let part = bytes.slice(10..20);
         drop(bytes);
-        assert_ne!(pool.take(MIN_POOLED_BYTES).as_ptr(), address, "a slice of the buffer is still in use");
+        assert_ne!(
+            pool.take(MIN_POOLED_BYTES).as_ptr(),
+            address,
+            "a slice of the buffer is still in use"
+        );
         assert_eq!(&part[..], &[7; 10]);
         drop(part);
         let again = pool.take(MIN_POOLED_BYTES);
@@ -135,6 +145,8 @@ mod tests {
         let many: Vec<_> = (0..100).map(|_| pool.take(MIN_POOLED_BYTES)).collect();
         drop(many);
         let free = pool.free.lock();
-        assert!(free.n_bytes <= MAX_IDLE_BYTES && free.n_bytes > MAX_IDLE_BYTES - 2 * MIN_POOLED_BYTES);
+        assert!(
+            free.n_bytes <= MAX_IDLE_BYTES && free.n_bytes > MAX_IDLE_BYTES - 2 * MIN_POOLED_BYTES
+        );
     }
 }

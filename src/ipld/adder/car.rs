@@ -32,7 +32,9 @@ pub(super) async fn read(
     sink: &mut Sink,
     outputs: &mpsc::Sender<ImportEvent>,
 ) -> Result<Vec<Cid>, Error> {
-    let Some(entry) = upload.next_entry().await? else { return Err(Error::NoParts) };
+    let Some(entry) = upload.next_entry().await? else {
+        return Err(Error::NoParts);
+    };
     let name = name(&entry)?;
     let mut sections = Sections::of_upload(upload, car::MAX_SECTION_BYTES);
     let (mut roots, mut seen) = (sections.roots().await?, HashSet::new());
@@ -40,13 +42,25 @@ pub(super) async fn read(
     match roots.len() {
         0 => return Err(Error::car("empty car, no roots")),
         1..=MAX_ROOTS => {}
-        n_roots => return Err(Error::car(format!("a CAR file of {n_roots} roots, more than {MAX_ROOTS}"))),
+        n_roots => {
+            return Err(Error::car(format!(
+                "a CAR file of {n_roots} roots, more than {MAX_ROOTS}"
+            )));
+        }
     }
     if sink.needs_contiguous_roots() && roots.len() > 1 {
-        return Err(Error::NotSupported(format!("sharding a CAR file of {} roots", roots.len())));
+        return Err(Error::NotSupported(format!(
+            "sharding a CAR file of {} roots",
+            roots.len()
+        )));
     }
     let sizes = roots.iter().map(|root| (*root, 0)).collect();
-    let mut blocks = BlockWriter { sink, sizes, n_bytes: 0, n: 0 };
+    let mut blocks = BlockWriter {
+        sink,
+        sizes,
+        n_bytes: 0,
+        n: 0,
+    };
     let mut checking = VecDeque::with_capacity(MAX_CHECKING);
     while let Some(section) = sections.next().await? {
         // An identity CID that is too long for `Cid` contains its block, so the links to it need no section.
@@ -56,13 +70,18 @@ pub(super) async fn read(
         if checking.len() == MAX_CHECKING {
             blocks.put_oldest(&mut checking).await?;
         }
-        debug_assert!(checking.len() < MAX_CHECKING, "too many sections are being verified");
+        debug_assert!(
+            checking.len() < MAX_CHECKING,
+            "too many sections are being verified"
+        );
         checking.push_back(PendingCheck::start(section));
     }
     while !checking.is_empty() {
         blocks.put_oldest(&mut checking).await?;
     }
-    let BlockWriter { sizes, n_bytes, n, .. } = blocks;
+    let BlockWriter {
+        sizes, n_bytes, n, ..
+    } = blocks;
     if n == 0 {
         return Err(Error::NoBlocks);
     }
@@ -76,7 +95,9 @@ pub(super) async fn read(
             allocations: sink.allocations(),
         };
         // A send error is ignored. It means that the client dropped the event stream, which also cancels the import.
-        let _ = outputs.send(ImportEvent::new(output, Imported::Other, true)).await;
+        let _ = outputs
+            .send(ImportEvent::new(output, Imported::Other, true))
+            .await;
     }
     Ok(roots)
 }
@@ -92,7 +113,9 @@ struct BlockWriter<'a> {
 
 impl BlockWriter<'_> {
     async fn put_oldest(&mut self, checking: &mut VecDeque<PendingCheck>) -> Result<(), Error> {
-        let Some(oldest) = checking.pop_front() else { return Ok(()) };
+        let Some(oldest) = checking.pop_front() else {
+            return Ok(());
+        };
         let block = oldest.finish().await?;
         if let Some(size) = self.sizes.get_mut(&block.cid) {
             *size = decode::file_size(&block);

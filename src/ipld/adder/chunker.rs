@@ -41,7 +41,9 @@ impl Chunker {
             "size" => parse_size(&parts),
             "rabin" => parse_rabin(&parts),
             "buzhash" => Ok(Self::Buzhash),
-            _ => Err(Error::Chunker(format!("unrecognized chunker option: {text}"))),
+            _ => Err(Error::Chunker(format!(
+                "unrecognized chunker option: {text}"
+            ))),
         }
     }
 
@@ -71,7 +73,9 @@ fn chunker_error<T>(text: &str) -> Result<T, Error> {
 }
 
 fn too_large<T>() -> Result<T, Error> {
-    Err(Error::Chunker(format!("chunker parameters may not exceed the maximum chunk size of {MAX_SIZE}")))
+    Err(Error::Chunker(format!(
+        "chunker parameters may not exceed the maximum chunk size of {MAX_SIZE}"
+    )))
 }
 
 fn parse_size(parts: &[&str]) -> Result<Chunker, Error> {
@@ -148,7 +152,9 @@ fn atoi(text: &str) -> Result<i64, Error> {
             Err(_) => "value out of range",
         }
     };
-    Err(Error::Chunker(format!("strconv.Atoi: parsing {text:?}: {fault}")))
+    Err(Error::Chunker(format!(
+        "strconv.Atoi: parsing {text:?}: {fault}"
+    )))
 }
 
 /// Reads one file of an upload and splits it into chunks.
@@ -175,7 +181,12 @@ pub(super) enum Next {
 
 impl<'a> Chunks<'a> {
     /// Creates a reader for the content of the upload's current entry.
-    pub(super) fn new(upload: &'a mut dyn Upload, chunker: Chunker, pool: Pool, progress: bool) -> Self {
+    pub(super) fn new(
+        upload: &'a mut dyn Upload,
+        chunker: Chunker,
+        pool: Pool,
+        progress: bool,
+    ) -> Self {
         Self {
             upload,
             chunker,
@@ -226,7 +237,10 @@ impl<'a> Chunks<'a> {
     pub(super) async fn next(&mut self, buffer: &mut Buffer) -> Result<Next, Error> {
         let full = LEAF_HEAD + self.chunker.max();
         loop {
-            debug_assert!(buffer.len() <= full, "the buffer must not exceed the maximum chunk size");
+            debug_assert!(
+                buffer.len() <= full,
+                "the buffer must not exceed the maximum chunk size"
+            );
             if buffer.len() == full {
                 return self.chunk(buffer).await.map(Next::Chunk);
             }
@@ -253,7 +267,9 @@ impl<'a> Chunks<'a> {
             }
             if buffer.is_empty() {
                 // A small file arrives in a single read, so a buffer for a full chunk is not allocated yet.
-                *buffer = self.pool.take(LEAF_HEAD + self.rest.len().min(self.chunker.max()) + LEAF_TAIL);
+                *buffer = self
+                    .pool
+                    .take(LEAF_HEAD + self.rest.len().min(self.chunker.max()) + LEAF_TAIL);
                 buffer.resize(LEAF_HEAD, 0);
             } else if buffer.capacity() < full + LEAF_TAIL {
                 let mut larger = self.pool.take(full + LEAF_TAIL);
@@ -285,13 +301,21 @@ mod tests {
 
     #[track_caller]
     fn assert_rejected(text: &str, expected: &str) {
-        assert_eq!(Chunker::parse(text).unwrap_err().to_string(), expected, "{text}");
+        assert_eq!(
+            Chunker::parse(text).unwrap_err().to_string(),
+            expected,
+            "{text}"
+        );
     }
 
     #[test]
     fn fixed_size_chunkers_are_parsed() {
-        for (text, size) in [("", 262_144), ("default", 262_144), ("size-1", 1), ("size-2096896", 2_096_896)]
-        {
+        for (text, size) in [
+            ("", 262_144),
+            ("default", 262_144),
+            ("size-1", 1),
+            ("size-2096896", 2_096_896),
+        ] {
             assert_eq!(Chunker::parse(text).unwrap(), Chunker::Size(size), "{text}");
         }
     }
@@ -309,14 +333,32 @@ mod tests {
             "size-99999999999999999999",
             "strconv.Atoi: parsing \"99999999999999999999\": value out of range",
         );
-        assert_rejected("size", "incorrect chunker string format (expected size-{size})");
-        assert_rejected("size--1", "incorrect chunker string format (expected size-{size})");
+        assert_rejected(
+            "size",
+            "incorrect chunker string format (expected size-{size})",
+        );
+        assert_rejected(
+            "size--1",
+            "incorrect chunker string format (expected size-{size})",
+        );
         assert_eq!(Chunker::parse("rabin-0").unwrap(), Chunker::Unsplit);
-        assert!(matches!(Chunker::parse("rabin-1397931").unwrap(), Chunker::Rabin(_)));
-        assert_eq!(Chunker::parse("buzhash-whatever").unwrap(), Chunker::Buzhash);
+        assert!(matches!(
+            Chunker::parse("rabin-1397931").unwrap(),
+            Chunker::Rabin(_)
+        ));
+        assert_eq!(
+            Chunker::parse("buzhash-whatever").unwrap(),
+            Chunker::Buzhash
+        );
         assert_rejected("rabin-12-512-1024", "rabin min must be greater than 16");
-        assert_rejected("rabin-512-100-1024", "incorrect format: rabin-min must be smaller than rabin-avg");
-        assert_rejected("rabin-100-1024-512", "incorrect format: rabin-avg must be smaller than rabin-max");
+        assert_rejected(
+            "rabin-512-100-1024",
+            "incorrect format: rabin-min must be smaller than rabin-avg",
+        );
+        assert_rejected(
+            "rabin-100-1024-512",
+            "incorrect format: rabin-avg must be smaller than rabin-max",
+        );
         assert_rejected(
             "rabin-1-2",
             "incorrect format (expected 'rabin' 'rabin-[avg]' or 'rabin-[min]-[avg]-[max]'",

@@ -19,7 +19,9 @@ pub struct Completeness {
 impl Completeness {
     /// The codec is a part of the fingerprint, because the same bytes have other links under another codec.
     fn fingerprint(&self, cid: &Cid) -> [u64; 2] {
-        self.keys.each_ref().map(|key| key.hash_one((cid.codec(), cid.hash())))
+        self.keys
+            .each_ref()
+            .map(|key| key.hash_one((cid.codec(), cid.hash())))
     }
 
     /// Records a block and its links.
@@ -75,7 +77,10 @@ mod tests {
         let plain = [&[0x81][..], &padded[2..padded.len() - 23]].concat();
         for inner in [plain, padded] {
             let link = [&[1, 0x71, 0, inner.len() as u8][..], &inner[..]].concat();
-            let root = Cid::new_v1(DAG_CBOR, cid::multihash::Multihash::wrap(0x12, &[1; 32]).unwrap());
+            let root = Cid::new_v1(
+                DAG_CBOR,
+                cid::multihash::Multihash::wrap(0x12, &[1; 32]).unwrap(),
+            );
             let mut seen = Completeness::default();
             seen.add(&root, &list(&link, 23)).unwrap();
             assert!(seen.check(root).is_err(), "{} inlined bytes", inner.len());
@@ -92,12 +97,17 @@ mod tests {
         let (leaf, root) = (&nodes[0], &index.into_nodes().1[0]);
         let is_whole = |blocks: &[(Cid, &[u8])]| {
             let mut seen = Completeness::default();
-            blocks.iter().for_each(|(cid, data)| seen.add(cid, data).unwrap());
+            blocks
+                .iter()
+                .for_each(|(cid, data)| seen.add(cid, data).unwrap());
             seen.check(root.cid).is_ok()
         };
         let (leaf_block, root_block) = ((leaf.cid, &leaf.data[..]), (root.cid, &root.data[..]));
         assert!(is_whole(&[leaf_block, root_block]) && is_whole(&[root_block, leaf_block]));
         assert!(!is_whole(&[leaf_block]) && !is_whole(&[root_block]));
-        assert!(!is_whole(&[(Cid::new_v1(RAW, *root.cid.hash()), &root.data)]));
+        assert!(!is_whole(&[(
+            Cid::new_v1(RAW, *root.cid.hash()),
+            &root.data
+        )]));
     }
 }

@@ -20,17 +20,27 @@ pub(super) fn file_size(block: &Block) -> u64 {
     if block.cid.codec() != DAG_PB {
         return 0;
     }
-    let Ok(Some(message)) = pb::read(&block.data, |_| Ok(())) else { return 0 };
-    let message = UnixFs::decode(message).ok().filter(|message| message.kind != Kind::Directory);
-    message.and_then(|message| message.file_size).unwrap_or_default()
+    let Ok(Some(message)) = pb::read(&block.data, |_| Ok(())) else {
+        return 0;
+    };
+    let message = UnixFs::decode(message)
+        .ok()
+        .filter(|message| message.kind != Kind::Directory);
+    message
+        .and_then(|message| message.file_size)
+        .unwrap_or_default()
 }
 
 /// Decodes a DAG-CBOR map from decimal numbers to links. Trailing bytes are an error.
 pub(super) fn numbered_links(node: &[u8]) -> Result<Vec<(u64, Cid)>, String> {
-    let Value::Map(entries) = cbor::decode(node, true)? else { return Err("not a map".into()) };
+    let Value::Map(entries) = cbor::decode(node, true)? else {
+        return Err("not a map".into());
+    };
     let read = |(key, value): (Vec<u8>, Value)| {
         let key = String::from_utf8_lossy(&key);
-        let number = key.parse().map_err(|_| format!("key {key:?} of the map is no number"))?;
+        let number = key
+            .parse()
+            .map_err(|_| format!("key {key:?} of the map is no number"))?;
         match value {
             Value::Link(cid) => Ok((number, *cid)),
             _ => Err(format!("entry {key} of the map is no link")),

@@ -16,7 +16,10 @@ pub(super) struct Describer {
 
 impl Describer {
     pub(super) const fn new(host: Option<Arc<dyn Host>>) -> Self {
-        Self { host, wrapped: (0, Vec::new()) }
+        Self {
+            host,
+            wrapped: (0, Vec::new()),
+        }
     }
 
     /// Notes a finished entry below a root. A directory that wraps one entry is named after it.
@@ -29,8 +32,21 @@ impl Describer {
     /// Describes a finished root. The path of a wrapping directory is empty.
     pub(super) fn on_root(&self, path: &[u8], cid: Cid, kind: FileKind, size: u64, dag_size: u64) {
         let Some(host) = &self.host else { return };
-        let name = paths::text(if path.is_empty() && self.wrapped.0 == 1 { &self.wrapped.1 } else { path });
+        let name = paths::text(if path.is_empty() && self.wrapped.0 == 1 {
+            &self.wrapped.1
+        } else {
+            path
+        });
         let (kind, size, dag_size) = (Some(kind), Some(size), Some(dag_size));
-        host.describe(cid, FileInfo { name, other_names: Vec::new(), kind, size, dag_size });
+        host.describe(
+            cid,
+            FileInfo {
+                name,
+                other_names: Vec::new(),
+                kind,
+                size,
+                dag_size,
+            },
+        );
     }
 }

@@ -5,7 +5,9 @@ use std::ops::Range;
 
 use base::protobuf::{bytes_field_len, varint_len};
 use cluster_compat::api;
-use cluster_compat::types::{Block, Cid, DirectoryLimits, FileMetadata, ImportOptions, SizeEstimation};
+use cluster_compat::types::{
+    Block, Cid, DirectoryLimits, FileMetadata, ImportOptions, SizeEstimation,
+};
 
 use super::Error;
 use super::tree::{Dir, Kind, Tree};
@@ -22,14 +24,21 @@ fn needs_hamt(
 ) -> Result<bool, Error> {
     let has_too_many = limits.max_links.is_some_and(|max| entries.len() > max);
     if limits.hamt_threshold == 0 {
-        let refusal = || api::Error::internal("BasicDirectory: cannot add child: maxLinks reached").into();
-        return if has_too_many { Err(refusal()) } else { Ok(false) };
+        let refusal =
+            || api::Error::internal("BasicDirectory: cannot add child: maxLinks reached").into();
+        return if has_too_many {
+            Err(refusal())
+        } else {
+            Ok(false)
+        };
     }
     let size: usize = match limits.size_estimation {
         SizeEstimation::Links => entries.map(|(name, cid, _)| name + cid).sum(),
         SizeEstimation::Block => {
             let links = entries.map(|(name, cid, tsize)| {
-                bytes_field_len(bytes_field_len(cid) + bytes_field_len(name) + 1 + varint_len(tsize))
+                bytes_field_len(
+                    bytes_field_len(cid) + bytes_field_len(name) + 1 + varint_len(tsize),
+                )
             });
             empty_len + links.sum::<usize>()
         }
@@ -44,7 +53,12 @@ fn link_sizes(link: &Link) -> (usize, usize, u64) {
 
 /// Adds metadata to the root node of a directory.
 fn with_directory_metadata(cids: CidBuilder, root: Node, metadata: FileMetadata) -> Node {
-    with_metadata(cids, root, (metadata.mode != 0).then(|| metadata.permissions()), metadata.mtime)
+    with_metadata(
+        cids,
+        root,
+        (metadata.mode != 0).then(|| metadata.permissions()),
+        metadata.mtime,
+    )
 }
 
 /// An entry of a directory that is built by [`directory_of`].
@@ -70,11 +84,20 @@ pub fn directory_of(
 ) -> Result<Vec<(Block, u64)>, Error> {
     let cids = CidBuilder::new(version, hash)?;
     entries.sort_by(|one, other| one.name.cmp(&other.name));
-    let links: Vec<Link> =
-        entries.into_iter().map(|DirectoryEntry { name, cid, tsize }| Link { name, cid, tsize }).collect();
+    let links: Vec<Link> = entries
+        .into_iter()
+        .map(|DirectoryEntry { name, cid, tsize }| Link { name, cid, tsize })
+        .collect();
     let is_sharded = needs_hamt(DirectoryLimits::default(), 0, links.iter().map(link_sizes))?;
-    let nodes = if is_sharded { hamt::build(links, cids)? } else { vec![directory(cids, &links)] };
-    Ok(nodes.into_iter().map(|node| (node.block, node.tsize)).collect())
+    let nodes = if is_sharded {
+        hamt::build(links, cids)?
+    } else {
+        vec![directory(cids, &links)]
+    };
+    Ok(nodes
+        .into_iter()
+        .map(|node| (node.block, node.tsize))
+        .collect())
 }
 
 /// Yields the DAG nodes of a directory tree in post-order, one at a time so that the caller can apply backpressure. Its
@@ -108,9 +131,15 @@ struct OpenDirectory {
 /// The unvisited entries of an unfinished directory, and the links built for its visited entries.
 enum Remaining {
     /// A single-node directory, whose entries are visited in name order.
-    Basic { rest: Range<usize>, links: Vec<Link> },
+    Basic {
+        rest: Range<usize>,
+        links: Vec<Link>,
+    },
     /// A HAMT directory. `rest` is sorted by descending name hash, so that entries are popped in ascending order.
-    Sharded { rest: Vec<(u64, u32)>, trie: hamt::Trie },
+    Sharded {
+        rest: Vec<(u64, u32)>,
+        trie: hamt::Trie,
+    },
 }
 
 /// The result of [`DirectoryNodes::next`].
@@ -140,8 +169,19 @@ impl<'a> DirectoryNodes<'a> {
         let entries = tree.descendants(dir);
         let (open, complete) = (Vec::new(), VecDeque::new());
         let (limits, empty) = (options.directories, directory(cids, &[]));
-        let mut nodes = Self { tree, entries, cids, limits, empty, open, path, complete };
-        let root_limits = options.root_directory.filter(|_| tree.metadata(dir).is_empty());
+        let mut nodes = Self {
+            tree,
+            entries,
+            cids,
+            limits,
+            empty,
+            open,
+            path,
+            complete,
+        };
+        let root_limits = options
+            .root_directory
+            .filter(|_| tree.metadata(dir).is_empty());
         nodes.enter(dir, None, root_limits.unwrap_or(limits))?;
         Ok(nodes)
     }
@@ -158,20 +198,46 @@ impl<'a> DirectoryNodes<'a> {
         directories.all(|parent| last.replace(parent) != Some(parent))
     }
 
-    fn enter(&mut self, dir: Dir, id: Option<(u32, u64)>, limits: DirectoryLimits) -> Result<(), Error> {
-        let start = self.entries.partition_point(|id| self.tree.parent(*id) < dir);
+    fn enter(
+        &mut self,
+        dir: Dir,
+        id: Option<(u32, u64)>,
+        limits: DirectoryLimits,
+    ) -> Result<(), Error> {
+        let start = self
+            .entries
+            .partition_point(|id| self.tree.parent(*id) < dir);
         let len = self.entries[start..].partition_point(|id| self.tree.parent(*id) == dir);
         let entries = &self.entries[start..start + len];
         let empty_len = self.empty_node(dir).block.data.len();
-        let remaining = if needs_hamt(limits, empty_len, entries.iter().map(|id| self.initial_sizes(*id)))? {
-            let mut rest: Vec<_> = entries.iter().map(|id| (hamt::hash(self.tree.name(*id)), *id)).collect();
+        let remaining = if needs_hamt(
+            limits,
+            empty_len,
+            entries.iter().map(|id| self.initial_sizes(*id)),
+        )? {
+            let mut rest: Vec<_> = entries
+                .iter()
+                .map(|id| (hamt::hash(self.tree.name(*id)), *id))
+                .collect();
             rest.sort_unstable();
             rest.reverse();
-            Remaining::Sharded { rest, trie: hamt::Trie::new(self.cids, limits.hamt_fanout) }
+            Remaining::Sharded {
+                rest,
+                trie: hamt::Trie::new(self.cids, limits.hamt_fanout),
+            }
         } else {
-            Remaining::Basic { rest: start..start + len, links: Vec::with_capacity(len) }
+            Remaining::Basic {
+                rest: start..start + len,
+                links: Vec::with_capacity(len),
+            }
         };
-        self.open.push(OpenDirectory { path_len: self.path.len(), id, dir, limits, remaining });
+        self.open.push(OpenDirectory {
+            path_len: self.path.len(),
+            id,
+            dir,
+            limits,
+            remaining,
+        });
         Ok(())
     }
 
@@ -200,7 +266,9 @@ impl<'a> DirectoryNodes<'a> {
             if let Some(step) = self.complete.pop_front() {
                 return Ok(Some(step));
             }
-            let Some(open) = self.open.last_mut() else { return Ok(None) };
+            let Some(open) = self.open.last_mut() else {
+                return Ok(None);
+            };
             let next = match &mut open.remaining {
                 Remaining::Basic { rest, .. } => rest.next().map(|at| (self.entries[at], 0)),
                 Remaining::Sharded { rest, .. } => rest.pop().map(|(hash, id)| (id, hash)),
@@ -224,12 +292,18 @@ impl<'a> DirectoryNodes<'a> {
 
     /// Adds a finished entry to the directory that is currently being built.
     fn link(&mut self, id: u32, hash: u64, cid: Cid, tsize: u64) -> Result<(), Error> {
-        let link = Link { name: self.tree.name(id).to_vec(), cid, tsize };
+        let link = Link {
+            name: self.tree.name(id).to_vec(),
+            cid,
+            tsize,
+        };
         match self.open.last_mut().map(|open| &mut open.remaining) {
             Some(Remaining::Basic { links, .. }) => links.push(link),
             Some(Remaining::Sharded { rest, trie }) => {
                 let next = rest.last().map(|(hash, _)| *hash);
-                trie.push(hash, next, link, |node| self.complete.push_back(Step::Node(node)))?;
+                trie.push(hash, next, link, |node| {
+                    self.complete.push_back(Step::Node(node))
+                })?;
             }
             None => {}
         }
@@ -238,12 +312,15 @@ impl<'a> DirectoryNodes<'a> {
 
     /// Finishes the innermost open directory and links it into its parent.
     fn leave(&mut self) -> Result<(), Error> {
-        let Some(open) = self.open.pop() else { return Ok(()) };
+        let Some(open) = self.open.pop() else {
+            return Ok(());
+        };
         let (root, is_sharded) = match open.remaining {
             Remaining::Basic { links, .. } => {
                 let empty_len = self.empty_node(open.dir).block.data.len();
                 if needs_hamt(open.limits, empty_len, links.iter().map(link_sizes))? {
-                    let mut nodes = hamt::build_with_fanout(links, self.cids, open.limits.hamt_fanout)?;
+                    let mut nodes =
+                        hamt::build_with_fanout(links, self.cids, open.limits.hamt_fanout)?;
                     #[expect(clippy::expect_used, reason = "the builder always returns the root")]
                     let root = nodes.pop().expect("a HAMT has a root");
                     self.complete.extend(nodes.into_iter().map(Step::Node));
@@ -257,8 +334,13 @@ impl<'a> DirectoryNodes<'a> {
         let root = with_directory_metadata(self.cids, root, self.tree.metadata(open.dir));
         let (cid, tsize) = (root.block.cid, root.tsize);
         let path = self.path[..open.path_len].to_vec();
-        self.path.truncate(self.open.last().map_or(0, |above| above.path_len));
-        self.complete.push_back(Step::Directory { path, root, is_sharded });
+        self.path
+            .truncate(self.open.last().map_or(0, |above| above.path_len));
+        self.complete.push_back(Step::Directory {
+            path,
+            root,
+            is_sharded,
+        });
         match open.id {
             Some((id, hash)) => self.link(id, hash, cid, tsize),
             None => Ok(()),

@@ -23,7 +23,11 @@ impl Import {
         work: BoxFuture<'static, Result<(), Error>>,
         outputs: mpsc::Receiver<ImportEvent>,
     ) -> Self {
-        Self { work: Some(work), outputs, failure: None }
+        Self {
+            work: Some(work),
+            outputs,
+            failure: None,
+        }
     }
 }
 

@@ -27,7 +27,11 @@ pub(super) struct Extras {
 
 impl Extras {
     pub(super) fn new(cids: CidBuilder) -> Self {
-        Self { cids, empty: spare(directory(cids, &[]).block), is_unused: true }
+        Self {
+            cids,
+            empty: spare(directory(cids, &[]).block),
+            is_unused: true,
+        }
     }
 
     /// Whether no entry has been added to the import's directory tree yet.
@@ -70,7 +74,11 @@ impl Extras {
         tsize: u64,
         sink: &mut Sink,
     ) -> Result<(), Error> {
-        let link = Link { name: root.cid.to_string().into_bytes(), cid: root.cid, tsize };
+        let link = Link {
+            name: root.cid.to_string().into_bytes(),
+            cid: root.cid,
+            tsize,
+        };
         let around = spare(directory(self.cids, &[link]).block);
         if identifies_block(&around.cid, &around.data) {
             sink.put(around).await?;
@@ -90,5 +98,8 @@ pub(super) async fn resend_chain(directories: &[Block], sink: &mut Sink) -> Resu
 }
 
 fn spare(block: Block) -> Block {
-    Block { is_spare: true, ..block }
+    Block {
+        is_spare: true,
+        ..block
+    }
 }

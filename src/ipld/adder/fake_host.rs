@@ -58,7 +58,12 @@ impl FakeHost {
     }
 
     pub(super) fn with(destination: Destination, allocations: Vec<PeerId>) -> Self {
-        Self { local: peer(9), allocations, destination, recorded: Mutex::default() }
+        Self {
+            local: peer(9),
+            allocations,
+            destination,
+            recorded: Mutex::default(),
+        }
     }
 
     pub(super) fn recorded(&self) -> MutexGuard<'_, Recorded> {
@@ -71,7 +76,8 @@ impl FakeHost {
         let recorded = self.recorded();
         let mut todo = vec![root];
         while let Some(cid) = todo.pop() {
-            let inlined = (cid.hash().code() == crate::names::IDENTITY).then(|| cid.hash().digest());
+            let inlined =
+                (cid.hash().code() == crate::names::IDENTITY).then(|| cid.hash().digest());
             let data = inlined.or(recorded.blocks.get(&cid).map(|data| &data[..]));
             let data = data.unwrap_or_else(|| panic!("{cid} was not put"));
             if cid.codec() == 0x70 {

@@ -6,8 +6,8 @@ use std::sync::{Arc, LazyLock};
 
 use cluster_compat::api::{self, Entry, EntryKind, Upload};
 use cluster_compat::types::{
-    AddParams, AddedOutput, Block, Cid, DirectoryLimits, FileKind, FileMetadata, Format, ImportEvent,
-    ImportOptions, Imported, Layout as LayoutParam,
+    AddParams, AddedOutput, Block, Cid, DirectoryLimits, FileKind, FileMetadata, Format,
+    ImportEvent, ImportOptions, Imported, Layout as LayoutParam,
 };
 use futures::stream::{BoxStream, StreamExt};
 use tokio::sync::mpsc;
@@ -80,7 +80,10 @@ pub struct Shape {
 
 impl Default for Shape {
     fn default() -> Self {
-        Self { inline_limit: None, max_file_links: MAX_LINKS }
+        Self {
+            inline_limit: None,
+            max_file_links: MAX_LINKS,
+        }
     }
 }
 
@@ -93,7 +96,9 @@ pub fn import_shaped(
 ) -> BoxStream<'static, Result<AddedOutput, Error>> {
     let mut options = ImportOptions::default();
     (options.inline_limit, options.max_file_links) = (shape.inline_limit, shape.max_file_links);
-    import_with(params, options, upload, host).map(|event| Ok(event?.output)).boxed()
+    import_with(params, options, upload, host)
+        .map(|event| Ok(event?.output))
+        .boxed()
 }
 
 /// Like [`import`], with all options of Kubo's `add`. With `only_hash`, `host` is never called.
@@ -104,7 +109,11 @@ pub fn import_with(
     host: Arc<dyn Host>,
 ) -> BoxStream<'static, Result<ImportEvent, Error>> {
     let (outputs, received) = mpsc::channel(MAX_QUEUED_OUTPUTS);
-    Import::new(Box::pin(run(params, options, upload, host, outputs)), received).boxed()
+    Import::new(
+        Box::pin(run(params, options, upload, host, outputs)),
+        received,
+    )
+    .boxed()
 }
 
 /// Runs the import and its block transfers concurrently. On failure, rolls back the pins made so far.
@@ -119,7 +128,9 @@ async fn run(
     let rollback = Arc::new(PinRollback::new(host.clone()));
     let sink = Sink::new(&params, &options, &rollback, starts, outputs.clone());
     let describer = Describer::new((!options.only_hash).then(|| host.clone()));
-    let mut import = pin!(import_and_pin(params, options, upload, sink, describer, outputs));
+    let mut import = pin!(import_and_pin(
+        params, options, upload, sink, describer, outputs
+    ));
     let mut transfers = pin!(transfer::run(host, started));
     let mut transfers_ended = false;
     let result = loop {
@@ -197,7 +208,12 @@ struct Root {
 
 impl Root {
     const fn of(node: &Node, kind: FileKind) -> Self {
-        Self { cid: node.block.cid, tsize: node.tsize, kind, size: node.tsize }
+        Self {
+            cid: node.block.cid,
+            tsize: node.tsize,
+            kind,
+            size: node.tsize,
+        }
     }
 }
 
@@ -209,8 +225,12 @@ impl Importer {
         describer: Describer,
         outputs: mpsc::Sender<ImportEvent>,
     ) -> Result<Self, Error> {
-        let cids = CidBuilder::new(params.cid_version, &params.hash)?.with_inline(options.inline_limit);
-        for limits in [Some(options.directories), options.root_directory].into_iter().flatten() {
+        let cids =
+            CidBuilder::new(params.cid_version, &params.hash)?.with_inline(options.inline_limit);
+        for limits in [Some(options.directories), options.root_directory]
+            .into_iter()
+            .flatten()
+        {
             let fanout = i64::try_from(limits.hamt_fanout).unwrap_or(i64::MAX);
             DirectoryLimits::check_fanout(fanout).map_err(api::Error::bad_request)?;
         }
@@ -246,7 +266,11 @@ impl Importer {
     /// Imports all entries of the upload.
     async fn read(&mut self, upload: &mut dyn Upload) -> Result<(), Error> {
         while let Some(entry) = upload.next_entry().await? {
-            debug_assert_eq!(self.dirs.len(), self.walk.depth(), "each open directory must have a tree ID");
+            debug_assert_eq!(
+                self.dirs.len(),
+                self.walk.depth(),
+                "each open directory must have a tree ID"
+            );
             let path = paths::clean(&entry.path)?;
             loop {
                 match self.walk.step(&path) {
@@ -262,7 +286,9 @@ impl Importer {
                             self.root_metadata = FileMetadata::default();
                             self.begin_root(&path, is_new).await?;
                         }
-                        self.extras.directory(is_new, self.walk.depth(), self.wrap, &mut self.sink).await?;
+                        self.extras
+                            .directory(is_new, self.walk.depth(), self.wrap, &mut self.sink)
+                            .await?;
                     }
                     Step::Entry(name) => {
                         self.import_entry(name, &path, entry, upload).await?;
@@ -278,7 +304,11 @@ impl Importer {
         if self.wrap {
             self.finish_directory(Dir::ROOT, Vec::new()).await?;
         } else if self.roots.is_empty() {
-            return Err(if self.sink.needs_contiguous_roots() { Error::NoShard } else { Error::NoParts });
+            return Err(if self.sink.needs_contiguous_roots() {
+                Error::NoShard
+            } else {
+                Error::NoParts
+            });
         }
         Ok(())
     }
@@ -287,14 +317,22 @@ impl Importer {
     /// wrapped in a directory.
     async fn leave(&mut self) -> Result<(), Error> {
         let is_root = self.walk.depth() == 1 && !self.wrap;
-        let path = if is_root { self.walk.name().to_vec() } else { Vec::new() };
+        let path = if is_root {
+            self.walk.name().to_vec()
+        } else {
+            Vec::new()
+        };
         let dir = self.dir();
         self.walk.leave();
         self.dirs.pop();
         if self.childless.take() == Some(dir) && !is_root && !self.options.empty_dirs {
             self.tree.remove_if_last(dir);
         }
-        if is_root { self.finish_directory(dir, path).await } else { Ok(()) }
+        if is_root {
+            self.finish_directory(dir, path).await
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the directory of the upload that is currently receiving entries.
@@ -317,12 +355,18 @@ impl Importer {
         let is_root = self.walk.depth() == 0 && !self.wrap;
         // Reading the metadata takes time, so it is skipped for entries that neither store nor report it.
         let is_needed = is_root || self.options.preserve_mode || self.options.preserve_mtime;
-        let sent = if is_needed { upload.metadata() } else { FileMetadata::default() };
+        let sent = if is_needed {
+            upload.metadata()
+        } else {
+            FileMetadata::default()
+        };
         let metadata = self.options.stored_metadata(sent);
         if is_root {
             let is_symlink = matches!(entry.kind, EntryKind::Symlink(_));
-            self.root_metadata =
-                FileMetadata { mode: if is_symlink { SYMLINK_MODE } else { sent.mode }, ..sent };
+            self.root_metadata = FileMetadata {
+                mode: if is_symlink { SYMLINK_MODE } else { sent.mode },
+                ..sent
+            };
             self.begin_root(path, is_new).await?;
         }
         self.childless = (entry.kind == EntryKind::Directory && is_new).then_some(dir);
@@ -333,14 +377,19 @@ impl Importer {
                 }
                 self.walk.enter(name, path);
                 self.dirs.push(dir);
-                self.extras.directory(is_new, self.walk.depth(), self.wrap, &mut self.sink).await?;
+                self.extras
+                    .directory(is_new, self.walk.depth(), self.wrap, &mut self.sink)
+                    .await?;
                 return Ok(());
             }
             EntryKind::Symlink(target) => {
                 self.put_root(
                     symlink(self.cids, target),
                     FileKind::Symlink,
-                    FileMetadata { mode: 0, ..metadata },
+                    FileMetadata {
+                        mode: 0,
+                        ..metadata
+                    },
                 )
                 .await?
             }
@@ -350,7 +399,11 @@ impl Importer {
         self.extras.entry(&mut self.sink).await?;
         if self.wrap || self.walk.depth() > 0 {
             // An unnamed directory entry gets its CID as its name, as in Kubo.
-            let link = if name.is_empty() { root.cid.to_string().into_bytes() } else { name.clone() };
+            let link = if name.is_empty() {
+                root.cid.to_string().into_bytes()
+            } else {
+                name.clone()
+            };
             self.tree.insert(dir, &link, root.cid, root.tsize)?;
         } else {
             self.add_root(root.cid);
@@ -358,7 +411,9 @@ impl Importer {
         let path = paths::join(self.walk.names().chain([&name[..]]));
         self.report(&path, &root, Imported::File, is_root).await;
         if is_single_file && let Some(block) = self.last.take() {
-            self.extras.after_single_file(block, root.tsize, &mut self.sink).await?;
+            self.extras
+                .after_single_file(block, root.tsize, &mut self.sink)
+                .await?;
         }
         Ok(())
     }
@@ -370,7 +425,10 @@ impl Importer {
             return Ok(());
         }
         if !is_new {
-            let name = path.first().map(|name| paths::text(name)).unwrap_or_default();
+            let name = path
+                .first()
+                .map(|name| paths::text(name))
+                .unwrap_or_default();
             return Err(Error::PartedDirectory(name));
         }
         self.sink.begin_root().await
@@ -391,14 +449,23 @@ impl Importer {
         // By default, paths in progress events omit their first component. Go: `adder/ipfsadd`.
         let skipped = usize::from(!self.wrap && !self.options.full_progress_paths);
         let progress_name = paths::text(&paths::join(
-            self.walk.names().chain([name]).skip(skipped).collect::<Vec<_>>().into_iter(),
+            self.walk
+                .names()
+                .chain([name])
+                .skip(skipped)
+                .collect::<Vec<_>>()
+                .into_iter(),
         ));
         let width = self.options.max_file_links.max(2);
         let mut layout = match self.layout {
             LayoutParam::Balanced => Layout::Balanced(Balanced::with_width(self.cids, width)),
             LayoutParam::Trickle => Layout::Trickle(Trickle::with_width(self.cids, width)),
         };
-        let kind = if self.raw_leaves { LeafKind::Raw } else { layout.leaf_kind() };
+        let kind = if self.raw_leaves {
+            LeafKind::Raw
+        } else {
+            layout.leaf_kind()
+        };
         let mut chunks = Chunks::new(upload, chunker, self.buffers.clone(), self.progress);
         let mut buffer = Buffer::default();
         let mut hashing = VecDeque::with_capacity(self.max_hashing);
@@ -408,7 +475,10 @@ impl Importer {
                     if hashing.len() == self.max_hashing {
                         self.push_oldest(&mut layout, &mut hashing).await?;
                     }
-                    debug_assert!(hashing.len() < self.max_hashing, "too many chunks are being hashed");
+                    debug_assert!(
+                        hashing.len() < self.max_hashing,
+                        "too many chunks are being hashed"
+                    );
                     hashing.push_back(PendingLeaf::start(kind, self.cids, chunk));
                 }
                 Next::Progress(bytes) => self.report_progress(&progress_name, bytes).await,
@@ -427,7 +497,9 @@ impl Importer {
             self.push_oldest(&mut layout, &mut hashing).await?;
         }
         let mut nodes = Vec::new();
-        let reads_at_end = layout.finish(&mut nodes).map_or(0, |finished| finished.reads_at_end);
+        let reads_at_end = layout
+            .finish(&mut nodes)
+            .map_or(0, |finished| finished.reads_at_end);
         let root = nodes.pop().or(only_leaf).unwrap_or_else(|| {
             let mut empty = Buffer::default();
             empty.resize(LEAF_HEAD, 0);
@@ -440,11 +512,19 @@ impl Importer {
                 self.report_progress(&progress_name, chunks.n_bytes()).await;
             }
         }
-        Ok(Root { size: chunks.n_bytes(), ..root })
+        Ok(Root {
+            size: chunks.n_bytes(),
+            ..root
+        })
     }
 
     /// Adds the metadata of a file or symlink to its root node, and sends that node.
-    async fn put_root(&mut self, node: Node, kind: FileKind, metadata: FileMetadata) -> Result<Root, Error> {
+    async fn put_root(
+        &mut self,
+        node: Node,
+        kind: FileKind,
+        metadata: FileMetadata,
+    ) -> Result<Root, Error> {
         let mode = Some(metadata.permissions()).filter(|mode| *mode != 0);
         let node = with_metadata(self.cids, node, mode, metadata.mtime);
         let root = Root::of(&node, kind);
@@ -459,7 +539,9 @@ impl Importer {
         layout: &mut Layout,
         hashing: &mut VecDeque<PendingLeaf>,
     ) -> Result<(), Error> {
-        let Some(oldest) = hashing.pop_front() else { return Ok(()) };
+        let Some(oldest) = hashing.pop_front() else {
+            return Ok(());
+        };
         let leaf = oldest.finish().await?;
         let mut nodes = Vec::new();
         layout.push(&leaf, &mut nodes);
@@ -492,14 +574,24 @@ impl Importer {
         while let Some(step) = nodes.next()? {
             match step {
                 DirectoryStep::Node(node) => self.put(node.block).await?,
-                DirectoryStep::Directory { path, root: node, is_sharded } => {
+                DirectoryStep::Directory {
+                    path,
+                    root: node,
+                    is_sharded,
+                } => {
                     let top = Root::of(&node, FileKind::Directory);
                     to_resend = to_resend.filter(|_| !is_sharded);
                     if let Some(to_resend) = &mut to_resend {
                         to_resend.push(node.block.clone());
                     }
                     self.put(node.block).await?;
-                    self.report(&path, &top, Imported::Directory, path.len() == root_path_len).await;
+                    self.report(
+                        &path,
+                        &top,
+                        Imported::Directory,
+                        path.len() == root_path_len,
+                    )
+                    .await;
                     root = Some(top.cid);
                 }
             }
@@ -523,7 +615,9 @@ impl Importer {
     /// Reports a finished entry to the client.
     async fn report(&mut self, path: &[u8], root: &Root, subject: Imported, is_root: bool) {
         match is_root {
-            true => self.describer.on_root(path, root.cid, root.kind, root.size, root.tsize),
+            true => self
+                .describer
+                .on_root(path, root.cid, root.kind, root.size, root.tsize),
             false => self.describer.on_entry(path),
         }
         let output = AddedOutput {
@@ -537,8 +631,13 @@ impl Importer {
     }
 
     async fn report_progress(&self, name: &str, bytes: u64) {
-        let output = AddedOutput { name: name.to_string(), bytes, ..AddedOutput::default() };
-        self.send(ImportEvent::new(output, Imported::Other, false)).await;
+        let output = AddedOutput {
+            name: name.to_string(),
+            bytes,
+            ..AddedOutput::default()
+        };
+        self.send(ImportEvent::new(output, Imported::Other, false))
+            .await;
     }
 
     /// Sends an event. A send error is ignored, because dropping the event stream also cancels the import.

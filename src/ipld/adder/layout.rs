@@ -75,14 +75,22 @@ impl Balanced {
 
     /// Creates an empty layout with at most `max_links` children per node, which must be at least 2.
     pub(super) fn with_width(cids: CidBuilder, max_links: usize) -> Self {
-        Self { cids, max_links, levels: Vec::new() }
+        Self {
+            cids,
+            max_links,
+            levels: Vec::new(),
+        }
     }
 
     fn push(&mut self, leaf: &Node, out: &mut Vec<Node>) {
         let mut level = 0;
         // A full node is finished only when another leaf arrives, because it may turn out to be the root if the file
         // ends.
-        while let Some(full) = self.levels.get_mut(level).filter(|open| open.len() == self.max_links) {
+        while let Some(full) = self
+            .levels
+            .get_mut(level)
+            .filter(|open| open.len() == self.max_links)
+        {
             let node = file_node(self.cids, &std::mem::take(full));
             level += 1;
             self.add(level, child(&node));
@@ -93,7 +101,9 @@ impl Balanced {
 
     fn add(&mut self, level: usize, child: Child) {
         debug_assert!(
-            self.levels.get(level).is_none_or(|open| open.len() < self.max_links),
+            self.levels
+                .get(level)
+                .is_none_or(|open| open.len() < self.max_links),
             "a full node must be closed before it gets another child"
         );
         match self.levels.get_mut(level) {
@@ -147,7 +157,13 @@ struct Subtree {
 
 impl Subtree {
     fn new(max_depth: Option<usize>) -> Self {
-        Self { children: Vec::new(), n_leaves: 0, max_depth, depth: 1, repeats: 0 }
+        Self {
+            children: Vec::new(),
+            n_leaves: 0,
+            max_depth,
+            depth: 1,
+            repeats: 0,
+        }
     }
 
     /// Whether this trickle node's depth limit allows another subtree.
@@ -175,7 +191,11 @@ impl Trickle {
 
     /// Creates an empty layout with at most `max_links` leaves per node, which must be at least 2.
     pub(super) fn with_width(cids: CidBuilder, max_links: usize) -> Self {
-        Self { cids, max_links, open: vec![Subtree::new(None)] }
+        Self {
+            cids,
+            max_links,
+            open: vec![Subtree::new(None)],
+        }
     }
 
     fn push(&mut self, leaf: &Node, out: &mut Vec<Node>) {
@@ -305,22 +325,38 @@ mod tests {
         for (width, n) in narrow.chain(default) {
             let leaves = vec![leaf.clone(); n];
             let children = vec![child(&leaf); n];
-            let root = build(Layout::Balanced(Balanced::with_width(cids(), width)), &leaves);
+            let root = build(
+                Layout::Balanced(Balanced::with_width(cids(), width)),
+                &leaves,
+            );
             assert_eq!(
                 root,
                 balanced_by_recursion(width, &children).0,
                 "balanced, {n} leaves, width {width}"
             );
             let root = build(Layout::Trickle(Trickle::with_width(cids(), width)), &leaves);
-            assert_eq!(root, trickle_by_recursion(width, &children).0, "trickle, {n} leaves, width {width}");
+            assert_eq!(
+                root,
+                trickle_by_recursion(width, &children).0,
+                "trickle, {n} leaves, width {width}"
+            );
         }
     }
 
     #[test]
     fn only_trickle_layout_emits_a_node_for_an_empty_file() {
         let mut out = Vec::new();
-        assert!(Layout::Balanced(Balanced::new(cids())).finish(&mut out).is_none());
-        Layout::Trickle(Trickle::new(cids())).finish(&mut out).unwrap();
-        assert_eq!(out[0].block.cid.to_string(), "QmbFMke1KXqnYyBBWxB74N4c5SBnJMVAiMNRcGu6x1AwQH");
+        assert!(
+            Layout::Balanced(Balanced::new(cids()))
+                .finish(&mut out)
+                .is_none()
+        );
+        Layout::Trickle(Trickle::new(cids()))
+            .finish(&mut out)
+            .unwrap();
+        assert_eq!(
+            out[0].block.cid.to_string(),
+            "QmbFMke1KXqnYyBBWxB74N4c5SBnJMVAiMNRcGu6x1AwQH"
+        );
     }
 }

@@ -152,7 +152,9 @@ impl From<crate::car::Error> for Error {
     fn from(error: crate::car::Error) -> Self {
         match error {
             crate::car::Error::Input(error) => Self::Api(error),
-            crate::car::Error::Invalid(_) | crate::car::Error::TooLong { .. } => Self::Car(error.to_string()),
+            crate::car::Error::Invalid(_) | crate::car::Error::TooLong { .. } => {
+                Self::Car(error.to_string())
+            }
             crate::car::Error::NotSupported(what) => Self::NotSupported(what),
         }
     }

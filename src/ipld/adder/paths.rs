@@ -76,7 +76,11 @@ impl Walk {
             *last = Some(Vec::new());
             return Step::Entry(Vec::new());
         };
-        if !below.is_empty() && last.as_ref().is_some_and(|last| !last.is_empty() && last == name) {
+        if !below.is_empty()
+            && last
+                .as_ref()
+                .is_some_and(|last| !last.is_empty() && last == name)
+        {
             return Step::Skip;
         }
         *last = Some(name.clone());
@@ -84,20 +88,29 @@ impl Walk {
             return Step::Entry(name.clone());
         }
         self.path.push(name.clone());
-        self.open.push(Frame { name: name.clone(), depth: depth + 1, last: None });
+        self.open.push(Frame {
+            name: name.clone(),
+            depth: depth + 1,
+            last: None,
+        });
         Step::Enter
     }
 
     /// Opens the directory `name`, so that the following parts of the upload can be placed in it.
     pub(super) fn enter(&mut self, name: Vec<u8>, path: &[Vec<u8>]) {
         self.path.extend_from_slice(&path[self.path.len()..]);
-        self.open.push(Frame { name, depth: path.len(), last: None });
+        self.open.push(Frame {
+            name,
+            depth: path.len(),
+            last: None,
+        });
     }
 
     /// Closes the innermost directory. Called after [`Step::Leave`] and at the end of the upload.
     pub(super) fn leave(&mut self) {
         self.open.pop();
-        self.path.truncate(self.open.last().map_or(0, |frame| frame.depth));
+        self.path
+            .truncate(self.open.last().map_or(0, |frame| frame.depth));
     }
 }
 
@@ -206,12 +219,18 @@ mod tests {
 
     #[test]
     fn directories_can_be_entered_again() {
-        check(&["d/", "d/a/1", "d/b", "d/a/2"], "d +d/a d/a/1 ^ d/b +d/a d/a/2");
+        check(
+            &["d/", "d/a/1", "d/b", "d/a/2"],
+            "d +d/a d/a/1 ^ d/b +d/a d/a/2",
+        );
     }
 
     #[test]
     fn paths_cannot_escape_the_root() {
-        check(&["../x", "/y/./z", "a//b/../c", ".."], "x +y y/z ^ +a a/c ^ ");
+        check(
+            &["../x", "/y/./z", "a//b/../c", ".."],
+            "x +y y/z ^ +a a/c ^ ",
+        );
     }
 
     #[test]

@@ -36,7 +36,11 @@ impl SinkArgs {
 
     /// Creates a transfer to `destinations`. Blocks that will be pinned are protected from garbage collection.
     pub(super) fn transfer(&self, destinations: Vec<PeerId>) -> Transfer {
-        let hold = if self.no_pin { None } else { self.host.hold(&destinations) };
+        let hold = if self.no_pin {
+            None
+        } else {
+            self.host.hold(&destinations)
+        };
         Transfer::new(self.starts.clone(), destinations, hold)
     }
 }
@@ -51,18 +55,31 @@ impl Allocated {
     /// Chooses the peers that a pin is allocated to and the peers that receive its blocks. With `local=true`, only this
     /// peer receives blocks. It then also replaces the last allocated peer, unless it is already allocated or the user
     /// chose the peers. Go: `adder/single/dag_service.go`.
-    pub(super) async fn new(host: &dyn Host, options: &PinOptions, is_local: bool) -> Result<Self, Error> {
+    pub(super) async fn new(
+        host: &dyn Host,
+        options: &PinOptions,
+        is_local: bool,
+    ) -> Result<Self, Error> {
         let mut allocations = host.allocate(options).await?;
         if !is_local {
-            return Ok(Self { destinations: allocations.clone(), allocations });
+            return Ok(Self {
+                destinations: allocations.clone(),
+                allocations,
+            });
         }
         let local = host.local_peer();
-        let was_chosen = options.user_allocations.as_ref().is_some_and(|peers| !peers.is_empty());
+        let was_chosen = options
+            .user_allocations
+            .as_ref()
+            .is_some_and(|peers| !peers.is_empty());
         if !was_chosen && !allocations.contains(&local) {
             allocations.pop();
             allocations.push(local);
         }
-        Ok(Self { destinations: vec![local], allocations })
+        Ok(Self {
+            destinations: vec![local],
+            allocations,
+        })
     }
 }
 
@@ -75,7 +92,10 @@ pub(super) struct PinRollback {
 
 impl PinRollback {
     pub(super) fn new(host: Arc<dyn Host>) -> Self {
-        Self { host, cids: Mutex::default() }
+        Self {
+            host,
+            cids: Mutex::default(),
+        }
     }
 
     pub(super) fn add(&self, cid: Cid) {

@@ -58,7 +58,11 @@ impl Rabin {
     /// chunker then never splits.
     pub(super) fn new(min: usize, average: usize, max: usize) -> Option<Self> {
         let bits = average.checked_ilog2()?;
-        (min >= WINDOW).then_some(Self { min, max, mask: (1 << bits) - 1 })
+        (min >= WINDOW).then_some(Self {
+            min,
+            max,
+            mask: (1 << bits) - 1,
+        })
     }
 
     /// Returns the maximum chunk length.
@@ -78,7 +82,12 @@ impl Rabin {
         slide(&mut digest, 0, 1);
         window[0] = 1;
         let mut oldest = 1;
-        for (at, &byte) in data.iter().enumerate().take(self.max).skip(self.min - WINDOW) {
+        for (at, &byte) in data
+            .iter()
+            .enumerate()
+            .take(self.max)
+            .skip(self.min - WINDOW)
+        {
             slide(&mut digest, window[oldest], byte);
             window[oldest] = byte;
             oldest = (oldest + 1) % WINDOW;
@@ -118,7 +127,9 @@ pub(super) fn buzhash_cut(data: &[u8]) -> usize {
     let data = &data[..data.len().min(BUZ_MAX)];
     let start = BUZ_MIN - BUZ_WINDOW;
     let roll = |state: u32, byte: u8| state.rotate_left(1) ^ BUZ_TABLE[usize::from(byte)];
-    let mut state = data[start..BUZ_MIN].iter().fold(0, |state, &byte| roll(state, byte));
+    let mut state = data[start..BUZ_MIN]
+        .iter()
+        .fold(0, |state, &byte| roll(state, byte));
     for (at, (&leaves, &enters)) in data[start..].iter().zip(&data[BUZ_MIN..]).enumerate() {
         if state & BUZ_MASK == 0 {
             return BUZ_MIN + at;
@@ -174,7 +185,13 @@ mod tests {
     #[test]
     fn every_bit_of_the_table_is_balanced() {
         for bit in 0..32 {
-            assert_eq!(BUZ_TABLE.iter().filter(|entry| *entry >> bit & 1 == 1).count(), 128);
+            assert_eq!(
+                BUZ_TABLE
+                    .iter()
+                    .filter(|entry| *entry >> bit & 1 == 1)
+                    .count(),
+                128
+            );
         }
     }
 
@@ -183,7 +200,12 @@ mod tests {
     fn zeros_are_cut_at_the_minimum() {
         let zeros = vec![0; BUZ_MAX];
         assert_eq!(buzhash_cut(&zeros), BUZ_MIN);
-        assert_eq!(Rabin::new(87_381, 262_144, 393_216).unwrap().cut(&zeros[..393_216]), 87_381);
+        assert_eq!(
+            Rabin::new(87_381, 262_144, 393_216)
+                .unwrap()
+                .cut(&zeros[..393_216]),
+            87_381
+        );
     }
 
     #[test]

@@ -29,7 +29,11 @@ impl RootFinder {
     pub fn see(&mut self, block: &Block) {
         self.n_seen += 1;
         self.last = Some(block.cid);
-        let index = if block.cid.codec() == DAG_CBOR { shard_links(&block.data).ok() } else { None };
+        let index = if block.cid.codec() == DAG_CBOR {
+            shard_links(&block.data).ok()
+        } else {
+            None
+        };
         if self.has_overflowed && index.is_none() {
             return;
         }
@@ -56,7 +60,11 @@ impl RootFinder {
         if self.has_overflowed && self.candidates.is_empty() {
             return self.last.into_iter().collect();
         }
-        let mut candidates: Vec<(u64, Cid)> = self.candidates.into_iter().map(|(cid, n)| (n, cid)).collect();
+        let mut candidates: Vec<(u64, Cid)> = self
+            .candidates
+            .into_iter()
+            .map(|(cid, n)| (n, cid))
+            .collect();
         candidates.sort_unstable_by_key(|(n, _)| *n);
         candidates.into_iter().map(|(_, cid)| cid).collect()
     }
@@ -81,7 +89,11 @@ mod tests {
 
     fn block(codec: u64, data: &[u8]) -> Block {
         let hash = super::super::digest(0x12, 32, data).unwrap();
-        Block { cid: Cid::new_v1(codec, hash), data: Bytes::copy_from_slice(data), is_spare: false }
+        Block {
+            cid: Cid::new_v1(codec, hash),
+            data: Bytes::copy_from_slice(data),
+            is_spare: false,
+        }
     }
 
     #[test]
@@ -90,9 +102,11 @@ mod tests {
         let file = node(&[&a, &b, &a]);
         let root = node(&[&file]);
         let lone = block(0x55, b"lone");
-        for order in
-            [[&a, &b, &file, &root, &lone], [&root, &file, &a, &b, &lone], [&b, &root, &a, &file, &lone]]
-        {
+        for order in [
+            [&a, &b, &file, &root, &lone],
+            [&root, &file, &a, &b, &lone],
+            [&b, &root, &a, &file, &lone],
+        ] {
             let mut finder = RootFinder::default();
             order.into_iter().for_each(|block| finder.see(block));
             assert_eq!(finder.into_roots(), [root.cid, lone.cid]);

@@ -69,15 +69,27 @@ struct ShardedRoot {
 
 impl Sharded {
     pub(super) fn new(args: SinkArgs) -> Self {
-        Self { args, current: CurrentRoot::default(), complete: Vec::new() }
+        Self {
+            args,
+            current: CurrentRoot::default(),
+            complete: Vec::new(),
+        }
     }
 
     pub(super) fn allocations(&self) -> Vec<PeerId> {
-        self.current.shard.as_ref().map(|shard| shard.allocations.clone()).unwrap_or_default()
+        self.current
+            .shard
+            .as_ref()
+            .map(|shard| shard.allocations.clone())
+            .unwrap_or_default()
     }
 
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
-        if self.args.omits(&block) { Ok(()) } else { self.add(block).await }
+        if self.args.omits(&block) {
+            Ok(())
+        } else {
+            self.add(block).await
+        }
     }
 
     /// Adds a block to the current shard unless it is a duplicate. A shard that cannot fit the block is flushed first.
@@ -105,7 +117,13 @@ impl Sharded {
                 shard.n_bytes += len;
                 // Even a block that is not part of the imported DAG is sent as a required block, because the shard
                 // links to every block and cannot be pinned without it.
-                return shard.transfer.put(Block { is_spare: false, ..block }).await;
+                return shard
+                    .transfer
+                    .put(Block {
+                        is_spare: false,
+                        ..block
+                    })
+                    .await;
             }
             if shard.n_bytes == 0 {
                 return Err(Error::BlockTooLarge);
@@ -116,11 +134,23 @@ impl Sharded {
 
     /// Completes and pins the shard being written, if there is one.
     async fn flush(&mut self) -> Result<(), Error> {
-        let Some(Shard { allocations, mut transfer, blocks, n_bytes }) = self.current.shard.take() else {
+        let Some(Shard {
+            allocations,
+            mut transfer,
+            blocks,
+            n_bytes,
+        }) = self.current.shard.take()
+        else {
             return Ok(());
         };
-        debug_assert!(n_bytes < self.args.options.shard_size, "a shard must be smaller than the shard size");
-        debug_assert!(blocks.len() <= MAX_BLOCKS, "a shard must fit in a two-level index");
+        debug_assert!(
+            n_bytes < self.args.options.shard_size,
+            "a shard must be smaller than the shard size"
+        );
+        debug_assert!(
+            blocks.len() <= MAX_BLOCKS,
+            "a shard must fit in a two-level index"
+        );
         let (cid, nodes) = blocks.into_nodes();
         let guard = self.write(&mut transfer, cid, nodes).await?;
         let n = self.current.shards.len();
@@ -142,19 +172,35 @@ impl Sharded {
         self.current.n_bytes += n_bytes;
         debug!(target: "adder", "shard {n} ({cid}) completed: {n_bytes} bytes");
         let name = format!("shard-{n}");
-        self.report(AddedOutput { name, cid: Some(cid), bytes: 0, size: n_bytes, allocations }).await;
+        self.report(AddedOutput {
+            name,
+            cid: Some(cid),
+            bytes: 0,
+            size: n_bytes,
+            allocations,
+        })
+        .await;
         Ok(())
     }
 
     pub(super) async fn begin_root(&mut self) -> Result<(), Error> {
-        let Some(root) = self.current.cid else { return Ok(()) };
+        let Some(root) = self.current.cid else {
+            return Ok(());
+        };
         if self.complete.iter().any(|complete| complete.root == root) {
             // The upload already contained this root. Its second set of shards is unpinned now, because no meta pin
             // will refer to them.
-            self.args.rollback.roll_back_from(self.current.n_pins_before).await;
+            self.args
+                .rollback
+                .roll_back_from(self.current.n_pins_before)
+                .await;
             self.current.shard = None;
         } else {
-            let inlined = Block { cid: root, data: root.hash().digest().to_vec().into(), is_spare: false };
+            let inlined = Block {
+                cid: root,
+                data: root.hash().digest().to_vec().into(),
+                is_spare: false,
+            };
             if self.args.omits(&inlined) {
                 // An inlined root is listed in a shard, so that each root has a shard and a cluster DAG of its own.
                 self.add(inlined).await?;
@@ -163,10 +209,19 @@ impl Sharded {
                 self.current.completeness.check(root)?;
             }
             self.flush().await?;
-            let CurrentRoot { shards, n_bytes, .. } = std::mem::take(&mut self.current);
-            self.complete.push(ShardedRoot { root, shards, n_bytes });
+            let CurrentRoot {
+                shards, n_bytes, ..
+            } = std::mem::take(&mut self.current);
+            self.complete.push(ShardedRoot {
+                root,
+                shards,
+                n_bytes,
+            });
         }
-        self.current = CurrentRoot { n_pins_before: self.args.rollback.len(), ..CurrentRoot::default() };
+        self.current = CurrentRoot {
+            n_pins_before: self.args.rollback.len(),
+            ..CurrentRoot::default()
+        };
         Ok(())
     }
 
@@ -178,7 +233,12 @@ impl Sharded {
     /// submits the meta pin (the pin of the root itself).
     pub(super) async fn finish(mut self) -> Result<(), Error> {
         self.begin_root().await?;
-        for ShardedRoot { root, shards, n_bytes } in std::mem::take(&mut self.complete) {
+        for ShardedRoot {
+            root,
+            shards,
+            n_bytes,
+        } in std::mem::take(&mut self.complete)
+        {
             let n_shards = shards.len();
             let (cluster_dag, nodes) = shards.into_nodes();
             let mut transfer = self.args.transfer(vec![self.args.host.local_peer()]);
@@ -241,7 +301,12 @@ impl Sharded {
     }
 
     async fn pin(&self, pin: Pin, guard: Option<Box<dyn Guard>>) -> Result<(), Error> {
-        let SinkArgs { host, no_pin, rollback, .. } = &self.args;
+        let SinkArgs {
+            host,
+            no_pin,
+            rollback,
+            ..
+        } = &self.args;
         if *no_pin {
             return Ok(());
         }
@@ -258,7 +323,11 @@ impl Sharded {
     /// Sends an event to the client. A send error is ignored, because dropping the event stream also cancels the
     /// import.
     async fn report(&self, output: AddedOutput) {
-        let _ = self.args.outputs.send(ImportEvent::new(output, Imported::Other, false)).await;
+        let _ = self
+            .args
+            .outputs
+            .send(ImportEvent::new(output, Imported::Other, false))
+            .await;
     }
 }
 
@@ -269,10 +338,17 @@ fn has_links(block: &Block) -> bool {
 
 impl Shard {
     async fn new(args: &SinkArgs) -> Result<Self, Error> {
-        let Allocated { allocations, destinations } =
-            Allocated::new(&*args.host, &args.options, args.is_local).await?;
+        let Allocated {
+            allocations,
+            destinations,
+        } = Allocated::new(&*args.host, &args.options, args.is_local).await?;
         let transfer = args.transfer(destinations);
-        Ok(Self { allocations, transfer, blocks: Index::default(), n_bytes: 0 })
+        Ok(Self {
+            allocations,
+            transfer,
+            blocks: Index::default(),
+            n_bytes: 0,
+        })
     }
 }
 
@@ -288,6 +364,7 @@ struct SeenBlocks {
 impl SeenBlocks {
     /// Records `cid` and returns whether it was new.
     fn insert(&mut self, cid: &Cid) -> bool {
-        self.fingerprints.insert((self.first.hash_one(cid), self.second.hash_one(cid)))
+        self.fingerprints
+            .insert((self.first.hash_one(cid), self.second.hash_one(cid)))
     }
 }

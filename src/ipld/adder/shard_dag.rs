@@ -92,7 +92,11 @@ impl Entries {
         put_head(&mut node, MAP, self.n as u64);
         node.extend_from_slice(&self.bytes);
         let cid = Cid::new_v1(DAG_CBOR, Code::Sha2_256.digest(&node));
-        Block { cid, data: Bytes::from(node), is_spare: false }
+        Block {
+            cid,
+            data: Bytes::from(node),
+            is_spare: false,
+        }
     }
 }
 
@@ -115,7 +119,11 @@ mod tests {
     /// Returns the CIDs of `n` files with the contents `"0\n"`, `"1\n"` and so on.
     fn files(version: i64, n: usize) -> Vec<Cid> {
         let cids = CidBuilder::new(version, "sha2-256").unwrap();
-        let kind = if version == 0 { LeafKind::File } else { LeafKind::Raw };
+        let kind = if version == 0 {
+            LeafKind::File
+        } else {
+            LeafKind::Raw
+        };
         (0..n)
             .map(|i| {
                 let mut chunk = Buffer::default();
@@ -136,23 +144,43 @@ mod tests {
     }
 
     fn sizes(nodes: &[Block]) -> Vec<(String, usize)> {
-        nodes.iter().map(|node| (node.cid.to_string(), node.data.len())).collect()
+        nodes
+            .iter()
+            .map(|node| (node.cid.to_string(), node.data.len()))
+            .collect()
     }
 
     /// An index with few links consists of one node. Covers test vectors E01, E02, F23 and F24.
     #[test]
     fn small_indexes_are_one_node() {
-        let hex = "a16130d82a58230012209273fd63ec94bed5abb219b2d9cb010cabe4af7b0177292d4335eff50464060a";
+        let hex =
+            "a16130d82a58230012209273fd63ec94bed5abb219b2d9cb010cabe4af7b0177292d4335eff50464060a";
         let node = hex::decode(hex).unwrap();
-        let [link] = shard_links(&node).unwrap()[..] else { panic!("one link") };
-        let [found] = &nodes(&[link])[..] else { panic!("one node") };
+        let [link] = shard_links(&node).unwrap()[..] else {
+            panic!("one link")
+        };
+        let [found] = &nodes(&[link])[..] else {
+            panic!("one node")
+        };
         assert_eq!(found.data, node);
-        assert_eq!(found.cid, parse_cid("zdpuAoiNm1ntWx6jpgcReTiCWFHJSTpvTw4bAAn9p6yDnznqh").unwrap());
-        let empty = ("bafyreigbtj4x7ip5legnfznufuopl4sg4knzc2cof6duas4b3q2fy6swua".to_string(), 1);
+        assert_eq!(
+            found.cid,
+            parse_cid("zdpuAoiNm1ntWx6jpgcReTiCWFHJSTpvTw4bAAn9p6yDnznqh").unwrap()
+        );
+        let empty = (
+            "bafyreigbtj4x7ip5legnfznufuopl4sg4knzc2cof6duas4b3q2fy6swua".to_string(),
+            1,
+        );
         assert_eq!(sizes(&nodes(&[])), [empty]);
-        let v0 = ("bafyreihwmpgohukcnpi4bboa2m4hhtj5wk2jk7lik3pxpxdabpdfac2hge".to_string(), 495);
+        let v0 = (
+            "bafyreihwmpgohukcnpi4bboa2m4hhtj5wk2jk7lik3pxpxdabpdfac2hge".to_string(),
+            495,
+        );
         assert_eq!(sizes(&nodes(&files(0, 12))), [v0]);
-        let raw = ("bafyreiaavkli7icdkad4e5m5ylojgz4374e6zrrjrstlz4ziiqpymjapbe".to_string(), 130);
+        let raw = (
+            "bafyreiaavkli7icdkad4e5m5ylojgz4374e6zrrjrstlz4ziiqpymjapbe".to_string(),
+            130,
+        );
         assert_eq!(sizes(&nodes(&files(1, 3))), [raw]);
     }
 
@@ -161,14 +189,32 @@ mod tests {
     #[test]
     fn large_indexes_have_leaves_under_a_root() {
         let links = files(0, 2 * MAX_INDEX_LINKS);
-        let full = ("bafyreifpo3q5bcy5vg3pf7dgoqvbjyyebvxpa2qsyndg2vsl3owg2ee4am".to_string(), 262_189);
-        assert_eq!(sizes(&nodes(&links[..MAX_INDEX_LINKS])), std::slice::from_ref(&full));
-        let root = ("bafyreihmj2q34f2nmooasa5obkdpxzyhfbuzxfgbk4ydpxfhm4wgnrhkbi".to_string(), 87);
-        let leaf = ("bafyreig5w7eqj7wfgsk7s2zj7wrgx7eyi7l7lm7thkheu5yfvva2gk7fii".to_string(), 42);
+        let full = (
+            "bafyreifpo3q5bcy5vg3pf7dgoqvbjyyebvxpa2qsyndg2vsl3owg2ee4am".to_string(),
+            262_189,
+        );
+        assert_eq!(
+            sizes(&nodes(&links[..MAX_INDEX_LINKS])),
+            std::slice::from_ref(&full)
+        );
+        let root = (
+            "bafyreihmj2q34f2nmooasa5obkdpxzyhfbuzxfgbk4ydpxfhm4wgnrhkbi".to_string(),
+            87,
+        );
+        let leaf = (
+            "bafyreig5w7eqj7wfgsk7s2zj7wrgx7eyi7l7lm7thkheu5yfvva2gk7fii".to_string(),
+            42,
+        );
         let found = nodes(&links[..=MAX_INDEX_LINKS]);
         assert_eq!(sizes(&found), [root, full, leaf]);
-        assert_eq!(shard_links(&found[0].data).unwrap(), [found[1].cid, found[2].cid]);
-        assert_eq!(shard_links(&found[1].data).unwrap(), links[..MAX_INDEX_LINKS]);
+        assert_eq!(
+            shard_links(&found[0].data).unwrap(),
+            [found[1].cid, found[2].cid]
+        );
+        assert_eq!(
+            shard_links(&found[1].data).unwrap(),
+            links[..MAX_INDEX_LINKS]
+        );
         let found = nodes(&links);
         assert_eq!(found.len(), 4);
         assert_eq!(found[3].data[..], [0xa0]);
@@ -192,6 +238,10 @@ mod tests {
         node.push(0);
         assert!(shard_links(&node).unwrap_err().contains("after end"));
         assert!(shard_links(&[0xbb, 255, 255, 255, 255, 255, 255, 255, 255]).is_err());
-        assert!(shard_links(&[0xa1, 0x61, b'x', 1]).unwrap_err().contains("\"x\""));
+        assert!(
+            shard_links(&[0xa1, 0x61, b'x', 1])
+                .unwrap_err()
+                .contains("\"x\"")
+        );
     }
 }

@@ -27,11 +27,19 @@ pub(super) struct Single {
 
 impl Single {
     pub(super) fn new(args: SinkArgs) -> Self {
-        Self { args, started: None, recent: [None; 2], has_sent: false }
+        Self {
+            args,
+            started: None,
+            recent: [None; 2],
+            has_sent: false,
+        }
     }
 
     pub(super) fn allocations(&self) -> Vec<PeerId> {
-        self.started.as_ref().map(|(allocations, _)| allocations.clone()).unwrap_or_default()
+        self.started
+            .as_ref()
+            .map(|(allocations, _)| allocations.clone())
+            .unwrap_or_default()
     }
 
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
@@ -43,8 +51,10 @@ impl Single {
         let (_, transfer) = match &mut self.started {
             Some(started) => started,
             none => {
-                let Allocated { allocations, destinations } =
-                    Allocated::new(&*args.host, &args.options, args.is_local).await?;
+                let Allocated {
+                    allocations,
+                    destinations,
+                } = Allocated::new(&*args.host, &args.options, args.is_local).await?;
                 none.insert((allocations, args.transfer(destinations)))
             }
         };
@@ -57,10 +67,19 @@ impl Single {
 
     /// Waits for the transfer to finish, then pins the roots on the allocated peers.
     pub(super) async fn finish(self, roots: &[Cid]) -> Result<(), Error> {
-        let SinkArgs { host, options, no_pin, may_lack, .. } = self.args;
+        let SinkArgs {
+            host,
+            options,
+            no_pin,
+            may_lack,
+            ..
+        } = self.args;
         host.check_roots(roots)?;
         let (mut allocations, mut transfer) = self.started.unzip();
-        let mut pre_pinned = PrePinnedRoots { host: host.clone(), roots: Vec::new() };
+        let mut pre_pinned = PrePinnedRoots {
+            host: host.clone(),
+            roots: Vec::new(),
+        };
         if let Some(transfer) = &mut transfer {
             transfer.end().await?;
             if let Some(hold) = transfer.hold()

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use cluster_compat::api;
 use cluster_compat::types::{
-    AddParams, Block, Cid, Format, ImportEvent, ImportOptions, PeerId, PinMode, PinOptions, max_block_bytes,
+    AddParams, Block, Cid, Format, ImportEvent, ImportOptions, PeerId, PinMode, PinOptions,
+    max_block_bytes,
 };
 use tokio::sync::mpsc;
 
@@ -38,7 +39,11 @@ impl Sink {
         let args = SinkArgs {
             host: rollback.host.clone(),
             // Added content is always pinned recursively and never as an update of another pin.
-            options: PinOptions { mode: PinMode::Recursive, pin_update: None, ..params.options.clone() },
+            options: PinOptions {
+                mode: PinMode::Recursive,
+                pin_update: None,
+                ..params.options.clone()
+            },
             is_local: params.local,
             no_pin: params.no_pin,
             may_lack: params.format == Format::Car,
@@ -67,7 +72,9 @@ impl Sink {
     /// Sends a block, waiting if the queue to the destinations is full. Refuses a block that could never be replicated.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
         if !identifies_block(&block.cid, &block.data) {
-            return Err(Error::NotSupported("hash identity for blocks of more than 64 bytes".into()));
+            return Err(Error::NotSupported(
+                "hash identity for blocks of more than 64 bytes".into(),
+            ));
         }
         let (size, limit) = (block.data.len(), max_block_bytes(&block.cid));
         if size > limit && !matches!(self, Self::Discard) {

@@ -69,7 +69,13 @@ mod tests {
         };
         let (one, other) = (nodes(), nodes());
         let links = shard_links(&one[0].data).unwrap();
-        assert_eq!((links.len(), links[0], links[1]), (3, Cid::new_v1(RAW, hash), cbor));
-        assert_ne!(one[0].cid, other[0].cid, "two uploads must get different temporary pins");
+        assert_eq!(
+            (links.len(), links[0], links[1]),
+            (3, Cid::new_v1(RAW, hash), cbor)
+        );
+        assert_ne!(
+            one[0].cid, other[0].cid,
+            "two uploads must get different temporary pins"
+        );
     }
 }

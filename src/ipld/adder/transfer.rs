@@ -31,7 +31,13 @@ pub(super) fn starts() -> (RequestSender, mpsc::Receiver<TransferRequest>) {
 
 /// Runs the transfers of an import sequentially. Dropping the future cancels the current transfer.
 pub(super) async fn run(host: Arc<dyn Host>, mut starts: mpsc::Receiver<TransferRequest>) {
-    while let Some(TransferRequest { destinations, hold, blocks, ended }) = starts.recv().await {
+    while let Some(TransferRequest {
+        destinations,
+        hold,
+        blocks,
+        ended,
+    }) = starts.recv().await
+    {
         let result = host.put_blocks(&destinations, hold, blocks).await;
         // A send error is ignored, because the result's receiver is dropped only if the import is being cancelled.
         let _ = ended.send(result);
@@ -60,8 +66,17 @@ struct Stream {
 }
 
 impl Transfer {
-    pub(super) fn new(starts: RequestSender, destinations: Vec<PeerId>, hold: Option<Arc<dyn Hold>>) -> Self {
-        Self { starts, destinations, hold, stream: None }
+    pub(super) fn new(
+        starts: RequestSender,
+        destinations: Vec<PeerId>,
+        hold: Option<Arc<dyn Hold>>,
+    ) -> Self {
+        Self {
+            starts,
+            destinations,
+            hold,
+            stream: None,
+        }
     }
 
     /// Returns the guard that protects the transferred blocks from garbage collection, if there is one.
@@ -73,7 +88,11 @@ impl Transfer {
     /// error is reported by `end`, because a client may not read the response until it has sent its whole request.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
         let function = (block.cid.hash().code(), block.cid.hash().size());
-        if self.stream.as_ref().is_none_or(|stream| stream.function != function) {
+        if self
+            .stream
+            .as_ref()
+            .is_none_or(|stream| stream.function != function)
+        {
             self.end().await?;
             self.stream = Some(self.start(function).await?);
         }
@@ -95,10 +114,24 @@ impl Transfer {
         let (blocks, received) = mpsc::channel(MAX_QUEUED_BATCHES);
         let (result, ended) = oneshot::channel();
         let (destinations, hold) = (self.destinations.clone(), self.hold.clone());
-        let start = TransferRequest { destinations, hold, blocks: received, ended: result };
+        let start = TransferRequest {
+            destinations,
+            hold,
+            blocks: received,
+            ended: result,
+        };
         // The request channel is closed only if the import is being cancelled.
-        self.starts.send(start).await.map_err(|_| Error::Interrupted)?;
-        Ok(Stream { function, blocks: Some(blocks), batch: Batch::new(), n_batch_bytes: 0, ended })
+        self.starts
+            .send(start)
+            .await
+            .map_err(|_| Error::Interrupted)?;
+        Ok(Stream {
+            function,
+            blocks: Some(blocks),
+            batch: Batch::new(),
+            n_batch_bytes: 0,
+            ended,
+        })
     }
 
     /// Sends the last batch, closes the stream and waits for the destinations' result.

@@ -77,7 +77,13 @@ impl Tree {
     }
 
     /// Adds a file or symlink to `dir`. It replaces an existing file of the same name, as in the Go implementation.
-    pub(super) fn insert(&mut self, dir: Dir, name: &[u8], cid: Cid, tsize: u64) -> Result<(), Error> {
+    pub(super) fn insert(
+        &mut self,
+        dir: Dir,
+        name: &[u8],
+        cid: Cid,
+        tsize: u64,
+    ) -> Result<(), Error> {
         match self.find(dir, name) {
             None => self.add(dir, name, Some((cid, tsize))).map(|_| ()),
             Some(id) => match self.entry(id).kind {
@@ -116,7 +122,11 @@ impl Tree {
 
     /// Returns the IDs of all descendants of `dir`, sorted by their parent's creation order and then by name.
     pub(super) fn descendants(&self, dir: Dir) -> Vec<u32> {
-        let first = if dir == Dir::ROOT { 0 } else { dir.0 as usize + 1 };
+        let first = if dir == Dir::ROOT {
+            0
+        } else {
+            dir.0 as usize + 1
+        };
         // A directory has a lower ID than its entries, so one forward pass finds all descendants.
         let mut is_descendant = vec![false; self.offsets.len() - first];
         let mut found = Vec::new();
@@ -132,8 +142,9 @@ impl Tree {
             }
         }
         drop(is_descendant);
-        found
-            .sort_unstable_by(|a, b| (self.parent(*a), self.name(*a)).cmp(&(self.parent(*b), self.name(*b))));
+        found.sort_unstable_by(|a, b| {
+            (self.parent(*a), self.name(*a)).cmp(&(self.parent(*b), self.name(*b)))
+        });
         found
     }
 
@@ -143,11 +154,16 @@ impl Tree {
         let kind = match rest.split_first_chunk::<8>() {
             None => Kind::Directory(Dir(id)),
             // Decoding cannot fail, because `record` wrote this CID.
-            Some((tsize, cid)) => {
-                Kind::Leaf(Cid::read_bytes(cid).unwrap_or_default(), u64::from_le_bytes(*tsize))
-            }
+            Some((tsize, cid)) => Kind::Leaf(
+                Cid::read_bytes(cid).unwrap_or_default(),
+                u64::from_le_bytes(*tsize),
+            ),
         };
-        Entry { parent: self.parent(id), name, kind }
+        Entry {
+            parent: self.parent(id),
+            name,
+            kind,
+        }
     }
 
     pub(super) fn name(&self, id: u32) -> &[u8] {
@@ -162,7 +178,9 @@ impl Tree {
 
     fn find(&self, dir: Dir, name: &[u8]) -> Option<u32> {
         let hash = self.hasher.hash_one((dir, name));
-        self.table.find(hash, |id| self.parent(*id) == dir && self.name(*id) == name).copied()
+        self.table
+            .find(hash, |id| self.parent(*id) == dir && self.name(*id) == name)
+            .copied()
     }
 
     fn add(&mut self, dir: Dir, name: &[u8], leaf: Option<(Cid, u64)>) -> Result<u32, Error> {
@@ -175,29 +193,44 @@ impl Tree {
         let hash = self.hasher.hash_one((dir, name));
         // The table is moved out of `self` because resizing it rehashes the other entries, which borrows `self`.
         let mut table = std::mem::take(&mut self.table);
-        table.insert_unique(hash, id, |id| self.hasher.hash_one((self.parent(*id), self.name(*id))));
+        table.insert_unique(hash, id, |id| {
+            self.hasher.hash_one((self.parent(*id), self.name(*id)))
+        });
         self.table = table;
         Ok(id)
     }
 
     /// Appends a record to the arena and returns its segment number and offset.
-    fn record(&mut self, dir: Dir, name: &[u8], leaf: Option<(Cid, u64)>) -> Result<(u32, u32), Error> {
+    fn record(
+        &mut self,
+        dir: Dir,
+        name: &[u8],
+        leaf: Option<(Cid, u64)>,
+    ) -> Result<(u32, u32), Error> {
         let name_len = u32::try_from(name.len()).map_err(|_| Error::TooManyEntries)?;
         let mut cid = [0; 96];
         // An encoded CID has at most 1 + 10 + 10 + 1 + 64 bytes.
         let cid_len = leaf.map_or(0, |(leaf, _)| leaf.write_bytes(&mut cid[..]).unwrap_or(0));
         let len = HEAD_BYTES + name.len() + if leaf.is_some() { 8 + cid_len } else { 0 };
-        let fits = self.segments.last().is_some_and(|last| last.capacity() - last.len() >= len);
+        let fits = self
+            .segments
+            .last()
+            .is_some_and(|last| last.capacity() - last.len() >= len);
         if !fits {
             let size = MIN_SEGMENT_BYTES << self.segments.len().min(20);
-            self.segments.push(Vec::with_capacity(size.min(MAX_SEGMENT_BYTES).max(len)));
+            self.segments
+                .push(Vec::with_capacity(size.min(MAX_SEGMENT_BYTES).max(len)));
         }
         let segment = self.segments.len() - 1;
         let bytes = &mut self.segments[segment];
         let offset = (segment as u32, bytes.len() as u32);
         bytes.extend_from_slice(&dir.0.to_le_bytes());
         // This byte is the length of the size and CID that follow a file's name, or 0 for a directory.
-        bytes.push(if leaf.is_some() { (8 + cid_len) as u8 } else { 0 });
+        bytes.push(if leaf.is_some() {
+            (8 + cid_len) as u8
+        } else {
+            0
+        });
         bytes.extend_from_slice(&name_len.to_le_bytes());
         bytes.extend_from_slice(name);
         if let Some((_, tsize)) = leaf {
@@ -239,7 +272,10 @@ mod tests {
     }
 
     fn make(tree: &mut Tree, path: &str) -> Result<(Dir, bool), Error> {
-        path.split('/').try_fold((Dir::ROOT, false), |(dir, _), name| tree.child(dir, name.as_bytes()))
+        path.split('/')
+            .try_fold((Dir::ROOT, false), |(dir, _), name| {
+                tree.child(dir, name.as_bytes())
+            })
     }
 
     #[test]
@@ -258,7 +294,10 @@ mod tests {
         tree.insert(b, b"y", leaf("5"), 5).unwrap();
         let names = |dir| {
             let of = |id| String::from_utf8(tree.name(id).to_vec()).unwrap();
-            tree.descendants(dir).into_iter().map(of).collect::<String>()
+            tree.descendants(dir)
+                .into_iter()
+                .map(of)
+                .collect::<String>()
         };
         assert_eq!(names(b), "cxydf");
         assert_eq!(names(a), "z");
@@ -272,8 +311,14 @@ mod tests {
         let mut tree = Tree::default();
         let (dir, _) = make(&mut tree, "d").unwrap();
         tree.insert(Dir::ROOT, b"f", leaf(""), 0).unwrap();
-        assert_eq!(tree.insert(Dir::ROOT, b"d", leaf(""), 0), Err(Error::EntryExists));
-        assert_eq!(make(&mut tree, "f/x"), Err(Error::NotADirectory("f".into())));
+        assert_eq!(
+            tree.insert(Dir::ROOT, b"d", leaf(""), 0),
+            Err(Error::EntryExists)
+        );
+        assert_eq!(
+            make(&mut tree, "f/x"),
+            Err(Error::NotADirectory("f".into()))
+        );
         assert_eq!(make(&mut tree, "/d//"), Ok((dir, false)));
         assert_eq!(make(&mut tree, ""), Ok((Dir::ROOT, false)));
     }
@@ -281,11 +326,17 @@ mod tests {
     #[test]
     fn names_of_any_length_fit() {
         let mut tree = Tree::default();
-        let names: Vec<Vec<u8>> = [1, 1000, 70_000, 3_000_000, 5].map(|n| vec![b'n'; n]).to_vec();
+        let names: Vec<Vec<u8>> = [1, 1000, 70_000, 3_000_000, 5]
+            .map(|n| vec![b'n'; n])
+            .to_vec();
         for name in &names {
             tree.insert(Dir::ROOT, name, leaf("x"), 1).unwrap();
         }
-        let found: Vec<_> = tree.descendants(Dir::ROOT).into_iter().map(|id| tree.name(id).len()).collect();
+        let found: Vec<_> = tree
+            .descendants(Dir::ROOT)
+            .into_iter()
+            .map(|id| tree.name(id).len())
+            .collect();
         assert_eq!(found, [1, 5, 1000, 70_000, 3_000_000]);
     }
 
@@ -297,13 +348,22 @@ mod tests {
         let cid = leaf("x");
         let (dir, _) = make(&mut tree, "d").unwrap();
         for i in 0..N {
-            tree.insert(dir, format!("file{i:08}").as_bytes(), cid, 7).unwrap();
+            tree.insert(dir, format!("file{i:08}").as_bytes(), cid, 7)
+                .unwrap();
         }
-        assert!(tree.n_bytes() <= N * (90 + 12), "{} bytes an entry", tree.n_bytes() / N);
+        assert!(
+            tree.n_bytes() <= N * (90 + 12),
+            "{} bytes an entry",
+            tree.n_bytes() / N
+        );
         let mut tree = Tree::default();
         for i in 0..N {
             make(&mut tree, &format!("{i:012}")).unwrap();
         }
-        assert!(tree.n_bytes() <= N * (90 + 12), "{} bytes a directory", tree.n_bytes() / N);
+        assert!(
+            tree.n_bytes() <= N * (90 + 12),
+            "{} bytes a directory",
+            tree.n_bytes() / N
+        );
     }
 }

@@ -27,7 +27,13 @@ impl Update {
     /// Starts an update of the entry `name` in a HAMT whose root has the given fanout.
     pub fn new(name: &[u8], fanout: u64) -> Result<Self, String> {
         let n_bits = bits(fanout).ok_or("hamt size should be a power of two")? as usize;
-        Ok(Self { name: name.to_vec(), hash: hash(name), fanout, n_bits, path: Vec::new() })
+        Ok(Self {
+            name: name.to_vec(),
+            hash: hash(name),
+            fanout,
+            n_bits,
+            path: Vec::new(),
+        })
     }
 
     /// Returns the slot of a hash at a level, or an error if the hash has too few bits.
@@ -40,15 +46,27 @@ impl Update {
 
     /// Adds the next node of the path. Returns the CID of the node after it, or `None` if the path is complete.
     pub fn descend(&mut self, block: &[u8]) -> Result<Option<Cid>, String> {
-        let slot = self.slot(self.hash, self.path.len()).map_err(|cause| cause.to_string())?;
+        let slot = self
+            .slot(self.hash, self.path.len())
+            .map_err(|cause| cause.to_string())?;
         let (width, mut slots) = (prefix_len(self.fanout), Slots::new());
         let data = pb::each_link(block, |link| {
             let invalid = "invalid link name in a sharded directory";
             let (prefix, name) = link.name.split_at_checked(width).ok_or(invalid)?;
-            let slot = str::from_utf8(prefix).ok().and_then(|prefix| usize::from_str_radix(prefix, 16).ok());
-            let slot = slot.filter(|slot| (*slot as u64) < self.fanout).ok_or(invalid)?;
-            let link = Link { name: name.to_vec(), cid: link.cid, tsize: link.tsize };
-            slots.insert(slot, link).map_or(Ok(()), |_| Err(invalid.to_owned()))
+            let slot = str::from_utf8(prefix)
+                .ok()
+                .and_then(|prefix| usize::from_str_radix(prefix, 16).ok());
+            let slot = slot
+                .filter(|slot| (*slot as u64) < self.fanout)
+                .ok_or(invalid)?;
+            let link = Link {
+                name: name.to_vec(),
+                cid: link.cid,
+                tsize: link.tsize,
+            };
+            slots
+                .insert(slot, link)
+                .map_or(Ok(()), |_| Err(invalid.to_owned()))
         })?;
         let message = UnixFs::decode(data.unwrap_or_default())?;
         if message.kind != Kind::Hamt || message.fanout != self.fanout {
@@ -57,7 +75,10 @@ impl Update {
                 self.fanout
             ));
         }
-        let next = slots.get(&slot).filter(|link| link.name.is_empty()).map(|link| link.cid);
+        let next = slots
+            .get(&slot)
+            .filter(|link| link.name.is_empty())
+            .map(|link| link.cid);
         self.path.push(slots);
         Ok(next)
     }
@@ -65,16 +86,31 @@ impl Update {
     /// Returns the CID that the entry has before the update, if it exists.
     pub fn current(&self) -> Option<Cid> {
         let slot = self.slot(self.hash, self.path.len().checked_sub(1)?).ok()?;
-        self.path.last()?.get(&slot).filter(|link| link.name == self.name).map(|link| link.cid)
+        self.path
+            .last()?
+            .get(&slot)
+            .filter(|link| link.name == self.name)
+            .map(|link| link.cid)
     }
 
     /// Sets the entry to a CID and cumulative size, or removes it. Returns the new nodes, with the root last.
-    pub fn finish(mut self, target: Option<(Cid, u64)>, cids: CidBuilder) -> Result<Vec<Node>, TooDeep> {
-        let mut link = target.map(|(cid, tsize)| Link { name: self.name.clone(), cid, tsize });
+    pub fn finish(
+        mut self,
+        target: Option<(Cid, u64)>,
+        cids: CidBuilder,
+    ) -> Result<Vec<Node>, TooDeep> {
+        let mut link = target.map(|(cid, tsize)| Link {
+            name: self.name.clone(),
+            cid,
+            tsize,
+        });
         // If another entry has the slot, it moves down until the two hashes differ.
         while let Some(level) = self.path.len().checked_sub(1) {
             let slot = self.slot(self.hash, level)?;
-            let Some(other) = self.path[level].remove(&slot).filter(|other| other.name != self.name) else {
+            let Some(other) = self.path[level]
+                .remove(&slot)
+                .filter(|other| other.name != self.name)
+            else {
                 break;
             };
             if link.is_none() {
@@ -90,14 +126,23 @@ impl Update {
             slots.remove(&slot);
             slots.extend(link.map(|link| (slot, link)));
             // A child node with a single entry is replaced by that entry.
-            if !self.path.is_empty() && slots.len() <= 1 && slots.values().all(|link| !link.name.is_empty()) {
+            if !self.path.is_empty()
+                && slots.len() <= 1
+                && slots.values().all(|link| !link.name.is_empty())
+            {
                 link = slots.into_values().next();
                 continue;
             }
             let mut shard = Shard::new(self.fanout as usize);
-            slots.into_iter().for_each(|(slot, link)| shard.put(slot, link));
+            slots
+                .into_iter()
+                .for_each(|(slot, link)| shard.put(slot, link));
             let node = shard.into_node(cids);
-            link = Some(Link { name: Vec::new(), cid: node.block.cid, tsize: node.tsize });
+            link = Some(Link {
+                name: Vec::new(),
+                cid: node.block.cid,
+                tsize: node.tsize,
+            });
             nodes.push(node);
         }
         Ok(nodes)
@@ -125,7 +170,11 @@ mod tests {
                 let is_set = !(random >> 32).is_multiple_of(4) && step < 600;
                 let target = is_set.then(|| (cids.raw(&step.to_be_bytes()), step));
                 let mut next = nodes.last().map(|root| root.block.cid);
-                blocks.extend(nodes.into_iter().map(|node| (node.block.cid, node.block.data)));
+                blocks.extend(
+                    nodes
+                        .into_iter()
+                        .map(|node| (node.block.cid, node.block.data)),
+                );
                 let mut update = Update::new(&name, fanout as u64).unwrap();
                 while let Some(cid) = next {
                     next = update.descend(&blocks[&cid]).unwrap();
@@ -136,7 +185,8 @@ mod tests {
                 };
                 assert_eq!(update.current(), before.map(|link| link.cid));
                 nodes = update.finish(target, cids).unwrap();
-                let rebuilt = build_with_fanout(entries.values().cloned().collect(), cids, fanout).unwrap();
+                let rebuilt =
+                    build_with_fanout(entries.values().cloned().collect(), cids, fanout).unwrap();
                 let root = |nodes: &[Node]| nodes.last().map(|root| (root.block.cid, root.tsize));
                 assert_eq!(root(&nodes), root(&rebuilt), "fanout {fanout}, step {step}");
             }

@@ -63,11 +63,23 @@ pub struct Export {
 
 impl Export {
     pub fn new(source: Source, mut spec: ExportSpec) -> Self {
-        let path_blocks =
-            std::mem::take(&mut spec.path_blocks).into_iter().map(|cid| (cid, ExportScope::Block));
-        let starts = path_blocks.chain(spec.rest.take()).collect::<Vec<_>>().into_iter();
+        let path_blocks = std::mem::take(&mut spec.path_blocks)
+            .into_iter()
+            .map(|cid| (cid, ExportScope::Block));
+        let starts = path_blocks
+            .chain(spec.rest.take())
+            .collect::<Vec<_>>()
+            .into_iter();
         let [seen, followed] = [(); 2].map(|()| Visited::with_limit(spec.max_blocks));
-        Self { walk: Walk::new(source), starts, seen, followed, path: Vec::new(), entries: Vec::new(), spec }
+        Self {
+            walk: Walk::new(source),
+            starts,
+            seen,
+            followed,
+            path: Vec::new(),
+            entries: Vec::new(),
+            spec,
+        }
     }
 
     /// Returns the next block to write, or `None` at the end of the export.
@@ -91,8 +103,12 @@ impl Export {
     /// Returns whether the first `n_blocks` blocks of the export are available. Local raw blocks are not read.
     pub async fn is_local(&mut self, n_blocks: usize) -> bool {
         for _ in 0..n_blocks {
-            let Ok(next) = self.pop().await else { return false };
-            let Some((cid, scope, _)) = next else { return true };
+            let Ok(next) = self.pop().await else {
+                return false;
+            };
+            let Some((cid, scope, _)) = next else {
+                return true;
+            };
             let is_local = match cid.codec() {
                 crate::RAW => self.walk.source.size(cid).await.is_ok(),
                 _ => match self.walk.source.block(cid).await {
@@ -113,13 +129,16 @@ impl Export {
         /// What a read counts as at least, which limits the number of reads.
         const MIN_READ_BYTES: usize = 4096;
         for _ in 0..n_cids {
-            let Some((cid, scope, _)) = self.pop().await? else { break };
+            let Some((cid, scope, _)) = self.pop().await? else {
+                break;
+            };
             self.walk.source.check_block(&cid)?;
             if n_bytes == 0 || cid.codec() == crate::RAW || scope == ExportScope::Block {
                 continue;
             }
             let block = self.walk.source.block(cid).await.ok();
-            n_bytes = n_bytes.saturating_sub(block.as_ref().map_or(0, Bytes::len).max(MIN_READ_BYTES));
+            n_bytes =
+                n_bytes.saturating_sub(block.as_ref().map_or(0, Bytes::len).max(MIN_READ_BYTES));
             if let Some(block) = block {
                 self.follow(cid, block, scope).await?;
             }
@@ -136,8 +155,11 @@ impl Export {
                 self.check_path(link)?;
             }
             let next = next.map(|(link, scope)| (link.cid, scope));
-            let Some((cid, scope)) = next.or_else(|| self.starts.next()) else { return Ok(None) };
-            let is_new = self.spec.allows_duplicates || self.seen.insert(Fingerprint::of(&cid), ())?;
+            let Some((cid, scope)) = next.or_else(|| self.starts.next()) else {
+                return Ok(None);
+            };
+            let is_new =
+                self.spec.allows_duplicates || self.seen.insert(Fingerprint::of(&cid), ())?;
             if is_new {
                 // The block is written, or is inlined in one that was, or is one of a limited number of missing ones.
                 self.walk.source.record_progress();
@@ -156,9 +178,15 @@ impl Export {
 
     /// Fails if the link that was just popped is a directory entry whose path the source's filter denies.
     fn check_path(&mut self, link: &PbLink) -> Result<(), Error> {
-        let Some(filter) = self.walk.source.filter() else { return Ok(()) };
+        let Some(filter) = self.walk.source.filter() else {
+            return Ok(());
+        };
         let n_pending = self.walk.pending.n_links();
-        while self.entries.last().is_some_and(|(n_others, _)| *n_others > n_pending) {
+        while self
+            .entries
+            .last()
+            .is_some_and(|(n_others, _)| *n_others > n_pending)
+        {
             self.entries.pop();
         }
         let parent_len = self.entries.last().map_or(0, |(_, len)| *len);
@@ -182,7 +210,9 @@ impl Export {
             ExportScope::All => LinkList::of_block(&cid, &block, ExportScope::All),
             ExportScope::Entity(range) => entity(cid, &block, &range).map_err(Error::message),
         };
-        self.walk.expand(cid, block, |block| Ok(((), open(block)?))).await
+        self.walk
+            .expand(cid, block, |block| Ok(((), open(block)?)))
+            .await
     }
 }
 
@@ -199,10 +229,16 @@ fn fingerprint(cid: &Cid, scope: &ExportScope) -> Fingerprint {
 
 /// Returns all links of a block. Only those that are entries of a UnixFS directory have a name.
 fn with_entry_names(cid: Cid, block: &[u8]) -> Result<LinkList<ExportScope>, Error> {
-    let data = if cid.codec() == crate::DAG_PB { pb::read(block, |_| Ok(())).ok().flatten() } else { None };
+    let data = if cid.codec() == crate::DAG_PB {
+        pb::read(block, |_| Ok(())).ok().flatten()
+    } else {
+        None
+    };
     let prefix_len = match data.map(UnixFs::decode_apart) {
         Some(Ok((unixfs, _))) if unixfs.kind == Kind::Directory => 0,
-        Some(Ok((unixfs, _))) if unixfs.kind == Kind::Hamt => crate::hamt::prefix_len(unixfs.fanout),
+        Some(Ok((unixfs, _))) if unixfs.kind == Kind::Hamt => {
+            crate::hamt::prefix_len(unixfs.fanout)
+        }
         _ => return LinkList::of_block(&cid, block, ExportScope::All),
     };
     let mut links = LinkList::new();
@@ -232,7 +268,9 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportS
             next.push(&link, ExportScope::Entity(0..u64::MAX))
         }
         Kind::File => {
-            let Some(size) = sizes.next() else { return Ok(()) };
+            let Some(size) = sizes.next() else {
+                return Ok(());
+            };
             let end = start.saturating_add(*size);
             if start < range.end && end > range.start {
                 let sub_range = range.start.saturating_sub(start)..(range.end - start).min(*size);
@@ -247,12 +285,20 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportS
 }
 
 /// Streams a CAR file, writing each block as soon as it is available.
-pub fn write(source: Source, spec: ExportSpec) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
+pub fn write(
+    source: Source,
+    spec: ExportSpec,
+) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
     let header = stream::iter([Ok(section(&header(&[spec.root]), &[]))]);
-    header.chain(stream::try_unfold(Export::new(source, spec), |mut export| async move {
-        let Some((cid, block)) = export.next().await? else { return Ok(None) };
-        Ok(Some((section(&cid.to_bytes(), &block), export)))
-    }))
+    header.chain(stream::try_unfold(
+        Export::new(source, spec),
+        |mut export| async move {
+            let Some((cid, block)) = export.next().await? else {
+                return Ok(None);
+            };
+            Ok(Some((section(&cid.to_bytes(), &block), export)))
+        },
+    ))
 }
 
 /// Encodes a block with its CID as `head`, or the header.

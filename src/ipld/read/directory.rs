@@ -36,10 +36,17 @@ pub async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<Child, E
         let step = source.decode(cid, move |block| {
             let data = pb::read(&block, |_| Ok(())).map_err(Error::message)?;
             let found = match UnixFs::decode(data.unwrap_or_default()) {
-                Ok(unixfs) if is_shard || unixfs.kind == Kind::Hamt => lookup.step(&block, unixfs.fanout),
+                Ok(unixfs) if is_shard || unixfs.kind == Kind::Hamt => {
+                    lookup.step(&block, unixfs.fanout)
+                }
                 Err(cause) if is_shard => Err(cause),
-                Ok(UnixFs { kind: Kind::File | Kind::Raw, .. }) => return Ok(None),
-                _ => pb::find_link(&block, |other| other == name).map(|link| link.map(Listed::Entry)),
+                Ok(UnixFs {
+                    kind: Kind::File | Kind::Raw,
+                    ..
+                }) => return Ok(None),
+                _ => {
+                    pb::find_link(&block, |other| other == name).map(|link| link.map(Listed::Entry))
+                }
             };
             Ok(Some((found.map_err(Error::message)?, lookup)))
         });
@@ -48,7 +55,9 @@ pub async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<Child, E
             None => return Ok(Child::InFile),
             Some((None, _)) => return Ok(Child::Missing),
             Some((Some(Listed::Entry(link)), _)) => return Ok(Child::Found(Box::new(link))),
-            Some((Some(Listed::Node(shard)), rest)) => (cid, lookup, is_shard) = (shard, rest, true),
+            Some((Some(Listed::Node(shard)), rest)) => {
+                (cid, lookup, is_shard) = (shard, rest, true)
+            }
         }
     }
 }
@@ -77,11 +86,18 @@ impl Entries {
 
     /// Like [`Self::open`], but the directory's unvisited links may use at most `max_bytes` of memory. A recursive
     /// traversal passes the amount that the parent directories have not used.
-    pub async fn open_within(source: &Source, cid: Cid, max_bytes: usize) -> Result<Option<Self>, Error> {
+    pub async fn open_within(
+        source: &Source,
+        cid: Cid,
+        max_bytes: usize,
+    ) -> Result<Option<Self>, Error> {
         if cid.codec() == RAW {
             return Ok(None);
         }
-        let mut entries = Self { walk: Walk::with_limit(source.clone(), max_bytes), shards: HashSet::new() };
+        let mut entries = Self {
+            walk: Walk::with_limit(source.clone(), max_bytes),
+            shards: HashSet::new(),
+        };
         let is_directory = entries.read(cid).await?.is_some();
         Ok(is_directory.then_some(entries))
     }
@@ -104,14 +120,18 @@ impl Entries {
                 self.shards.insert(shard);
             }
             if self.read(cid).await? != Some(Kind::Hamt) {
-                return Err(Error::message(format!("invalid sharded directory: {cid} is not a shard")));
+                return Err(Error::message(format!(
+                    "invalid sharded directory: {cid} is not a shard"
+                )));
             }
         }
         Ok(None)
     }
 
     /// Reads all remaining directory entries and returns them sorted by name.
-    pub async fn sorted(mut self) -> Result<impl Iterator<Item = Result<PbLink, Error>> + use<>, Error> {
+    pub async fn sorted(
+        mut self,
+    ) -> Result<impl Iterator<Item = Result<PbLink, Error>> + use<>, Error> {
         let mut all = LinkList::new();
         while let Some(link) = self.next().await? {
             let unsortable = |cause| Error::message(format!("{cause}; list it with `ls --stream`"));
@@ -127,12 +147,19 @@ impl Entries {
 
     /// Returns the names of the upcoming directory entries that are known without reading further shards.
     pub fn known_names(&self) -> impl Iterator<Item = &[u8]> {
-        self.walk.pending.names().filter(|(_, target)| **target != Target::Shard).map(|(name, _)| name)
+        self.walk
+            .pending
+            .names()
+            .filter(|(_, target)| **target != Target::Shard)
+            .map(|(name, _)| name)
     }
 
     /// Returns the memory budget that remains for subdirectories.
     pub fn unused_bytes(&self) -> usize {
-        self.walk.pending.unused_bytes().saturating_sub(self.shards.capacity() * size_of::<Fingerprint>())
+        self.walk
+            .pending
+            .unused_bytes()
+            .saturating_sub(self.shards.capacity() * size_of::<Fingerprint>())
     }
 
     /// Queues the links of a DAG node and returns its UnixFS kind, or `None` if it is neither a directory nor a shard.
@@ -145,8 +172,11 @@ impl Entries {
             }
             let mut links = LinkList::new();
             let visited = pb::each_link(&block, |link| {
-                let listed =
-                    if kind == Kind::Hamt { hamt::listed(link, fanout)? } else { Listed::Entry(link) };
+                let listed = if kind == Kind::Hamt {
+                    hamt::listed(link, fanout)?
+                } else {
+                    Listed::Entry(link)
+                };
                 match listed {
                     Listed::Entry(link) => links.push(&link, Target::Entry(link.tsize)),
                     Listed::Node(cid) => links.push(&PbLink::unnamed(cid, None), Target::Shard),

@@ -48,7 +48,12 @@ impl<T> LinkList<T> {
 
     /// Creates an empty list with a custom memory limit, which must be below 4 GiB because offsets are 32 bits.
     pub fn with_limit(max_bytes: usize) -> Self {
-        Self { bytes: Vec::new(), items: Vec::new(), max_bytes, peak_bytes: 0 }
+        Self {
+            bytes: Vec::new(),
+            items: Vec::new(),
+            max_bytes,
+            peak_bytes: 0,
+        }
     }
 
     /// Decodes the links of a block into a list, omitting their names.
@@ -57,7 +62,8 @@ impl<T> LinkList<T> {
         T: Clone,
     {
         let mut links = Self::new();
-        let mut add = |link: PbLink| links.push(&PbLink::unnamed(link.cid, link.long_cid), value.clone());
+        let mut add =
+            |link: PbLink| links.push(&PbLink::unnamed(link.cid, link.long_cid), value.clone());
         crate::each_link(cid, block, &mut add).map_err(Error::message)?;
         Ok(links)
     }
@@ -85,7 +91,8 @@ impl<T> LinkList<T> {
 
     /// Appends a link without a name.
     pub fn push_cid(&mut self, cid: &Cid, value: T) -> Result<(), Error> {
-        self.push_bytes(&cid.to_bytes(), &[], value).map_err(Error::message)
+        self.push_bytes(&cid.to_bytes(), &[], value)
+            .map_err(Error::message)
     }
 
     fn push_bytes(&mut self, cid: &[u8], name: &[u8], value: T) -> Result<(), String> {
@@ -103,7 +110,12 @@ impl<T> LinkList<T> {
         self.peak_bytes = self.peak_bytes.max(n_bytes);
         self.bytes.extend_from_slice(cid);
         self.bytes.extend_from_slice(name);
-        self.items.push(Item { start: start as u32, name_start: name_start as u32, end: end as u32, value });
+        self.items.push(Item {
+            start: start as u32,
+            name_start: name_start as u32,
+            end: end as u32,
+            value,
+        });
         Ok(())
     }
 
@@ -111,14 +123,17 @@ impl<T> LinkList<T> {
     pub fn push_reversed(&mut self, links: Self) -> Result<(), Error> {
         for item in links.items.into_iter().rev() {
             let (cid, name) = (item.cid(&links.bytes), item.name(&links.bytes));
-            self.push_bytes(cid, name, item.value).map_err(Error::message)?;
+            self.push_bytes(cid, name, item.value)
+                .map_err(Error::message)?;
         }
         Ok(())
     }
 
     /// Removes and returns the most recently pushed link.
     pub fn pop(&mut self) -> Result<Option<(PbLink, T)>, Error> {
-        let Some(item) = self.items.pop() else { return Ok(None) };
+        let Some(item) = self.items.pop() else {
+            return Ok(None);
+        };
         let link = item.link(&self.bytes)?;
         self.bytes.truncate(item.start as usize);
         Ok(Some((link, item.value)))
@@ -126,18 +141,25 @@ impl<T> LinkList<T> {
 
     /// Iterates over the CIDs in the order in which they will be popped.
     pub(super) fn upcoming(&self) -> impl Iterator<Item = Cid> {
-        self.items.iter().rev().filter_map(|item| Some(item.link(&self.bytes).ok()?.cid))
+        self.items
+            .iter()
+            .rev()
+            .filter_map(|item| Some(item.link(&self.bytes).ok()?.cid))
     }
 
     /// Iterates over the name and associated value of each link.
     pub(super) fn names(&self) -> impl Iterator<Item = (&[u8], &T)> {
-        self.items.iter().map(|item| (item.name(&self.bytes), &item.value))
+        self.items
+            .iter()
+            .map(|item| (item.name(&self.bytes), &item.value))
     }
 
     /// Consumes the list and yields its links in order.
     pub fn into_links(self) -> impl Iterator<Item = Result<(PbLink, T), Error>> {
         let bytes = self.bytes;
-        self.items.into_iter().map(move |item| Ok((item.link(&bytes)?, item.value)))
+        self.items
+            .into_iter()
+            .map(move |item| Ok((item.link(&bytes)?, item.value)))
     }
 
     /// Sorts the links by name, stably. After sorting, the list must not be used as a stack.
@@ -167,7 +189,11 @@ impl<T> Item<T> {
     }
 
     fn link(&self, bytes: &[u8]) -> Result<PbLink, Error> {
-        let raw = crate::pb::RawLink { hash: self.cid(bytes), name: Some(self.name(bytes)), tsize: None };
+        let raw = crate::pb::RawLink {
+            hash: self.cid(bytes),
+            name: Some(self.name(bytes)),
+            tsize: None,
+        };
         PbLink::decode(&raw).map_err(Error::message)
     }
 }
@@ -195,7 +221,10 @@ pub struct Visited<T = ()> {
 
 impl<T: Copy> Visited<T> {
     pub fn with_limit(limit: usize) -> Self {
-        Self { blocks: HashMap::new(), limit }
+        Self {
+            blocks: HashMap::new(),
+            limit,
+        }
     }
 
     pub fn n_blocks(&self) -> usize {
@@ -232,8 +261,9 @@ mod tests {
         stack.push_reversed(links()).unwrap();
         let refused = stack.push_reversed(links()).unwrap_err().to_string();
         assert!(refused.contains("limit of 64 MiB"), "{refused}");
-        let popped: Vec<Cid> =
-            std::iter::from_fn(|| stack.pop().unwrap()).map(|(link, ())| link.cid).collect();
+        let popped: Vec<Cid> = std::iter::from_fn(|| stack.pop().unwrap())
+            .map(|(link, ())| link.cid)
+            .collect();
         assert_eq!(popped, cids);
         assert_eq!(stack.unused_bytes(), 4);
     }
@@ -244,6 +274,12 @@ mod tests {
         let mut visited = Visited::with_limit(1);
         assert!(visited.insert(first, ()).unwrap());
         assert!(!visited.insert(first, ()).unwrap());
-        assert!(visited.insert(second, ()).unwrap_err().to_string().contains("limit of 1 blocks"));
+        assert!(
+            visited
+                .insert(second, ())
+                .unwrap_err()
+                .to_string()
+                .contains("limit of 1 blocks")
+        );
     }
 }

@@ -56,7 +56,13 @@ impl Resolved {
 
 /// Resolves an immutable content path to its last block.
 pub async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
-    let Path::Immutable { namespace, root, inlined, segments } = path else {
+    let Path::Immutable {
+        namespace,
+        root,
+        inlined,
+        segments,
+    } = path
+    else {
         return Err(Error::message("could not resolve name"));
     };
     let (namespace, root) = (*namespace, *root);
@@ -81,7 +87,9 @@ pub async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
             }
             _ => {
                 let rest = segments[at..].to_vec();
-                source.decode(cid, move |block| resolve_in_block(cid, &block, &rest)).await?
+                source
+                    .decode(cid, move |block| resolve_in_block(cid, &block, &rest))
+                    .await?
             }
         };
         match found {
@@ -95,11 +103,25 @@ pub async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
             }
             Step::Value => {
                 let remainder = segments[at..].to_vec();
-                return Ok(Resolved { namespace, cid, long_cid, remainder, roots, max_age: None });
+                return Ok(Resolved {
+                    namespace,
+                    cid,
+                    long_cid,
+                    remainder,
+                    roots,
+                    max_age: None,
+                });
             }
         }
     }
-    Ok(Resolved { namespace, cid, long_cid, remainder: Vec::new(), roots, max_age: None })
+    Ok(Resolved {
+        namespace,
+        cid,
+        long_cid,
+        remainder: Vec::new(),
+        roots,
+        max_age: None,
+    })
 }
 
 enum Step {
@@ -143,7 +165,9 @@ fn resolve_in_block(cid: Cid, block: &[u8], segments: &[String]) -> Result<Step,
             .ok_or_else(|| segment_error(current, segment, cid))?;
         match current {
             Value::Link(next) => return Ok(Step::Link(**next, None, at + 1)),
-            Value::LongLink(next, long) => return Ok(Step::Link(**next, Some(long.clone()), at + 1)),
+            Value::LongLink(next, long) => {
+                return Ok(Step::Link(**next, Some(long.clone()), at + 1));
+            }
             _ => {}
         }
     }
@@ -156,7 +180,9 @@ pub fn value_at<'a>(value: &'a Value, remainder: &[String]) -> Result<&'a Value,
     for segment in remainder {
         current = current
             .step_bytes(&byte_text::to_bytes(segment))
-            .ok_or_else(|| Error::message(format!("no such path segment {}", quote_name(segment))))?;
+            .ok_or_else(|| {
+                Error::message(format!("no such path segment {}", quote_name(segment)))
+            })?;
     }
     Ok(current)
 }

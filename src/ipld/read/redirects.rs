@@ -24,10 +24,15 @@ pub struct Rule {
 /// Parses a `_redirects` file.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Rule>, String> {
     if bytes.len() > MAX_BYTES {
-        return Err(format!("redirects file size cannot exceed {MAX_BYTES} bytes"));
+        return Err(format!(
+            "redirects file size cannot exceed {MAX_BYTES} bytes"
+        ));
     }
     let text = String::from_utf8_lossy(bytes);
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let lines = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(rule).collect()
 }
 
@@ -47,24 +52,36 @@ fn rule(line: &str) -> Result<Rule, String> {
         Some(at) if from[at..].len() > 1 && from.ends_with('*') => {
             return wrong("'from'", from, "path can have at most one asterisk");
         }
-        Some(at) if from[at..].len() > 1 => return wrong("'from'", from, "path must end with asterisk"),
+        Some(at) if from[at..].len() > 1 => {
+            return wrong("'from'", from, "path must end with asterisk");
+        }
         _ => {}
     }
-    let scheme = to.split_once(':').map(|(scheme, _)| scheme.to_ascii_lowercase());
+    let scheme = to
+        .split_once(':')
+        .map(|(scheme, _)| scheme.to_ascii_lowercase());
     if !to.starts_with('/') && !scheme.is_some_and(|scheme| SCHEMES.contains(&scheme.as_str())) {
         return wrong("'to'", to, "invalid URL scheme");
     }
     let status = match status {
         None => 301,
         Some(text) if text.ends_with('!') => {
-            return wrong("status", text, "forced redirects (or \"shadowing\") are not supported");
+            return wrong(
+                "status",
+                text,
+                "forced redirects (or \"shadowing\") are not supported",
+            );
         }
         Some(text) => match text.parse() {
             Ok(status) if STATUSES.contains(&status) => status,
             _ => return wrong("status", text, "status code is not supported"),
         },
     };
-    Ok(Rule { from: from.to_owned(), to: to.to_owned(), status })
+    Ok(Rule {
+        from: from.to_owned(),
+        to: to.to_owned(),
+        status,
+    })
 }
 
 impl Rule {
@@ -79,7 +96,9 @@ impl Rule {
                 rest = None;
                 break;
             }
-            let (head, tail) = rest?.split_once('/').map_or((rest?, None), |(head, tail)| (head, Some(tail)));
+            let (head, tail) = rest?
+                .split_once('/')
+                .map_or((rest?, None), |(head, tail)| (head, Some(tail)));
             match segment.strip_prefix(':') {
                 Some(name) => captured.push((name, head)),
                 None if segment == head => {}
@@ -97,14 +116,20 @@ impl Rule {
     fn expand_target(&self, captured: &[(&str, &str)]) -> Result<String, String> {
         let is_url = (300..400).contains(&self.status);
         // A path has no query or fragment. They are removed first, because captured text may contain `?` or `#`.
-        let to = if is_url { self.to.as_str() } else { self.to.split(['?', '#']).next().unwrap_or_default() };
+        let to = if is_url {
+            self.to.as_str()
+        } else {
+            self.to.split(['?', '#']).next().unwrap_or_default()
+        };
         let (mut out, mut rest) = (String::new(), to);
         while out.len() <= MAX_TARGET_BYTES
             && let Some(at) = rest.find(':')
         {
             out.push_str(&rest[..at]);
             rest = &rest[at + 1..];
-            let named = captured.iter().filter(|(name, _)| !name.is_empty() && rest.starts_with(name));
+            let named = captured
+                .iter()
+                .filter(|(name, _)| !name.is_empty() && rest.starts_with(name));
             match named.max_by_key(|(name, _)| name.len()) {
                 None => out.push(':'),
                 Some((name, text)) => {
@@ -118,7 +143,9 @@ impl Rule {
             }
         }
         if out.len() + rest.len() > MAX_TARGET_BYTES {
-            return Err(format!("the target of a rule exceeds the limit of {MAX_TARGET_BYTES} bytes"));
+            return Err(format!(
+                "the target of a rule exceeds the limit of {MAX_TARGET_BYTES} bytes"
+            ));
         }
         Ok(out + rest)
     }
@@ -130,11 +157,15 @@ mod tests {
 
     #[test]
     fn first_matching_rule_is_applied() {
-        let file = b"# comment\r\n/home /index.html\r\n/posts/:year/:title  /articles/:title-:year 302\n\
+        let file =
+            b"# comment\r\n/home /index.html\r\n/posts/:year/:title  /articles/:title-:year 302\n\
             /old/* https://example.com/:splat 308\n/app/* /app.html 200\n/* /404.html 404\n";
         let rules = parse(file).unwrap();
         let find = |path: &str| {
-            rules.iter().find_map(|rule| rule.apply(path).map(|to| (to.unwrap(), rule.status))).unwrap()
+            rules
+                .iter()
+                .find_map(|rule| rule.apply(path).map(|to| (to.unwrap(), rule.status)))
+                .unwrap()
         };
         for (path, to, status) in [
             ("/home", "/index.html", 301),
@@ -154,7 +185,10 @@ mod tests {
     #[test]
     fn rewrite_drops_its_own_query_and_keeps_captured_text() {
         let rules = parse(b"/u/:id /users/:id/public.json?v=1#top 200").unwrap();
-        assert_eq!(rules[0].apply("/u/a?b#c"), Some(Ok("/users/a?b#c/public.json".to_owned())));
+        assert_eq!(
+            rules[0].apply("/u/a?b#c"),
+            Some(Ok("/users/a?b#c/public.json".to_owned()))
+        );
     }
 
     #[test]
@@ -173,7 +207,11 @@ mod tests {
             let refused = parse(line.as_bytes()).unwrap_err();
             assert!(refused.contains(expected), "{line}: {refused}");
         }
-        assert!(parse(&[b'#'; MAX_BYTES + 1]).unwrap_err().contains("cannot exceed 65536 bytes"));
+        assert!(
+            parse(&[b'#'; MAX_BYTES + 1])
+                .unwrap_err()
+                .contains("cannot exceed 65536 bytes")
+        );
         assert!(parse(&[b'#'; MAX_BYTES]).unwrap().is_empty());
     }
 }

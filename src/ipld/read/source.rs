@@ -58,7 +58,9 @@ pub async fn compute<R: Send + 'static>(
     job: impl FnOnce() -> Result<R, Error> + Send + 'static,
 ) -> Result<R, Error> {
     if n_bytes > MAX_INLINE_BYTES {
-        return tokio::task::spawn_blocking(job).await.map_err(|_| Error::Stopped)?;
+        return tokio::task::spawn_blocking(job)
+            .await
+            .map_err(|_| Error::Stopped)?;
     }
     tokio::task::coop::consume_budget().await;
     job()
@@ -94,12 +96,20 @@ impl Source {
             decoding: Arc::new(Semaphore::new(1)),
             n_reads_without_progress: AtomicUsize::new(0),
         };
-        Self { blocks, filter: None, recorded: None, request: Arc::new(request) }
+        Self {
+            blocks,
+            filter: None,
+            recorded: None,
+            request: Arc::new(request),
+        }
     }
 
     /// Returns a source for the same request that gets its blocks elsewhere.
     pub fn with_blocks(&self, blocks: Arc<dyn BlockSource>) -> Self {
-        Self { blocks, ..self.clone() }
+        Self {
+            blocks,
+            ..self.clone()
+        }
     }
 
     /// Makes the source refuse what `filter` denies.
@@ -113,7 +123,8 @@ impl Source {
 
     /// Fails if the filter denies a block.
     pub(super) fn check_block(&self, cid: &Cid) -> Result<(), Error> {
-        self.filter().map_or(Ok(()), |filter| filter.check_block(cid))
+        self.filter()
+            .map_or(Ok(()), |filter| filter.check_block(cid))
     }
 
     /// Fails if the filter denies a path that leads to the requested content.
@@ -123,7 +134,9 @@ impl Source {
 
     /// Like [`Self::enter`], for the other paths that resolving `path` has revealed: one from each directory on the way.
     pub async fn enter_resolved(&self, path: &Path, resolved: &Resolved) -> Result<(), Error> {
-        let (Some(filter), Path::Immutable { segments, .. }) = (self.filter(), path) else { return Ok(()) };
+        let (Some(filter), Path::Immutable { segments, .. }) = (self.filter(), path) else {
+            return Ok(());
+        };
         let below = |root: Cid, segments: &[String]| Path::Immutable {
             namespace: Namespace::Ipfs,
             root,
@@ -143,12 +156,18 @@ impl Source {
 
     /// Returns a clone of the source that records the CID of each requested block, or one that does not.
     pub fn with_recording(&self, records: bool) -> Self {
-        Self { recorded: records.then(Arc::default), ..self.clone() }
+        Self {
+            recorded: records.then(Arc::default),
+            ..self.clone()
+        }
     }
 
     /// Returns the recorded CIDs in the order in which they were requested.
     pub fn recorded(&self) -> Vec<Cid> {
-        self.recorded.as_ref().map(|recorded| recorded.lock().clone()).unwrap_or_default()
+        self.recorded
+            .as_ref()
+            .map(|recorded| recorded.lock().clone())
+            .unwrap_or_default()
     }
 
     /// Makes a block readable that is inlined in an identity CID too long for `Cid`.
@@ -158,7 +177,12 @@ impl Source {
 
     /// Returns a block that the request's path has inlined in an identity CID too long for `Cid`.
     pub fn inlined(&self, cid: &Cid) -> Option<Block> {
-        self.request.inlined.lock().iter().find(|block| block.cid == *cid).cloned()
+        self.request
+            .inlined
+            .lock()
+            .iter()
+            .find(|block| block.cid == *cid)
+            .cloned()
     }
 
     /// Says which blocks will be needed next.
@@ -168,12 +192,18 @@ impl Source {
 
     /// Says that the request has produced output, or has taken one of a bounded number of steps.
     pub fn record_progress(&self) {
-        self.request.n_reads_without_progress.store(0, Ordering::Relaxed);
+        self.request
+            .n_reads_without_progress
+            .store(0, Ordering::Relaxed);
     }
 
     /// Applies the rules for every read: the budget, the filter and the turn of other tasks.
     pub(super) async fn admit(&self, cid: &Cid) -> Result<(), Error> {
-        if self.request.n_reads_without_progress.fetch_add(1, Ordering::Relaxed) >= MAX_READS_WITHOUT_PROGRESS
+        if self
+            .request
+            .n_reads_without_progress
+            .fetch_add(1, Ordering::Relaxed)
+            >= MAX_READS_WITHOUT_PROGRESS
         {
             return Err(Error::Message(format!(
                 "the DAG exceeds the limit of {MAX_READS_WITHOUT_PROGRESS} consecutive blocks without content at {cid}"
@@ -219,7 +249,10 @@ impl Source {
         if block.len() <= MAX_INLINE_BYTES {
             return decode(block);
         }
-        let permit = Arc::clone(&self.request.decoding).acquire_owned().await.map_err(|_| Error::Stopped)?;
+        let permit = Arc::clone(&self.request.decoding)
+            .acquire_owned()
+            .await
+            .map_err(|_| Error::Stopped)?;
         compute(block.len(), move || {
             let _permit = permit;
             decode(block)

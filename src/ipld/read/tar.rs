@@ -41,7 +41,11 @@ pub fn pack(
     times: Times,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
     let is_valid = paths::check_name(&name, 0).is_ok() && paths::depth(&name) == 0;
-    let name = if is_valid { name } else { entry.cid.to_string().into_bytes() };
+    let name = if is_valid {
+        name
+    } else {
+        entry.cid.to_string().into_bytes()
+    };
     let state = State {
         source,
         root: Some((entry.cid, name)),
@@ -93,7 +97,10 @@ impl State {
             }
             self.body = None;
             if self.padding > 0 {
-                return Ok(Some(Bytes::from(vec![0; std::mem::take(&mut self.padding)])));
+                return Ok(Some(Bytes::from(vec![
+                    0;
+                    std::mem::take(&mut self.padding)
+                ])));
             }
         }
         let Some((cid, path)) = self.next_entry().await? else {
@@ -101,12 +108,19 @@ impl State {
             return Ok((!was_done).then(|| Bytes::from(vec![0; 2 * BLOCK])));
         };
         // The first segment is the name of the archive's root.
-        if let (Some(filter), Some(at)) = (self.source.filter(), path.iter().position(|byte| *byte == b'/')) {
+        if let (Some(filter), Some(at)) = (
+            self.source.filter(),
+            path.iter().position(|byte| *byte == b'/'),
+        ) {
             filter.check_entry(&path[at + 1..], &cid)?;
         }
         let entry = unixfs::stat(&self.source, cid).await?;
-        self.check(&entry, &path)
-            .map_err(|why| Error::message(format!("the entry {:?} cannot be packed: {why}", shown(&path))))?;
+        self.check(&entry, &path).map_err(|why| {
+            Error::message(format!(
+                "the entry {:?} cannot be packed: {why}",
+                shown(&path)
+            ))
+        })?;
         let header = header(&entry, &path, self.times);
         match &entry.kind {
             EntryKind::Directory => self.enter(cid, path).await?,
@@ -124,7 +138,10 @@ impl State {
         while let Some(directory) = self.open.last_mut() {
             if let Some(link) = directory.entries.next().await? {
                 let path = paths::join(&self.path, &link.name);
-                return Ok(Some((link.cid, path.map_err(|why| bad_name(&directory.cid, &link.name, why))?)));
+                return Ok(Some((
+                    link.cid,
+                    path.map_err(|why| bad_name(&directory.cid, &link.name, why))?,
+                )));
             }
             let (n_shared, rest) = &directory.parent_path;
             self.path.truncate(*n_shared);
@@ -142,7 +159,10 @@ impl State {
         };
         for (what, text) in [("path", path), ("target", target.unwrap_or_default())] {
             if text.len() > MAX_PATH_BYTES {
-                return Err(format!("its {what} has {} bytes, the limit is {MAX_PATH_BYTES}", text.len()));
+                return Err(format!(
+                    "its {what} has {} bytes, the limit is {MAX_PATH_BYTES}",
+                    text.len()
+                ));
             }
         }
         if target.is_some_and(|target| target.contains(&0)) {
@@ -150,15 +170,22 @@ impl State {
         }
         // The limit applies to both the number of open directories and the depth of the path. They can differ, because
         // entry names may contain `..` or `/`.
-        if entry.kind == EntryKind::Directory && self.open.len().max(paths::depth(path)) >= MAX_DEPTH {
-            return Err(format!("the tree is nested too deep, the limit is {MAX_DEPTH} levels"));
+        if entry.kind == EntryKind::Directory
+            && self.open.len().max(paths::depth(path)) >= MAX_DEPTH
+        {
+            return Err(format!(
+                "the tree is nested too deep, the limit is {MAX_DEPTH} levels"
+            ));
         }
         self.symlinks.admit(path, target)
     }
 
     /// Opens a directory and pushes it onto the stack of open directories.
     async fn enter(&mut self, cid: Cid, path: Vec<u8>) -> Result<(), Error> {
-        let max_bytes = self.open.last().map_or(MAX_LINK_BYTES, |parent| parent.entries.unused_bytes());
+        let max_bytes = self
+            .open
+            .last()
+            .map_or(MAX_LINK_BYTES, |parent| parent.entries.unused_bytes());
         let entries = Entries::open_within(&self.source, cid, max_bytes).await?;
         let entries = entries.ok_or_else(|| Error::message(format!("{cid} is no directory")))?;
         // Checking the names now lets an invalid name in the root directory fail the request before the response
@@ -167,16 +194,28 @@ impl State {
         for name in entries.known_names() {
             paths::check_name(name, depth).map_err(|why| bad_name(&cid, name, why))?;
         }
-        let n_shared = self.path.iter().zip(&path).take_while(|(one, other)| one == other).count();
+        let n_shared = self
+            .path
+            .iter()
+            .zip(&path)
+            .take_while(|(one, other)| one == other)
+            .count();
         let parent_path = (n_shared, self.path[n_shared..].to_vec());
         self.path = path;
-        self.open.push(OpenDirectory { cid, entries, parent_path });
+        self.open.push(OpenDirectory {
+            cid,
+            entries,
+            parent_path,
+        });
         Ok(())
     }
 }
 
 fn bad_name(directory: &Cid, name: &[u8], why: &str) -> Error {
-    Error::message(format!("the entry {:?} of {directory} cannot be packed: {why}", shown(name)))
+    Error::message(format!(
+        "the entry {:?} of {directory} cannot be packed: {why}",
+        shown(name)
+    ))
 }
 
 /// Returns the last [`MAX_SHOWN_BYTES`] bytes of a name for use in an error message.
@@ -220,12 +259,26 @@ fn header(entry: &Entry, name: &[u8], times: Times) -> Vec<u8> {
     if mtime != seconds || nanos > 0 {
         let total = (i128::from(seconds) * 1_000_000_000 + i128::from(nanos)).unsigned_abs();
         let sign = if seconds < 0 { "-" } else { "" };
-        let text = format!("{sign}{}.{:09}", total / 1_000_000_000, total % 1_000_000_000);
-        record("mtime", text.trim_end_matches('0').trim_end_matches('.').as_bytes());
+        let text = format!(
+            "{sign}{}.{:09}",
+            total / 1_000_000_000,
+            total % 1_000_000_000
+        );
+        record(
+            "mtime",
+            text.trim_end_matches('0').trim_end_matches('.').as_bytes(),
+        );
     }
     let mut out = Vec::new();
     if !records.is_empty() {
-        out.extend(ustar(b"PaxHeaders.0", b'x', 0o644, records.len() as u64, &[], mtime));
+        out.extend(ustar(
+            b"PaxHeaders.0",
+            b'x',
+            0o644,
+            records.len() as u64,
+            &[],
+            mtime,
+        ));
         out.extend_from_slice(&records);
         out.resize(out.len().next_multiple_of(BLOCK), 0);
     }
@@ -268,11 +321,19 @@ mod tests {
     #[tokio::test]
     async fn file_shorter_than_declared_fails_the_archive() {
         // The file contains the five bytes "hello", but its UnixFS metadata declares 1000 bytes.
-        let file = testing::block_with_codec(crate::DAG_PB, b"\x0a\x0c\x08\x02\x12\x05hello\x18\xe8\x07");
+        let file =
+            testing::block_with_codec(crate::DAG_PB, b"\x0a\x0c\x08\x02\x12\x05hello\x18\xe8\x07");
         let source = testing::source(std::slice::from_ref(&file));
         let entry = unixfs::stat(&source, file.cid).await.unwrap();
         assert_eq!(entry.size, 1000);
-        let packed = pack(source, entry, b"file".to_vec(), Times::default()).try_collect::<Vec<_>>().await;
-        assert!(packed.unwrap_err().to_string().contains("has 5 bytes, but is declared with 1000"));
+        let packed = pack(source, entry, b"file".to_vec(), Times::default())
+            .try_collect::<Vec<_>>()
+            .await;
+        assert!(
+            packed
+                .unwrap_err()
+                .to_string()
+                .contains("has 5 bytes, but is declared with 1000")
+        );
     }
 }

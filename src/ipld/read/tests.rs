@@ -27,12 +27,20 @@ impl Dag {
 
     fn node(&mut self, data: Vec<u8>, links: impl Iterator<Item = (String, Cid)>) -> Cid {
         let link = |(name, cid): (String, Cid)| {
-            PbLink::decode(&RawLink { hash: &cid.to_bytes(), name: Some(name.as_bytes()), tsize: None })
-                .unwrap()
+            PbLink::decode(&RawLink {
+                hash: &cid.to_bytes(),
+                name: Some(name.as_bytes()),
+                tsize: None,
+            })
+            .unwrap()
         };
         self.add(block_with_codec(
             crate::DAG_PB,
-            &Node { links: links.map(link).collect(), data: Some(data) }.encode(),
+            &Node {
+                links: links.map(link).collect(),
+                data: Some(data),
+            }
+            .encode(),
         ))
     }
 
@@ -50,23 +58,34 @@ impl Dag {
     pub(super) fn directory(&mut self, entries: &[Cid]) -> Cid {
         self.node(
             with_type(Kind::Directory),
-            entries.iter().enumerate().map(|(n, cid)| (n.to_string(), *cid)),
+            entries
+                .iter()
+                .enumerate()
+                .map(|(n, cid)| (n.to_string(), *cid)),
         )
     }
 
     /// Adds a shard without entries of its own. `salt` makes it distinct.
     fn shard(&mut self, shards: &[Cid], salt: usize) -> Cid {
-        let links = shards.iter().enumerate().map(|(n, cid)| (format!("{n:02X}"), *cid));
+        let links = shards
+            .iter()
+            .enumerate()
+            .map(|(n, cid)| (format!("{n:02X}"), *cid));
         self.node(hamt(256, &salt.to_be_bytes()), links)
     }
 
     /// Adds a sharded directory without any entry, whose shards are all distinct.
     pub(super) fn hollow_directory(&mut self) -> Cid {
         let branch = |first: usize| {
-            let shards: Vec<Cid> = (first..first + 256).map(|salt| self.shard(&[], salt)).collect();
+            let shards: Vec<Cid> = (first..first + 256)
+                .map(|salt| self.shard(&[], salt))
+                .collect();
             self.shard(&shards, 0)
         };
-        let branches: Vec<Cid> = (0..MAX_READS_WITHOUT_PROGRESS).step_by(256).map(branch).collect();
+        let branches: Vec<Cid> = (0..MAX_READS_WITHOUT_PROGRESS)
+            .step_by(256)
+            .map(branch)
+            .collect();
         self.shard(&branches, 0)
     }
 
@@ -82,23 +101,43 @@ impl Dag {
 fn export(root: Cid, allows_duplicates: bool) -> ExportSpec {
     let (path_blocks, rest) = (Vec::new(), Some((root, ExportScope::All)));
     let (skips_missing, includes_inlined, max_blocks) = (false, false, MAX_VISITED);
-    ExportSpec { root, path_blocks, rest, skips_missing, includes_inlined, allows_duplicates, max_blocks }
+    ExportSpec {
+        root,
+        path_blocks,
+        rest,
+        skips_missing,
+        includes_inlined,
+        allows_duplicates,
+        max_blocks,
+    }
 }
 
 async fn n_entries(source: &Source, cid: Cid) -> Result<usize, Error> {
-    Ok(Entries::open(source, cid).await?.unwrap().sorted().await?.count())
+    Ok(Entries::open(source, cid)
+        .await?
+        .unwrap()
+        .sorted()
+        .await?
+        .count())
 }
 
 async fn n_tar_pieces(source: &Source, cid: Cid) -> Result<usize, Error> {
-    let pieces =
-        tar::pack(source.clone(), unixfs::stat(source, cid).await?, b"x".to_vec(), tar::Times::default());
+    let pieces = tar::pack(
+        source.clone(),
+        unixfs::stat(source, cid).await?,
+        b"x".to_vec(),
+        tar::Times::default(),
+    );
     Ok(pieces.try_collect::<Vec<_>>().await?.len())
 }
 
 #[track_caller]
 pub(super) fn assert_over_budget<T>(result: Result<T, Error>) {
     let message = result.err().unwrap().to_string();
-    assert!(message.contains("limit of 8192 consecutive blocks without content"), "{message}");
+    assert!(
+        message.contains("limit of 8192 consecutive blocks without content"),
+        "{message}"
+    );
 }
 
 #[tokio::test]
@@ -106,7 +145,11 @@ async fn blocks_without_content_exhaust_the_budget() {
     let mut dag = Dag::default();
     let (directory, file) = (dag.hollow_directory(), dag.hollow_file());
     assert_over_budget(n_entries(&source(&dag.0), directory).await);
-    assert_over_budget(unixfs::bytes(source(&dag.0), file, 0..200).try_collect::<Vec<_>>().await);
+    assert_over_budget(
+        unixfs::bytes(source(&dag.0), file, 0..200)
+            .try_collect::<Vec<_>>()
+            .await,
+    );
     for root in [directory, file] {
         assert_over_budget(n_tar_pieces(&source(&dag.0), root).await);
     }
@@ -125,16 +168,26 @@ async fn false_size_fails_a_read_however_it_is_resumed() {
                 &[(inner, 4 + size)],
                 &[(inner, 4 + size), (leaf, 4)],
             ] {
-                let (root, total) = (dag.file(parts), parts.iter().map(|(_, size)| size).sum::<u64>());
+                let (root, total) = (
+                    dag.file(parts),
+                    parts.iter().map(|(_, size)| size).sum::<u64>(),
+                );
                 let mut offset = 0;
                 let refusal = loop {
-                    match unixfs::bytes(source(&dag.0), root, offset..total).boxed().try_next().await {
+                    match unixfs::bytes(source(&dag.0), root, offset..total)
+                        .boxed()
+                        .try_next()
+                        .await
+                    {
                         Ok(piece) => offset += piece.unwrap().len() as u64,
                         Err(error) => break error.to_string(),
                     }
                     assert!(offset < total, "{parts:?}");
                 };
-                assert!(refusal.contains(&format!("has 4 bytes, but is declared with {size}")), "{refusal}");
+                assert!(
+                    refusal.contains(&format!("has 4 bytes, but is declared with {size}")),
+                    "{refusal}"
+                );
             }
         }
     }
@@ -148,8 +201,12 @@ async fn every_range_of_a_file_with_empty_parts_is_read() {
     let root = dag.file(&[(inner, 2), (empty, 0), (leaf, 2), (empty, 0)]);
     for start in 0..=4 {
         for end in start..=4 {
-            let pieces = unixfs::bytes_with_prefetch(source(&dag.0), root, start as u64..end as u64, 1);
-            assert_eq!(pieces.try_collect::<Vec<_>>().await.unwrap().concat(), &b"abcd"[start..end]);
+            let pieces =
+                unixfs::bytes_with_prefetch(source(&dag.0), root, start as u64..end as u64, 1);
+            assert_eq!(
+                pieces.try_collect::<Vec<_>>().await.unwrap().concat(),
+                &b"abcd"[start..end]
+            );
         }
     }
 }
@@ -175,7 +232,10 @@ async fn wide_directory_of_empty_files_is_within_the_budget() {
     let source = source(&dag.0);
     assert_eq!(n_entries(&source, root).await.unwrap(), n);
     assert_eq!(n_tar_pieces(&source, root).await.unwrap(), 1 + n + 1);
-    let sections: Vec<_> = car::write(source, export(root, true)).try_collect().await.unwrap();
+    let sections: Vec<_> = car::write(source, export(root, true))
+        .try_collect()
+        .await
+        .unwrap();
     assert_eq!(sections.len(), 2 + n);
 }
 
@@ -184,24 +244,36 @@ fn each_distinct_block_is_visited_once_whatever_the_shape() {
     histories("WALK", 6, |seed| {
         let (mut dag, mut chance) = (Dag::default(), Chance::new(seed));
         // Each level links to every node of the level below, so the number of paths grows exponentially.
-        let (n_levels, width, n_repeats) = [(9000, 1, 2), (2, 9000, 1), (30, 4, 30)][seed as usize % 3];
-        let mut level: Vec<Cid> = (0..width).map(|n| dag.leaf(format!("{n}").as_bytes())).collect();
+        let (n_levels, width, n_repeats) =
+            [(9000, 1, 2), (2, 9000, 1), (30, 4, 30)][seed as usize % 3];
+        let mut level: Vec<Cid> = (0..width)
+            .map(|n| dag.leaf(format!("{n}").as_bytes()))
+            .collect();
         for _ in 0..n_levels {
             let n_nodes = 1 + chance.below(width.min(3));
-            level = (0..n_nodes).map(|n| dag.directory(&level.repeat(n_repeats + n))).collect();
+            level = (0..n_nodes)
+                .map(|n| dag.directory(&level.repeat(n_repeats + n)))
+                .collect();
         }
         let root = dag.directory(&level);
         let all: HashSet<Cid> = dag.0.iter().map(|block| block.cid).collect();
-        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
-            let (mut walk, mut visited) = (Distinct::new(source(&dag.0), MAX_LINK_BYTES), vec![root]);
-            walk.descend(root).await.unwrap();
-            while let Some(link) = walk.next().await.unwrap() {
-                walk.descend(link.cid).await.unwrap();
-                visited.push(link.cid);
-            }
-            assert_eq!((visited.len(), HashSet::from_iter(visited)), (all.len(), all.clone()));
-            let sections = car::write(source(&dag.0), export(root, false)).map(Result::unwrap);
-            assert_eq!(sections.count().await, 1 + all.len());
-        });
+        tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap()
+            .block_on(async {
+                let (mut walk, mut visited) =
+                    (Distinct::new(source(&dag.0), MAX_LINK_BYTES), vec![root]);
+                walk.descend(root).await.unwrap();
+                while let Some(link) = walk.next().await.unwrap() {
+                    walk.descend(link.cid).await.unwrap();
+                    visited.push(link.cid);
+                }
+                assert_eq!(
+                    (visited.len(), HashSet::from_iter(visited)),
+                    (all.len(), all.clone())
+                );
+                let sections = car::write(source(&dag.0), export(root, false)).map(Result::unwrap);
+                assert_eq!(sections.count().await, 1 + all.len());
+            });
     });
 }

@@ -79,8 +79,21 @@ pub struct Tree {
 impl Tree {
     pub fn new(source: Source, root: Cid) -> Result<Self, Error> {
         let mut walk = Walk::new(source);
-        walk.push(&root, Place { role: Role::Entry, depth: 0, level: 0, number: 0 })?;
-        Ok(Self { walk, position: Vec::new(), path: Vec::new(), path_lengths: Vec::new() })
+        walk.push(
+            &root,
+            Place {
+                role: Role::Entry,
+                depth: 0,
+                level: 0,
+                number: 0,
+            },
+        )?;
+        Ok(Self {
+            walk,
+            position: Vec::new(),
+            path: Vec::new(),
+            path_lengths: Vec::new(),
+        })
     }
 
     /// Returns the position of the latest step.
@@ -95,7 +108,9 @@ impl Tree {
 
     /// Returns the next block, without reading it.
     pub async fn next(&mut self) -> Result<Option<Step>, Error> {
-        let Some((link, place)) = self.walk.next().await? else { return Ok(None) };
+        let Some((link, place)) = self.walk.next().await? else {
+            return Ok(None);
+        };
         let (level, depth) = (usize::from(place.level), usize::from(place.depth));
         if level > 0 {
             self.position.truncate(level - 1);
@@ -103,7 +118,8 @@ impl Tree {
         }
         if place.role == Role::Entry {
             self.path_lengths.truncate(depth);
-            self.path.truncate(self.path_lengths.last().copied().unwrap_or(0));
+            self.path
+                .truncate(self.path_lengths.last().copied().unwrap_or(0));
             self.path.extend((depth > 1).then_some(b'/'));
             self.path.extend_from_slice(&link.name);
             self.path_lengths.push(self.path.len());
@@ -121,15 +137,25 @@ impl Tree {
             )));
         }
         let long = link.long_cid.as_deref().and_then(inline::block_of_long);
-        let inlined = long.map(|block| block.data).or_else(|| inline::inline_block(&link.cid));
+        let inlined = long
+            .map(|block| block.data)
+            .or_else(|| inline::inline_block(&link.cid));
         let entry = (place.role == Role::Entry).then_some((depth, link.name));
-        Ok(Some(Step { cid: link.cid, inlined, entry, place }))
+        Ok(Some(Step {
+            cid: link.cid,
+            inlined,
+            entry,
+            place,
+        }))
     }
 
     /// Reads the block of a step from the source.
     pub async fn read(&mut self, step: &Step) -> Result<Part, Error> {
-        if let Some(filter) =
-            self.walk.source.filter().filter(|_| step.entry.is_some() && !self.path.is_empty())
+        if let Some(filter) = self
+            .walk
+            .source
+            .filter()
+            .filter(|_| step.entry.is_some() && !self.path.is_empty())
         {
             filter.check_entry(&self.path, &step.cid)?;
         }
@@ -150,7 +176,10 @@ impl Tree {
 
     async fn expand(&mut self, step: &Step, block: Bytes) -> Result<Part, Error> {
         let (cid, place) = (step.cid, step.place);
-        let part = self.walk.expand(cid, block, move |block| open(cid, place, block)).await?;
+        let part = self
+            .walk
+            .expand(cid, block, move |block| open(cid, place, block))
+            .await?;
         if part.entry.is_some() || !part.content.is_empty() {
             self.walk.source.record_progress();
         }
@@ -160,10 +189,15 @@ impl Tree {
     /// Makes the block at a position the next step of a new traversal. It reads only the blocks above that one.
     async fn seek(&mut self, position: &[u32]) -> Result<(), Error> {
         for number in position {
-            let Some(step) = self.next().await? else { break };
+            let Some(step) = self.next().await? else {
+                break;
+            };
             self.walk.source.record_progress();
             if self.read(&step).await?.n_links <= *number as usize {
-                return Err(Error::NoPath(format!("the block {} has no link number {number}", step.cid)));
+                return Err(Error::NoPath(format!(
+                    "the block {} has no link number {number}",
+                    step.cid
+                )));
             }
             for _ in 0..*number {
                 self.walk.next().await?;
@@ -175,8 +209,9 @@ impl Tree {
 
 /// Decodes a block, and returns it with its links.
 fn open(cid: Cid, place: Place, block: Bytes) -> Result<(Part, LinkList<Place>), Error> {
-    let invalid =
-        |fault: &dyn std::fmt::Display| Error::Message(format!("{cid} is not valid UnixFS: {fault}"));
+    let invalid = |fault: &dyn std::fmt::Display| {
+        Error::Message(format!("{cid} is not valid UnixFS: {fault}"))
+    };
     let (kind, fanout, content) = match cid.codec() {
         RAW => (Kind::Raw, 0, block.clone()),
         _ => {
@@ -206,12 +241,28 @@ fn open(cid: Cid, place: Place, block: Bytes) -> Result<(Part, LinkList<Place>),
                 }
                 _ => (Role::Chunk, PbLink::unnamed(link.cid, link.long_cid)),
             };
-            links.push(&link, Place { role, depth, level: place.level + 1, number: links.n_links() as u32 })
+            links.push(
+                &link,
+                Place {
+                    role,
+                    depth,
+                    level: place.level + 1,
+                    number: links.n_links() as u32,
+                },
+            )
         });
         visited.map_err(Error::message)?;
     }
     let content = if is_file { content } else { Bytes::new() };
-    Ok((Part { block, entry, content, n_links: links.n_links() }, links))
+    Ok((
+        Part {
+            block,
+            entry,
+            content,
+            n_links: links.n_links(),
+        },
+        links,
+    ))
 }
 
 /// Streams the blocks of a tree from a position on, as a CAR file. It fails at once if the first block cannot be read.
@@ -235,7 +286,9 @@ pub async fn write(
     let mut pieces = blocks.try_flatten().fuse().boxed();
     let first = pieces.try_next().await?;
     let header = section(&car::header(&[root]), &[]);
-    Ok(stream::iter([header].into_iter().chain(first).map(Ok)).chain(pieces).boxed())
+    Ok(stream::iter([header].into_iter().chain(first).map(Ok))
+        .chain(pieces)
+        .boxed())
 }
 
 /// Encodes the section of a block without copying a large one.

@@ -34,7 +34,14 @@ pub struct Entry {
 
 impl Entry {
     fn of_raw(cid: Cid, size: u64) -> Self {
-        Self { cid, kind: EntryKind::File, size, total: size, mode: None, mtime: None }
+        Self {
+            cid,
+            kind: EntryKind::File,
+            size,
+            total: size,
+            mode: None,
+            mtime: None,
+        }
     }
 
     /// Returns the mode as Kubo reports it: as Go's `fs.FileMode`, which has its own bits for the type, setuid, setgid
@@ -45,7 +52,8 @@ impl Entry {
             EntryKind::Directory => 1 << 31,
             EntryKind::Symlink(_) => 1 << 27,
         };
-        self.mode.map(|mode| kind | (mode & 0o6000) << 12 | (mode & 0o1000) << 11 | mode & 0o777)
+        self.mode
+            .map(|mode| kind | (mode & 0o6000) << 12 | (mode & 0o1000) << 11 | mode & 0o777)
     }
 }
 
@@ -79,14 +87,28 @@ pub(super) fn describe(cid: Cid, block: &[u8]) -> Result<Entry, Error> {
         Kind::Symlink => (EntryKind::Symlink(unixfs.data), size),
         Kind::Metadata => return Err(Error::message("unrecognized object in IPFS")),
     };
-    let mode = unixfs.mode.map(|mode| mode & 0o7777).filter(|mode| *mode != 0);
+    let mode = unixfs
+        .mode
+        .map(|mode| mode & 0o7777)
+        .filter(|mode| *mode != 0);
     let mtime = unixfs.mtime.filter(|(_, nanos)| *nanos < 1_000_000_000);
-    Ok(Entry { cid, kind, size, total, mode, mtime })
+    Ok(Entry {
+        cid,
+        kind,
+        size,
+        total,
+        mode,
+        mtime,
+    })
 }
 
 /// Rejects a CID whose codec is not dag-pb.
 pub fn check_codec(cid: &Cid) -> Result<(), Error> {
-    if cid.codec() == DAG_PB { Ok(()) } else { Err(Error::message("unrecognized node type")) }
+    if cid.codec() == DAG_PB {
+        Ok(())
+    } else {
+        Err(Error::message("unrecognized node type"))
+    }
 }
 
 /// Decodes the UnixFS message in a dag-pb block.
@@ -98,7 +120,8 @@ pub fn decode(block: &[u8]) -> Result<UnixFs, Error> {
 /// Like [`decode`], but returns the data field without copying it.
 pub(super) fn decode_apart(block: &Bytes) -> Result<(UnixFs, Bytes), Error> {
     let message = pb::read(block, |_| Ok(())).map_err(Error::message)?;
-    let (unixfs, data) = UnixFs::decode_apart(message.unwrap_or_default()).map_err(Error::message)?;
+    let (unixfs, data) =
+        UnixFs::decode_apart(message.unwrap_or_default()).map_err(Error::message)?;
     Ok((unixfs, block.slice_ref(data)))
 }
 
@@ -138,11 +161,17 @@ pub fn bytes_with_prefetch(
         ahead: VecDeque::new(),
         blocks: FuturesOrdered::new(),
     };
-    reader.request(cid, Position { start: 0, size: None, depth: 1 });
-    stream::try_unfold(
-        reader,
-        |mut reader| async move { Ok(reader.next().await?.map(|piece| (piece, reader))) },
-    )
+    reader.request(
+        cid,
+        Position {
+            start: 0,
+            size: None,
+            depth: 1,
+        },
+    );
+    stream::try_unfold(reader, |mut reader| async move {
+        Ok(reader.next().await?.map(|piece| (piece, reader)))
+    })
 }
 
 /// Byte offset, size and depth of a DAG node within its file.
@@ -174,11 +203,20 @@ impl FileReader {
             }
             // Parts that are declared empty are checked before the piece that precedes them is released, because a
             // client that stops or resumes after that piece would never see the error.
-            if piece.is_some() && self.ahead.front().is_none_or(|(_, next)| next.size != Some(0)) {
+            if piece.is_some()
+                && self
+                    .ahead
+                    .front()
+                    .is_none_or(|(_, next)| next.size != Some(0))
+            {
                 return Ok(piece);
             }
-            let Some((cid, position)) = self.ahead.pop_front() else { return Ok(None) };
-            let Some(block) = self.blocks.next().await else { return Ok(None) };
+            let Some((cid, position)) = self.ahead.pop_front() else {
+                return Ok(None);
+            };
+            let Some(block) = self.blocks.next().await else {
+                return Ok(None);
+            };
             let mut data = block?;
             if cid.codec() == RAW {
                 check_size(&cid, data.len() as u64, position.size)?;
@@ -196,11 +234,17 @@ impl FileReader {
     fn request(&mut self, cid: Cid, position: Position) {
         let source = self.walk.source.clone();
         self.ahead.push_back((cid, position));
-        self.blocks.push_back(Box::pin(async move { source.block(cid).await }));
+        self.blocks
+            .push_back(Box::pin(async move { source.block(cid).await }));
     }
 
     /// Schedules the children of a DAG node to be read next, and returns the file bytes stored in the node itself.
-    async fn descend(&mut self, cid: Cid, position: Position, block: Bytes) -> Result<Bytes, Error> {
+    async fn descend(
+        &mut self,
+        cid: Cid,
+        position: Position,
+        block: Bytes,
+    ) -> Result<Bytes, Error> {
         let range = self.range.clone();
         let (data, children) = match is_plain_leaf(&cid, &block) {
             true => open(&cid, position, &block, &range)?,
@@ -241,23 +285,39 @@ fn open(
     let mut children = LinkList::new();
     let visited = pb::each_link(block, |link| {
         if position.depth == MAX_DEPTH {
-            return Err(format!("{cid} is nested too deep: the limit for a file is {MAX_DEPTH} levels"));
+            return Err(format!(
+                "{cid} is nested too deep: the limit for a file is {MAX_DEPTH} levels"
+            ));
         }
-        let size = sizes.next().ok_or_else(|| format!("{cid} does not say how large its parts are"))?;
-        let end = start.checked_add(*size).ok_or_else(|| format!("{cid} has more bytes than there are"))?;
+        let size = sizes
+            .next()
+            .ok_or_else(|| format!("{cid} does not say how large its parts are"))?;
+        let end = start
+            .checked_add(*size)
+            .ok_or_else(|| format!("{cid} has more bytes than there are"))?;
         let is_needed = match size {
             0 => (range.start..=range.end).contains(&start),
             _ => start.max(range.start) < end.min(range.end),
         };
         if is_needed {
-            children.push(&link, Position { start, size: Some(*size), depth: position.depth + 1 })?;
+            children.push(
+                &link,
+                Position {
+                    start,
+                    size: Some(*size),
+                    depth: position.depth + 1,
+                },
+            )?;
         }
         start = end;
         Ok(())
     });
     visited.map_err(Error::message)?;
     // Only the root's `filesize` matters, because the offset of every other node comes from its parent.
-    let declared = position.size.or(unixfs.file_size).unwrap_or(data.len() as u64);
+    let declared = position
+        .size
+        .or(unixfs.file_size)
+        .unwrap_or(data.len() as u64);
     check_size(cid, start - position.start, Some(declared))?;
     Ok((data, children))
 }

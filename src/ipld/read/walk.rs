@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use cluster_compat::types::Cid;
 
-pub use super::links::{Fingerprint, LinkList, MAX_LINK_BYTES, MAX_PIN_LINK_BYTES, MAX_VISITED, Visited};
+pub use super::links::{
+    Fingerprint, LinkList, MAX_LINK_BYTES, MAX_PIN_LINK_BYTES, MAX_VISITED, Visited,
+};
 use super::{Error, Source};
 use crate::pb::PbLink;
 use crate::unixfs::is_plain_leaf;
@@ -25,7 +27,10 @@ impl<T: Send + 'static> Walk<T> {
 
     /// Creates a traversal whose pending links may use `max_bytes` of memory.
     pub(super) fn with_limit(source: Source, max_bytes: usize) -> Self {
-        Self { source, pending: LinkList::with_limit(max_bytes) }
+        Self {
+            source,
+            pending: LinkList::with_limit(max_bytes),
+        }
     }
 
     /// Makes a block the next one to visit.
@@ -79,7 +84,10 @@ pub struct Distinct {
 impl Distinct {
     /// Creates a traversal whose pending links may use `max_bytes` of memory.
     pub fn new(source: Source, max_bytes: usize) -> Self {
-        Self { walk: Walk::with_limit(source, max_bytes), seen: Visited::with_limit(MAX_VISITED) }
+        Self {
+            walk: Walk::with_limit(source, max_bytes),
+            seen: Visited::with_limit(MAX_VISITED),
+        }
     }
 
     /// Counts a block as visited.
@@ -101,7 +109,9 @@ impl Distinct {
     pub async fn descend(&mut self, cid: Cid) -> Result<u64, Error> {
         self.walk.source.record_progress();
         self.walk
-            .descend(cid, move |block| Ok((block.len() as u64, LinkList::of_block(&cid, &block, ())?)))
+            .descend(cid, move |block| {
+                Ok((block.len() as u64, LinkList::of_block(&cid, &block, ())?))
+            })
             .await
     }
 }

@@ -7,22 +7,42 @@ async fn block_read_errors_count_as_damage() {
     let (kubo, client) = fake().await;
     kubo.set_pinned(ALPHA, "recursive");
     for (message, is_damage) in [
-        ("error traversing DAG: block was not found locally (offline): ipld: could not find QmX", true),
+        (
+            "error traversing DAG: block was not found locally (offline): ipld: could not find QmX",
+            true,
+        ),
         ("block in storage has different hash than requested", true),
         ("error traversing DAG: unexpected EOF", true),
         ("error traversing DAG: proto: invalid field number", true),
-        ("protobuf: (PBNode) invalid wireType, expected 2, got 3", true),
-        ("error traversing DAG: read blocks/AB/CIQ.data: is a directory", true),
+        (
+            "protobuf: (PBNode) invalid wireType, expected 2, got 3",
+            true,
+        ),
+        (
+            "error traversing DAG: read blocks/AB/CIQ.data: is a directory",
+            true,
+        ),
         ("open /data/file: no such file or directory", true),
         ("open blocks/AB/CIQ.data: too many open files", false),
         ("json: unsupported value: NaN", true),
-        ("no decoder registered for multicodec code 133 (0x85)", false),
+        (
+            "no decoder registered for multicodec code 133 (0x85)",
+            false,
+        ),
         ("context canceled", false),
     ] {
         let body = format!("{{\"Message\":\"{message}\",\"Code\":0,\"Type\":\"error\"}}");
-        kubo.set_rules(vec![Rule::reply("dag/stat", "500 Internal Server Error", &body)]);
+        kubo.set_rules(vec![Rule::reply(
+            "dag/stat",
+            "500 Internal Server Error",
+            &body,
+        )]);
         let found = client.verify(&pin(ALPHA, -1)).await;
-        assert_eq!(matches!(found, Ok(Verified::Damaged(_))), is_damage, "{message}: {found:?}");
+        assert_eq!(
+            matches!(found, Ok(Verified::Damaged(_))),
+            is_damage,
+            "{message}: {found:?}"
+        );
         assert_eq!(found.is_err(), !is_damage, "{message}");
     }
 }
@@ -34,11 +54,25 @@ async fn empty_file_is_not_damaged() {
     let empty = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
     kubo.set_pinned(empty, "recursive");
     let body = "{\"Message\":\"json: unsupported value: NaN\",\"Code\":0,\"Type\":\"error\"}";
-    kubo.set_rules(vec![Rule::reply("dag/stat", "500 Internal Server Error", body)]);
-    assert_eq!(client.verify(&pin(empty, -1)).await.unwrap(), Verified::Whole);
+    kubo.set_rules(vec![Rule::reply(
+        "dag/stat",
+        "500 Internal Server Error",
+        body,
+    )]);
+    assert_eq!(
+        client.verify(&pin(empty, -1)).await.unwrap(),
+        Verified::Whole
+    );
     kubo.set_pinned(ALPHA, "direct");
-    kubo.set_rules(vec![Rule::reply("block/stat", "200 OK", r#"{"Key":"","Size":0}"#)]);
-    assert!(matches!(client.verify(&pin(ALPHA, 0)).await, Ok(Verified::Damaged(_))));
+    kubo.set_rules(vec![Rule::reply(
+        "block/stat",
+        "200 OK",
+        r#"{"Key":"","Size":0}"#,
+    )]);
+    assert!(matches!(
+        client.verify(&pin(ALPHA, 0)).await,
+        Ok(Verified::Damaged(_))
+    ));
 }
 
 #[tokio::test]
@@ -48,7 +82,13 @@ async fn emptied_block_is_noticed_without_the_trailer() {
     kubo.set_pinned(empty, "recursive");
     kubo.set_pinned(ALPHA, "recursive");
     kubo.set_rules(vec![Rule::reply("dag/stat", "200 OK", "")]);
-    assert!(matches!(client.verify(&pin(ALPHA, -1)).await, Ok(Verified::Damaged(_))));
+    assert!(matches!(
+        client.verify(&pin(ALPHA, -1)).await,
+        Ok(Verified::Damaged(_))
+    ));
     kubo.set_rules(vec![Rule::reply("dag/stat", "200 OK", "")]);
-    assert_eq!(client.verify(&pin(empty, -1)).await.unwrap(), Verified::Whole);
+    assert_eq!(
+        client.verify(&pin(empty, -1)).await.unwrap(),
+        Verified::Whole
+    );
 }

@@ -37,17 +37,27 @@ pub(super) fn candidates(
     listening: &[Multiaddr],
     announced: &[Multiaddr],
 ) -> BTreeSet<Multiaddr> {
-    let is_testable =
-        |addr: &Multiaddr| addrs::is_plain_socket(addr) && addrs::is_public(addr) && !addrs::is_relayed(addr);
+    let is_testable = |addr: &Multiaddr| {
+        addrs::is_plain_socket(addr) && addrs::is_public(addr) && !addrs::is_relayed(addr)
+    };
     let observed: Vec<&Multiaddr> = observed.iter().filter(|addr| is_testable(addr)).collect();
     let mut found: Vec<Multiaddr> = announced.to_vec();
     for is_v4 in [true, false] {
         let is_of_version = |ip: &IpAddr| ip.is_ipv4() == is_v4;
-        let exposed =
-            |own: &&Multiaddr| addrs::ip(own).is_some_and(|ip| is_of_version(&ip) && !ip.is_loopback());
-        for ip in most_frequent(observed.iter().filter_map(|addr| addrs::ip(addr)).filter(is_of_version)) {
+        let exposed = |own: &&Multiaddr| {
+            addrs::ip(own).is_some_and(|ip| is_of_version(&ip) && !ip.is_loopback())
+        };
+        for ip in most_frequent(
+            observed
+                .iter()
+                .filter_map(|addr| addrs::ip(addr))
+                .filter(is_of_version),
+        ) {
             found.extend(
-                listening.iter().filter(exposed).filter_map(|own| own.replace(0, |_| Some(ip.into()))),
+                listening
+                    .iter()
+                    .filter(exposed)
+                    .filter_map(|own| own.replace(0, |_| Some(ip.into()))),
             );
         }
     }
@@ -92,7 +102,8 @@ struct State {
 
 impl State {
     fn is_reachable(&self, now: Instant) -> bool {
-        self.confirmed_at.is_some_and(|at| now < at + CONFIRMATION_LIFETIME)
+        self.confirmed_at
+            .is_some_and(|at| now < at + CONFIRMATION_LIFETIME)
     }
 }
 
@@ -101,8 +112,11 @@ impl Addresses {
     /// node has moved, so the reachable addresses are then tested again soon.
     pub(super) fn update(&mut self, candidates: BTreeSet<Multiaddr>, now: Instant) {
         let known: BTreeSet<_> = self.tested.keys().map(addrs::ip).collect();
-        let has_moved = candidates.iter().any(|addr| !known.contains(&addrs::ip(addr)));
-        self.tested.retain(|addr, state| candidates.contains(addr) || state.is_reachable(now));
+        let has_moved = candidates
+            .iter()
+            .any(|addr| !known.contains(&addrs::ip(addr)));
+        self.tested
+            .retain(|addr, state| candidates.contains(addr) || state.is_reachable(now));
         for state in self.tested.values_mut().filter(|_| has_moved) {
             if let Some(at) = state.confirmed_at {
                 state.due_at = state.due_at.min(at + FIRST_BACKOFF);
@@ -110,7 +124,12 @@ impl Addresses {
         }
         for addr in candidates {
             if self.tested.len() < 2 * MAX_CANDIDATES {
-                let untested = State { confirmed_at: None, n_attempts: 0, n_failures: 0, due_at: now };
+                let untested = State {
+                    confirmed_at: None,
+                    n_attempts: 0,
+                    n_failures: 0,
+                    due_at: now,
+                };
                 self.tested.entry(addr).or_insert(untested);
             }
         }
@@ -124,16 +143,28 @@ impl Addresses {
     /// Returns the addresses whose test is due. Announced ones come first, because each failing test occupies a server
     /// for many seconds. Then come new ones, and then the longest waiting.
     pub(super) fn due(&self, now: Instant) -> Vec<Multiaddr> {
-        let mut due: Vec<_> = self.tested.iter().filter(|(_, state)| state.due_at <= now).collect();
-        due.sort_by_key(|(_, state)| (!state.is_reachable(now), state.n_attempts > 0, state.due_at));
+        let mut due: Vec<_> = self
+            .tested
+            .iter()
+            .filter(|(_, state)| state.due_at <= now)
+            .collect();
+        due.sort_by_key(|(_, state)| {
+            (!state.is_reachable(now), state.n_attempts > 0, state.due_at)
+        });
         due.into_iter().map(|(addr, _)| addr.clone()).collect()
     }
 
     pub(super) fn record(&mut self, addr: &Multiaddr, outcome: Outcome, now: Instant) {
-        let Some(state) = self.tested.get_mut(addr) else { return };
+        let Some(state) = self.tested.get_mut(addr) else {
+            return;
+        };
         if outcome == Outcome::Reached {
-            *state =
-                State { confirmed_at: Some(now), n_attempts: 0, n_failures: 0, due_at: now + RETEST_EVERY };
+            *state = State {
+                confirmed_at: Some(now),
+                n_attempts: 0,
+                n_failures: 0,
+                due_at: now + RETEST_EVERY,
+            };
             return;
         }
         state.due_at = now + MAX_BACKOFF.min(FIRST_BACKOFF * (1 << state.n_attempts.min(8)));
@@ -143,23 +174,35 @@ impl Addresses {
         let has_left = state.confirmed_at.is_some()
             && addrs::ip(addr).is_some_and(|ip| {
                 !self.observed.contains(&ip)
-                    && self.observed.iter().any(|seen| seen.is_ipv4() == ip.is_ipv4())
+                    && self
+                        .observed
+                        .iter()
+                        .any(|seen| seen.is_ipv4() == ip.is_ipv4())
             });
-        state.n_failures = state.n_failures.saturating_add(u32::from(outcome == Outcome::Failed || has_left));
+        state.n_failures = state
+            .n_failures
+            .saturating_add(u32::from(outcome == Outcome::Failed || has_left));
         if state.n_failures >= MAX_FAILURES {
             state.confirmed_at = None;
         }
     }
 
     pub(super) fn verdict(&mut self, now: Instant) -> Verdict {
-        let reachable = self.tested.iter().filter(|(_, state)| state.is_reachable(now));
+        let reachable = self
+            .tested
+            .iter()
+            .filter(|(_, state)| state.is_reachable(now));
         let reachable: BTreeSet<Multiaddr> = reachable.map(|(addr, _)| addr.clone()).collect();
         // An address for which there is no server, such as one of the other IP version, must not hold up the verdict.
-        let is_tried = |state: &State| state.n_attempts > 0 || now >= state.due_at + 2 * FIRST_BACKOFF;
-        let have_all_failed =
-            self.tested.values().all(is_tried) && self.tested.values().any(|state| state.n_failures > 0);
+        let is_tried =
+            |state: &State| state.n_attempts > 0 || now >= state.due_at + 2 * FIRST_BACKOFF;
+        let have_all_failed = self.tested.values().all(is_tried)
+            && self.tested.values().any(|state| state.n_failures > 0);
         self.is_private = reachable.is_empty() && (self.is_private || have_all_failed);
-        Verdict { reachable, is_private: self.is_private }
+        Verdict {
+            reachable,
+            is_private: self.is_private,
+        }
     }
 }
 
@@ -175,19 +218,35 @@ mod tests {
     }
 
     /// Runs all due tests. Only the `open` addresses are reached.
-    fn round(addresses: &mut Addresses, candidates: &[&str], open: &[&str], now: Instant) -> Verdict {
+    fn round(
+        addresses: &mut Addresses,
+        candidates: &[&str],
+        open: &[&str],
+        now: Instant,
+    ) -> Verdict {
         addresses.update(parse(candidates), now);
         for addr in addresses.due(now) {
             let is_open = open.contains(&addr.to_string().as_str());
-            addresses.record(&addr, if is_open { Outcome::Reached } else { Outcome::Failed }, now);
+            addresses.record(
+                &addr,
+                if is_open {
+                    Outcome::Reached
+                } else {
+                    Outcome::Failed
+                },
+                now,
+            );
         }
         addresses.verdict(now)
     }
 
     #[test]
     fn one_observation_yields_every_transport() {
-        let listening =
-            ["/ip4/10.0.0.2/tcp/4001", "/ip4/10.0.0.2/udp/4001/quic-v1", "/ip4/127.0.0.1/tcp/1/ws"];
+        let listening = [
+            "/ip4/10.0.0.2/tcp/4001",
+            "/ip4/10.0.0.2/udp/4001/quic-v1",
+            "/ip4/127.0.0.1/tcp/1/ws",
+        ];
         let listening: Vec<_> = parse(&listening);
         let observed: Vec<_> = parse(&["/ip4/11.1.0.1/tcp/50000", "/ip4/10.0.0.2/tcp/4001"]);
         assert_eq!(
@@ -199,39 +258,77 @@ mod tests {
     #[test]
     fn observations_of_a_minority_are_not_tested() {
         let mut observed: Vec<_> = parse(&[TCP, TCP]);
-        observed.extend((0..100).map(|n| format!("/ip4/9.0.0.{n}/tcp/1").parse::<Multiaddr>().unwrap()));
-        let found = candidates(&observed, &parse::<Vec<_>>(&["/ip4/10.0.0.2/tcp/4001"]), &[]);
-        assert!(found.contains(&observed[0]) && found.len() <= 3, "{found:?}");
+        observed.extend((0..100).map(|n| {
+            format!("/ip4/9.0.0.{n}/tcp/1")
+                .parse::<Multiaddr>()
+                .unwrap()
+        }));
+        let found = candidates(
+            &observed,
+            &parse::<Vec<_>>(&["/ip4/10.0.0.2/tcp/4001"]),
+            &[],
+        );
+        assert!(
+            found.contains(&observed[0]) && found.len() <= 3,
+            "{found:?}"
+        );
     }
 
     #[test]
     fn each_address_is_confirmed_and_withdrawn_separately() {
         let (mut addresses, start, both) = (Addresses::default(), Instant::now(), [TCP, QUIC]);
-        assert_eq!(round(&mut addresses, &both, &[TCP], start).reachable, parse(&[TCP]));
-        assert_eq!(round(&mut addresses, &both, &both, start + FIRST_BACKOFF).reachable, parse(&both));
+        assert_eq!(
+            round(&mut addresses, &both, &[TCP], start).reachable,
+            parse(&[TCP])
+        );
+        assert_eq!(
+            round(&mut addresses, &both, &both, start + FIRST_BACKOFF).reachable,
+            parse(&both)
+        );
         let later = start + FIRST_BACKOFF + RETEST_EVERY;
-        assert_eq!(round(&mut addresses, &both, &[QUIC], later).reachable, parse(&both));
-        assert_eq!(round(&mut addresses, &both, &[QUIC], later + FIRST_BACKOFF).reachable, parse(&[QUIC]));
+        assert_eq!(
+            round(&mut addresses, &both, &[QUIC], later).reachable,
+            parse(&both)
+        );
+        assert_eq!(
+            round(&mut addresses, &both, &[QUIC], later + FIRST_BACKOFF).reachable,
+            parse(&[QUIC])
+        );
     }
 
     #[test]
     fn old_address_is_withdrawn_soon_after_a_move() {
-        let (mut addresses, start, new) = (Addresses::default(), Instant::now(), ["/ip4/11.2.0.1/tcp/4001"]);
+        let (mut addresses, start, new) = (
+            Addresses::default(),
+            Instant::now(),
+            ["/ip4/11.2.0.1/tcp/4001"],
+        );
         round(&mut addresses, &[TCP], &[TCP], start);
         round(&mut addresses, &new, &new, start + FIRST_BACKOFF);
-        assert_eq!(round(&mut addresses, &new, &new, start + 2 * FIRST_BACKOFF).reachable, parse(&new));
+        assert_eq!(
+            round(&mut addresses, &new, &new, start + 2 * FIRST_BACKOFF).reachable,
+            parse(&new)
+        );
     }
 
     #[test]
     fn refused_tests_withdraw_an_address_only_if_peers_see_the_node_elsewhere() {
-        for (seen, stays) in [(QUIC, true), ("/ip6/2a00::1/tcp/1", true), ("/ip4/11.2.0.1/tcp/1", false)] {
+        for (seen, stays) in [
+            (QUIC, true),
+            ("/ip6/2a00::1/tcp/1", true),
+            ("/ip4/11.2.0.1/tcp/1", false),
+        ] {
             let (mut addresses, now) = (Addresses::default(), Instant::now());
             round(&mut addresses, &[TCP], &[TCP], now);
             addresses.observe(&parse::<Vec<_>>(&[seen]));
             for _ in 0..MAX_FAILURES {
                 addresses.record(&TCP.parse().unwrap(), Outcome::Untested, now);
             }
-            assert_eq!(!addresses.verdict(now).reachable.is_empty(), stays, "{seen}");
+            assert_eq!(
+                !addresses.verdict(now).reachable.is_empty(),
+                stays,
+                "{seen}"
+            );
         }
     }
 
@@ -239,8 +336,15 @@ mod tests {
     fn doubtful_announced_address_is_tested_before_other_candidates() {
         let (mut addresses, start) = (Addresses::default(), Instant::now());
         round(&mut addresses, &[TCP, QUIC], &[TCP], start);
-        addresses.record(&TCP.parse().unwrap(), Outcome::Failed, start + FIRST_BACKOFF);
-        assert_eq!(addresses.due(start + 2 * FIRST_BACKOFF), parse::<Vec<_>>(&[TCP, QUIC]));
+        addresses.record(
+            &TCP.parse().unwrap(),
+            Outcome::Failed,
+            start + FIRST_BACKOFF,
+        );
+        assert_eq!(
+            addresses.due(start + 2 * FIRST_BACKOFF),
+            parse::<Vec<_>>(&[TCP, QUIC])
+        );
     }
 
     #[test]

@@ -45,9 +45,13 @@ async fn run(network: Network, client: Client) {
         tokio::time::sleep(ROUND_EVERY).await;
         let observed = network.shared.contacts.observed();
         addresses.observe(&observed);
-        addresses.update(candidates(&observed, &network.sockets(), &network.listen_addrs()), Instant::now());
-        let tests =
-            assign(addresses.due(Instant::now()), &network).into_iter().map(async |(addr, server)| {
+        addresses.update(
+            candidates(&observed, &network.sockets(), &network.listen_addrs()),
+            Instant::now(),
+        );
+        let tests = assign(addresses.due(Instant::now()), &network)
+            .into_iter()
+            .map(async |(addr, server)| {
                 let outcome = client.test(server, &addr).await;
                 debug!(target: "autonat", %addr, %server, ?outcome, "address tested");
                 (addr, outcome)
@@ -58,7 +62,12 @@ async fn run(network: Network, client: Client) {
         let verdict = addresses.verdict(Instant::now());
         if verdict != reported {
             reported = verdict.clone();
-            if network.commands.send(Cmd::Reachability(verdict)).await.is_err() {
+            if network
+                .commands
+                .send(Cmd::Reachability(verdict))
+                .await
+                .is_err()
+            {
                 return;
             }
         }
@@ -74,7 +83,10 @@ fn assign(due: Vec<Multiaddr>, network: &Network) -> Vec<(Multiaddr, PeerId)> {
     let mut servers = network.connections();
     servers.retain(|server| {
         let is_direct = addrs::is_public(&server.addr) && addrs::is_direct(&server.addr);
-        is_direct && protocol::REQUESTS.iter().any(|protocol| network.speaks(&server.peer, protocol))
+        is_direct
+            && protocol::REQUESTS
+                .iter()
+                .any(|protocol| network.speaks(&server.peer, protocol))
     });
     servers.shuffle(&mut rand::rng());
     let is_v4 = |addr: &Multiaddr| addrs::ip(addr).map(|ip| ip.is_ipv4());

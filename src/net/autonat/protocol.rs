@@ -56,15 +56,22 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn start(network: &Network, tasks: &Tasks) -> Result<Self, Error> {
-        let (mut streams, nonces) = (network.accept(&[DIAL_BACK], MAX_DIAL_BACKS)?, Nonces::default());
+        let (mut streams, nonces) = (
+            network.accept(&[DIAL_BACK], MAX_DIAL_BACKS)?,
+            Nonces::default(),
+        );
         let expected = Arc::clone(&nonces);
         tasks.spawn_until_stopped("autonat dial-backs", async move {
             let streams = futures::stream::poll_fn(|cx| streams.poll_recv(cx));
-            let respond =
-                async |(_, stream)| drop(timeout(DIAL_BACK_TIMEOUT, dial_back(stream, &expected)).await);
+            let respond = async |(_, stream)| {
+                drop(timeout(DIAL_BACK_TIMEOUT, dial_back(stream, &expected)).await)
+            };
             streams.for_each_concurrent(MAX_DIAL_BACKS, respond).await;
         });
-        Ok(Self { network: network.clone(), nonces })
+        Ok(Self {
+            network: network.clone(),
+            nonces,
+        })
     }
 
     /// Tests an address. A Go server refuses UDP addresses in version 2 until its own UDP dials have succeeded, so a
@@ -76,7 +83,12 @@ impl Client {
         }
     }
 
-    async fn test_with(&self, server: PeerId, addr: &Multiaddr, protocols: &[&'static str]) -> Outcome {
+    async fn test_with(
+        &self,
+        server: PeerId,
+        addr: &Multiaddr,
+        protocols: &[&'static str],
+    ) -> Outcome {
         let nonce: u64 = rand::random();
         self.nonces.lock().insert(nonce, false);
         let exchange = async {
@@ -92,16 +104,42 @@ impl Client {
         };
         let outcome = timeout(TEST_TIMEOUT, exchange).await;
         self.nonces.lock().remove(&nonce);
-        outcome.ok().and_then(Result::ok).unwrap_or(Outcome::Untested)
+        outcome
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or(Outcome::Untested)
     }
 
-    async fn request(&self, stream: &mut Stream, addr: &Multiaddr, nonce: u64) -> io::Result<Outcome> {
-        let request = Some(DialRequest { addrs: vec![addr.to_vec()], nonce });
-        write(stream, &V2Message { request, ..V2Message::default() }).await?;
+    async fn request(
+        &self,
+        stream: &mut Stream,
+        addr: &Multiaddr,
+        nonce: u64,
+    ) -> io::Result<Outcome> {
+        let request = Some(DialRequest {
+            addrs: vec![addr.to_vec()],
+            nonce,
+        });
+        write(
+            stream,
+            &V2Message {
+                request,
+                ..V2Message::default()
+            },
+        )
+        .await?;
         let mut message: V2Message = read(stream).await?;
-        if let Some(PaddingRequest { n_bytes: n_bytes @ ..=MAX_PADDING_BYTES }) = message.padding_request {
-            let padding = Some(Padding { data: vec![0; PADDING_PART_BYTES] });
-            let part = V2Message { padding, ..V2Message::default() };
+        if let Some(PaddingRequest {
+            n_bytes: n_bytes @ ..=MAX_PADDING_BYTES,
+        }) = message.padding_request
+        {
+            let padding = Some(Padding {
+                data: vec![0; PADDING_PART_BYTES],
+            });
+            let part = V2Message {
+                padding,
+                ..V2Message::default()
+            };
             for _ in 0..n_bytes.div_ceil(PADDING_PART_BYTES as u64) {
                 write(stream, &part).await?;
             }
@@ -111,21 +149,40 @@ impl Client {
         let has_nonce = self.nonces.lock().get(&nonce) == Some(&true);
         Ok(match message.response {
             Some(DialResponse { status: V2_OK, .. }) if has_nonce => Outcome::Reached,
-            Some(DialResponse { status: V2_OK, dial_status: DIAL_ERROR }) => Outcome::Failed,
+            Some(DialResponse {
+                status: V2_OK,
+                dial_status: DIAL_ERROR,
+            }) => Outcome::Failed,
             _ => Outcome::Untested,
         })
     }
 
     async fn request_v1(&self, stream: &mut Stream, addr: &Multiaddr) -> io::Result<Outcome> {
         let local_peer = self.network.local_peer();
-        let peer = Some(V1Peer { id: local_peer.to_bytes(), addrs: vec![addr.to_vec()] });
-        write(stream, &V1Message { kind: Some(0), dial: Some(V1Dial { peer }), response: None }).await?;
-        let Some(V1Response { status, addr: dialled }) = read::<V1Message>(stream).await?.response else {
+        let peer = Some(V1Peer {
+            id: local_peer.to_bytes(),
+            addrs: vec![addr.to_vec()],
+        });
+        write(
+            stream,
+            &V1Message {
+                kind: Some(0),
+                dial: Some(V1Dial { peer }),
+                response: None,
+            },
+        )
+        .await?;
+        let Some(V1Response {
+            status,
+            addr: dialled,
+        }) = read::<V1Message>(stream).await?.response
+        else {
             return Ok(Outcome::Untested);
         };
         // A version 1 server dials the IP address that it observes, whichever one the request names.
-        let dialled =
-            Multiaddr::try_from(dialled).ok().and_then(|addr| addrs::claimed_by(&local_peer, &addr));
+        let dialled = Multiaddr::try_from(dialled)
+            .ok()
+            .and_then(|addr| addrs::claimed_by(&local_peer, &addr));
         Ok(match status {
             V1_OK if dialled.as_ref() == Some(addr) => Outcome::Reached,
             V1_OK | DIAL_ERROR => Outcome::Failed,
@@ -137,7 +194,11 @@ impl Client {
 /// Notes the nonce of a server's dial-back, and acknowledges it if a test expects it.
 async fn dial_back(mut stream: Stream, expected: &Nonces) -> io::Result<()> {
     let DialBack { nonce } = read(&mut stream).await?;
-    let is_expected = expected.lock().get_mut(&nonce).map(|has_come| *has_come = true).is_some();
+    let is_expected = expected
+        .lock()
+        .get_mut(&nonce)
+        .map(|has_come| *has_come = true)
+        .is_some();
     if is_expected {
         // The acknowledgement has only a status, whose value for success is the default.
         write(&mut stream, &()).await?;
@@ -147,7 +208,9 @@ async fn dial_back(mut stream: Stream, expected: &Nonces) -> io::Result<()> {
 }
 
 async fn write(stream: &mut Stream, message: &impl Message) -> io::Result<()> {
-    stream.write_all(&message.encode_length_delimited_to_vec()).await?;
+    stream
+        .write_all(&message.encode_length_delimited_to_vec())
+        .await?;
     stream.flush().await
 }
 

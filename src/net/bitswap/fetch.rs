@@ -45,7 +45,12 @@ const MAX_ENDED: usize = 1 << 16;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Effect {
     /// Send a want to a peer.
-    Request { peer: PeerId, cid: Cid, want: Want, priority: i32 },
+    Request {
+        peer: PeerId,
+        cid: Cid,
+        want: Want,
+        priority: i32,
+    },
     /// Send a CANCEL to a peer.
     Cancel { peer: PeerId, cid: Cid },
     /// Remove the want from the outbox of the peer that sent the block. That peer needs no CANCEL.
@@ -147,7 +152,8 @@ struct Peer {
 impl Peer {
     /// Whether the peer is still delivering the blocks that were wanted before the want with this number.
     fn is_busy_before(&self, number: u64, now: Instant) -> bool {
-        self.last_delivery.is_some_and(|(at, delivered)| delivered < number && now < at + FAILOVER_TIMEOUT)
+        self.last_delivery
+            .is_some_and(|(at, delivered)| delivered < number && now < at + FAILOVER_TIMEOUT)
     }
 }
 
@@ -200,19 +206,29 @@ impl Wants {
         now: Instant,
         out: &mut Vec<Effect>,
     ) {
-        let Some(wanted) = self.wants.get_mut(cid).filter(|wanted| wanted.only != only) else { return };
+        let Some(wanted) = self.wants.get_mut(cid).filter(|wanted| wanted.only != only) else {
+            return;
+        };
         (wanted.only, wanted.is_missing) = (only, false);
-        let excluded: BTreeSet<PeerId> =
-            wanted.requests.keys().filter(|peer| !wanted.allows(peer)).copied().collect();
+        let excluded: BTreeSet<PeerId> = wanted
+            .requests
+            .keys()
+            .filter(|peer| !wanted.allows(peer))
+            .copied()
+            .collect();
         for peer in &excluded {
-            let (Some(ask), Some(known)) = (wanted.requests.remove(peer), self.peers.get_mut(peer)) else {
+            let (Some(ask), Some(known)) = (wanted.requests.remove(peer), self.peers.get_mut(peer))
+            else {
                 continue;
             };
             known.requests.remove(cid);
             if let RequestState::DontHave(place) = ask.state {
                 known.denied.remove(&place);
             }
-            out.push(Effect::Cancel { peer: *peer, cid: *cid });
+            out.push(Effect::Cancel {
+                peer: *peer,
+                cid: *cid,
+            });
         }
         if wanted.is_broadcast {
             self.broadcast(cid, now, out);
@@ -229,8 +245,16 @@ impl Wants {
     }
 
     /// Handles a block received from `peer`. Returns whether the block was wanted.
-    pub(super) fn received(&mut self, peer: PeerId, cid: &Cid, now: Instant, out: &mut Vec<Effect>) -> bool {
-        let Some(wanted) = self.wants.get(cid) else { return false };
+    pub(super) fn received(
+        &mut self,
+        peer: PeerId,
+        cid: &Cid,
+        now: Instant,
+        out: &mut Vec<Effect>,
+    ) -> bool {
+        let Some(wanted) = self.wants.get(cid) else {
+            return false;
+        };
         self.last_sender = Some(peer);
         if let Some(known) = self.peers.get_mut(&peer) {
             known.is_silent = false;
@@ -249,9 +273,15 @@ impl Wants {
         now: Instant,
         out: &mut Vec<Effect>,
     ) {
-        let Some(wanted) = self.wants.get_mut(cid) else { return };
-        let Some(ask) = wanted.requests.get_mut(&peer) else { return };
-        let Some(known) = self.peers.get_mut(&peer) else { return };
+        let Some(wanted) = self.wants.get_mut(cid) else {
+            return;
+        };
+        let Some(ask) = wanted.requests.get_mut(&peer) else {
+            return;
+        };
+        let Some(known) = self.peers.get_mut(&peer) else {
+            return;
+        };
         known.is_silent = false;
         if let RequestState::DontHave(number) = ask.state {
             known.denied.remove(&number);
@@ -277,12 +307,17 @@ impl Wants {
 
     /// Emits [`Effect::Missing`] if all peers responded with DONT_HAVE, at most once per broadcast of the want.
     fn check_missing(&mut self, cid: &Cid, out: &mut Vec<Effect>) {
-        let Some(wanted) = self.wants.get_mut(cid) else { return };
+        let Some(wanted) = self.wants.get_mut(cid) else {
+            return;
+        };
         let is_denied = |ask: &Request| matches!(ask.state, RequestState::DontHave(_));
         let n_allowed = wanted.only.as_ref().map_or(self.peers.len(), |only| {
-            only.iter().filter(|peer| self.peers.contains_key(peer)).count()
+            only.iter()
+                .filter(|peer| self.peers.contains_key(peer))
+                .count()
         });
-        let is_missing = wanted.requests.len() >= n_allowed && wanted.requests.values().all(is_denied);
+        let is_missing =
+            wanted.requests.len() >= n_allowed && wanted.requests.values().all(is_denied);
         if is_missing && !wanted.is_missing {
             wanted.is_missing = true;
             out.push(Effect::Missing { cid: *cid });
@@ -309,7 +344,9 @@ impl Wants {
 
     /// Removes a disconnected peer and reschedules the requests that were sent to it.
     pub(super) fn peer_down(&mut self, peer: &PeerId, now: Instant, out: &mut Vec<Effect>) {
-        let Some(removed) = self.peers.remove(peer) else { return };
+        let Some(removed) = self.peers.remove(peer) else {
+            return;
+        };
         if self.last_sender == Some(*peer) {
             self.last_sender = None;
         }
@@ -327,12 +364,17 @@ impl Wants {
             && at <= now
         {
             self.timers.pop_first();
-            let Some(wanted) = self.wants.get_mut(&cid) else { continue };
+            let Some(wanted) = self.wants.get_mut(&cid) else {
+                continue;
+            };
             wanted.check_at = now + FAILOVER_TIMEOUT;
             self.timers.insert((wanted.check_at, cid));
             let is_queued = |(peer, ask): (&PeerId, &Request)| {
                 (ask.want, ask.state) == (Want::Block, RequestState::Open)
-                    && self.peers.get(peer).is_some_and(|known| known.is_busy_before(wanted.number, now))
+                    && self
+                        .peers
+                        .get(peer)
+                        .is_some_and(|known| known.is_busy_before(wanted.number, now))
             };
             if wanted.requests.iter().any(is_queued) {
                 continue;
@@ -365,14 +407,25 @@ impl Wants {
 
     /// Requests the block from the next preferred peer, or broadcasts the want if there is none left.
     fn ask_preferred(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
-        let Some(wanted) = self.wants.get(cid) else { return };
+        let Some(wanted) = self.wants.get(cid) else {
+            return;
+        };
         let answers = |peer: &&PeerId| {
             wanted.allows(peer)
                 && !wanted.requests.contains_key(*peer)
                 && self.peers.get(*peer).is_some_and(|known| !known.is_silent)
         };
-        let last_sender = self.last_sender.iter().filter(|_| wanted.requests.is_empty());
-        match wanted.likely.iter().chain(last_sender).find(answers).copied() {
+        let last_sender = self
+            .last_sender
+            .iter()
+            .filter(|_| wanted.requests.is_empty());
+        match wanted
+            .likely
+            .iter()
+            .chain(last_sender)
+            .find(answers)
+            .copied()
+        {
             Some(peer) => self.ask_for(peer, cid, Want::Block, now, out),
             None => self.broadcast(cid, now, out),
         }
@@ -380,11 +433,17 @@ impl Wants {
 
     /// Sends the want to all peers that have not been asked yet.
     fn broadcast(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
-        let Some(wanted) = self.wants.get_mut(cid) else { return };
+        let Some(wanted) = self.wants.get_mut(cid) else {
+            return;
+        };
         // If no peer is connected, the first peer that connects is asked for the block.
         wanted.is_broadcast = !self.peers.is_empty();
-        let mut others: Vec<PeerId> =
-            self.peers.keys().filter(|peer| !wanted.requests.contains_key(*peer)).copied().collect();
+        let mut others: Vec<PeerId> = self
+            .peers
+            .keys()
+            .filter(|peer| !wanted.requests.contains_key(*peer))
+            .copied()
+            .collect();
         others.sort_unstable();
         for peer in others {
             self.ask(peer, cid, now, out);
@@ -397,7 +456,11 @@ impl Wants {
         let mut peers: Vec<PeerId> = self.peers.keys().copied().collect();
         peers.sort_unstable();
         for peer in peers {
-            let want = self.wants.get(cid).and_then(|wanted| wanted.requests.get(&peer)).map(|ask| ask.want);
+            let want = self
+                .wants
+                .get(cid)
+                .and_then(|wanted| wanted.requests.get(&peer))
+                .map(|ask| ask.want);
             match want {
                 Some(want) => self.ask_for(peer, cid, want, now, out),
                 None => self.ask(peer, cid, now, out),
@@ -408,16 +471,33 @@ impl Wants {
     /// Asks a peer for a block. Sends WANT_BLOCK if the peer is a likely provider or the first to be asked, and
     /// WANT_HAVE otherwise.
     fn ask(&mut self, peer: PeerId, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
-        let Some(wanted) = self.wants.get(cid) else { return };
+        let Some(wanted) = self.wants.get(cid) else {
+            return;
+        };
         let is_first = wanted.requests.is_empty() && !wanted.is_broadcast;
-        let want = if is_first || wanted.likely.contains(&peer) { Want::Block } else { Want::Have };
+        let want = if is_first || wanted.likely.contains(&peer) {
+            Want::Block
+        } else {
+            Want::Have
+        };
         self.ask_for(peer, cid, want, now, out);
     }
 
-    fn ask_for(&mut self, peer: PeerId, cid: &Cid, want: Want, now: Instant, out: &mut Vec<Effect>) {
-        let Some(known) = self.peers.get_mut(&peer) else { return };
+    fn ask_for(
+        &mut self,
+        peer: PeerId,
+        cid: &Cid,
+        want: Want,
+        now: Instant,
+        out: &mut Vec<Effect>,
+    ) {
+        let Some(known) = self.peers.get_mut(&peer) else {
+            return;
+        };
         let allowed = self.wants.get(cid).filter(|wanted| wanted.allows(&peer));
-        let Some(number) = allowed.map(|wanted| wanted.number) else { return };
+        let Some(number) = allowed.map(|wanted| wanted.number) else {
+            return;
+        };
         if !known.requests.contains(cid) && known.requests.len() >= MAX_REQUESTS_PER_PEER {
             let Some((_, other)) = known.denied.pop_first() else {
                 known.backlog.insert(number, *cid);
@@ -431,25 +511,48 @@ impl Wants {
             out.push(Effect::Cancel { peer, cid: other });
         }
         known.requests.insert(*cid);
-        let Some(wanted) = self.wants.get_mut(cid) else { return };
-        let ask = Request { want, state: RequestState::Open, at: now };
-        if let Some(Request { state: RequestState::DontHave(place), .. }) = wanted.requests.insert(peer, ask)
+        let Some(wanted) = self.wants.get_mut(cid) else {
+            return;
+        };
+        let ask = Request {
+            want,
+            state: RequestState::Open,
+            at: now,
+        };
+        if let Some(Request {
+            state: RequestState::DontHave(place),
+            ..
+        }) = wanted.requests.insert(peer, ask)
         {
             known.denied.remove(&place);
         }
         // Older wants get higher priorities, counting down from `i32::MAX` as in the Go implementation.
         let priority = i32::MAX - i32::try_from(number % (1 << 30)).unwrap_or(0);
-        out.push(Effect::Request { peer, cid: *cid, want, priority });
+        out.push(Effect::Request {
+            peer,
+            cid: *cid,
+            want,
+            priority,
+        });
     }
 
     /// Continues to fetch a block: requests it from the next peer that sent HAVE, or else asks further peers.
     /// Does nothing while a request for the block is in flight.
     fn advance_want(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
-        let Some(wanted) = self.wants.get(cid) else { return };
+        let Some(wanted) = self.wants.get(cid) else {
+            return;
+        };
         let has = |ask: &Request| ask.want == Want::Have && ask.state == RequestState::Have;
-        let next =
-            wanted.requests.iter().filter(|(_, ask)| has(ask)).min_by_key(|(peer, ask)| (ask.at, **peer));
-        let timeout = if next.is_some() { FAILOVER_TIMEOUT } else { REQUEST_TIMEOUT };
+        let next = wanted
+            .requests
+            .iter()
+            .filter(|(_, ask)| has(ask))
+            .min_by_key(|(peer, ask)| (ask.at, **peer));
+        let timeout = if next.is_some() {
+            FAILOVER_TIMEOUT
+        } else {
+            REQUEST_TIMEOUT
+        };
         let is_running = |ask: &Request| {
             let may_answer = matches!(ask.state, RequestState::Open | RequestState::Have);
             ask.want == Want::Block && may_answer && now < ask.at + timeout
@@ -475,21 +578,31 @@ impl Wants {
     }
 
     fn end(&mut self, cid: &Cid, last_sender: Option<PeerId>, now: Instant, out: &mut Vec<Effect>) {
-        let Some(wanted) = self.wants.remove(cid) else { return };
+        let Some(wanted) = self.wants.remove(cid) else {
+            return;
+        };
         self.ended.add(cid);
         self.timers.remove(&(wanted.check_at, *cid));
         let mut requests: Vec<(PeerId, Request)> = wanted.requests.into_iter().collect();
         requests.sort_unstable_by_key(|(peer, _)| *peer);
         for (peer, ask) in &requests {
-            let Some(known) = self.peers.get_mut(peer) else { continue };
+            let Some(known) = self.peers.get_mut(peer) else {
+                continue;
+            };
             known.requests.remove(cid);
             if let RequestState::DontHave(place) = ask.state {
                 known.denied.remove(&place);
             }
             out.push(if last_sender == Some(*peer) {
-                Effect::Forget { peer: *peer, cid: *cid }
+                Effect::Forget {
+                    peer: *peer,
+                    cid: *cid,
+                }
             } else {
-                Effect::Cancel { peer: *peer, cid: *cid }
+                Effect::Cancel {
+                    peer: *peer,
+                    cid: *cid,
+                }
             });
         }
         for known in self.peers.values_mut() {

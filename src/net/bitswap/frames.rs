@@ -15,7 +15,10 @@ use crate::{Admission, Permit, Quota};
 
 /// Quotas for the bytes of messages that have been read but not yet processed.
 const TRUSTED_BYTES: Quota = Quota::each(4 * MAX_MESSAGE_BYTES);
-const UNTRUSTED_BYTES: Quota = Quota { per_peer: MAX_MESSAGE_BYTES, total: 4 * MAX_MESSAGE_BYTES };
+const UNTRUSTED_BYTES: Quota = Quota {
+    per_peer: MAX_MESSAGE_BYTES,
+    total: 4 * MAX_MESSAGE_BYTES,
+};
 
 /// Messages up to this size do not count against the memory quotas. Followers share their quota with all other
 /// untrusted peers, which could otherwise delay a follower's small wantlists.
@@ -52,15 +55,24 @@ impl Allowance {
     /// Creates the allowance of a single trusted peer, for tests.
     #[cfg(test)]
     pub(super) fn new() -> Self {
-        Self { admission: admission(), peer: PeerId::random(), is_trusted: true }
+        Self {
+            admission: admission(),
+            peer: PeerId::random(),
+            is_trusted: true,
+        }
     }
 
     async fn take(&self, n_bytes: usize) -> io::Result<Budget> {
         if n_bytes <= SMALL_MESSAGE_BYTES {
             return Ok(Budget { _permit: None });
         }
-        let permit = self.admission.admit(self.peer, self.is_trusted, n_bytes).await;
-        Ok(Budget { _permit: Some(permit.ok_or(io::ErrorKind::QuotaExceeded)?) })
+        let permit = self
+            .admission
+            .admit(self.peer, self.is_trusted, n_bytes)
+            .await;
+        Ok(Budget {
+            _permit: Some(permit.ok_or(io::ErrorKind::QuotaExceeded)?),
+        })
     }
 }
 
@@ -75,15 +87,23 @@ pub(super) struct Reader<R> {
 impl<R: AsyncRead + Unpin> Reader<R> {
     pub(super) fn new(stream: R, allowance: Allowance, activity: Arc<Activity>) -> Self {
         let stream = BufReader::with_capacity(BUFFER_BYTES, stream);
-        Self { stream, allowance, timeout: READ_TIMEOUT, activity }
+        Self {
+            stream,
+            allowance,
+            timeout: READ_TIMEOUT,
+            activity,
+        }
     }
 
     /// Returns the next message, or `None` at the end of the stream.
     pub(super) async fn next(&mut self) -> io::Result<Option<(Vec<u8>, Budget)>> {
-        let Some(first) = self.byte().await? else { return Ok(None) };
+        let Some(first) = self.byte().await? else {
+            return Ok(None);
+        };
         let _transfer = self.activity.begin();
         let read = tokio::time::timeout(self.timeout, self.rest(first)).await;
-        read.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?.map(Some)
+        read.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+            .map(Some)
     }
 
     async fn rest(&mut self, first: u8) -> io::Result<(Vec<u8>, Budget)> {
@@ -128,7 +148,9 @@ pub(super) async fn write(stream: &mut Stream, message: &[u8]) -> io::Result<()>
         stream.write_all(message).await?;
         stream.flush().await
     };
-    tokio::time::timeout(WRITE_TIMEOUT, written).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    tokio::time::timeout(WRITE_TIMEOUT, written)
+        .await
+        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 #[cfg(test)]
@@ -150,11 +172,27 @@ mod tests {
     async fn messages_are_split_by_length_prefix() {
         let long = [&[0x80, 0x02][..], &[7; 256]].concat();
         let stream = [&[2, 10, 0, 0][..], &long, &[1, 9]].concat();
-        assert_eq!(read(&stream).await.unwrap(), [vec![10, 0], vec![], vec![7; 256], vec![9]]);
-        assert_eq!(read(&[3, 1, 2]).await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
-        assert_eq!(read(&[0x80]).await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
-        for too_long in [&[0x81, 0x80, 0x80, 0x02][..], &[0xff; 12], &[0x80, 0x80, 0x80, 0x80, 1]] {
-            assert_eq!(read(too_long).await.unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert_eq!(
+            read(&stream).await.unwrap(),
+            [vec![10, 0], vec![], vec![7; 256], vec![9]]
+        );
+        assert_eq!(
+            read(&[3, 1, 2]).await.unwrap_err().kind(),
+            io::ErrorKind::UnexpectedEof
+        );
+        assert_eq!(
+            read(&[0x80]).await.unwrap_err().kind(),
+            io::ErrorKind::UnexpectedEof
+        );
+        for too_long in [
+            &[0x81, 0x80, 0x80, 0x02][..],
+            &[0xff; 12],
+            &[0x80, 0x80, 0x80, 0x80, 1],
+        ] {
+            assert_eq!(
+                read(too_long).await.unwrap_err().kind(),
+                io::ErrorKind::InvalidData
+            );
         }
     }
 
@@ -174,6 +212,11 @@ mod tests {
                 assert_eq!(end.unwrap_err().kind(), io::ErrorKind::TimedOut);
             }
         }
-        assert!(allowance.take(TRUSTED_BYTES.per_peer).now_or_never().is_some());
+        assert!(
+            allowance
+                .take(TRUSTED_BYTES.per_peer)
+                .now_or_never()
+                .is_some()
+        );
     }
 }

@@ -43,8 +43,12 @@ pub(super) use self::worker::start;
 use super::{Error, Network, Stream};
 
 /// Supported protocol ids, in order of preference. Only version 1.2.0 has HAVE and DONT_HAVE.
-const PROTOCOLS: [&str; 4] =
-    ["/ipfs/bitswap/1.2.0", "/ipfs/bitswap/1.1.0", "/ipfs/bitswap/1.0.0", "/ipfs/bitswap"];
+const PROTOCOLS: [&str; 4] = [
+    "/ipfs/bitswap/1.2.0",
+    "/ipfs/bitswap/1.1.0",
+    "/ipfs/bitswap/1.0.0",
+    "/ipfs/bitswap",
+];
 
 /// Capacity of the bitswap worker's event queue, which bursts of fetches can fill.
 const MAX_EVENTS: usize = 1024;
@@ -95,7 +99,11 @@ pub(super) struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { digest: default_digest, bans_unsolicited: false, blocks: None }
+        Self {
+            digest: default_digest,
+            bans_unsolicited: false,
+            blocks: None,
+        }
     }
 }
 
@@ -235,7 +243,9 @@ impl Network {
     /// Fetches a block from connected peers, asking the `likely` providers first. Peers that connect later are asked
     /// too. There is no timeout: drop the future to cancel the fetch.
     pub async fn fetch_block(&self, cid: Cid, likely: &[PeerId]) -> Result<Bytes, Error> {
-        self.fetch_block_from(cid, likely, None).await.map(|fetched| fetched.block)
+        self.fetch_block_from(cid, likely, None)
+            .await
+            .map(|fetched| fetched.block)
     }
 
     /// Like [`Network::fetch_block`], but also returns the sender. `missing` is notified if all connected peers respond
@@ -268,15 +278,34 @@ impl Network {
         only: Option<Arc<[PeerId]>>,
     ) -> Result<Fetched, Error> {
         if cid.hash().code() == IDENTITY {
-            return Ok(Fetched { block: Bytes::copy_from_slice(cid.hash().digest()), from: None });
+            return Ok(Fetched {
+                block: Bytes::copy_from_slice(cid.hash().digest()),
+                from: None,
+            });
         }
         self.check_verifiable(&cid)?;
         let bitswap = &self.shared.bitswap;
         let (respond_to, block) = oneshot::channel();
-        let event =
-            Event::Fetch { cid, likely: likely.to_vec(), waiter: Waiter { respond_to, missing, only } };
-        bitswap.events.send(event).await.map_err(|_| Error::Stopped)?;
-        let mut waiting = FetchGuard { cancelled: &bitswap.cancelled, cid, block, is_done: false };
+        let event = Event::Fetch {
+            cid,
+            likely: likely.to_vec(),
+            waiter: Waiter {
+                respond_to,
+                missing,
+                only,
+            },
+        };
+        bitswap
+            .events
+            .send(event)
+            .await
+            .map_err(|_| Error::Stopped)?;
+        let mut waiting = FetchGuard {
+            cancelled: &bitswap.cancelled,
+            cid,
+            block,
+            is_done: false,
+        };
         let block = (&mut waiting.block).await;
         waiting.is_done = true;
         block.map_err(|_| Error::Stopped)
@@ -303,7 +332,12 @@ fn compute_cid(digest: Digest, prefix: &[u8], data: &[u8]) -> Option<Cid> {
 /// Encodes the prefix of a CID: version, codec, hash code and digest length.
 fn prefix(cid: &Cid) -> Vec<u8> {
     let mut prefix = Vec::with_capacity(8);
-    for number in [u64::from(cid.version()), cid.codec(), cid.hash().code(), u64::from(cid.hash().size())] {
+    for number in [
+        u64::from(cid.version()),
+        cid.codec(),
+        cid.hash().code(),
+        u64::from(cid.hash().size()),
+    ] {
         let mut buffer = unsigned_varint::encode::u64_buffer();
         prefix.extend_from_slice(unsigned_varint::encode::u64(number, &mut buffer));
     }

@@ -104,7 +104,11 @@ impl Server {
             let is_new = !ledgers.contains_key(&peer);
             let ledger = ledgers.entry(peer).or_insert_with(|| {
                 let stop = tasks.token().child_token();
-                Arc::new(Ledger { wantlist: Mutex::default(), wake: Notify::new(), stop })
+                Arc::new(Ledger {
+                    wantlist: Mutex::default(),
+                    wake: Notify::new(),
+                    stop,
+                })
             });
             (Arc::clone(ledger), is_new)
         };
@@ -127,7 +131,9 @@ impl Server {
     /// Returns the CIDs that a peer currently wants.
     pub(super) fn wantlist_of(&self, peer: &PeerId) -> Vec<Cid> {
         let ledger = self.ledgers().get(peer).cloned();
-        ledger.map(|ledger| ledger.wantlist().cids()).unwrap_or_default()
+        ledger
+            .map(|ledger| ledger.wantlist().cids())
+            .unwrap_or_default()
     }
 
     /// Removes the wantlist of a disconnected peer and stops the task that responds to it.
@@ -149,7 +155,10 @@ async fn respond(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network
         loop {
             let items = ledger.wantlist().take(MAX_LOOK_UPS);
             if items.is_empty() {
-                if tokio::time::timeout(IDLE_TIMEOUT, ledger.wake.notified()).await.is_err() {
+                if tokio::time::timeout(IDLE_TIMEOUT, ledger.wake.notified())
+                    .await
+                    .is_err()
+                {
                     // Close the idle stream gracefully, because dropping an open stream resets it.
                     close(stream.take()).await;
                     ledger.wake.notified().await;
@@ -161,7 +170,9 @@ async fn respond(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network
                 continue;
             }
             let activity = network.shared.streams.activity(&peer);
-            let has_blocks = responses.iter().any(|(_, response)| matches!(response, Response::Block(_)));
+            let has_blocks = responses
+                .iter()
+                .any(|(_, response)| matches!(response, Response::Block(_)));
             let _transfer = has_blocks.then(|| activity.begin());
             match send(&network, peer, &mut stream, &responses).await {
                 Ok(()) => {
@@ -169,7 +180,8 @@ async fn respond(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network
                         Response::Block(block) => Some(block.len()),
                         Response::Have | Response::DontHave => None,
                     });
-                    let (n_blocks, n_bytes) = blocks.fold((0, 0), |(n, bytes), len| (n + 1, bytes + len));
+                    let (n_blocks, n_bytes) =
+                        blocks.fold((0, 0), |(n, bytes), len| (n + 1, bytes + len));
                     network.shared.bitswap.counters.sent(n_blocks, n_bytes);
                     if has_blocks {
                         activity.record_block(Instant::now());
@@ -195,15 +207,27 @@ async fn close(stream: Option<(Stream, &'static str)>) {
 }
 
 /// Looks up as many wants as fit into one response message. The remaining wants are queued again.
-async fn look_up(server: &Server, ledger: &Ledger, peer: PeerId, items: Vec<Item>) -> Vec<(Cid, Response)> {
+async fn look_up(
+    server: &Server,
+    ledger: &Ledger,
+    peer: PeerId,
+    items: Vec<Item>,
+) -> Vec<(Cid, Response)> {
     let found = match server.blocks.get().cloned() {
-        None => items.iter().map(|item| (*item, Response::DontHave)).collect(),
+        None => items
+            .iter()
+            .map(|item| (*item, Response::DontHave))
+            .collect(),
         Some(blocks) => {
             let looked_up = items.clone();
-            let found = tokio::task::spawn_blocking(move || read(&*blocks, &peer, &looked_up)).await;
+            let found =
+                tokio::task::spawn_blocking(move || read(&*blocks, &peer, &looked_up)).await;
             found.unwrap_or_else(|e| {
                 error!(target: "bitswap", "cannot look up blocks: {e}");
-                items.iter().map(|item| (*item, Response::DontHave)).collect()
+                items
+                    .iter()
+                    .map(|item| (*item, Response::DontHave))
+                    .collect()
             })
         }
     };
@@ -253,7 +277,11 @@ fn read(blocks: &dyn Blocks, peer: &PeerId, items: &[Item]) -> Vec<(Item, Respon
                     warn!(target: "bitswap", cid = %item.cid, n_bytes = block.len(), "block too large to be sent");
                     Response::DontHave
                 }
-                Some(block) if !responses.is_empty() && n_bytes + block.len() > MAX_SHARED_BYTES => break,
+                Some(block)
+                    if !responses.is_empty() && n_bytes + block.len() > MAX_SHARED_BYTES =>
+                {
+                    break;
+                }
                 Some(block) => {
                     n_bytes += block.len();
                     Response::Block(block)
@@ -274,14 +302,21 @@ async fn send(
     stream: &mut Option<(Stream, &'static str)>,
     responses: &[(Cid, Response)],
 ) -> Result<(), Error> {
-    let broken = |e: std::io::Error| Error::Open { peer, reason: e.to_string() };
+    let broken = |e: std::io::Error| Error::Open {
+        peer,
+        reason: e.to_string(),
+    };
     if let Some((open, protocol)) = stream
-        && frames::write(open, &encode(protocol, responses)).await.is_ok()
+        && frames::write(open, &encode(protocol, responses))
+            .await
+            .is_ok()
     {
         return Ok(());
     }
     let (open, protocol) = stream.insert(network.open_connected(peer, &PROTOCOLS).await?);
-    frames::write(open, &encode(protocol, responses)).await.map_err(broken)
+    frames::write(open, &encode(protocol, responses))
+        .await
+        .map_err(broken)
 }
 
 fn encode(protocol: &str, responses: &[(Cid, Response)]) -> Vec<u8> {
@@ -420,22 +455,23 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
         }
         let opened_at = tokio::time::Instant::now();
         let failure = match network.open_connected(peer, &PROTOCOLS).await {
-            Ok((mut stream, protocol)) => match write_wants(&mut stream, protocol, &outbox, was_broken).await
-            {
-                Ok(()) => {
-                    close(Some((stream, protocol))).await;
-                    (backoff, was_broken) = (FIRST_BACKOFF, false);
-                    continue;
-                }
-                Err(e) => {
-                    outbox.resend_all();
-                    was_broken = true;
-                    if opened_at.elapsed() > MAX_BACKOFF {
-                        backoff = FIRST_BACKOFF;
+            Ok((mut stream, protocol)) => {
+                match write_wants(&mut stream, protocol, &outbox, was_broken).await {
+                    Ok(()) => {
+                        close(Some((stream, protocol))).await;
+                        (backoff, was_broken) = (FIRST_BACKOFF, false);
+                        continue;
                     }
-                    e.to_string()
+                    Err(e) => {
+                        outbox.resend_all();
+                        was_broken = true;
+                        if opened_at.elapsed() > MAX_BACKOFF {
+                            backoff = FIRST_BACKOFF;
+                        }
+                        e.to_string()
+                    }
                 }
-            },
+            }
             Err(Error::Unsupported { .. }) => return,
             Err(e) => e.to_string(),
         };
@@ -496,7 +532,11 @@ mod tests {
         // CIDv0, and CIDv1 with codecs and hash codes of one, two and three bytes.
         for prefix in ["1220", "01551220", "01a9021220", "0171a0e40220"] {
             let cid = Cid::try_from([hex::decode(prefix).unwrap(), vec![7; 32]].concat()).unwrap();
-            let item = |want| Item { cid, want, wants_dont_have: true };
+            let item = |want| Item {
+                cid,
+                want,
+                wants_dont_have: true,
+            };
             let (block, have) = (item(Want::Block), item(Want::Have));
             let responses = |extra, items: &[Item]| -> Vec<(Cid, Response)> {
                 read(&Largest(extra), &PeerId::random(), items)
@@ -505,9 +545,18 @@ mod tests {
                     .collect()
             };
             // The length prefix of four bytes does not count towards the limit.
-            assert_eq!(encode(PROTOCOLS[0], &responses(0, &[block, have])).len(), MAX_MESSAGE_BYTES + 4);
-            assert!(matches!(responses(0, &[have, block])[..], [(_, Response::Have)]));
-            assert!(matches!(responses(1, &[block])[..], [(_, Response::DontHave)]));
+            assert_eq!(
+                encode(PROTOCOLS[0], &responses(0, &[block, have])).len(),
+                MAX_MESSAGE_BYTES + 4
+            );
+            assert!(matches!(
+                responses(0, &[have, block])[..],
+                [(_, Response::Have)]
+            ));
+            assert!(matches!(
+                responses(1, &[block])[..],
+                [(_, Response::DontHave)]
+            ));
         }
     }
 }

@@ -77,7 +77,9 @@ impl Wantlist {
             if entry.cid.len() > MAX_CID_BYTES {
                 continue;
             }
-            let Ok(cid) = Cid::try_from(entry.cid) else { continue };
+            let Ok(cid) = Cid::try_from(entry.cid) else {
+                continue;
+            };
             if cid.hash().code() == IDENTITY {
                 continue;
             }
@@ -103,7 +105,9 @@ impl Wantlist {
             return;
         }
         if self.wants.len() >= MAX_WANTS {
-            let Some((_, oldest)) = self.idle.pop_first() else { return };
+            let Some((_, oldest)) = self.idle.pop_first() else {
+                return;
+            };
             self.wants.remove(&oldest);
         }
         let wanted = WantState {
@@ -117,7 +121,9 @@ impl Wantlist {
     }
 
     fn again(&mut self, cid: &Cid) {
-        let Some(wanted) = self.wants.get_mut(cid) else { return };
+        let Some(wanted) = self.wants.get_mut(cid) else {
+            return;
+        };
         match &mut wanted.stage {
             Stage::Queued => {}
             Stage::InProgress { again } => *again = true,
@@ -164,7 +170,11 @@ impl Wantlist {
         {
             if let Some(wanted) = self.wants.get_mut(&cid) {
                 wanted.stage = Stage::InProgress { again: false };
-                items.push(Item { cid, want: wanted.want, wants_dont_have: wanted.wants_dont_have });
+                items.push(Item {
+                    cid,
+                    want: wanted.want,
+                    wants_dont_have: wanted.wants_dont_have,
+                });
             }
         }
         items
@@ -184,9 +194,13 @@ impl Wantlist {
 
     /// Records the outcome of the lookup of a dequeued want.
     pub(super) fn done(&mut self, cid: &Cid, outcome: Outcome) {
-        let Some(wanted) = self.wants.get_mut(cid) else { return };
+        let Some(wanted) = self.wants.get_mut(cid) else {
+            return;
+        };
         // If the want was cancelled and added again during the lookup, this outcome does not apply to it.
-        let Stage::InProgress { again } = wanted.stage else { return };
+        let Stage::InProgress { again } = wanted.stage else {
+            return;
+        };
         match outcome {
             Outcome::Sent => self.remove(cid),
             Outcome::Reported if !again => self.remove(cid),
@@ -214,11 +228,22 @@ mod tests {
     }
 
     fn entry(cid: &[u8], want: Want) -> Entry<'_> {
-        Entry { cid, priority: 1, is_cancelled: false, want, wants_dont_have: true }
+        Entry {
+            cid,
+            priority: 1,
+            is_cancelled: false,
+            want,
+            wants_dont_have: true,
+        }
     }
 
     /// Applies a wantlist message with the given wants and cancels.
-    fn apply(wantlist: &mut Wantlist, is_full: bool, wants: &[(Cid, Want)], cancels: &[Cid]) -> bool {
+    fn apply(
+        wantlist: &mut Wantlist,
+        is_full: bool,
+        wants: &[(Cid, Want)],
+        cancels: &[Cid],
+    ) -> bool {
         let mut builder = Builder::default();
         if is_full {
             builder.full();
@@ -227,7 +252,10 @@ mod tests {
             builder.entry(&entry(&cid.to_bytes(), *want));
         }
         for cid in cancels {
-            builder.entry(&Entry { is_cancelled: true, ..entry(&cid.to_bytes(), Want::Block) });
+            builder.entry(&Entry {
+                is_cancelled: true,
+                ..entry(&cid.to_bytes(), Want::Block)
+            });
         }
         let frame = builder.build();
         let start = frame.iter().position(|byte| *byte < 0x80).unwrap() + 1;
@@ -235,18 +263,30 @@ mod tests {
     }
 
     fn dequeue_all(wantlist: &mut Wantlist) -> Vec<(Cid, Want)> {
-        wantlist.take(usize::MAX).into_iter().map(|item| (item.cid, item.want)).collect()
+        wantlist
+            .take(usize::MAX)
+            .into_iter()
+            .map(|item| (item.cid, item.want))
+            .collect()
     }
 
     #[test]
     fn wants_are_looked_up_in_order_and_again_when_the_block_comes() {
         let mut wantlist = Wantlist::default();
         let [a, b, c] = [cid(1), cid(2), cid(3)];
-        assert!(apply(&mut wantlist, false, &[(a, Want::Block), (b, Want::Have), (c, Want::Block)], &[]));
+        assert!(apply(
+            &mut wantlist,
+            false,
+            &[(a, Want::Block), (b, Want::Have), (c, Want::Block)],
+            &[]
+        ));
         assert_eq!(wantlist.take(1)[0].cid, a);
         let rest = wantlist.take(2);
         wantlist.put_back(&rest);
-        assert_eq!(dequeue_all(&mut wantlist), [(b, Want::Have), (c, Want::Block)]);
+        assert_eq!(
+            dequeue_all(&mut wantlist),
+            [(b, Want::Have), (c, Want::Block)]
+        );
         wantlist.done(&a, Outcome::Sent);
         wantlist.done(&b, Outcome::Missing);
         // A block that is stored during its lookup is looked up again, because the first result may be stale.
@@ -265,7 +305,12 @@ mod tests {
     fn cancels_full_lists_and_upgrades_change_what_is_wanted() {
         let mut wantlist = Wantlist::default();
         let [a, b] = [cid(1), cid(2)];
-        apply(&mut wantlist, false, &[(a, Want::Have), (b, Want::Have)], &[]);
+        apply(
+            &mut wantlist,
+            false,
+            &[(a, Want::Have), (b, Want::Have)],
+            &[],
+        );
         assert!(apply(&mut wantlist, false, &[], &[a]));
         assert_eq!(dequeue_all(&mut wantlist), [(b, Want::Have)]);
         // A WANT_BLOCK arrives while the lookup for the WANT_HAVE is in progress.
@@ -303,7 +348,12 @@ mod tests {
         assert!(!wantlist.wants.contains_key(&cid(0)));
         // Repeatedly adding and cancelling a want does not grow the wantlist.
         for _ in 0..3000 {
-            apply(&mut wantlist, false, &[(cid(7777), Want::Block)], &[cid(7777)]);
+            apply(
+                &mut wantlist,
+                false,
+                &[(cid(7777), Want::Block)],
+                &[cid(7777)],
+            );
         }
         assert!(wantlist.queue.is_empty() && wantlist.wants.len() <= MAX_WANTS);
         wantlist.requeue_idle();

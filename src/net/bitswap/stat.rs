@@ -74,7 +74,11 @@ impl Network {
     pub async fn bitswap_stat(&self) -> Result<Stat, Error> {
         let bitswap = &self.shared.bitswap;
         let (respond_to, answer) = oneshot::channel();
-        bitswap.events.send(Event::Stat { respond_to }).await.map_err(|_| Error::Stopped)?;
+        bitswap
+            .events
+            .send(Event::Stat { respond_to })
+            .await
+            .map_err(|_| Error::Stopped)?;
         let (wantlist, peers) = answer.await.map_err(|_| Error::Stopped)?;
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let counters = &bitswap.counters;

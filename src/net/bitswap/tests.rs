@@ -46,12 +46,15 @@ fn cid_of(data: &[u8]) -> Cid {
 
 async fn peer() -> (TestPeer, Arc<MemoryBlocks>) {
     let (peer, store) = (TestPeer::start().await, Arc::new(MemoryBlocks::default()));
-    peer.network.serve_blocks(Arc::clone(&store) as Arc<dyn Blocks>);
+    peer.network
+        .serve_blocks(Arc::clone(&store) as Arc<dyn Blocks>);
     (peer, store)
 }
 
 async fn fetched(peer: &TestPeer, cid: Cid, likely: &[PeerId]) -> Bytes {
-    within("a block", peer.network.fetch_block(cid, likely)).await.unwrap()
+    within("a block", peer.network.fetch_block(cid, likely))
+        .await
+        .unwrap()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +78,8 @@ impl Wantlists {
                 Some(reader) => reader,
                 None => {
                     let (_, stream) = within("a stream", self.streams.recv()).await.unwrap();
-                    self.open.insert(Reader::new(stream, Allowance::new(), Arc::default()))
+                    self.open
+                        .insert(Reader::new(stream, Allowance::new(), Arc::default()))
                 }
             };
             let Some((bytes, _)) = within("a wantlist", reader.next()).await.unwrap() else {
@@ -106,12 +110,20 @@ impl Wantlists {
 
 async fn scripted(target: &TestPeer) -> (RawPeer, Wantlists) {
     let (raw, streams) = RawPeer::connect_speaking(target, &[BITSWAP]).await;
-    (raw, Wantlists { streams, open: None })
+    (
+        raw,
+        Wantlists {
+            streams,
+            open: None,
+        },
+    )
 }
 
 /// Sends a message on a new stream, as Go peers do.
 async fn send_message(raw: &RawPeer, to: &TestPeer, message: Builder) {
-    let mut stream = within("a stream", raw.open(to.id(), BITSWAP)).await.unwrap();
+    let mut stream = within("a stream", raw.open(to.id(), BITSWAP))
+        .await
+        .unwrap();
     stream.write_all(&message.build()).await.unwrap();
     stream.close().await.unwrap();
 }
@@ -131,7 +143,13 @@ fn presence(cid: &Cid, has: bool) -> Builder {
 fn want(cid: &Cid, want: Want) -> Builder {
     let mut message = Builder::default();
     let bytes = cid.to_bytes();
-    message.entry(&Entry { cid: &bytes, priority: 1, is_cancelled: false, want, wants_dont_have: true });
+    message.entry(&Entry {
+        cid: &bytes,
+        priority: 1,
+        is_cancelled: false,
+        want,
+        wants_dont_have: true,
+    });
     message
 }
 
@@ -141,7 +159,9 @@ async fn answer(answers: &mut Wantlists) -> (Vec<Vec<u8>>, Vec<(Cid, bool)>) {
         Some(reader) => reader,
         None => {
             let (_, stream) = within("a stream", answers.streams.recv()).await.unwrap();
-            answers.open.insert(Reader::new(stream, Allowance::new(), Arc::default()))
+            answers
+                .open
+                .insert(Reader::new(stream, Allowance::new(), Arc::default()))
         }
     };
     let (bytes, _) = within("an answer", reader.next()).await.unwrap().unwrap();
@@ -149,7 +169,10 @@ async fn answer(answers: &mut Wantlists) -> (Vec<Vec<u8>>, Vec<(Cid, bool)>) {
     for part in Message::decode(&bytes).unwrap().parts() {
         match part {
             Part::Block { prefix, data } => {
-                assert_eq!(compute_cid(super::default_digest, prefix, data), Some(cid_of(data)));
+                assert_eq!(
+                    compute_cid(super::default_digest, prefix, data),
+                    Some(cid_of(data))
+                );
                 blocks.push(data.to_vec());
             }
             Part::Presence { cid, has } => presences.push((Cid::try_from(cid).unwrap(), has)),
@@ -163,14 +186,24 @@ async fn answer(answers: &mut Wantlists) -> (Vec<Vec<u8>>, Vec<(Cid, bool)>) {
 async fn blocks_are_fetched_sequentially_and_concurrently() {
     let ((a, store), (b, _)) = (peer().await, peer().await);
     b.meets(&a, BITSWAP).await;
-    let n_blocks = std::env::var("BITSWAP_CHAIN").ok().and_then(|n| n.parse().ok()).unwrap_or(500);
-    let chain: Vec<Cid> = (0..n_blocks).map(|i: u32| store.put(format!("{i:0400}").as_bytes())).collect();
+    let n_blocks = std::env::var("BITSWAP_CHAIN")
+        .ok()
+        .and_then(|n| n.parse().ok())
+        .unwrap_or(500);
+    let chain: Vec<Cid> = (0..n_blocks)
+        .map(|i: u32| store.put(format!("{i:0400}").as_bytes()))
+        .collect();
     let began = Instant::now();
     for (i, cid) in chain.iter().enumerate() {
-        assert_eq!(fetched(&b, *cid, &[a.id()]).await, format!("{i:0400}").as_bytes());
+        assert_eq!(
+            fetched(&b, *cid, &[a.id()]).await,
+            format!("{i:0400}").as_bytes()
+        );
     }
     println!("{n_blocks} blocks one after another: {:?}", began.elapsed());
-    let blocks: Vec<Vec<u8>> = (0..400u32).map(|i| [&i.to_be_bytes()[..], &[7; 9000]].concat()).collect();
+    let blocks: Vec<Vec<u8>> = (0..400u32)
+        .map(|i| [&i.to_be_bytes()[..], &[7; 9000]].concat())
+        .collect();
     let cids: Vec<Cid> = blocks.iter().map(|block| store.put(block)).collect();
     let began = Instant::now();
     let all = futures::future::join_all(cids.iter().map(|cid| fetched(&b, *cid, &[]))).await;
@@ -197,12 +230,23 @@ async fn block_stored_later_reaches_all_waiters() {
         block
     };
     let store_later = async {
-        let cancelled =
-            tokio::time::timeout(Duration::from_millis(50), b.network.fetch_block(unwanted, &[])).await;
+        let cancelled = tokio::time::timeout(
+            Duration::from_millis(50),
+            b.network.fetch_block(unwanted, &[]),
+        )
+        .await;
         assert!(cancelled.is_err());
         let expected = async {
             // Wait until a lookup of the block has found nothing and peer `c` is connected.
-            while store.read.lock().unwrap().iter().filter(|read| **read == cid).count() < 1 {
+            while store
+                .read
+                .lock()
+                .unwrap()
+                .iter()
+                .filter(|read| **read == cid)
+                .count()
+                < 1
+            {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             c.wait_for_peer(a.id(), BITSWAP).await;
@@ -224,7 +268,10 @@ async fn identity_and_unverifiable_cids_are_not_requested() {
     let error = a.network.fetch_block(unknown, &[]).await.unwrap_err();
     assert!(error.to_string().contains("0x7777"), "{error}");
     let short = Cid::new_v1(0x55, Multihash::wrap(0x12, &[1; 8]).unwrap());
-    assert!(matches!(a.network.fetch_block(short, &[]).await, Err(Error::Unverifiable { .. })));
+    assert!(matches!(
+        a.network.fetch_block(short, &[]).await,
+        Err(Error::Unverifiable { .. })
+    ));
 }
 
 #[tokio::test]
@@ -237,23 +284,42 @@ async fn wrong_block_is_ignored_and_next_peer_is_asked() {
     let fetch = fetched(&a, cid, &likely);
     let script = async {
         let line = to_liar.line().await;
-        let expected = Line { cid, want: Want::Block, is_cancelled: false, wants_dont_have: true };
+        let expected = Line {
+            cid,
+            want: Want::Block,
+            is_cancelled: false,
+            wants_dont_have: true,
+        };
         assert_eq!(line, expected);
         // The peer sends wrong bytes for the wanted CID, an unsolicited block, and a malformed message.
         send_message(&liar, &a, block(&cid, b"lie")).await;
         send_message(&liar, &a, block(&cid_of(b"spam"), b"spam")).await;
         let mut stream = liar.open(a.id(), BITSWAP).await.unwrap();
-        stream.write_all(&[5, 0xff, 0xff, 0xff, 0xff, 0xff]).await.unwrap();
+        stream
+            .write_all(&[5, 0xff, 0xff, 0xff, 0xff, 0xff])
+            .await
+            .unwrap();
         send_message(&liar, &a, presence(&cid, false)).await;
         let line = to_honest.line().await;
-        assert_eq!(line, Line { want: Want::Have, ..expected });
+        assert_eq!(
+            line,
+            Line {
+                want: Want::Have,
+                ..expected
+            }
+        );
         send_message(&honest, &a, presence(&cid, true)).await;
         assert_eq!(to_honest.line().await, expected);
         send_message(&honest, &a, block(&cid, b"truth")).await;
         // The peer that did not deliver the block receives a CANCEL.
         assert_eq!(
             to_liar.line().await,
-            Line { cid, want: Want::Block, is_cancelled: true, wants_dont_have: false }
+            Line {
+                cid,
+                want: Want::Block,
+                is_cancelled: true,
+                wants_dont_have: false
+            }
         );
     };
     let (block, ()) = tokio::join!(fetch, script);
@@ -305,7 +371,10 @@ async fn fetch_survives_broken_connection_and_stream() {
         assert_eq!(to_first.line().await.want, Want::Block);
         // The first peer sends half a message and disconnects.
         let mut stream = first.open(a.id(), BITSWAP).await.unwrap();
-        stream.write_all(&block(&cid, b"block").build()[..10]).await.unwrap();
+        stream
+            .write_all(&block(&cid, b"block").build()[..10])
+            .await
+            .unwrap();
         stream.flush().await.unwrap();
         drop((first, to_first));
         let (second, mut to_second) = scripted(&a).await;
@@ -317,7 +386,10 @@ async fn fetch_survives_broken_connection_and_stream() {
         send_message(&second, &a, block(&cid, b"block")).await;
         (second, to_second)
     };
-    assert_eq!(tokio::join!(fetched(&a, cid, &likely), script).0, &b"block"[..]);
+    assert_eq!(
+        tokio::join!(fetched(&a, cid, &likely), script).0,
+        &b"block"[..]
+    );
 }
 
 #[tokio::test]
@@ -325,7 +397,8 @@ async fn outstanding_requests_stay_within_peer_limit() {
     let (a, _) = peer().await;
     let (other, mut to_other) = scripted(&a).await;
     let blocks: Vec<Vec<u8>> = (0..3000u32).map(|i| i.to_be_bytes().to_vec()).collect();
-    let by_cid: HashMap<Cid, &Vec<u8>> = blocks.iter().map(|block| (cid_of(block), block)).collect();
+    let by_cid: HashMap<Cid, &Vec<u8>> =
+        blocks.iter().map(|block| (cid_of(block), block)).collect();
     let all = futures::future::join_all(by_cid.keys().map(|cid| fetched(&a, *cid, &[])));
     let script = async {
         let mut open = std::collections::HashSet::new();
@@ -339,7 +412,11 @@ async fn outstanding_requests_stay_within_peer_limit() {
                     open.insert(line.cid)
                 };
             }
-            assert!(open.len() <= fetch::MAX_REQUESTS_PER_PEER, "{} at once", open.len());
+            assert!(
+                open.len() <= fetch::MAX_REQUESTS_PER_PEER,
+                "{} at once",
+                open.len()
+            );
             let mut message = Builder::default();
             for cid in open.drain() {
                 message.block(&prefix(&cid), by_cid[&cid]);
@@ -381,10 +458,16 @@ async fn responses_to_wants_match_go() {
     send_message(&raw, &a, quiet).await;
     store.put(b"missing");
     a.network.blocks_stored(&[missing]);
-    assert_eq!(answer(&mut answers).await, (vec![b"missing".to_vec()], vec![]));
+    assert_eq!(
+        answer(&mut answers).await,
+        (vec![b"missing".to_vec()], vec![])
+    );
     store.put(b"later");
     a.network.blocks_stored(&[later]);
-    assert_eq!(answer(&mut answers).await, (vec![b"later".to_vec()], vec![]));
+    assert_eq!(
+        answer(&mut answers).await,
+        (vec![b"later".to_vec()], vec![])
+    );
     // Blocks that do not fit into one message are split over several messages.
     let mut many = Builder::default();
     let cids: Vec<Cid> = (0..7).map(|i| store.put(&[i; 300 << 10])).collect();
@@ -420,7 +503,11 @@ async fn want_flood_does_not_block_other_peers() {
                 0x70,
                 Multihash::wrap(
                     0x12,
-                    &[[round, i]; 4].concat().iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<_>>(),
+                    &[[round, i]; 4]
+                        .concat()
+                        .iter()
+                        .flat_map(|n| n.to_be_bytes())
+                        .collect::<Vec<_>>(),
                 )
                 .unwrap(),
             )

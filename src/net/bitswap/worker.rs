@@ -52,7 +52,10 @@ pub(crate) fn start(network: &Network, inbox: Inbox, tasks: &Tasks) -> Result<()
         effects: Vec::new(),
     };
     tasks.spawn("bitswap", worker.run(tasks.token()));
-    tasks.spawn("bitswap streams", accept(streams, network.clone(), tasks.clone()));
+    tasks.spawn(
+        "bitswap streams",
+        accept(streams, network.clone(), tasks.clone()),
+    );
     Ok(())
 }
 
@@ -88,7 +91,9 @@ impl Worker {
                 Some(event) = self.inbox.recv() => self.on_event(event),
             }
             for _ in 1..MAX_BURST {
-                let Ok(event) = self.inbox.try_recv() else { break };
+                let Ok(event) = self.inbox.try_recv() else {
+                    break;
+                };
                 self.on_event(event);
             }
             self.perform();
@@ -99,10 +104,20 @@ impl Worker {
         match event {
             // The caller cancelled the fetch while the event was queued.
             Event::Fetch { waiter, .. } if waiter.respond_to.is_closed() => {}
-            Event::Fetch { cid, likely, waiter } => {
+            Event::Fetch {
+                cid,
+                likely,
+                waiter,
+            } => {
                 let waiting = self.waiting.entry(cid).or_default();
                 waiting.push(waiter);
-                self.wants.wanted(cid, &likely, allowed_peers(waiting), Instant::now(), &mut self.effects);
+                self.wants.wanted(
+                    cid,
+                    &likely,
+                    allowed_peers(waiting),
+                    Instant::now(),
+                    &mut self.effects,
+                );
             }
             Event::Stat { respond_to } => {
                 let mut peers: Vec<PeerId> = self.peers.keys().copied().collect();
@@ -126,14 +141,22 @@ impl Worker {
                 if self.wants.received(peer, &cid, now, &mut self.effects) {
                     is_wanted = true;
                     for waiter in self.waiting.remove(&cid).unwrap_or_default() {
-                        let _ = waiter.respond_to.send(Fetched { block: data.clone(), from: Some(peer) });
+                        let _ = waiter.respond_to.send(Fetched {
+                            block: data.clone(),
+                            from: Some(peer),
+                        });
                     }
                 }
             }
             if !is_wanted {
-                self.network.shared.bitswap.counters.received_duplicate(data.len());
+                self.network
+                    .shared
+                    .bitswap
+                    .counters
+                    .received_duplicate(data.len());
                 let was_wanted = |cid: &Cid| self.wants.was_wanted(cid);
-                n_unasked += usize::from(!was_wanted(&cid) && !other.as_ref().is_some_and(was_wanted));
+                n_unasked +=
+                    usize::from(!was_wanted(&cid) && !other.as_ref().is_some_and(was_wanted));
             }
         }
         if n_unasked > 0 && self.network.shared.bitswap.bans_unsolicited {
@@ -142,19 +165,28 @@ impl Worker {
             return;
         }
         for (cid, has) in received.presences {
-            self.wants.on_presence(peer, &cid, has, now, &mut self.effects);
+            self.wants
+                .on_presence(peer, &cid, has, now, &mut self.effects);
         }
     }
 
     fn on_cancelled(&mut self, cids: Vec<Cid>) {
         for cid in cids {
-            let Some(waiting) = self.waiting.get_mut(&cid) else { continue };
+            let Some(waiting) = self.waiting.get_mut(&cid) else {
+                continue;
+            };
             waiting.retain(|waiter| !waiter.respond_to.is_closed());
             if waiting.is_empty() {
                 self.waiting.remove(&cid);
-                self.wants.cancelled(&cid, Instant::now(), &mut self.effects);
+                self.wants
+                    .cancelled(&cid, Instant::now(), &mut self.effects);
             } else {
-                self.wants.limit(&cid, allowed_peers(waiting), Instant::now(), &mut self.effects);
+                self.wants.limit(
+                    &cid,
+                    allowed_peers(waiting),
+                    Instant::now(),
+                    &mut self.effects,
+                );
             }
         }
     }
@@ -164,7 +196,8 @@ impl Worker {
             Ok(PeerEvent::Connected(_)) | Err(broadcast::error::RecvError::Closed) => {}
             Ok(PeerEvent::Identified(peer)) => self.on_identified(peer),
             // Ignore a stale disconnect event if the peer has already reconnected.
-            Ok(PeerEvent::Disconnected(peer)) if self.network.shared.streams.is_connected(&peer) => {}
+            Ok(PeerEvent::Disconnected(peer))
+                if self.network.shared.streams.is_connected(&peer) => {}
             Ok(PeerEvent::Disconnected(peer)) => {
                 self.network.shared.bitswap.server.remove_peer(&peer);
                 self.forget(peer);
@@ -185,7 +218,10 @@ impl Worker {
     }
 
     fn on_identified(&mut self, peer: PeerId) {
-        if PROTOCOLS.iter().any(|protocol| self.network.speaks(&peer, protocol)) {
+        if PROTOCOLS
+            .iter()
+            .any(|protocol| self.network.speaks(&peer, protocol))
+        {
             self.add_peer(peer);
         } else {
             self.forget(peer);
@@ -218,7 +254,8 @@ impl Worker {
     fn forget(&mut self, peer: PeerId) {
         if let Some(removed) = self.peers.remove(&peer) {
             removed.stop.cancel();
-            self.wants.peer_down(&peer, Instant::now(), &mut self.effects);
+            self.wants
+                .peer_down(&peer, Instant::now(), &mut self.effects);
         }
     }
 
@@ -226,21 +263,32 @@ impl Worker {
         let mut changed: Vec<PeerId> = Vec::new();
         for effect in self.effects.drain(..) {
             let peer = match effect {
-                Effect::Request { peer, .. } | Effect::Cancel { peer, .. } | Effect::Forget { peer, .. } => {
-                    peer
-                }
+                Effect::Request { peer, .. }
+                | Effect::Cancel { peer, .. }
+                | Effect::Forget { peer, .. } => peer,
                 Effect::Missing { cid } => {
-                    for missing in
-                        self.waiting.get(&cid).into_iter().flatten().flat_map(|waiter| &waiter.missing)
+                    for missing in self
+                        .waiting
+                        .get(&cid)
+                        .into_iter()
+                        .flatten()
+                        .flat_map(|waiter| &waiter.missing)
                     {
                         missing.notify_one();
                     }
                     continue;
                 }
             };
-            let Some(known) = self.peers.get(&peer) else { continue };
+            let Some(known) = self.peers.get(&peer) else {
+                continue;
+            };
             match effect {
-                Effect::Request { cid, want, priority, .. } => known.outbox.ask(cid, want, priority),
+                Effect::Request {
+                    cid,
+                    want,
+                    priority,
+                    ..
+                } => known.outbox.ask(cid, want, priority),
                 Effect::Cancel { cid, .. } => known.outbox.cancel(&cid),
                 Effect::Forget { cid, .. } => known.outbox.forget(&cid),
                 Effect::Missing { .. } => {}
@@ -259,7 +307,10 @@ impl Worker {
 
 /// Returns the peers that at least one of the callers allows to be asked, or `None` for all peers.
 fn allowed_peers(waiting: &[Waiter]) -> Option<BTreeSet<PeerId>> {
-    let lists: Option<Vec<&[PeerId]>> = waiting.iter().map(|waiter| waiter.only.as_deref()).collect();
+    let lists: Option<Vec<&[PeerId]>> = waiting
+        .iter()
+        .map(|waiter| waiter.only.as_deref())
+        .collect();
     Some(lists?.into_iter().flatten().copied().collect())
 }
 
@@ -284,7 +335,11 @@ async fn accept(mut streams: mpsc::Receiver<(PeerId, Stream)>, network: Network,
             },
         };
         let is_trusted = network.has_trusted_quota(&peer);
-        let allowance = Allowance { admission: Arc::clone(&admission), peer, is_trusted };
+        let allowance = Allowance {
+            admission: Arc::clone(&admission),
+            peer,
+            is_trusted,
+        };
         let (network, of_reader, stop) = (network.clone(), tasks.clone(), stop.clone());
         tasks.spawn("bitswap reader", async move {
             let activity = network.shared.streams.activity(&peer);
@@ -320,19 +375,26 @@ async fn read(
                 Part::Block { prefix, data } => {
                     n_data_bytes += data.len();
                     match compute_cid(bitswap.digest, prefix, data) {
-                        Some(cid) => {
-                            blocks.push(ReceivedBlock { cid, other: None, data: owned(&bytes, data) })
-                        }
+                        Some(cid) => blocks.push(ReceivedBlock {
+                            cid,
+                            other: None,
+                            data: owned(&bytes, data),
+                        }),
                         None => n_unverifiable += 1,
                     }
                 }
                 Part::OldBlock(data) => {
                     n_data_bytes += data.len();
-                    let mut names =
-                        OLD_PREFIXES.iter().map(|prefix| compute_cid(bitswap.digest, prefix, data));
+                    let mut names = OLD_PREFIXES
+                        .iter()
+                        .map(|prefix| compute_cid(bitswap.digest, prefix, data));
                     match (names.next().flatten(), names.next().flatten()) {
                         (Some(cid), other) => {
-                            blocks.push(ReceivedBlock { cid, other, data: owned(&bytes, data) });
+                            blocks.push(ReceivedBlock {
+                                cid,
+                                other,
+                                data: owned(&bytes, data),
+                            });
                         }
                         _ => n_unverifiable += 1,
                     }
@@ -345,15 +407,32 @@ async fn read(
         if has_wants {
             bitswap.server.wanted(peer, &message, network, tasks);
         }
-        bitswap.counters.received(blocks.len() + n_unverifiable, n_data_bytes);
+        bitswap
+            .counters
+            .received(blocks.len() + n_unverifiable, n_data_bytes);
         if n_data_bytes > 0 {
-            network.shared.streams.activity(&peer).record_block(Instant::now());
+            network
+                .shared
+                .streams
+                .activity(&peer)
+                .record_block(Instant::now());
         }
         if blocks.is_empty() && presences.is_empty() && n_unverifiable == 0 {
             continue;
         }
-        let received = Received { peer, blocks, n_unverifiable, presences, _budget: budget };
-        if bitswap.events.send(Event::Received(received)).await.is_err() {
+        let received = Received {
+            peer,
+            blocks,
+            n_unverifiable,
+            presences,
+            _budget: budget,
+        };
+        if bitswap
+            .events
+            .send(Event::Received(received))
+            .await
+            .is_err()
+        {
             return Ok(());
         }
     }
@@ -363,5 +442,9 @@ async fn read(
 /// Copies a block out of its message, so that the block does not keep the whole message buffer alive. If the block
 /// makes up nearly all of the message, the buffer is shared instead.
 fn owned(message: &Bytes, block: &[u8]) -> Bytes {
-    if block.len() + 256 > message.len() { message.slice_ref(block) } else { Bytes::copy_from_slice(block) }
+    if block.len() + 256 > message.len() {
+        message.slice_ref(block)
+    } else {
+        Bytes::copy_from_slice(block)
+    }
 }

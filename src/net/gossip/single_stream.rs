@@ -14,8 +14,9 @@ use libp2p::core::transport::PortUse;
 use libp2p::gossipsub;
 use libp2p::swarm::handler::ConnectionEvent;
 use libp2p::swarm::{
-    ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, FromSwarm, NetworkBehaviour,
-    NotifyHandler, SubstreamProtocol, THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
+    ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, FromSwarm,
+    NetworkBehaviour, NotifyHandler, SubstreamProtocol, THandler, THandlerInEvent,
+    THandlerOutEvent, ToSwarm,
 };
 
 /// The gossipsub behaviour, wrapped to choose the connection that sends.
@@ -29,7 +30,11 @@ pub(crate) struct Gossip {
 
 impl Gossip {
     pub(super) fn new(inner: gossipsub::Behaviour) -> Self {
-        Self { inner, connections: HashMap::new(), promoted: VecDeque::new() }
+        Self {
+            inner,
+            connections: HashMap::new(),
+            promoted: VecDeque::new(),
+        }
     }
 
     /// Changes the list of connections to a peer, and promotes the oldest if that is another one afterwards.
@@ -70,7 +75,9 @@ impl NetworkBehaviour for Gossip {
         local_addr: &Multiaddr,
         remote_addr: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.inner.handle_established_inbound_connection(id, peer, local_addr, remote_addr).map(Handler::new)
+        self.inner
+            .handle_established_inbound_connection(id, peer, local_addr, remote_addr)
+            .map(Handler::new)
     }
 
     fn handle_established_outbound_connection(
@@ -81,7 +88,9 @@ impl NetworkBehaviour for Gossip {
         role: Endpoint,
         port_use: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.inner.handle_established_outbound_connection(id, peer, addr, role, port_use).map(Handler::new)
+        self.inner
+            .handle_established_outbound_connection(id, peer, addr, role, port_use)
+            .map(Handler::new)
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
@@ -90,21 +99,35 @@ impl NetworkBehaviour for Gossip {
                 self.update(new.peer_id, |all| all.push(new.connection_id))
             }
             FromSwarm::ConnectionClosed(closed) => {
-                self.update(closed.peer_id, |all| all.retain(|id| *id != closed.connection_id));
+                self.update(closed.peer_id, |all| {
+                    all.retain(|id| *id != closed.connection_id)
+                });
             }
             _ => {}
         }
         self.inner.on_swarm_event(event);
     }
 
-    fn on_connection_handler_event(&mut self, peer: PeerId, id: ConnectionId, event: THandlerOutEvent<Self>) {
+    fn on_connection_handler_event(
+        &mut self,
+        peer: PeerId,
+        id: ConnectionId,
+        event: THandlerOutEvent<Self>,
+    ) {
         self.inner.on_connection_handler_event(peer, id, event);
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
+    fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
         if let Some((peer_id, id)) = self.promoted.pop_front() {
             let handler = NotifyHandler::One(id);
-            return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: Input::StartSending });
+            return Poll::Ready(ToSwarm::NotifyHandler {
+                peer_id,
+                handler,
+                event: Input::StartSending,
+            });
         }
         self.inner.poll(cx).map(|event| event.map_in(Input::Inner))
     }
@@ -132,7 +155,11 @@ pub(crate) struct Handler<H: ConnectionHandler> {
 
 impl<H: ConnectionHandler> Handler<H> {
     fn new(inner: H) -> Self {
-        Self { inner, may_send: false, request: None }
+        Self {
+            inner,
+            may_send: false,
+            request: None,
+        }
     }
 }
 
@@ -202,8 +229,14 @@ mod tests {
     fn requests(gossip: &mut Gossip, handlers: &mut [THandler<Gossip>; 2]) -> [bool; 2] {
         let mut cx = Context::from_waker(Waker::noop());
         while let Poll::Ready(output) = gossip.poll(&mut cx) {
-            if let ToSwarm::NotifyHandler { handler: NotifyHandler::One(id), event, .. } = output {
-                handlers[usize::from(id == ConnectionId::new_unchecked(1))].on_behaviour_event(event);
+            if let ToSwarm::NotifyHandler {
+                handler: NotifyHandler::One(id),
+                event,
+                ..
+            } = output
+            {
+                handlers[usize::from(id == ConnectionId::new_unchecked(1))]
+                    .on_behaviour_event(event);
             }
         }
         handlers.each_mut().map(|handler| {
@@ -221,10 +254,14 @@ mod tests {
             Gossip::new(gossipsub::Behaviour::new(signed, gossipsub::Config::default()).unwrap());
         gossip.subscribe(&IdentTopic::new("topic")).unwrap();
         let (peer_id, addr) = (PeerId::random(), Multiaddr::empty());
-        let endpoint = &ConnectedPoint::Listener { local_addr: addr.clone(), send_back_addr: addr.clone() };
+        let endpoint = &ConnectedPoint::Listener {
+            local_addr: addr.clone(),
+            send_back_addr: addr.clone(),
+        };
         let mut handlers = [0, 1].map(|other_established: usize| {
             let connection_id = ConnectionId::new_unchecked(other_established);
-            let handler = gossip.handle_established_inbound_connection(connection_id, peer_id, &addr, &addr);
+            let handler =
+                gossip.handle_established_inbound_connection(connection_id, peer_id, &addr, &addr);
             let new = ConnectionEstablished {
                 peer_id,
                 connection_id,
@@ -237,8 +274,13 @@ mod tests {
         });
         assert_eq!(requests(&mut gossip, &mut handlers), [true, false]);
         let connection_id = ConnectionId::new_unchecked(0);
-        let closed =
-            ConnectionClosed { peer_id, connection_id, endpoint, cause: None, remaining_established: 1 };
+        let closed = ConnectionClosed {
+            peer_id,
+            connection_id,
+            endpoint,
+            cause: None,
+            remaining_established: 1,
+        };
         gossip.on_swarm_event(FromSwarm::ConnectionClosed(closed));
         assert_eq!(requests(&mut gossip, &mut handlers), [false, true]);
     }

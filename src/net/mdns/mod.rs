@@ -150,11 +150,19 @@ impl Mdns {
 
     async fn send_response(&mut self) {
         let now = Instant::now();
-        if self.responded_at.is_some_and(|at| now.duration_since(at) < MIN_RESPONSE_INTERVAL) {
+        if self
+            .responded_at
+            .is_some_and(|at| now.duration_since(at) < MIN_RESPONSE_INTERVAL)
+        {
             return;
         }
         self.responded_at = Some(now);
-        match packet::encode_response(self.service, &self.instance, &self.local_peer, &self.listening()) {
+        match packet::encode_response(
+            self.service,
+            &self.instance,
+            &self.local_peer,
+            &self.listening(),
+        ) {
             Some(answer) => self.send(&answer).await,
             None => debug!(target: "mdns", "no address to answer with"),
         }
@@ -179,7 +187,9 @@ impl Mdns {
         let Some(socket) = &self.v6 else { return };
         let text = std::fs::read_to_string(INTERFACES_V6).unwrap_or_default();
         for index in interfaces_v6(&text) {
-            if !self.joined_v6.contains(&index) && socket.join_multicast_v6(&GROUP_V6, index).is_ok() {
+            if !self.joined_v6.contains(&index)
+                && socket.join_multicast_v6(&GROUP_V6, index).is_ok()
+            {
                 self.joined_v6.insert(index);
             }
         }
@@ -190,7 +200,10 @@ impl Mdns {
         if let Some(socket) = &self.v4 {
             for ip in &self.joined_v4 {
                 let sent = match SockRef::from(socket).set_multicast_if_v4(ip) {
-                    Ok(()) => socket.send_to(packet, SocketAddr::from((GROUP_V4, PORT))).await.map(drop),
+                    Ok(()) => socket
+                        .send_to(packet, SocketAddr::from((GROUP_V4, PORT)))
+                        .await
+                        .map(drop),
                     Err(e) => Err(e),
                 };
                 if let Err(e) = sent {
@@ -201,7 +214,10 @@ impl Mdns {
         if let Some(socket) = &self.v6 {
             for index in &self.joined_v6 {
                 let sent = match SockRef::from(socket).set_multicast_if_v6(*index) {
-                    Ok(()) => socket.send_to(packet, SocketAddr::from((GROUP_V6, PORT))).await.map(drop),
+                    Ok(()) => socket
+                        .send_to(packet, SocketAddr::from((GROUP_V6, PORT)))
+                        .await
+                        .map(drop),
                     Err(e) => Err(e),
                 };
                 if let Err(e) = sent {
@@ -255,7 +271,9 @@ fn instance() -> String {
     const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789";
     let mut rng = rand::rng();
     let length = rng.random_range(32..64);
-    (0..length).map(|_| char::from(LETTERS[rng.random_range(0..LETTERS.len())])).collect()
+    (0..length)
+        .map(|_| char::from(LETTERS[rng.random_range(0..LETTERS.len())]))
+        .collect()
 }
 
 #[cfg(test)]
@@ -274,7 +292,10 @@ mod tests {
     fn instance_names_fit_in_dns_label() {
         for _ in 0..100 {
             let name = instance();
-            assert!((32..64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+            assert!(
+                (32..64).contains(&name.len())
+                    && name.bytes().all(|byte| byte.is_ascii_alphanumeric())
+            );
         }
     }
 }

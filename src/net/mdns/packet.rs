@@ -58,7 +58,9 @@ pub(super) enum Packet {
 
 /// Encodes a query for the peers of a service.
 pub(super) fn encode_query(service: Service) -> Vec<u8> {
-    let Some(service) = name(service.name()) else { return Vec::new() };
+    let Some(service) = name(service.name()) else {
+        return Vec::new();
+    };
     let mut message = Message::new(0, MessageType::Query, OpCode::Query);
     message.add_query(Query::query(service, RecordType::PTR));
     message.to_vec().unwrap_or_default()
@@ -86,7 +88,11 @@ pub(super) fn encode_response(
     let host = name(&format!("{instance}.local."))?;
     let mut message = Message::new(0, MessageType::Response, OpCode::Query);
     message.metadata.authoritative = true;
-    message.add_answer(Record::from_rdata(service, TTL, RData::PTR(PTR(full.clone()))));
+    message.add_answer(Record::from_rdata(
+        service,
+        TTL,
+        RData::PTR(PTR(full.clone())),
+    ));
     let srv = SRV::new(0, 0, UNUSED_PORT, host.clone());
     message.add_additional(Record::from_rdata(full.clone(), TTL, RData::SRV(srv)));
     let txt = TXT::from_bytes(texts.iter().map(String::as_bytes).collect());
@@ -108,10 +114,15 @@ pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
         return Packet::Other;
     };
     if message.metadata.message_type == MessageType::Query {
-        let is_ours = |query: &Query| query.name() == &service && query.query_type() == RecordType::PTR;
+        let is_ours =
+            |query: &Query| query.name() == &service && query.query_type() == RecordType::PTR;
         // A query with an authority section is a name probe, which needs no response from us.
         let is_asked = message.authorities.is_empty() && message.queries.iter().any(is_ours);
-        return if is_asked { Packet::Question } else { Packet::Other };
+        return if is_asked {
+            Packet::Question
+        } else {
+            Packet::Other
+        };
     }
     let mut peers: BTreeMap<PeerId, Vec<Multiaddr>> = BTreeMap::new();
     let texts = message
@@ -125,14 +136,20 @@ pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
         })
         .flatten();
     for text in texts.take(MAX_ADDRS) {
-        let addr = std::str::from_utf8(text).ok().and_then(|text| text.strip_prefix(PREFIX)?.parse().ok());
+        let addr = std::str::from_utf8(text)
+            .ok()
+            .and_then(|text| text.strip_prefix(PREFIX)?.parse().ok());
         if let Some((peer, addr)) = addr.as_ref().and_then(addrs::split_peer)
             && is_suitable(&addr)
         {
             peers.entry(peer).or_default().push(addr);
         }
     }
-    if peers.is_empty() { Packet::Other } else { Packet::Peers(peers) }
+    if peers.is_empty() {
+        Packet::Other
+    } else {
+        Packet::Peers(peers)
+    }
 }
 
 /// Whether an address is usable on the local network. It must have an IP address or a `.local` name, and must not use a
@@ -140,9 +157,12 @@ pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
 fn is_suitable(addr: &Multiaddr) -> bool {
     let is_local = match addr.iter().next() {
         Some(Protocol::Ip4(_) | Protocol::Ip6(_)) => true,
-        Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) | Protocol::Dnsaddr(name)) => {
-            name.to_ascii_lowercase().ends_with(".local")
-        }
+        Some(
+            Protocol::Dns(name)
+            | Protocol::Dns4(name)
+            | Protocol::Dns6(name)
+            | Protocol::Dnsaddr(name),
+        ) => name.to_ascii_lowercase().ends_with(".local"),
         _ => false,
     };
     let is_unfit = |part: Protocol<'_>| {
@@ -186,38 +206,70 @@ mod tests {
             &relayed,
         ]);
         let packet = encode_response(Service::Node, "abc", &peer, &listening).unwrap();
-        let announced =
-            addrs(&["/ip4/10.0.0.7/tcp/9096", "/ip6/fd00::2/tcp/9096", "/dns4/box.local/tcp/9096"]);
-        assert_eq!(decode(Service::Node, &packet), Packet::Peers([(peer, announced)].into()));
+        let announced = addrs(&[
+            "/ip4/10.0.0.7/tcp/9096",
+            "/ip6/fd00::2/tcp/9096",
+            "/dns4/box.local/tcp/9096",
+        ]);
+        assert_eq!(
+            decode(Service::Node, &packet),
+            Packet::Peers([(peer, announced)].into())
+        );
         assert!(encode_response(Service::Node, "abc", &peer, &listening[3..4]).is_none());
     }
 
     #[test]
     fn many_addresses_still_fit_one_frame() {
         let listening: Vec<Multiaddr> = (0..100)
-            .map(|i| format!("/ip6/2001:db8:1234:5678:9abc:def0:1234:{i}/tcp/9096").parse().unwrap())
+            .map(|i| {
+                format!("/ip6/2001:db8:1234:5678:9abc:def0:1234:{i}/tcp/9096")
+                    .parse()
+                    .unwrap()
+            })
             .collect();
         assert!(
-            encode_response(Service::Cluster, &"a".repeat(63), &PeerId::random(), &listening).unwrap().len()
+            encode_response(
+                Service::Cluster,
+                &"a".repeat(63),
+                &PeerId::random(),
+                &listening
+            )
+            .unwrap()
+            .len()
                 < 1500 + 200
         );
     }
 
     #[test]
     fn only_queries_for_own_service_are_recognised() {
-        assert_eq!(decode(Service::Cluster, &encode_query(Service::Cluster)), Packet::Question);
-        assert_eq!(decode(Service::Node, &encode_query(Service::Cluster)), Packet::Other);
+        assert_eq!(
+            decode(Service::Cluster, &encode_query(Service::Cluster)),
+            Packet::Question
+        );
+        assert_eq!(
+            decode(Service::Node, &encode_query(Service::Cluster)),
+            Packet::Other
+        );
         let other = Query::query(name("_p2p._udp.local.").unwrap(), RecordType::PTR);
         let mut message = Message::new(0, MessageType::Query, OpCode::Query);
         message.add_query(other);
-        assert_eq!(decode(Service::Cluster, &message.to_vec().unwrap()), Packet::Other);
+        assert_eq!(
+            decode(Service::Cluster, &message.to_vec().unwrap()),
+            Packet::Other
+        );
     }
 
     #[test]
     fn foreign_and_malformed_addresses_are_ignored() {
         let mut message = Message::new(0, MessageType::Response, OpCode::Query);
         let text = format!("dnsaddr=/ip4/10.0.0.1/tcp/1/p2p/{}", PeerId::random());
-        let strange = ["", "dnsaddr=", "dnsaddr=/ip4/10.0.0.1/tcp/1", "dnsaddr=/nonsense", "\u{fffd}"];
+        let strange = [
+            "",
+            "dnsaddr=",
+            "dnsaddr=/ip4/10.0.0.1/tcp/1",
+            "dnsaddr=/nonsense",
+            "\u{fffd}",
+        ];
         let txt = |texts: Vec<&[u8]>| RData::TXT(TXT::from_bytes(texts));
         message.add_answer(Record::from_rdata(
             name("x._p2p._udp.local.").unwrap(),
@@ -230,7 +282,10 @@ mod tests {
             1,
             txt(strange.iter().map(|text| text.as_bytes()).collect()),
         ));
-        assert_eq!(decode(Service::Cluster, &message.to_vec().unwrap()), Packet::Other);
+        assert_eq!(
+            decode(Service::Cluster, &message.to_vec().unwrap()),
+            Packet::Other
+        );
     }
 
     #[test]

@@ -43,14 +43,23 @@ impl Checker {
         now: Time,
         mut emit: impl FnMut(Alert) -> bool,
     ) {
-        self.failures.retain(|(peer, name), _| peers.latest_of(name, peer).is_some());
+        self.failures
+            .retain(|(peer, name), _| peers.latest_of(name, peer).is_some());
         let mut n_untrusted = 0;
         let mut emit = |alert: Alert| {
-            n_untrusted += usize::from(alert.metric.peer.is_some_and(|peer| peers.is_untrusted(&peer)));
+            n_untrusted += usize::from(
+                alert
+                    .metric
+                    .peer
+                    .is_some_and(|peer| peers.is_untrusted(&peer)),
+            );
             n_untrusted <= MAX_UNTRUSTED_ALERTS && emit(alert)
         };
-        let windows_of =
-            |untrusted| peers.windows().filter(move |(_, peer, _)| peers.is_untrusted(peer) == untrusted);
+        let windows_of = |untrusted| {
+            peers
+                .windows()
+                .filter(move |(_, peer, _)| peers.is_untrusted(peer) == untrusted)
+        };
         for (name, peer, window) in windows_of(false).chain(windows_of(true)) {
             if !is_expired(window.latest(), now.unix_nanos()) || !window.is_received() {
                 continue;
@@ -83,7 +92,12 @@ impl Checker {
     ) -> bool {
         let key = (*peer, name.to_owned());
         let failures = self.failures.get(&key).copied().unwrap_or(0) + 1;
-        if failures == 1 && !emit(Alert { metric: window.latest().clone(), triggered_at: now }) {
+        if failures == 1
+            && !emit(Alert {
+                metric: window.latest().clone(),
+                triggered_at: now,
+            })
+        {
             return false;
         }
         if failures >= N_FAILURES_UNTIL_AGAIN {

@@ -53,7 +53,10 @@ impl Clock {
         if offset == 0 {
             return self.logged_at.take().map(|_| Verdict::InSync);
         }
-        if self.logged_at.is_some_and(|logged| now.saturating_sub(logged) < LOG_EVERY) {
+        if self
+            .logged_at
+            .is_some_and(|logged| now.saturating_sub(logged) < LOG_EVERY)
+        {
             return None;
         }
         self.logged_at = Some(now);
@@ -62,9 +65,12 @@ impl Clock {
 
     /// Estimates the clock skew. Returns zero if it is within the tolerance, and `None` if the pings are inconclusive.
     fn offset(&self) -> Option<i64> {
-        let ((first_now, first_expire), (last_now, last_expire)) = (self.pings.front()?, self.pings.back()?);
-        let (arrived, sent) =
-            (last_now.saturating_sub(*first_now), last_expire.saturating_sub(*first_expire));
+        let ((first_now, first_expire), (last_now, last_expire)) =
+            (self.pings.front()?, self.pings.back()?);
+        let (arrived, sent) = (
+            last_now.saturating_sub(*first_now),
+            last_expire.saturating_sub(*first_expire),
+        );
         // Delayed pings arrive in a burst and would look like a clock that is behind.
         if self.pings.len() < N_PINGS || sent <= 0 || arrived.saturating_mul(2) < sent {
             return None;
@@ -76,11 +82,15 @@ impl Clock {
             return None;
         }
         let lifetime = longest.saturating_mul(2).max(self.min_lifetime);
-        let offsets =
-            self.pings.iter().map(|(now, expire)| expire.saturating_sub(*now).saturating_sub(lifetime));
+        let offsets = self
+            .pings
+            .iter()
+            .map(|(now, expire)| expire.saturating_sub(*now).saturating_sub(lifetime));
         // One lost ping doubles the estimated lifetime of a ping, so an offset of up to one lifetime is not skew.
         let tolerance = lifetime.max(MIN_OFFSET);
-        let smallest = offsets.clone().min_by_key(|offset| offset.saturating_abs())?;
+        let smallest = offsets
+            .clone()
+            .min_by_key(|offset| offset.saturating_abs())?;
         let is_one_sided = offsets.clone().all(|offset| (offset < 0) == (smallest < 0));
         match smallest.saturating_abs() > tolerance {
             true if is_one_sided => Some(smallest),
@@ -99,8 +109,9 @@ mod tests {
 
     /// Feeds `(arrival, send time)` pairs to the estimator and returns `(time, skew)` for each verdict, all in seconds.
     fn verdicts(clock: &mut Clock, pings: impl IntoIterator<Item = (i64, i64)>) -> Vec<(i64, i64)> {
-        let verdicts =
-            pings.into_iter().map(|(now, sent)| (now, clock.on_ping(now * SECOND, (sent + 30) * SECOND)));
+        let verdicts = pings
+            .into_iter()
+            .map(|(now, sent)| (now, clock.on_ping(now * SECOND, (sent + 30) * SECOND)));
         verdicts
             .filter_map(|(now, verdict)| match verdict? {
                 Verdict::Skewed(offset) => Some((now, offset.0 / SECOND)),
@@ -137,14 +148,27 @@ mod tests {
             assert_eq!(verdicts(&mut Clock::default(), every_15(HOUR, offset)), []);
         }
         // A joining peer sends several pings at once.
-        let joining =
-            [(0, 0), (0, 0), (1, 1), (1, 1)].into_iter().chain((16..100).step_by(15).map(|now| (now, now)));
+        let joining = [(0, 0), (0, 0), (1, 1), (1, 1)]
+            .into_iter()
+            .chain((16..100).step_by(15).map(|now| (now, now)));
         assert_eq!(verdicts(&mut Clock::default(), joining), []);
         // A peer sends a ping for each of several peers that join one after another.
-        let mut clock = Clock { min_lifetime: 30 * SECOND, ..Clock::default() };
-        assert_eq!(verdicts(&mut clock, (0..20).step_by(2).map(|now| (now, now))), []);
+        let mut clock = Clock {
+            min_lifetime: 30 * SECOND,
+            ..Clock::default()
+        };
+        assert_eq!(
+            verdicts(&mut clock, (0..20).step_by(2).map(|now| (now, now))),
+            []
+        );
         // Three of every four pings are lost.
-        assert_eq!(verdicts(&mut Clock::default(), every_15(HOUR, 0).filter(|(now, _)| now % 60 == 0)), []);
+        assert_eq!(
+            verdicts(
+                &mut Clock::default(),
+                every_15(HOUR, 0).filter(|(now, _)| now % 60 == 0)
+            ),
+            []
+        );
         // Pings are delayed for an hour and then arrive in a burst.
         let late = (0..HOUR)
             .step_by(15)

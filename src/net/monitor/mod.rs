@@ -103,7 +103,10 @@ struct State {
 impl Monitor {
     /// Subscribes to the metrics topic and starts the periodic expiry checks.
     pub fn start(mut args: MonitorArgs) -> Result<Self, Error> {
-        let network = args.network.take().map(|network| Arc::new(network) as SharedNetwork);
+        let network = args
+            .network
+            .take()
+            .map(|network| Arc::new(network) as SharedNetwork);
         Self::start_on(network, args)
     }
 
@@ -118,16 +121,25 @@ impl Monitor {
         });
         publish::subscribe(&shared, &args.tasks)?;
         let checked = Arc::clone(&shared);
-        args.tasks.every("monitor checks", args.config.check_interval.to_std(), false, move || {
-            checked.check(Time::now());
-            std::future::ready(())
-        });
+        args.tasks.every(
+            "monitor checks",
+            args.config.check_interval.to_std(),
+            false,
+            move || {
+                checked.check(Time::now());
+                std::future::ready(())
+            },
+        );
         Ok(Self { shared })
     }
 
     /// Returns each peer's latest metric called `name`, sorted by peer id. Invalid and expired metrics are left out.
     pub fn latest_valid(&self, name: &str) -> Vec<Metric> {
-        let mut metrics = self.shared.lock().peers.latest_valid(name, Time::now().unix_nanos());
+        let mut metrics = self
+            .shared
+            .lock()
+            .peers
+            .latest_valid(name, Time::now().unix_nanos());
         if let Some(members) = &self.shared.members {
             let members = members();
             metrics.retain(|metric| metric.peer.is_some_and(|peer| members.contains(&peer)));
@@ -137,7 +149,12 @@ impl Monitor {
 
     /// Returns a peer's latest metric called `name`, even if it has expired.
     pub fn latest_of(&self, name: &str, peer: &PeerId) -> Option<Metric> {
-        self.shared.lock().peers.latest_of(name, peer).map(Window::latest).cloned()
+        self.shared
+            .lock()
+            .peers
+            .latest_of(name, peer)
+            .map(Window::latest)
+            .cloned()
     }
 
     /// Returns the arrival time of each peer's latest metric called `name`, in Unix nanoseconds. Expired metrics are
@@ -148,7 +165,11 @@ impl Monitor {
 
     /// Returns how far a peer's clock is ahead of the local one, or `None` if no significant skew was found.
     pub fn clock_skew(&self, peer: &PeerId) -> Option<Duration> {
-        self.shared.lock().clocks.get(peer).and_then(|clock| clock.skew)
+        self.shared
+            .lock()
+            .clocks
+            .get(peer)
+            .and_then(|clock| clock.skew)
     }
 
     /// Returns the names of all known metrics, sorted.
@@ -188,7 +209,9 @@ impl Shared {
     }
 
     fn is_trusted(&self, peer: &PeerId) -> bool {
-        self.network.as_ref().is_none_or(|network| network.has_trusted_quota(peer))
+        self.network
+            .as_ref()
+            .is_none_or(|network| network.has_trusted_quota(peer))
     }
 
     /// Whether to log that a metric of `peer` was dropped. All untrusted peers share one warning per check interval.
@@ -203,7 +226,11 @@ impl Shared {
         };
         let (name, expire) = (metric.name.clone(), metric.expire);
         let is_good = !is_discarded(&metric, metric.received_at);
-        let add = if self.is_trusted(&peer) { Peers::add } else { Peers::add_untrusted };
+        let add = if self.is_trusted(&peer) {
+            Peers::add
+        } else {
+            Peers::add_untrusted
+        };
         let mut state = self.lock();
         if let Err(refusal) = add(&mut state.peers, metric, is_received) {
             drop(state);
@@ -233,20 +260,24 @@ impl Shared {
         let members = self.members.as_ref().map(|members| members());
         let state = &mut *self.lock();
         state.has_warned = false;
-        state.clocks.retain(|peer, _| state.peers.latest_of(PING, peer).is_some());
-        state.checker.check(&state.peers, members.as_deref(), now, |alert| {
-            match self.alerts.try_send(alert) {
-                Ok(()) => true,
-                Err(TrySendError::Full(_)) => {
-                    error!(target: "monitor", "alert channel is full");
-                    false
+        state
+            .clocks
+            .retain(|peer, _| state.peers.latest_of(PING, peer).is_some());
+        state
+            .checker
+            .check(&state.peers, members.as_deref(), now, |alert| {
+                match self.alerts.try_send(alert) {
+                    Ok(()) => true,
+                    Err(TrySendError::Full(_)) => {
+                        error!(target: "monitor", "alert channel is full");
+                        false
+                    }
+                    Err(TrySendError::Closed(_)) => {
+                        debug!(target: "monitor", "nobody takes alerts any more");
+                        false
+                    }
                 }
-                Err(TrySendError::Closed(_)) => {
-                    debug!(target: "monitor", "nobody takes alerts any more");
-                    false
-                }
-            }
-        });
+            });
     }
 }
 

@@ -37,7 +37,9 @@ pub(super) enum Rejection {
     Value(usize),
     #[error("more than {N_WINDOWS_MAX} metrics are known; a new one is dropped")]
     Full,
-    #[error("an untrusted peer may keep {MAX_UNTRUSTED_PEER_BYTES} bytes of metrics; more are dropped")]
+    #[error(
+        "an untrusted peer may keep {MAX_UNTRUSTED_PEER_BYTES} bytes of metrics; more are dropped"
+    )]
     PeerQuota,
     #[error(
         "metrics of {MAX_UNTRUSTED_PEERS} untrusted peers, or {MAX_UNTRUSTED_BYTES} bytes of them, are known; more are dropped"
@@ -84,11 +86,16 @@ impl Peers {
     }
 
     /// Stores a sample of an untrusted peer if it fits into the quotas.
-    pub(super) fn add_untrusted(&mut self, metric: Metric, is_received: bool) -> Result<(), Rejection> {
+    pub(super) fn add_untrusted(
+        &mut self,
+        metric: Metric,
+        is_received: bool,
+    ) -> Result<(), Rejection> {
         let (peer, now) = (checked_sender(&metric)?, metric.received_at);
         let n_bytes = OVERHEAD_BYTES + metric.name.len() + metric.value.len();
         // Membership depends on the ping metric, so a quarter of the peer's quota is reserved for it.
-        let max_bytes = MAX_UNTRUSTED_PEER_BYTES / 4 * if metric.name == super::PING { 4 } else { 3 };
+        let max_bytes =
+            MAX_UNTRUSTED_PEER_BYTES / 4 * if metric.name == super::PING { 4 } else { 3 };
         let is_over_quota = |peers: &Self| {
             let (used, replaced) = peers.usage_of(&peer, &metric.name);
             n_bytes > replaced && used - replaced + n_bytes > max_bytes
@@ -121,8 +128,13 @@ impl Peers {
 
     /// Returns the bytes used by all metrics of an untrusted peer, and by its metric called `name`.
     fn usage_of(&self, peer: &PeerId, name: &str) -> (usize, usize) {
-        let Some(usage) = self.untrusted.get(peer) else { return (0, 0) };
-        (usage.n_bytes, usage.bytes_by_name.get(name).copied().unwrap_or(0))
+        let Some(usage) = self.untrusted.get(peer) else {
+            return (0, 0);
+        };
+        (
+            usage.n_bytes,
+            usage.bytes_by_name.get(name).copied().unwrap_or(0),
+        )
     }
 
     fn insert(&mut self, peer: PeerId, metric: Metric, is_received: bool) {
@@ -136,7 +148,9 @@ impl Peers {
     /// Removes an untrusted peer's metrics for which `is_removed` returns true. Metric names that become unused are
     /// removed too.
     fn remove_untrusted(&mut self, peer: &PeerId, is_removed: impl Fn(&Window) -> bool) {
-        let Some(usage) = self.untrusted.get_mut(peer) else { return };
+        let Some(usage) = self.untrusted.get_mut(peer) else {
+            return;
+        };
         usage.bytes_by_name.retain(|name, n_bytes| {
             if let Some(windows) = self.by_name.get_mut(name) {
                 if windows.get(peer).is_some_and(|window| !is_removed(window)) {
@@ -165,8 +179,16 @@ impl Peers {
 
     /// Returns each peer's latest sample of a metric, sorted by peer id. Invalid and expired samples are left out.
     pub(super) fn latest_valid(&self, name: &str, now: i64) -> Vec<Metric> {
-        let windows = self.by_name.get(name).into_iter().flat_map(BTreeMap::values);
-        windows.map(Window::latest).filter(|metric| !is_discarded(metric, now)).cloned().collect()
+        let windows = self
+            .by_name
+            .get(name)
+            .into_iter()
+            .flat_map(BTreeMap::values);
+        windows
+            .map(Window::latest)
+            .filter(|metric| !is_discarded(metric, now))
+            .cloned()
+            .collect()
     }
 
     /// Returns the stored state (latest sample and sample count) of a peer's metric, even if the metric has expired.
@@ -177,14 +199,18 @@ impl Peers {
     /// Returns the arrival time of each peer's latest sample of a metric.
     pub(super) fn last_received(&self, name: &str) -> Vec<(PeerId, i64)> {
         let windows = self.by_name.get(name).into_iter().flatten();
-        windows.map(|(peer, window)| (*peer, window.latest().received_at)).collect()
+        windows
+            .map(|(peer, window)| (*peer, window.latest().received_at))
+            .collect()
     }
 
     /// Iterates over the stored state of every metric of every peer, ordered by metric name and then by peer.
     pub(super) fn windows(&self) -> impl Iterator<Item = (&str, &PeerId, &Window)> {
-        self.by_name
-            .iter()
-            .flat_map(|(name, peers)| peers.iter().map(move |(peer, window)| (name.as_str(), peer, window)))
+        self.by_name.iter().flat_map(|(name, peers)| {
+            peers
+                .iter()
+                .map(move |(peer, window)| (name.as_str(), peer, window))
+        })
     }
 
     /// Returns the names of all known metrics, sorted.

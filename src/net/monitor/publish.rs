@@ -37,7 +37,12 @@ impl Monitor {
 
     /// Withdraws a local metric by publishing an invalid sample that never expires, so that peers raise no alert.
     pub fn withdraw(&self, name: &str, peer: PeerId) {
-        let metric = Metric { name: name.into(), peer: Some(peer), expire: i64::MAX, ..Metric::default() };
+        let metric = Metric {
+            name: name.into(),
+            peer: Some(peer),
+            expire: i64::MAX,
+            ..Metric::default()
+        };
         debug!(target: "monitor", name, "withdraw metric");
         let data = wire::metric::encode(&metric);
         self.shared.store(metric, true, Time::now());
@@ -49,7 +54,9 @@ impl Monitor {
 
 /// Subscribes to the metrics topic and starts the task that stores received metrics.
 pub(super) fn subscribe(shared: &Arc<Shared>, tasks: &Tasks) -> Result<(), Error> {
-    let Some(network) = &shared.network else { return Ok(()) };
+    let Some(network) = &shared.network else {
+        return Ok(());
+    };
     // Metrics are accepted from all peers, because pins can also be allocated to untrusted peers.
     let mut messages = network.subscribe(TOPIC, Arc::new(|_, _| true))?;
     let (shared, stop) = (Arc::clone(shared), tasks.token());

@@ -19,7 +19,11 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn new(metric: Metric, is_received: bool) -> Self {
-        Self { latest: metric, n_samples: 1, is_received }
+        Self {
+            latest: metric,
+            n_samples: 1,
+            is_received,
+        }
     }
 
     pub(super) fn add(&mut self, metric: Metric, is_received: bool) {

@@ -48,7 +48,11 @@ impl Client {
 
     fn method_for(&self, peer: &PeerId, call: Call) -> Method {
         let is_trusted = self.network.has_trusted_quota(peer);
-        call.method().limited_to(if is_trusted { usize::MAX } else { MAX_UNTRUSTED_REPLY_BYTES })
+        call.method().limited_to(if is_trusted {
+            usize::MAX
+        } else {
+            MAX_UNTRUSTED_REPLY_BYTES
+        })
     }
 
     /// Makes a unary call, with `limit` as an optional timeout. Dropping the future cancels the call.
@@ -66,7 +70,9 @@ impl Client {
         };
         let reply = match limit {
             None => called.await,
-            Some(limit) => tokio::time::timeout(limit, called).await.unwrap_or(Err(Error::Deadline(limit))),
+            Some(limit) => tokio::time::timeout(limit, called)
+                .await
+                .unwrap_or(Err(Error::Deadline(limit))),
         };
         if let Err(cause) = &reply {
             span.fail(|| cause.to_string());
@@ -75,7 +81,12 @@ impl Client {
     }
 
     /// Makes a bidirectional streaming call. Arguments are sent only while the reply stream is being polled.
-    pub fn stream(&self, peer: PeerId, call: Call, arguments: BoxStream<'static, Bytes>) -> Replies {
+    pub fn stream(
+        &self,
+        peer: PeerId,
+        call: Call,
+        arguments: BoxStream<'static, Bytes>,
+    ) -> Replies {
         let (network, method) = (self.network.clone(), self.method_for(&peer, call));
         let mut span = traced::span(Kind::Client, call.method(), &peer);
         let is_traced = span.context().is_some();
@@ -103,14 +114,19 @@ impl Client {
 }
 
 fn service_id(method: &Method) -> ServiceId {
-    ServiceId { service: method.service.into(), method: method.name.into() }
+    ServiceId {
+        service: method.service.into(),
+        method: method.name.into(),
+    }
 }
 
 /// Opens the stream for one call.
 async fn open(network: &SharedNetwork, peer: PeerId) -> Result<Box<dyn RpcStream>, Error> {
     match network.open_rpc(peer).await {
         Ok(stream) => Ok(stream),
-        Err(crate::Error::Dial { .. }) if network.addrs_of(&[peer]).is_empty() => Err(Error::Unknown),
+        Err(crate::Error::Dial { .. }) if network.addrs_of(&[peer]).is_empty() => {
+            Err(Error::Unknown)
+        }
         Err(cause) => Err(cause.into()),
     }
 }
@@ -155,10 +171,16 @@ async fn read_reply<R: AsyncRead + Unpin>(
     let response = match head {
         Some(response) => response,
         None => {
-            let Some(data) = incoming.value(MAX_HEAD_BYTES).await? else { return Ok(None) };
+            let Some(data) = incoming.value(MAX_HEAD_BYTES).await? else {
+                return Ok(None);
+            };
             // Successful replies all have the same header, so comparing bytes avoids decoding it.
             let is_success = data.as_ref() == success;
-            head.insert(if is_success { Response::default() } else { Response::decode(&data)? })
+            head.insert(if is_success {
+                Response::default()
+            } else {
+                Response::decode(&data)?
+            })
         }
     };
     if !response.error.is_empty() {
@@ -169,7 +191,10 @@ async fn read_reply<R: AsyncRead + Unpin>(
             _ => Error::Server(text),
         });
     }
-    let body = incoming.value(method.max_bytes).await?.ok_or(Error::NoAnswer)?;
+    let body = incoming
+        .value(method.max_bytes)
+        .await?
+        .ok_or(Error::NoAnswer)?;
     *head = None;
     Ok(Some(body))
 }
@@ -216,9 +241,21 @@ pub(super) fn streaming<S: RpcStream>(
         (writer, sent)
     };
     let (incoming, sending) = (Incoming::new(reader), Some(sending.boxed()));
-    let success = Response { service: service_id(&method), ..Response::default() }.encode();
-    let state =
-        Streaming { incoming, head: None, success, method, stays_open, sending, writer: None, unsent: None };
+    let success = Response {
+        service: service_id(&method),
+        ..Response::default()
+    }
+    .encode();
+    let state = Streaming {
+        incoming,
+        head: None,
+        success,
+        method,
+        stays_open,
+        sending,
+        writer: None,
+        unsent: None,
+    };
     stream::unfold(Some(state), |state| async move { state?.next().await }).boxed()
 }
 
@@ -226,7 +263,12 @@ impl<S: RpcStream> Streaming<S> {
     /// Returns the next reply, together with the call state if more replies may follow.
     async fn next(mut self) -> Option<(Result<Bytes, Error>, Option<Self>)> {
         loop {
-            let next = read_reply(&mut self.incoming, &mut self.head, &self.success, &self.method);
+            let next = read_reply(
+                &mut self.incoming,
+                &mut self.head,
+                &self.success,
+                &self.method,
+            );
             let reply = match &mut self.sending {
                 None => next.await,
                 Some(sending) => tokio::select! {
@@ -244,7 +286,11 @@ impl<S: RpcStream> Streaming<S> {
             };
             return match reply {
                 Ok(Some(reply)) => Some((Ok(reply), Some(self))),
-                Ok(None) => self.check_complete().await.err().map(|error| (Err(error), None)),
+                Ok(None) => self
+                    .check_complete()
+                    .await
+                    .err()
+                    .map(|error| (Err(error), None)),
                 Err(error) => Some((Err(error), None)),
             };
         }
@@ -262,7 +308,11 @@ impl<S: RpcStream> Streaming<S> {
             let _ = writer.shutdown().await;
         }
         let mut stream = self.incoming.into_reader().unsplit(writer);
-        if stream.is_cut().await { Err(Error::NoAnswer) } else { Ok(()) }
+        if stream.is_cut().await {
+            Err(Error::NoAnswer)
+        } else {
+            Ok(())
+        }
     }
 }
 

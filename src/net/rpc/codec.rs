@@ -39,7 +39,11 @@ pub(super) struct Incoming<R> {
 
 impl<R: AsyncRead + Unpin> Incoming<R> {
     pub(super) fn new(reader: R) -> Self {
-        Self { reader, buffer: BytesMut::new(), scanner: Scanner::new() }
+        Self {
+            reader,
+            buffer: BytesMut::new(),
+            scanner: Scanner::new(),
+        }
     }
 
     /// Returns the underlying reader and discards any buffered bytes.
@@ -60,7 +64,11 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             }
             self.buffer.reserve(READ_BYTES);
             if self.reader.read_buf(&mut self.buffer).await? == 0 {
-                return if self.buffer.is_empty() { Ok(None) } else { Err(Error::Cut) };
+                return if self.buffer.is_empty() {
+                    Ok(None)
+                } else {
+                    Err(Error::Cut)
+                };
             }
         }
     }
@@ -72,13 +80,21 @@ mod tests {
 
     #[tokio::test]
     async fn values_are_read_across_any_chunk_boundary() {
-        let values: [&[u8]; 4] = [b"\x80", b"\xa3abc", b"\x92\x01\x91\xc0", b"\xda\x00\x04wxyz"];
+        let values: [&[u8]; 4] = [
+            b"\x80",
+            b"\xa3abc",
+            b"\x92\x01\x91\xc0",
+            b"\xda\x00\x04wxyz",
+        ];
         let all = values.concat();
         for size in 1..all.len() {
-            let chunks: Vec<io::Result<Bytes>> =
-                all.chunks(size).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
-            let mut incoming =
-                Incoming::new(tokio_util::io::StreamReader::new(futures::stream::iter(chunks)));
+            let chunks: Vec<io::Result<Bytes>> = all
+                .chunks(size)
+                .map(|chunk| Ok(Bytes::copy_from_slice(chunk)))
+                .collect();
+            let mut incoming = Incoming::new(tokio_util::io::StreamReader::new(
+                futures::stream::iter(chunks),
+            ));
             for expected in values {
                 assert_eq!(incoming.value(64).await.unwrap().unwrap(), expected);
             }
@@ -89,10 +105,25 @@ mod tests {
     #[tokio::test]
     async fn oversized_truncated_and_malformed_values_have_distinct_errors() {
         let mut endless = Incoming::new(tokio::io::repeat(0x91));
-        assert!(matches!(endless.value(1 << 16).await, Err(Error::TooLong { max: 65536 })));
-        assert!(matches!(Incoming::new(&b"\xa3abc"[..]).value(3).await, Err(Error::TooLong { max: 3 })));
-        assert!(matches!(Incoming::new(&b"\xa3ab"[..]).value(9).await, Err(Error::Cut)));
-        assert!(matches!(Incoming::new(&b"\xc1"[..]).value(9).await, Err(Error::Malformed(_))));
-        assert!(matches!(Incoming::new(&b"\xdf\xff\xff\xff\xff"[..]).value(9).await, Err(Error::Cut)));
+        assert!(matches!(
+            endless.value(1 << 16).await,
+            Err(Error::TooLong { max: 65536 })
+        ));
+        assert!(matches!(
+            Incoming::new(&b"\xa3abc"[..]).value(3).await,
+            Err(Error::TooLong { max: 3 })
+        ));
+        assert!(matches!(
+            Incoming::new(&b"\xa3ab"[..]).value(9).await,
+            Err(Error::Cut)
+        ));
+        assert!(matches!(
+            Incoming::new(&b"\xc1"[..]).value(9).await,
+            Err(Error::Malformed(_))
+        ));
+        assert!(matches!(
+            Incoming::new(&b"\xdf\xff\xff\xff\xff"[..]).value(9).await,
+            Err(Error::Cut)
+        ));
     }
 }

@@ -100,11 +100,17 @@ const EMPTY: Kind = Kind::Unary { zero: b"\x80" };
 /// A unary method that returns a list, whose zero value is `nil`.
 const NIL: Kind = Kind::Unary { zero: b"\xc0" };
 /// A unary method that returns a pin status, whose zero value has a `nil` CID.
-const ROW: Kind = Kind::Unary { zero: b"\x81\xa1c\xc0" };
+const ROW: Kind = Kind::Unary {
+    zero: b"\x81\xa1c\xc0",
+};
 /// A unary method that returns a garbage collection report, whose zero value has `nil` keys.
-const GC: Kind = Kind::Unary { zero: b"\x81\xa1k\xc0" };
+const GC: Kind = Kind::Unary {
+    zero: b"\x81\xa1k\xc0",
+};
 /// A unary method that returns repository statistics, whose zero value has a `StorageMax` of 0.
-const STAT: Kind = Kind::Unary { zero: b"\x81\xa1s\x00" };
+const STAT: Kind = Kind::Unary {
+    zero: b"\x81\xa1s\x00",
+};
 
 use Kind::Streaming;
 use Policy::{Open, Trusted};
@@ -116,26 +122,71 @@ static METHODS: [Method; 36] = [
     row(Call::PeerAdd, "Cluster", "PeerAdd", Open, EMPTY),
     row(Call::PeerRemove, "Cluster", "PeerRemove", Trusted, EMPTY),
     row(Call::Peers, "Cluster", "Peers", Trusted, Streaming),
-    with_pins(row(Call::RecoverAllLocal, "Cluster", "RecoverAllLocal", Trusted, Streaming)),
-    with_pins(row(Call::RecoverLocal, "Cluster", "RecoverLocal", Trusted, ROW)),
-    Method { max_bytes: MAX_GC_BYTES, ..row(Call::RepoGcLocal, "Cluster", "RepoGCLocal", Trusted, GC) },
+    with_pins(row(
+        Call::RecoverAllLocal,
+        "Cluster",
+        "RecoverAllLocal",
+        Trusted,
+        Streaming,
+    )),
+    with_pins(row(
+        Call::RecoverLocal,
+        "Cluster",
+        "RecoverLocal",
+        Trusted,
+        ROW,
+    )),
+    Method {
+        max_bytes: MAX_GC_BYTES,
+        ..row(Call::RepoGcLocal, "Cluster", "RepoGCLocal", Trusted, GC)
+    },
     with_pins(row(Call::Status, "PinTracker", "Status", Trusted, ROW)),
-    with_pins(row(Call::StatusAll, "PinTracker", "StatusAll", Trusted, Streaming)),
+    with_pins(row(
+        Call::StatusAll,
+        "PinTracker",
+        "StatusAll",
+        Trusted,
+        Streaming,
+    )),
     with_pins(row(Call::Recover, "PinTracker", "Recover", Trusted, ROW)),
     Method {
         max_bytes: MAX_PUT_BYTES,
-        ..row(Call::BlockStream, "IPFSConnector", "BlockStream", Trusted, Streaming)
+        ..row(
+            Call::BlockStream,
+            "IPFSConnector",
+            "BlockStream",
+            Trusted,
+            Streaming,
+        )
     },
     row(Call::RepoStat, "IPFSConnector", "RepoStat", Trusted, STAT),
-    row(Call::SwarmPeers, "IPFSConnector", "SwarmPeers", Trusted, NIL),
+    row(
+        Call::SwarmPeers,
+        "IPFSConnector",
+        "SwarmPeers",
+        Trusted,
+        NIL,
+    ),
     row(Call::LogPin, "Consensus", "LogPin", Trusted, EMPTY),
     row(Call::LogUnpin, "Consensus", "LogUnpin", Trusted, EMPTY),
     row(Call::AddPeer, "Consensus", "AddPeer", Trusted, EMPTY),
     row(Call::RmPeer, "Consensus", "RmPeer", Trusted, EMPTY),
     // Only Rust peers have the remaining methods. Go peers respond that they cannot find the method.
     with_pins(row(Call::Why, "PinTracker", "Why", Trusted, EMPTY)),
-    with_pins(row(Call::Activity, "PinTracker", "Activity", Trusted, EMPTY)),
-    with_pins(row(Call::Orphans, "PinTracker", "Orphans", Trusted, Streaming)),
+    with_pins(row(
+        Call::Activity,
+        "PinTracker",
+        "Activity",
+        Trusted,
+        EMPTY,
+    )),
+    with_pins(row(
+        Call::Orphans,
+        "PinTracker",
+        "Orphans",
+        Trusted,
+        Streaming,
+    )),
     row(Call::Drain, "Cluster", "Drain", Trusted, EMPTY),
     row(Call::Directives, "Cluster", "Directives", Trusted, EMPTY),
     with_pins(row(Call::Moves, "Cluster", "Moves", Trusted, EMPTY)),
@@ -144,8 +195,20 @@ static METHODS: [Method; 36] = [
     // own replica. The reply reveals only whether the CID is pinned.
     row(Call::Holds, "PinTracker", "Holds", Open, EMPTY),
     row(Call::Query, "IPFSConnector", "Query", Trusted, Streaming),
-    row(Call::FetchAndPin, "Cluster", "FetchAndPin", Trusted, Streaming),
-    with_pins(row(Call::PinForUpper, "Cluster", "PinForUpper", Trusted, EMPTY)),
+    row(
+        Call::FetchAndPin,
+        "Cluster",
+        "FetchAndPin",
+        Trusted,
+        Streaming,
+    ),
+    with_pins(row(
+        Call::PinForUpper,
+        "Cluster",
+        "PinForUpper",
+        Trusted,
+        EMPTY,
+    )),
     row(Call::Health, "Cluster", "Health", Trusted, EMPTY),
     row(Call::Replicas, "PinTracker", "Replicas", Trusted, NIL),
     // A follower needs the heads too, and gossip shows them to every peer anyway.
@@ -184,27 +247,62 @@ const CLOSED: [(&str, &[&str]); 5] = [
             "UnpinPath",
         ],
     ),
-    ("PinTracker", &["PinQueueSize", "RecoverAll", "Track", "Untrack"]),
-    ("IPFSConnector", &["BlockGet", "ConfigKey", "Pin", "PinLs", "PinLsCid", "Resolve", "Unpin"]),
+    (
+        "PinTracker",
+        &["PinQueueSize", "RecoverAll", "Track", "Untrack"],
+    ),
+    (
+        "IPFSConnector",
+        &[
+            "BlockGet",
+            "ConfigKey",
+            "Pin",
+            "PinLs",
+            "PinLsCid",
+            "Resolve",
+            "Unpin",
+        ],
+    ),
     ("Consensus", &["Peers"]),
     ("PeerMonitor", &["LatestMetrics", "MetricNames"]),
 ];
 
-const fn row(call: Call, service: &'static str, name: &'static str, policy: Policy, kind: Kind) -> Method {
-    Method { call, service, name, policy, kind, max_bytes: MAX_BYTES }
+const fn row(
+    call: Call,
+    service: &'static str,
+    name: &'static str,
+    policy: Policy,
+    kind: Kind,
+) -> Method {
+    Method {
+        call,
+        service,
+        name,
+        policy,
+        kind,
+        max_bytes: MAX_BYTES,
+    }
 }
 
 const fn with_pins(method: Method) -> Method {
-    Method { max_bytes: MAX_PIN_BYTES, ..method }
+    Method {
+        max_bytes: MAX_PIN_BYTES,
+        ..method
+    }
 }
 
 /// Returns the methods that this peer refuses even to trusted peers. A follower's IPFS daemon also holds its owner's
 /// own content, which the cluster must neither list nor garbage-collect. `follows` is true for `ipfs-cluster-follow`.
 pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call] {
     match (follows, follower_mode) {
-        (true, _) => {
-            &[Call::Orphans, Call::Query, Call::FetchAndPin, Call::RepoGcLocal, Call::LogPin, Call::LogUnpin]
-        }
+        (true, _) => &[
+            Call::Orphans,
+            Call::Query,
+            Call::FetchAndPin,
+            Call::RepoGcLocal,
+            Call::LogPin,
+            Call::LogUnpin,
+        ],
         (false, true) => &[Call::Orphans, Call::Query, Call::FetchAndPin],
         (false, false) => &[],
     }
@@ -221,7 +319,10 @@ pub(super) enum Lookup {
 
 /// Looks up a method by its service and method names on the wire.
 pub(super) fn find(service: &str, name: &str) -> Lookup {
-    if let Some(method) = METHODS.iter().find(|row| row.service == service && row.name == name) {
+    if let Some(method) = METHODS
+        .iter()
+        .find(|row| row.service == service && row.name == name)
+    {
         return Lookup::Method(method);
     }
     match CLOSED.iter().find(|(known, _)| *known == service) {
@@ -239,7 +340,10 @@ pub fn method_names() -> Vec<String> {
 impl Method {
     /// Returns a copy of the method whose size limit is at most `max_bytes`.
     pub(super) fn limited_to(&self, max_bytes: usize) -> Self {
-        Self { max_bytes: self.max_bytes.min(max_bytes), ..*self }
+        Self {
+            max_bytes: self.max_bytes.min(max_bytes),
+            ..*self
+        }
     }
 
     /// Returns the name in the form `Service.Method`.
@@ -274,7 +378,9 @@ mod tests {
     fn method_table_is_in_variant_order() {
         for (index, row) in METHODS.iter().enumerate() {
             assert_eq!(row.call as usize, index);
-            assert!(matches!(find(row.service, row.name), Lookup::Method(found) if found.call == row.call));
+            assert!(
+                matches!(find(row.service, row.name), Lookup::Method(found) if found.call == row.call)
+            );
         }
         assert!(matches!(find("Cluster", "Pin"), Lookup::Closed));
         assert!(matches!(find("Cluster", "y"), Lookup::NoMethod));

@@ -28,7 +28,10 @@ use crate::{Admission, Permit, Quota};
 /// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits. Control calls share one such
 /// quota, and each of [`Call::TRANSFERS`] has another.
 const TRUSTED_CALLS: Quota = Quota::each(64);
-const UNTRUSTED_CALLS: Quota = Quota { per_peer: 8, total: 64 };
+const UNTRUSTED_CALLS: Quota = Quota {
+    per_peer: 8,
+    total: 64,
+};
 
 /// Size limit of a method name or argument from an untrusted peer. The methods that such a peer may call take at most a
 /// peer id or a CID.
@@ -109,12 +112,22 @@ impl Server {
     /// Creates a server that dispatches calls to `handler`.
     pub fn new(handler: Arc<dyn Handler>) -> Self {
         let quota = || Admission::new(TRUSTED_CALLS, UNTRUSTED_CALLS);
-        let quotas = Quotas { control: quota(), transfers: Call::TRANSFERS.map(|call| (call, quota())) };
-        Self { handler, quotas: Arc::new(quotas) }
+        let quotas = Quotas {
+            control: quota(),
+            transfers: Call::TRANSFERS.map(|call| (call, quota())),
+        };
+        Self {
+            handler,
+            quotas: Arc::new(quotas),
+        }
     }
 
     /// Serves inbound streams until `stop` is cancelled, then waits briefly for running calls.
-    pub async fn run(self, streams: mpsc::Receiver<(PeerId, crate::Stream)>, stop: CancellationToken) {
+    pub async fn run(
+        self,
+        streams: mpsc::Receiver<(PeerId, crate::Stream)>,
+        stop: CancellationToken,
+    ) {
         self.run_on(streams, stop).await;
     }
 
@@ -171,10 +184,16 @@ where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let is_trusted = handler.is_trusted(&peer);
-    let Some(permit) = quotas.control.admit(peer, is_trusted, 1).await else { return };
+    let Some(permit) = quotas.control.admit(peer, is_trusted, 1).await else {
+        return;
+    };
     let quotas = &*quotas;
     let readmit = move |call: Call| async move {
-        let Some((_, quota)) = quotas.transfers.iter().find(|(transfer, _)| *transfer == call) else {
+        let Some((_, quota)) = quotas
+            .transfers
+            .iter()
+            .find(|(transfer, _)| *transfer == call)
+        else {
             return Some(permit);
         };
         drop(permit);
@@ -204,9 +223,19 @@ where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (reader, writer) = tokio::io::split(stream);
-    let (mut incoming, mut outgoing) =
-        (Incoming::new(reader), Outgoing { writer, pending: Vec::new(), served: None });
-    let max_bytes = if handler.is_trusted(&peer) { usize::MAX } else { MAX_UNTRUSTED_BYTES };
+    let (mut incoming, mut outgoing) = (
+        Incoming::new(reader),
+        Outgoing {
+            writer,
+            pending: Vec::new(),
+            served: None,
+        },
+    );
+    let max_bytes = if handler.is_trusted(&peer) {
+        usize::MAX
+    } else {
+        MAX_UNTRUSTED_BYTES
+    };
     let named = with_request_timeout(incoming.value(MAX_HEAD_BYTES.min(max_bytes))).await?;
     let service = match named {
         Ok(Some(data)) => ServiceId::decode(&data).map_err(|e| e.to_string()),
@@ -217,7 +246,10 @@ where
     let service = match service {
         Ok(service) => service,
         Err(cause) => {
-            outgoing.service_error(ServiceId::default(), format!("error reading service ID: {cause}"));
+            outgoing.service_error(
+                ServiceId::default(),
+                format!("error reading service ID: {cause}"),
+            );
             return outgoing.finish().await;
         }
     };
@@ -239,10 +271,19 @@ where
             method
         }
         Lookup::Method(_) | Lookup::Closed => {
-            let error =
-                format!("client does not have permissions to call {}.{}", service.service, service.method);
+            let error = format!(
+                "client does not have permissions to call {}.{}",
+                service.service, service.method
+            );
             debug!(target: "p2p-gorpc", %peer, "{error}");
-            outgoing.error(Response { service, error, error_type: TYPE_AUTHORIZATION }, NIL);
+            outgoing.error(
+                Response {
+                    service,
+                    error,
+                    error_type: TYPE_AUTHORIZATION,
+                },
+                NIL,
+            );
             return outgoing.finish().await;
         }
     };
@@ -272,7 +313,9 @@ const NIL: &[u8] = b"\xc0";
 
 async fn with_request_timeout<T>(future: impl Future<Output = T>) -> Result<T, codec::Error> {
     let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the request does not arrive");
-    Ok(tokio::time::timeout(REQUEST_TIMEOUT, future).await.map_err(late)?)
+    Ok(tokio::time::timeout(REQUEST_TIMEOUT, future)
+        .await
+        .map_err(late)?)
 }
 
 async fn unary<S: AsyncRead + AsyncWrite>(
@@ -295,7 +338,14 @@ async fn unary<S: AsyncRead + AsyncWrite>(
             }
         }
         Ok(None) => {
-            outgoing.error(Response { service, error: "EOF".into(), error_type: 0 }, NIL);
+            outgoing.error(
+                Response {
+                    service,
+                    error: "EOF".into(),
+                    error_type: 0,
+                },
+                NIL,
+            );
             return outgoing.finish().await;
         }
         Err(codec::Error::Io(cause)) => return Err(cause.into()),
@@ -330,7 +380,11 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
         }
     });
     let mut outcomes = handler.stream(method.call, arguments.boxed());
-    let success = Response { service: service.clone(), ..Response::default() }.encode();
+    let success = Response {
+        service: service.clone(),
+        ..Response::default()
+    }
+    .encode();
     loop {
         // Replies that are ready are batched. The batch is flushed before waiting for the next reply.
         let next = match futures::poll!(outcomes.next()) {
@@ -370,20 +424,40 @@ struct Outgoing<S> {
 
 impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
     fn reply(&mut self, service: ServiceId, body: &[u8]) {
-        self.error(Response { service, ..Response::default() }, body);
+        self.error(
+            Response {
+                service,
+                ..Response::default()
+            },
+            body,
+        );
     }
 
     fn failure(&mut self, service: ServiceId, failure: &Failure, zero: &[u8]) {
         match failure {
             Failure::Method(text) => {
-                self.error(Response { service, error: text.clone(), error_type: 0 }, zero);
+                self.error(
+                    Response {
+                        service,
+                        error: text.clone(),
+                        error_type: 0,
+                    },
+                    zero,
+                );
             }
             Failure::Argument(_) => self.service_error(service, failure.to_string()),
         }
     }
 
     fn service_error(&mut self, service: ServiceId, error: String) {
-        self.error(Response { service, error, error_type: TYPE_SERVER }, NIL);
+        self.error(
+            Response {
+                service,
+                error,
+                error_type: TYPE_SERVER,
+            },
+            NIL,
+        );
     }
 
     fn error(&mut self, head: Response, body: &[u8]) {
@@ -403,10 +477,14 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
         }
         // The timeout applies to each chunk, so that a large response can be read slowly.
         for piece in self.pending.chunks(WRITE_BYTES) {
-            tokio::time::timeout(WRITE_TIMEOUT, self.writer.write_all(piece)).await.map_err(late)??;
+            tokio::time::timeout(WRITE_TIMEOUT, self.writer.write_all(piece))
+                .await
+                .map_err(late)??;
         }
         self.pending.clear();
-        tokio::time::timeout(WRITE_TIMEOUT, self.writer.flush()).await.map_err(late)??;
+        tokio::time::timeout(WRITE_TIMEOUT, self.writer.flush())
+            .await
+            .map_err(late)??;
         Ok(())
     }
 
@@ -415,8 +493,9 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
     async fn wait_for_reset(&mut self) -> std::io::Error {
         loop {
             tokio::time::sleep(PROBE_EVERY).await;
-            let probe =
-                std::future::poll_fn(|cx| Poll::Ready(Pin::new(&mut self.writer).poll_write(cx, &[])));
+            let probe = std::future::poll_fn(|cx| {
+                Poll::Ready(Pin::new(&mut self.writer).poll_write(cx, &[]))
+            });
             if let Poll::Ready(Err(cause)) = probe.await {
                 return cause;
             }
@@ -426,8 +505,11 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
     /// Flushes the buffered response and closes the write side of the stream.
     async fn finish(mut self) -> Result<(), codec::Error> {
         self.flush().await?;
-        let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the stream does not close");
-        tokio::time::timeout(WRITE_TIMEOUT, self.writer.shutdown()).await.map_err(late)??;
+        let late =
+            |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the stream does not close");
+        tokio::time::timeout(WRITE_TIMEOUT, self.writer.shutdown())
+            .await
+            .map_err(late)??;
         Ok(())
     }
 }

@@ -64,7 +64,9 @@ impl Handler for Fake {
         match call {
             Call::Version => {
                 reader.record(&[], |_, _| Ok(()))?;
-                Ok(wire::id::encode_version(&Version { version: "1.1.6".into() }))
+                Ok(wire::id::encode_version(&Version {
+                    version: "1.1.6".into(),
+                }))
             }
             Call::Id if self.hangs.load(Ordering::SeqCst) => {
                 let _released = NotifyOnDrop(Arc::clone(&self.released));
@@ -92,8 +94,10 @@ impl Handler for Fake {
         let id = self.id.clone();
         match call {
             Call::Peers | Call::Query => {
-                let (started, released) =
-                    (Arc::clone(&self.started), NotifyOnDrop(Arc::clone(&self.released)));
+                let (started, released) = (
+                    Arc::clone(&self.started),
+                    NotifyOnDrop(Arc::clone(&self.released)),
+                );
                 stream::once(async move {
                     let _released = released;
                     started.notify_one();
@@ -103,7 +107,9 @@ impl Handler for Fake {
             }
             Call::IdStream => stream::iter([Ok(id)]).boxed(),
             // `BlockStream` echoes its arguments.
-            Call::BlockStream => arguments.map(|argument| argument.map(|bytes| bytes.to_vec())).boxed(),
+            Call::BlockStream => arguments
+                .map(|argument| argument.map(|bytes| bytes.to_vec()))
+                .boxed(),
             _ => async move {
                 match arguments.next().await {
                     Some(Err(failure)) => Err(failure),
@@ -121,7 +127,8 @@ impl Handler for Fake {
 }
 
 fn raw() -> Vec<Value> {
-    let file: Value = serde_json::from_str(include_str!("../../../fixtures/wire/rpc-raw.json")).unwrap();
+    let file: Value =
+        serde_json::from_str(include_str!("../../../fixtures/wire/rpc-raw.json")).unwrap();
     file["items"].as_array().unwrap().clone()
 }
 
@@ -153,9 +160,16 @@ async fn unusual_requests_get_recorded_responses() {
     let items = raw();
     for item in &items {
         let title = item["title"].as_str().unwrap();
-        let values: Vec<Vec<u8>> = item["values"].as_array().unwrap().iter().map(bytes).collect();
-        let mut expected: Vec<(Response, Vec<u8>)> =
-            values.chunks(2).map(|pair| (Response::decode(&pair[0]).unwrap(), pair[1].clone())).collect();
+        let values: Vec<Vec<u8>> = item["values"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(bytes)
+            .collect();
+        let mut expected: Vec<(Response, Vec<u8>)> = values
+            .chunks(2)
+            .map(|pair| (Response::decode(&pair[0]).unwrap(), pair[1].clone()))
+            .collect();
         // Deviations from Go: an unreadable method name gets only one response, a bad argument is reported as such, and
         // a pin without a CID is rejected.
         expected.truncate(1);
@@ -163,11 +177,24 @@ async fn unusual_requests_get_recorded_responses() {
             expected[0].0.error = "msgpack decode error".into();
             expected[0].0.error_type = 1;
         }
-        if ["LogPin, a pin as an array", "LogPin, no CID", "LogPin, CID nil"].contains(&title) {
+        if [
+            "LogPin, a pin as an array",
+            "LogPin, no CID",
+            "LogPin, CID nil",
+        ]
+        .contains(&title)
+        {
             expected[0].0.error = "pin without a CID".into();
         }
-        let body = expected.first().map(|pair| pair.1.clone()).unwrap_or_default();
-        let handler = Arc::new(Fake { id: body.clone(), row: body, ..Fake::default() });
+        let body = expected
+            .first()
+            .map(|pair| pair.1.clone())
+            .unwrap_or_default();
+        let handler = Arc::new(Fake {
+            id: body.clone(),
+            row: body,
+            ..Fake::default()
+        });
         let mut stream = serve(Arc::clone(&handler));
         for piece in item["sent"].as_array().unwrap() {
             stream.write_all(&bytes(piece)).await.unwrap();
@@ -178,17 +205,26 @@ async fn unusual_requests_get_recorded_responses() {
         let mut data = Vec::new();
         if values.is_empty() {
             // The server sends nothing and keeps the stream open.
-            let read = tokio::time::timeout(Duration::from_millis(50), stream.read_to_end(&mut data)).await;
+            let read =
+                tokio::time::timeout(Duration::from_millis(50), stream.read_to_end(&mut data))
+                    .await;
             assert!(read.is_err() && data.is_empty(), "{title}");
             continue;
         }
-        tokio::time::timeout(LIMIT, stream.read_to_end(&mut data)).await.expect(title).unwrap();
+        tokio::time::timeout(LIMIT, stream.read_to_end(&mut data))
+            .await
+            .expect(title)
+            .unwrap();
         let answered: Vec<(Response, Vec<u8>)> = split(&data)
             .chunks(2)
             .map(|pair| (Response::decode(&pair[0]).unwrap(), pair[1].clone()))
             .collect();
         for ((head, body), (wanted, wanted_body)) in answered.iter().zip(&expected) {
-            assert_eq!((&head.service, head.error_type), (&wanted.service, wanted.error_type), "{title}");
+            assert_eq!(
+                (&head.service, head.error_type),
+                (&wanted.service, wanted.error_type),
+                "{title}"
+            );
             let prefix = ["msgpack decode error", "error reading service ID"]
                 .into_iter()
                 .find(|prefix| wanted.error.starts_with(prefix));
@@ -204,18 +240,27 @@ async fn unusual_requests_get_recorded_responses() {
 
 #[tokio::test]
 async fn untrusted_peers_may_call_only_open_methods() {
-    let handler =
-        Arc::new(Fake { trusts_none: true, id: wire::id::encode(&Id::default()), ..Fake::default() });
-    for (call, is_open) in
-        [(Call::Version, true), (Call::Id, true), (Call::Status, false), (Call::LogPin, false)]
-    {
+    let handler = Arc::new(Fake {
+        trusts_none: true,
+        id: wire::id::encode(&Id::default()),
+        ..Fake::default()
+    });
+    for (call, is_open) in [
+        (Call::Version, true),
+        (Call::Id, true),
+        (Call::Status, false),
+        (Call::LogPin, false),
+    ] {
         let reply = client::unary(serve(Arc::clone(&handler)), call.method(), &[0x80]).await;
         match reply {
             Ok(_) => assert!(is_open, "{call:?}"),
             Err(error) => {
                 assert!(error.is_refusal() && !is_open, "{error}");
                 let name = call.method();
-                let text = format!("client does not have permissions to call {}.{}", name.service, name.name);
+                let text = format!(
+                    "client does not have permissions to call {}.{}",
+                    name.service, name.name
+                );
                 assert_eq!(error.to_string(), text);
             }
         }
@@ -224,10 +269,18 @@ async fn untrusted_peers_may_call_only_open_methods() {
 
 #[tokio::test]
 async fn closed_methods_are_refused_to_all_peers() {
-    let reply = client::unary(serve(Arc::new(Fake::default())), Call::RepoGcLocal.method(), &[0x80]).await;
+    let reply = client::unary(
+        serve(Arc::new(Fake::default())),
+        Call::RepoGcLocal.method(),
+        &[0x80],
+    )
+    .await;
     let error = reply.unwrap_err();
     assert!(error.is_refusal(), "{error}");
-    assert_eq!(error.to_string(), "client does not have permissions to call Cluster.RepoGCLocal");
+    assert_eq!(
+        error.to_string(),
+        "client does not have permissions to call Cluster.RepoGCLocal"
+    );
 }
 
 #[tokio::test]
@@ -247,38 +300,61 @@ async fn a_unary_call_keeps_its_side_open_until_the_reply() {
         theirs.write_all(b"\x80").await.unwrap();
         tokio::task::yield_now().await;
         theirs.write_all(b"\x81\xa1v\xa1x").await.unwrap();
-        assert_eq!(tokio::time::timeout(LIMIT, theirs.read(&mut request)).await.unwrap().unwrap(), 0);
+        assert_eq!(
+            tokio::time::timeout(LIMIT, theirs.read(&mut request))
+                .await
+                .unwrap()
+                .unwrap(),
+            0
+        );
     };
     let (reply, ()) = tokio::join!(call, peer);
-    assert_eq!(wire::id::decode_version(&reply.unwrap()).unwrap().version, "x");
+    assert_eq!(
+        wire::id::decode_version(&reply.unwrap()).unwrap().version,
+        "x"
+    );
 }
 
 #[tokio::test]
 async fn a_streaming_call_ends_its_side_and_reads_to_the_end() {
     let handler = Arc::new(Fake::default());
-    let arguments: Vec<Bytes> = (0..1000).map(|n| Writer::one(|out| out.uint(n)).into()).collect();
+    let arguments: Vec<Bytes> = (0..1000)
+        .map(|n| Writer::one(|out| out.uint(n)).into())
+        .collect();
     let sent = stream::iter(arguments.clone()).boxed();
     let replies = client::streaming(serve(handler), Call::BlockStream.method(), sent, false);
     let replies: Vec<Bytes> =
-        tokio::time::timeout(LIMIT, replies.map(|reply| reply.unwrap()).collect()).await.unwrap();
+        tokio::time::timeout(LIMIT, replies.map(|reply| reply.unwrap()).collect())
+            .await
+            .unwrap();
     assert_eq!(replies, arguments);
 }
 
 #[tokio::test]
 async fn errors_of_a_stream_come_after_its_replies() {
     let handler = Arc::new(Fake::default());
-    let replies = client::streaming(serve(handler), Call::StatusAll.method(), stream::empty().boxed(), false);
-    let replies: Vec<_> = tokio::time::timeout(LIMIT, replies.collect::<Vec<_>>()).await.unwrap();
+    let replies = client::streaming(
+        serve(handler),
+        Call::StatusAll.method(),
+        stream::empty().boxed(),
+        false,
+    );
+    let replies: Vec<_> = tokio::time::timeout(LIMIT, replies.collect::<Vec<_>>())
+        .await
+        .unwrap();
     assert!(matches!(&replies[..], [Err(Error::Method(text))] if text == IPFS_DOWN));
 
     // The cases are a malformed header, a truncated body, and a missing body.
-    for (sent, expected) in
-        [(&b"\x01"[..], "record"), (b"\x80\xa3a", "unexpected EOF"), (b"\x80", "ended before")]
-    {
+    for (sent, expected) in [
+        (&b"\x01"[..], "record"),
+        (b"\x80\xa3a", "unexpected EOF"),
+        (b"\x80", "ended before"),
+    ] {
         let (ours, mut theirs) = tokio::io::duplex(1 << 16);
         theirs.write_all(sent).await.unwrap();
         theirs.shutdown().await.unwrap();
-        let mut replies = client::streaming(ours, Call::Peers.method(), stream::empty().boxed(), false);
+        let mut replies =
+            client::streaming(ours, Call::Peers.method(), stream::empty().boxed(), false);
         let error = replies.next().await.unwrap().unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
         assert!(replies.next().await.is_none());
@@ -292,14 +368,25 @@ async fn call_is_cancelled_when_caller_disconnects() {
     for call in [Call::Id, Call::Peers] {
         let mut stream = serve(Arc::clone(&handler));
         let row = call.method();
-        let name = ServiceId { service: row.service.into(), method: row.name.into() }.encode();
-        stream.write_all(&[&name[..], b"\x80"].concat()).await.unwrap();
+        let name = ServiceId {
+            service: row.service.into(),
+            method: row.name.into(),
+        }
+        .encode();
+        stream
+            .write_all(&[&name[..], b"\x80"].concat())
+            .await
+            .unwrap();
         // A half-close must not cancel the call.
         stream.shutdown().await.unwrap();
-        tokio::time::timeout(LIMIT, handler.started.notified()).await.unwrap();
+        tokio::time::timeout(LIMIT, handler.started.notified())
+            .await
+            .unwrap();
         assert!(handler.released.notified().now_or_never().is_none());
         drop(stream);
-        tokio::time::timeout(LIMIT, handler.released.notified()).await.expect(row.name);
+        tokio::time::timeout(LIMIT, handler.released.notified())
+            .await
+            .expect(row.name);
     }
 }
 
@@ -311,10 +398,15 @@ async fn dropping_client_future_cancels_remote_call() {
     let callee = network(&tasks).await;
     let caller = network(&tasks).await;
     let streams = callee.accept(&[PROTOCOL], MAX_WAITING).unwrap();
-    let (server, stop) = (Server::new(Arc::clone(&handler) as Arc<dyn Handler>), tasks.token());
+    let (server, stop) = (
+        Server::new(Arc::clone(&handler) as Arc<dyn Handler>),
+        tasks.token(),
+    );
     tasks.spawn("server", server.run(streams, stop));
     let peer = callee.local_peer();
-    let addr = callee.listen_addrs()[0].clone().with(libp2p::multiaddr::Protocol::P2p(peer));
+    let addr = callee.listen_addrs()[0]
+        .clone()
+        .with(libp2p::multiaddr::Protocol::P2p(peer));
     caller.add_addr(&addr).unwrap();
     let client = Client::new(caller);
     // Most streaming calls have half-closed their stream and cannot reset it. A relayed read can.
@@ -324,13 +416,20 @@ async fn dropping_client_future_cancels_remote_call() {
         started = tokio::time::timeout(LIMIT, handler.started.notified()) => started.unwrap(),
     }
     drop(replies);
-    tokio::time::timeout(LIMIT, handler.released.notified()).await.unwrap();
+    tokio::time::timeout(LIMIT, handler.released.notified())
+        .await
+        .unwrap();
     tokio::select! {
         _ = client.call(peer, Call::Id, vec![0x80], None) => panic!("nobody answers"),
         started = tokio::time::timeout(LIMIT, handler.started.notified()) => started.unwrap(),
     }
-    tokio::time::timeout(LIMIT, handler.released.notified()).await.unwrap();
-    let reply = client.call(peer, Call::Version, vec![0x80], Some(LIMIT)).await.unwrap();
+    tokio::time::timeout(LIMIT, handler.released.notified())
+        .await
+        .unwrap();
+    let reply = client
+        .call(peer, Call::Version, vec![0x80], Some(LIMIT))
+        .await
+        .unwrap();
     assert_eq!(wire::id::decode_version(&reply).unwrap().version, "1.1.6");
     tasks.stop();
 }
@@ -358,9 +457,14 @@ async fn call_flood_does_not_starve_other_callers() {
     handler.hangs.store(true, Ordering::SeqCst);
     let (tx, rx) = mpsc::channel(8);
     let (tasks, stop) = (Tasks::new(), CancellationToken::new());
-    tasks.spawn("server", Server::new(handler).serve(rx, |stream| stream, stop.clone()));
-    let (greedy, modest) =
-        (PeerId::random(), parse_peer_id("12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi").unwrap());
+    tasks.spawn(
+        "server",
+        Server::new(handler).serve(rx, |stream| stream, stop.clone()),
+    );
+    let (greedy, modest) = (
+        PeerId::random(),
+        parse_peer_id("12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi").unwrap(),
+    );
     let mut open = Vec::new();
     for _ in 0..512 {
         let (ours, theirs) = tokio::io::duplex(256);
@@ -368,13 +472,21 @@ async fn call_flood_does_not_starve_other_callers() {
         open.push(ours);
     }
     for stream in open.iter_mut().take(200) {
-        let name = ServiceId { service: "Cluster".into(), method: "ID".into() }.encode();
-        stream.write_all(&[&name[..], b"\x80"].concat()).await.unwrap();
+        let name = ServiceId {
+            service: "Cluster".into(),
+            method: "ID".into(),
+        }
+        .encode();
+        stream
+            .write_all(&[&name[..], b"\x80"].concat())
+            .await
+            .unwrap();
     }
     let (ours, theirs) = tokio::io::duplex(256);
     tx.send((modest, theirs)).await.unwrap();
-    let reply =
-        tokio::time::timeout(LIMIT, client::unary(ours, Call::Version.method(), &[0x80])).await.unwrap();
+    let reply = tokio::time::timeout(LIMIT, client::unary(ours, Call::Version.method(), &[0x80]))
+        .await
+        .unwrap();
     assert!(reply.is_ok());
     stop.cancel();
     tasks.join(LIMIT).await;
@@ -384,36 +496,61 @@ async fn call_flood_does_not_starve_other_callers() {
 async fn transfers_leave_the_quota_of_control_calls_free() {
     let (tx, rx) = mpsc::channel(8);
     let (tasks, peer) = (Tasks::new(), PeerId::random());
-    tasks.spawn("server", Server::new(Arc::new(Fake::default())).serve(rx, |stream| stream, tasks.token()));
+    tasks.spawn(
+        "server",
+        Server::new(Arc::new(Fake::default())).serve(rx, |stream| stream, tasks.token()),
+    );
     let mut open = Vec::new();
     for call in [Call::Query, Call::BlockStream, Call::StatusAll].repeat(70) {
         let (mut ours, theirs) = tokio::io::duplex(256);
-        let name = ServiceId { service: call.method().service.into(), method: call.method().name.into() };
+        let name = ServiceId {
+            service: call.method().service.into(),
+            method: call.method().name.into(),
+        };
         ours.write_all(&name.encode()).await.unwrap();
         tx.send((peer, theirs)).await.unwrap();
         open.push(ours);
     }
     let (ours, theirs) = tokio::io::duplex(256);
     tx.send((peer, theirs)).await.unwrap();
-    tokio::time::timeout(LIMIT, client::unary(ours, Call::Version.method(), NOTHING)).await.unwrap().unwrap();
+    tokio::time::timeout(LIMIT, client::unary(ours, Call::Version.method(), NOTHING))
+        .await
+        .unwrap()
+        .unwrap();
     tasks.stop();
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_untrusted_caller_has_a_size_limit_and_a_deadline() {
-    let handler = Arc::new(Fake { trusts_none: true, ..Fake::default() });
+    let handler = Arc::new(Fake {
+        trusts_none: true,
+        ..Fake::default()
+    });
     handler.hangs.store(true, Ordering::SeqCst);
     let (tx, rx) = mpsc::channel(8);
     let tasks = Tasks::new();
-    tasks.spawn("server", Server::new(handler).serve(rx, |stream| stream, tasks.token()));
+    tasks.spawn(
+        "server",
+        Server::new(handler).serve(rx, |stream| stream, tasks.token()),
+    );
     let call = async |call: Call, argument: &[u8]| {
         let (ours, theirs) = tokio::io::duplex(1 << 16);
         tx.send((PeerId::random(), theirs)).await.unwrap();
         let called = client::unary(ours, call.method(), argument);
-        tokio::time::timeout(Duration::from_secs(100), called).await.unwrap().unwrap_err()
+        tokio::time::timeout(Duration::from_secs(100), called)
+            .await
+            .unwrap()
+            .unwrap_err()
     };
-    let error = call(Call::Holds, &[&b"\xda\x20\x00"[..], &[b'a'; 0x2000]].concat()).await;
-    assert!(error.to_string().contains("more than 4096 bytes"), "{error}");
+    let error = call(
+        Call::Holds,
+        &[&b"\xda\x20\x00"[..], &[b'a'; 0x2000]].concat(),
+    )
+    .await;
+    assert!(
+        error.to_string().contains("more than 4096 bytes"),
+        "{error}"
+    );
     assert!(matches!(call(Call::Id, NOTHING).await, Error::NoAnswer));
     tasks.stop();
 }
@@ -429,7 +566,10 @@ fn mutated(data: &[u8], rng: &mut impl rand::RngExt) -> Vec<u8> {
         match rng.random_range(0..4) {
             0 => data[at] = rng.random(),
             1 => drop(data.remove(at)),
-            2 => data.insert(at, [0x80, 0x90, 0xc0, 0xdd, 0xdf, 0xff][rng.random_range(0..6)]),
+            2 => data.insert(
+                at,
+                [0x80, 0x90, 0xc0, 0xdd, 0xdf, 0xff][rng.random_range(0..6)],
+            ),
             _ => data.truncate(at),
         }
     }
@@ -441,7 +581,9 @@ fn of(data: Vec<u8>) -> impl AsyncRead + AsyncWrite + Unpin + Send + 'static {
     tokio::io::join(std::io::Cursor::new(data), tokio::io::sink())
 }
 
-impl<R: AsyncRead + Unpin + Send + 'static> client::RpcStream for tokio::io::Join<R, tokio::io::Sink> {
+impl<R: AsyncRead + Unpin + Send + 'static> client::RpcStream
+    for tokio::io::Join<R, tokio::io::Sink>
+{
     fn is_cut(&mut self) -> futures::future::BoxFuture<'_, bool> {
         Box::pin(std::future::ready(false))
     }
@@ -452,21 +594,47 @@ async fn mutated_requests_and_responses_always_terminate() {
     let seed = 0x5eed;
     let mut rng = <rand::rngs::StdRng as rand::SeedableRng>::seed_from_u64(seed);
     let items = raw();
-    let handler = Arc::new(Fake { id: vec![0x80], row: vec![0x80], ..Fake::default() });
+    let handler = Arc::new(Fake {
+        id: vec![0x80],
+        row: vec![0x80],
+        ..Fake::default()
+    });
     let every = async {
         for round in 0..200 {
             for item in &items {
-                let sent: Vec<u8> = item["sent"].as_array().unwrap().iter().flat_map(bytes).collect();
-                let values: Vec<u8> = item["values"].as_array().unwrap().iter().flat_map(bytes).collect();
-                let _ =
-                    serve_call(of(mutated(&sent, &mut rng)), PeerId::random(), &*handler, |_| async { None })
-                        .await;
+                let sent: Vec<u8> = item["sent"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .flat_map(bytes)
+                    .collect();
+                let values: Vec<u8> = item["values"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .flat_map(bytes)
+                    .collect();
+                let _ = serve_call(
+                    of(mutated(&sent, &mut rng)),
+                    PeerId::random(),
+                    &*handler,
+                    |_| async { None },
+                )
+                .await;
                 let reply = mutated(&values, &mut rng);
-                let call = if round % 2 == 0 { Call::Id } else { Call::Status };
+                let call = if round % 2 == 0 {
+                    Call::Id
+                } else {
+                    Call::Status
+                };
                 let _ = client::unary(of(reply.clone()), call.method(), &[0x80]).await;
                 let stream = tokio::io::join(std::io::Cursor::new(reply), tokio::io::sink());
-                let replies =
-                    client::streaming(stream, Call::StatusAll.method(), stream::empty().boxed(), false);
+                let replies = client::streaming(
+                    stream,
+                    Call::StatusAll.method(),
+                    stream::empty().boxed(),
+                    false,
+                );
                 for reply in replies.collect::<Vec<_>>().await.into_iter().flatten() {
                     let _ = wire::status::decode(&reply, PeerId::random());
                     let _ = wire::id::decode(&reply);
@@ -474,5 +642,7 @@ async fn mutated_requests_and_responses_always_terminate() {
             }
         }
     };
-    tokio::time::timeout(LIMIT, every).await.unwrap_or_else(|_| panic!("seed {seed}: one never ends"));
+    tokio::time::timeout(LIMIT, every)
+        .await
+        .unwrap_or_else(|_| panic!("seed {seed}: one never ends"));
 }

@@ -69,7 +69,9 @@ impl Served {
 impl Drop for Served {
     fn drop(&mut self) {
         if let Some(counts) = RPC.get(self.place) {
-            counts.received.observe(self.received.load(Ordering::Relaxed));
+            counts
+                .received
+                .observe(self.received.load(Ordering::Relaxed));
             counts.sent.observe(self.sent.load(Ordering::Relaxed));
             counts.latency.observe(self.began.elapsed());
         }

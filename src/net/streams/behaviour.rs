@@ -14,12 +14,13 @@ use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
 use libp2p::core::upgrade::{InboundUpgrade, OutboundUpgrade, UpgradeInfo};
 use libp2p::swarm::handler::{
-    ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound, ProtocolsChange,
+    ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound,
+    ProtocolsChange,
 };
 use libp2p::swarm::{
-    ConnectionClosed, ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, DialFailure,
-    FromSwarm, ListenFailure, NetworkBehaviour, StreamProtocol, StreamUpgradeError, SubstreamProtocol,
-    THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
+    ConnectionClosed, ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId,
+    DialFailure, FromSwarm, ListenFailure, NetworkBehaviour, StreamProtocol, StreamUpgradeError,
+    SubstreamProtocol, THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::PollSender;
@@ -27,8 +28,8 @@ use tracing::debug;
 
 use super::super::addrs;
 use super::{
-    Activity, GUARANTEED_INBOUND, Link, NEGOTIATION_TIMEOUT, NegotiationError, Peer, PeerEvent, PendingOpen,
-    Request, Stream, Streams,
+    Activity, GUARANTEED_INBOUND, Link, NEGOTIATION_TIMEOUT, NegotiationError, Peer, PeerEvent,
+    PendingOpen, Request, Stream, Streams,
 };
 
 /// Registers and unregisters connections in [`Streams`].
@@ -43,7 +44,12 @@ impl Behaviour {
 }
 
 impl Streams {
-    fn handler(self: &Arc<Self>, connection: ConnectionId, peer: PeerId, addr: &Multiaddr) -> Handler {
+    fn handler(
+        self: &Arc<Self>,
+        connection: ConnectionId,
+        peer: PeerId,
+        addr: &Multiaddr,
+    ) -> Handler {
         // The peer's outbound stream quota limits the number of pending requests to open a stream, so it is also the
         // capacity of this channel.
         let (requests, inbox) = mpsc::channel(self.max_outbound_per_peer);
@@ -56,7 +62,11 @@ impl Streams {
             activity: Arc::default(),
         });
         let is_relayed = addrs::is_relayed(addr);
-        known.links.push(Link { connection, is_relayed, requests: requests.clone() });
+        known.links.push(Link {
+            connection,
+            is_relayed,
+            requests: requests.clone(),
+        });
         Handler {
             peer,
             streams: Arc::clone(self),
@@ -72,7 +82,9 @@ impl Streams {
 
     fn on_closed(&self, peer: &PeerId, connection: ConnectionId) {
         let mut state = self.write();
-        let Some(known) = state.peers.get_mut(peer) else { return };
+        let Some(known) = state.peers.get_mut(peer) else {
+            return;
+        };
         known.links.retain(|link| link.connection != connection);
         if known.links.is_empty() {
             state.peers.remove(peer);
@@ -82,7 +94,9 @@ impl Streams {
     fn on_identified(&self, peer: PeerId, protocols: &HashSet<StreamProtocol>) {
         {
             let mut state = self.write();
-            let Some(known) = state.peers.get_mut(&peer) else { return };
+            let Some(known) = state.peers.get_mut(&peer) else {
+                return;
+            };
             known.protocols.clone_from(protocols);
         }
         self.emit(PeerEvent::Identified(peer));
@@ -116,19 +130,36 @@ impl NetworkBehaviour for Behaviour {
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
-            FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, connection_id, .. }) => {
+            FromSwarm::ConnectionClosed(ConnectionClosed {
+                peer_id,
+                connection_id,
+                ..
+            }) => {
                 self.streams.on_closed(&peer_id, connection_id);
             }
             // Another behaviour may deny a connection after its handler was created and registered here.
-            FromSwarm::DialFailure(DialFailure { peer_id: Some(peer), connection_id, .. })
-            | FromSwarm::ListenFailure(ListenFailure { peer_id: Some(peer), connection_id, .. }) => {
+            FromSwarm::DialFailure(DialFailure {
+                peer_id: Some(peer),
+                connection_id,
+                ..
+            })
+            | FromSwarm::ListenFailure(ListenFailure {
+                peer_id: Some(peer),
+                connection_id,
+                ..
+            }) => {
                 self.streams.on_closed(&peer, connection_id);
             }
             _ => {}
         }
     }
 
-    fn on_connection_handler_event(&mut self, _: PeerId, _: ConnectionId, event: THandlerOutEvent<Self>) {
+    fn on_connection_handler_event(
+        &mut self,
+        _: PeerId,
+        _: ConnectionId,
+        event: THandlerOutEvent<Self>,
+    ) {
         match event {}
     }
 
@@ -176,11 +207,20 @@ impl Handler {
                 return;
             }
         }
-        let stream =
-            Stream::new((inner, protocol), (share, untrusted), self.requests.clone(), &self.activity);
-        let Some(acceptor) = self.streams.read().acceptors.get(protocol).cloned() else { return };
+        let stream = Stream::new(
+            (inner, protocol),
+            (share, untrusted),
+            self.requests.clone(),
+            &self.activity,
+        );
+        let Some(acceptor) = self.streams.read().acceptors.get(protocol).cloned() else {
+            return;
+        };
         let same = |known: &&mut Waiting| {
-            known.acceptor.get_ref().is_some_and(|known| known.same_channel(&acceptor))
+            known
+                .acceptor
+                .get_ref()
+                .is_some_and(|known| known.same_channel(&acceptor))
         };
         if let Some(waiting) = self.waiting.iter_mut().find(same) {
             waiting.streams.push_back(stream);
@@ -190,7 +230,10 @@ impl Handler {
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full((_, stream))) => {
                 let streams = VecDeque::from([stream]);
-                self.waiting.push(Waiting { acceptor: PollSender::new(acceptor), streams });
+                self.waiting.push(Waiting {
+                    acceptor: PollSender::new(acceptor),
+                    streams,
+                });
             }
             Err(mpsc::error::TrySendError::Closed(_)) => {
                 debug!(target: "swarm2", peer = %self.peer, protocol, "nobody accepts streams any more: reset");
@@ -233,15 +276,18 @@ impl ConnectionHandler for Handler {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<ConnectionHandlerEvent<Proposed, PendingOpen, Infallible>> {
-        self.waiting.retain_mut(|waiting| waiting.poll(self.peer, cx).is_pending());
+        self.waiting
+            .retain_mut(|waiting| waiting.poll(self.peer, cx).is_pending());
         while let Poll::Ready(Some(request)) = self.inbox.poll_recv(cx) {
             match request {
                 // The caller has stopped waiting for the stream.
                 Request::Open { answer, .. } if answer.respond_to.is_closed() => {}
                 Request::Open { protocols, answer } => {
-                    let protocol =
-                        SubstreamProtocol::new(Proposed(protocols), answer).with_timeout(NEGOTIATION_TIMEOUT);
-                    return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
+                    let protocol = SubstreamProtocol::new(Proposed(protocols), answer)
+                        .with_timeout(NEGOTIATION_TIMEOUT);
+                    return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
+                        protocol,
+                    });
                 }
                 Request::Drain(mut open) => self.draining.push(Box::pin(async move {
                     // A read error, like EOF, means that nothing is left to discard from the dropped stream.
@@ -260,7 +306,10 @@ impl ConnectionHandler for Handler {
         match event {}
     }
 
-    fn on_connection_event(&mut self, event: ConnectionEvent<'_, Accepted, Proposed, (), PendingOpen>) {
+    fn on_connection_event(
+        &mut self,
+        event: ConnectionEvent<'_, Accepted, Proposed, (), PendingOpen>,
+    ) {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
                 protocol: (stream, protocol),
@@ -270,8 +319,12 @@ impl ConnectionHandler for Handler {
                 protocol: (inner, protocol),
                 info: PendingOpen { respond_to, share },
             }) => {
-                let stream =
-                    Stream::new((inner, protocol), (share, None), self.requests.clone(), &self.activity);
+                let stream = Stream::new(
+                    (inner, protocol),
+                    (share, None),
+                    self.requests.clone(),
+                    &self.activity,
+                );
                 let _ = respond_to.send(Ok((stream, protocol)));
             }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {

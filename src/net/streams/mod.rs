@@ -48,7 +48,10 @@ const MAX_INBOUND_PER_PEER: usize = 512;
 const GUARANTEED_INBOUND: usize = 4;
 
 /// Quota for the streams of untrusted peers beyond [`GUARANTEED_INBOUND`], across all protocols.
-const UNTRUSTED_INBOUND: Quota = Quota { per_peer: 60, total: 256 };
+const UNTRUSTED_INBOUND: Quota = Quota {
+    per_peer: 60,
+    total: 256,
+};
 
 /// Maximum number of outbound streams to one peer; further requests wait. A Go peer resets streams above 256 across all
 /// protocols, so this limit leaves a margin for the other protocols.
@@ -141,7 +144,10 @@ pub(super) struct Link {
 #[derive(Debug)]
 pub(super) enum Request {
     /// Opens an outbound stream.
-    Open { protocols: Vec<&'static str>, answer: PendingOpen },
+    Open {
+        protocols: Vec<&'static str>,
+        answer: PendingOpen,
+    },
     /// Reads and discards the remaining data of a dropped stream.
     Drain(Open),
     /// A liveness probe, to which the handler responds while its connection is open.
@@ -208,36 +214,57 @@ impl Streams {
     pub(super) fn link(&self, peer: &PeerId) -> Option<(Link, Arc<Semaphore>)> {
         let state = self.read();
         let peer = state.peers.get(peer)?;
-        let open_links = || peer.links.iter().rev().filter(|link| !link.requests.is_closed());
-        let link = open_links().find(|link| !link.is_relayed).or_else(|| open_links().next())?;
+        let open_links = || {
+            peer.links
+                .iter()
+                .rev()
+                .filter(|link| !link.requests.is_closed())
+        };
+        let link = open_links()
+            .find(|link| !link.is_relayed)
+            .or_else(|| open_links().next())?;
         Some((link.clone(), Arc::clone(&peer.outbound)))
     }
 
     /// Resolves when the peer has sent anything in response to a new stream on `connection`, or the connection is closed.
     pub(super) async fn probe(&self, peer: &PeerId, connection: ConnectionId) {
-        let link = self
-            .read()
-            .peers
-            .get(peer)
-            .and_then(|known| known.links.iter().find(|link| link.connection == connection).cloned());
+        let link = self.read().peers.get(peer).and_then(|known| {
+            known
+                .links
+                .iter()
+                .find(|link| link.connection == connection)
+                .cloned()
+        });
         let Some(link) = link else { return };
         // The probe has a quota of its own, so that busy streams do not make a connection look dead.
-        if let Some(Ok((mut stream, _))) =
-            self.request((link, Arc::new(Semaphore::new(1))), &[IDENTIFY]).await
+        if let Some(Ok((mut stream, _))) = self
+            .request((link, Arc::new(Semaphore::new(1))), &[IDENTIFY])
+            .await
         {
             // A reset is a response too.
-            let _ = futures::io::copy((&mut stream).take(MAX_PROBE_BYTES), &mut futures::io::sink()).await;
+            let _ = futures::io::copy(
+                (&mut stream).take(MAX_PROBE_BYTES),
+                &mut futures::io::sink(),
+            )
+            .await;
         }
     }
 
     /// Returns the record of a peer's active transfers. For a disconnected peer, returns an empty throwaway record.
     pub(super) fn activity(&self, peer: &PeerId) -> Arc<Activity> {
-        self.read().peers.get(peer).map(|peer| Arc::clone(&peer.activity)).unwrap_or_default()
+        self.read()
+            .peers
+            .get(peer)
+            .map(|peer| Arc::clone(&peer.activity))
+            .unwrap_or_default()
     }
 
     /// Whether a transfer with a peer is in progress, or a block was exchanged recently.
     pub(super) fn is_busy(&self, peer: &PeerId, now: Instant) -> bool {
-        self.read().peers.get(peer).is_some_and(|peer| peer.activity.is_busy(now))
+        self.read()
+            .peers
+            .get(peer)
+            .is_some_and(|peer| peer.activity.is_busy(now))
     }
 
     /// Whether there is an open connection to `peer`.
@@ -251,8 +278,12 @@ impl Streams {
         capacity: usize,
     ) -> Result<mpsc::Receiver<(PeerId, Stream)>, Error> {
         let mut state = self.write();
-        let is_taken =
-            |protocol: &&&'static str| state.acceptors.get(**protocol).is_some_and(|tx| !tx.is_closed());
+        let is_taken = |protocol: &&&'static str| {
+            state
+                .acceptors
+                .get(**protocol)
+                .is_some_and(|tx| !tx.is_closed())
+        };
         if let Some(protocol) = protocols.iter().find(is_taken) {
             return Err(Error::AlreadyAccepted { protocol });
         }
@@ -269,7 +300,10 @@ impl Streams {
     /// Creates a registry with practically no outbound limit, for tests that simulate a misbehaving peer.
     #[cfg(test)]
     pub(super) fn unbounded(local_peer: PeerId) -> Self {
-        Self { max_outbound_per_peer: 1 << 20, ..Self::new(local_peer, NEGOTIATION_TIMEOUT) }
+        Self {
+            max_outbound_per_peer: 1 << 20,
+            ..Self::new(local_peer, NEGOTIATION_TIMEOUT)
+        }
     }
 
     /// Opens a stream on an existing connection, for tests.
@@ -288,7 +322,13 @@ impl Streams {
         let share = shares.acquire_owned().await.ok()?;
         let (respond_to, opened) = oneshot::channel();
         let answer = PendingOpen { respond_to, share };
-        link.requests.send(Request::Open { protocols: protocols.to_vec(), answer }).await.ok()?;
+        link.requests
+            .send(Request::Open {
+                protocols: protocols.to_vec(),
+                answer,
+            })
+            .await
+            .ok()?;
         opened.await.ok()
     }
 }
@@ -323,9 +363,15 @@ impl Network {
         if peer == streams.local_peer {
             return Err(Error::OpenToSelf);
         }
-        let failed =
-            |reason: String| Error::Open { peer, reason: format!("{}: {reason}", protocols.join(", ")) };
-        let silent = |limit| Error::OpenTimeout { peer, protocols: protocols.join(", "), limit };
+        let failed = |reason: String| Error::Open {
+            peer,
+            reason: format!("{}: {reason}", protocols.join(", ")),
+        };
+        let silent = |limit| Error::OpenTimeout {
+            peer,
+            protocols: protocols.join(", "),
+            limit,
+        };
         let open = async {
             // Retry once, because the chosen connection may close while another one is available.
             for _ in 0..2 {
@@ -334,14 +380,19 @@ impl Network {
                     None if !may_dial => return Err(failed("not connected".into())),
                     None => {
                         self.dial(peer).await?;
-                        let Some(link) = streams.link(&peer) else { continue };
+                        let Some(link) = streams.link(&peer) else {
+                            continue;
+                        };
                         link
                     }
                 };
                 match streams.request(link, protocols).await {
                     Some(Ok(opened)) => return Ok(opened),
                     Some(Err(NegotiationError::Unsupported)) => {
-                        return Err(Error::Unsupported { peer, protocols: protocols.join(", ") });
+                        return Err(Error::Unsupported {
+                            peer,
+                            protocols: protocols.join(", "),
+                        });
                     }
                     Some(Err(NegotiationError::Timeout(limit))) => return Err(silent(limit)),
                     Some(Err(NegotiationError::Failed(reason))) => return Err(failed(reason)),
@@ -371,10 +422,11 @@ impl Network {
     /// Whether a connected peer has announced a protocol.
     pub fn speaks(&self, peer: &PeerId, protocol: &str) -> bool {
         let state = self.shared.streams.read();
-        state
-            .peers
-            .get(peer)
-            .is_some_and(|peer| peer.protocols.iter().any(|known| known.as_ref() == protocol))
+        state.peers.get(peer).is_some_and(|peer| {
+            peer.protocols
+                .iter()
+                .any(|known| known.as_ref() == protocol)
+        })
     }
 
     /// Returns the numbers of inbound and outbound raw streams that are open or being opened.
@@ -383,7 +435,10 @@ impl Network {
         let in_use = |max: usize, share: &Semaphore| max - share.available_permits();
         let add = |(inbound, outbound): (usize, usize), peer: &Peer| {
             let of_others = in_use(streams.max_inbound_per_peer, &peer.inbound);
-            (inbound + of_others, outbound + in_use(streams.max_outbound_per_peer, &peer.outbound))
+            (
+                inbound + of_others,
+                outbound + in_use(streams.max_outbound_per_peer, &peer.outbound),
+            )
         };
         streams.read().peers.values().fold((0, 0), add)
     }
@@ -401,16 +456,30 @@ impl Stream {
         requests: mpsc::Sender<Request>,
         activity: &Arc<Activity>,
     ) -> Self {
-        let inner = Some(Open { stream, _share: share, _untrusted: untrusted });
+        let inner = Some(Open {
+            stream,
+            _share: share,
+            _untrusted: untrusted,
+        });
         let transfer = (!is_long_lived(protocol)).then(|| activity.begin());
-        Self { inner, requests, is_closed: false, is_read: false, _transfer: transfer }
+        Self {
+            inner,
+            requests,
+            is_closed: false,
+            is_read: false,
+            _transfer: transfer,
+        }
     }
 
     /// Whether the stream's connection is closed, in which case an EOF may mean truncated data. The result is reliable
     /// once a read has returned EOF.
     pub async fn is_cut(&mut self) -> bool {
         let (respond_to, answer) = oneshot::channel();
-        self.requests.send(Request::Probe { respond_to }).await.is_err() || answer.await.is_err()
+        self.requests
+            .send(Request::Probe { respond_to })
+            .await
+            .is_err()
+            || answer.await.is_err()
     }
 
     fn inner(&mut self) -> io::Result<Pin<&mut libp2p::Stream>> {
@@ -436,7 +505,11 @@ impl Drop for Stream {
 }
 
 impl AsyncRead for Stream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
         let read = ready!(self.inner()?.poll_read(cx, buf));
         self.is_read |= read.is_err() || (read.as_ref().is_ok_and(|n| *n == 0) && !buf.is_empty());
         Poll::Ready(read)
@@ -444,7 +517,11 @@ impl AsyncRead for Stream {
 }
 
 impl AsyncWrite for Stream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.inner()?.poll_write(cx, buf)
     }
 

@@ -66,17 +66,23 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
     ours.write_all(b"question").await.unwrap();
     ours.close().await.unwrap();
     let mut payload = Vec::new();
-    within("the end of the question", theirs.read_to_end(&mut payload)).await.unwrap();
+    within("the end of the question", theirs.read_to_end(&mut payload))
+        .await
+        .unwrap();
     assert_eq!(payload, b"question");
     theirs.write_all(b"answer").await.unwrap();
     theirs.flush().await.unwrap();
     let mut received = [0; 6];
-    within("the answer", ours.read_exact(&mut received)).await.unwrap();
+    within("the answer", ours.read_exact(&mut received))
+        .await
+        .unwrap();
     assert_eq!(&received, b"answer");
     // Dropping a half-closed stream does not block the writer on the other side.
     drop(ours);
     for _ in 0..64 {
-        within("a write", theirs.write_all(&[0; 64 * 1024])).await.unwrap();
+        within("a write", theirs.write_all(&[0; 64 * 1024]))
+            .await
+            .unwrap();
     }
     within("the close", theirs.close()).await.unwrap();
 
@@ -84,7 +90,9 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
     let (ours, _) = a.network.open(b.id(), &[ECHO]).await.unwrap();
     let (_, mut theirs) = within("the stream", streams.recv()).await.unwrap();
     drop(ours);
-    within("the reset", theirs.read_to_end(&mut payload)).await.unwrap();
+    within("the reset", theirs.read_to_end(&mut payload))
+        .await
+        .unwrap();
     assert!(theirs.write_all(b"too late").await.is_err());
     assert!(!theirs.is_cut().await);
 
@@ -108,26 +116,54 @@ async fn open_failures_report_their_cause() {
     b.echo(4);
     let error = a.network.open(b.id(), &[ECHO]).await.unwrap_err();
     assert!(matches!(error, Error::Dial { .. }), "{error}");
-    assert_eq!(error.to_string(), format!("failed to dial {}: no addresses", b.id()));
+    assert_eq!(
+        error.to_string(),
+        format!("failed to dial {}: no addresses", b.id())
+    );
     let error = a.network.open(a.id(), &[ECHO]).await.unwrap_err();
     assert_eq!(error.to_string(), "cannot open a stream to ourselves");
     a.knows(&b);
-    let error = a.network.open(b.id(), &["/test/new/2", "/test/new/1"]).await.unwrap_err();
-    assert_eq!(error.to_string(), format!("{} does not speak /test/new/2, /test/new/1", b.id()));
-    let (_, chosen) = a.network.open(b.id(), &["/test/new/2", ECHO]).await.unwrap();
+    let error = a
+        .network
+        .open(b.id(), &["/test/new/2", "/test/new/1"])
+        .await
+        .unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        format!("{} does not speak /test/new/2, /test/new/1", b.id())
+    );
+    let (_, chosen) = a
+        .network
+        .open(b.id(), &["/test/new/2", ECHO])
+        .await
+        .unwrap();
     assert_eq!(chosen, ECHO);
-    assert_eq!(within("the connection", events.recv()).await.unwrap(), PeerEvent::Connected(b.id()));
-    assert_eq!(within("identify", events.recv()).await.unwrap(), PeerEvent::Identified(b.id()));
+    assert_eq!(
+        within("the connection", events.recv()).await.unwrap(),
+        PeerEvent::Connected(b.id())
+    );
+    assert_eq!(
+        within("identify", events.recv()).await.unwrap(),
+        PeerEvent::Identified(b.id())
+    );
     assert!(a.network.speaks(&b.id(), ECHO));
     assert!(!a.network.speaks(&b.id(), "/test/new/2"));
     assert!(!b.network.speaks(&a.id(), ECHO));
     let error = b.network.accept(&[SLOW, ECHO], 1).unwrap_err();
-    assert_eq!(error.to_string(), "streams for /test/echo/1 are accepted already");
+    assert_eq!(
+        error.to_string(),
+        "streams for /test/echo/1 are accepted already"
+    );
     // Nothing listens on this address, so both concurrent dials fail.
     let nowhere = PeerId::random();
     let addr: Multiaddr = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
-    a.network.add_addr(&addr.with(Protocol::P2p(nowhere))).unwrap();
-    let (one, two) = tokio::join!(a.network.open(nowhere, &[ECHO]), a.network.open(nowhere, &[ECHO]));
+    a.network
+        .add_addr(&addr.with(Protocol::P2p(nowhere)))
+        .unwrap();
+    let (one, two) = tokio::join!(
+        a.network.open(nowhere, &[ECHO]),
+        a.network.open(nowhere, &[ECHO])
+    );
     assert!(matches!(one, Err(Error::Dial { .. })), "{one:?}");
     assert!(matches!(two, Err(Error::Dial { .. })), "{two:?}");
 }
@@ -139,7 +175,9 @@ async fn a_protocol_is_accepted_again_when_its_acceptor_left() {
     drop(b.network.accept(&[ECHO], 4).unwrap());
     if let Ok((mut stream, _)) = a.network.open(b.id(), &[ECHO]).await {
         let mut nothing = Vec::new();
-        within("the reset", stream.read_to_end(&mut nothing)).await.unwrap();
+        within("the reset", stream.read_to_end(&mut nothing))
+            .await
+            .unwrap();
         assert!(nothing.is_empty());
     }
     b.echo(4);
@@ -160,7 +198,9 @@ async fn stream_flood_does_not_affect_other_peers() {
 
     // The hostile peer has filled its quota and the acceptor's queue, but other peers are still served.
     assert!(within("an echo", honest.is_echoed(target.id(), b"still there?")).await);
-    let (mut ours, _) = within("a stream", honest.network.open(target.id(), &[SLOW])).await.unwrap();
+    let (mut ours, _) = within("a stream", honest.network.open(target.id(), &[SLOW]))
+        .await
+        .unwrap();
     ours.write_all(b"me too").await.unwrap();
     ours.flush().await.unwrap();
     let mut n_hostile = 0;
@@ -174,7 +214,9 @@ async fn stream_flood_does_not_affect_other_peers() {
         kept.push(stream);
     };
     let mut payload = [0; 6];
-    within("the message", theirs.read_exact(&mut payload)).await.unwrap();
+    within("the message", theirs.read_exact(&mut payload))
+        .await
+        .unwrap();
     assert_eq!(&payload, b"me too");
     while n_hostile < MAX_INBOUND_PER_PEER {
         let (from, stream) = within("a waiting stream", slow.recv()).await.unwrap();
@@ -186,17 +228,24 @@ async fn stream_flood_does_not_affect_other_peers() {
     // After its streams are closed, the hostile peer can open new ones.
     kept.clear();
     drop(opened);
-    let mut again = within("a stream", hostile.open(target.id(), SLOW)).await.unwrap();
+    let mut again = within("a stream", hostile.open(target.id(), SLOW))
+        .await
+        .unwrap();
     again.write_all(b"x").await.unwrap();
     again.flush().await.unwrap();
-    assert_eq!(within("the stream", slow.recv()).await.unwrap().0, hostile.id());
+    assert_eq!(
+        within("the stream", slow.recv()).await.unwrap().0,
+        hostile.id()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn untrusted_peers_share_one_limit_and_each_keeps_a_few_streams() {
     let (target, trusted) = (TestPeer::start().await, TestPeer::start().await);
     let trusted_id = trusted.id();
-    target.network.reserve_for(Arc::new(move |peer| *peer == trusted_id), vec![trusted_id]);
+    target
+        .network
+        .reserve_for(Arc::new(move |peer| *peer == trusted_id), vec![trusted_id]);
     let mut streams = target.network.accept(&[SLOW], 1024).unwrap();
     let (mut peers, mut kept) = (Vec::new(), Vec::new());
     for n_expected in [64, 64, 64, 64, 20, 4] {
@@ -206,14 +255,25 @@ async fn untrusted_peers_share_one_limit_and_each_keeps_a_few_streams() {
             kept.push((opened, within("its arrival", streams.recv()).await));
         }
         if let Some(mut excess) = within("one more stream", peer.open(target.id(), SLOW)).await {
-            assert_eq!(within("its reset", excess.read(&mut [0])).await.unwrap_or(0), 0);
+            assert_eq!(
+                within("its reset", excess.read(&mut [0]))
+                    .await
+                    .unwrap_or(0),
+                0
+            );
         }
-        assert!(streams.try_recv().is_err(), "more than {n_expected} streams were admitted");
+        assert!(
+            streams.try_recv().is_err(),
+            "more than {n_expected} streams were admitted"
+        );
         peers.push(peer);
     }
     trusted.knows(&target);
     for _ in 0..100 {
         let (opened, _) = trusted.network.open(target.id(), &[SLOW]).await.unwrap();
-        kept.push((Some(opened), within("a trusted stream", streams.recv()).await));
+        kept.push((
+            Some(opened),
+            within("a trusted stream", streams.recv()).await,
+        ));
     }
 }

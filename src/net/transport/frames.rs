@@ -30,15 +30,28 @@ pub(super) struct SplitFrames<S> {
 
 #[derive(Clone, Copy)]
 enum State {
-    ReceivingHeader { n_received: usize },
-    PassingHeader { header: [u8; HEADER_BYTES], n_passed: usize, n_body: usize },
-    PassingBody { n_left: usize },
+    ReceivingHeader {
+        n_received: usize,
+    },
+    PassingHeader {
+        header: [u8; HEADER_BYTES],
+        n_passed: usize,
+        n_body: usize,
+    },
+    PassingBody {
+        n_left: usize,
+    },
 }
 
 impl<S> SplitFrames<S> {
     pub(super) const fn new(socket: S) -> Self {
         let state = State::ReceivingHeader { n_received: 0 };
-        Self { socket, received: [0; HEADER_BYTES], n_unassigned: 0, state }
+        Self {
+            socket,
+            received: [0; HEADER_BYTES],
+            n_unassigned: 0,
+            state,
+        }
     }
 
     /// Starts the next part of the current frame.
@@ -52,35 +65,62 @@ impl<S> SplitFrames<S> {
             header[3] &= !CLOSING_FLAGS;
             self.received[3] &= !OPENING_FLAGS;
         }
-        State::PassingHeader { header, n_passed: 0, n_body: n_body as usize }
+        State::PassingHeader {
+            header,
+            n_passed: 0,
+            n_body: n_body as usize,
+        }
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for SplitFrames<S> {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         loop {
             this.state = match this.state {
-                State::ReceivingHeader { n_received: HEADER_BYTES } => {
+                State::ReceivingHeader {
+                    n_received: HEADER_BYTES,
+                } => {
                     let [_, kind, .., a, b, c, d] = this.received;
-                    this.n_unassigned = if kind == DATA { u32::from_be_bytes([a, b, c, d]) } else { 0 };
+                    this.n_unassigned = if kind == DATA {
+                        u32::from_be_bytes([a, b, c, d])
+                    } else {
+                        0
+                    };
                     this.next_part()
                 }
                 State::ReceivingHeader { n_received } => {
-                    match ready!(Pin::new(&mut this.socket).poll_read(cx, &mut this.received[n_received..]))?
-                    {
+                    match ready!(
+                        Pin::new(&mut this.socket).poll_read(cx, &mut this.received[n_received..])
+                    )? {
                         0 if n_received == 0 => return Poll::Ready(Ok(0)),
                         0 => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
-                        n => State::ReceivingHeader { n_received: n_received + n },
+                        n => State::ReceivingHeader {
+                            n_received: n_received + n,
+                        },
                     }
                 }
-                State::PassingHeader { n_passed: HEADER_BYTES, n_body, .. } => {
-                    State::PassingBody { n_left: n_body }
-                }
-                State::PassingHeader { header, n_passed, n_body } => {
+                State::PassingHeader {
+                    n_passed: HEADER_BYTES,
+                    n_body,
+                    ..
+                } => State::PassingBody { n_left: n_body },
+                State::PassingHeader {
+                    header,
+                    n_passed,
+                    n_body,
+                } => {
                     let n = buf.len().min(HEADER_BYTES - n_passed);
                     buf[..n].copy_from_slice(&header[n_passed..n_passed + n]);
-                    this.state = State::PassingHeader { header, n_passed: n_passed + n, n_body };
+                    this.state = State::PassingHeader {
+                        header,
+                        n_passed: n_passed + n,
+                        n_body,
+                    };
                     return Poll::Ready(Ok(n));
                 }
                 State::PassingBody { n_left: 0 } if this.n_unassigned > 0 => this.next_part(),
@@ -97,7 +137,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for SplitFrames<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for SplitFrames<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.socket).poll_write(cx, buf)
     }
 
@@ -119,7 +163,12 @@ mod tests {
     use super::*;
 
     fn frame(kind: u8, flags: u8, length: u32, body: &[u8]) -> Vec<u8> {
-        [&[0, kind, 0, flags, 0, 0, 0, 7][..], &length.to_be_bytes(), body].concat()
+        [
+            &[0, kind, 0, flags, 0, 0, 0, 7][..],
+            &length.to_be_bytes(),
+            body,
+        ]
+        .concat()
     }
 
     /// Reads `input`, which arrives in pieces of random sizes.
@@ -131,22 +180,42 @@ mod tests {
             (!piece.is_empty()).then_some(Ok(piece))
         });
         let mut output = Vec::new();
-        SplitFrames::new(futures::stream::iter(pieces).into_async_read()).read_to_end(&mut output).await?;
+        SplitFrames::new(futures::stream::iter(pieces).into_async_read())
+            .read_to_end(&mut output)
+            .await?;
         Ok(output)
     }
 
     #[tokio::test]
     async fn long_data_frame_is_split_and_other_frames_are_unchanged() {
-        let (max, body) = (MAX_BODY_BYTES, (0..=250).cycle().take((2 << 20) + 5).collect::<Vec<u8>>());
+        let (max, body) = (
+            MAX_BODY_BYTES,
+            (0..=250).cycle().take((2 << 20) + 5).collect::<Vec<u8>>(),
+        );
         let parts: Vec<&[u8]> = body.chunks(1 << 20).collect();
-        let others =
-            [frame(1, 1, 9 << 20, &[]), frame(DATA, 4, 0, &[]), frame(DATA, 5, max, parts[0])].concat();
-        let input = [others.clone(), frame(DATA, 0b0101, 2 * max + 5, &body), others.clone()].concat();
-        let pieces =
-            [frame(DATA, 1, max, parts[0]), frame(DATA, 0, max, parts[1]), frame(DATA, 4, 5, parts[2])];
+        let others = [
+            frame(1, 1, 9 << 20, &[]),
+            frame(DATA, 4, 0, &[]),
+            frame(DATA, 5, max, parts[0]),
+        ]
+        .concat();
+        let input = [
+            others.clone(),
+            frame(DATA, 0b0101, 2 * max + 5, &body),
+            others.clone(),
+        ]
+        .concat();
+        let pieces = [
+            frame(DATA, 1, max, parts[0]),
+            frame(DATA, 0, max, parts[1]),
+            frame(DATA, 4, 5, parts[2]),
+        ];
         let expected = [others.clone(), pieces.concat(), others].concat();
         for seed in 0..20 {
-            assert!(split(&input, seed).await.unwrap() == expected, "seed {seed}");
+            assert!(
+                split(&input, seed).await.unwrap() == expected,
+                "seed {seed}"
+            );
         }
     }
 
@@ -154,7 +223,9 @@ mod tests {
     async fn random_input_ends_without_a_panic_and_does_not_grow() {
         for seed in 0..2000 {
             let mut rng = StdRng::seed_from_u64(seed);
-            let input: Vec<u8> = (0..rng.random_range(0..80)).map(|_| rng.random::<u8>() / 200).collect();
+            let input: Vec<u8> = (0..rng.random_range(0..80))
+                .map(|_| rng.random::<u8>() / 200)
+                .collect();
             match split(&input, seed).await {
                 Ok(output) => assert_eq!(output.len(), input.len(), "seed {seed}"),
                 Err(cause) => assert_eq!(cause.kind(), io::ErrorKind::UnexpectedEof, "seed {seed}"),

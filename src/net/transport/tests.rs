@@ -23,13 +23,19 @@ async fn error_after_reset(role: Endpoint, secret: [u8; 32], sent: &[u8]) -> Han
         mismatch_log: None,
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let there = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let there = tokio::net::TcpStream::connect(listener.local_addr().unwrap())
+        .await
+        .unwrap();
     let (here, _) = listener.accept().await.unwrap();
     there.set_nodelay(true).unwrap();
-    SockRef::from(&there).set_linger(Some(Duration::ZERO)).unwrap();
+    SockRef::from(&there)
+        .set_linger(Some(Duration::ZERO))
+        .unwrap();
     let remote = async {
-        let mut socket =
-            PnetConfig::new(PreSharedKey::new(secret)).handshake(TcpStream(there)).await.unwrap();
+        let mut socket = PnetConfig::new(PreSharedKey::new(secret))
+            .handshake(TcpStream(there))
+            .await
+            .unwrap();
         socket.write_all(sent).await.unwrap();
         socket.flush().await.unwrap();
     };
@@ -46,7 +52,10 @@ async fn error_after_reset(role: Endpoint, secret: [u8; 32], sent: &[u8]) -> Han
 async fn member_that_abandons_a_dial_is_not_blamed_for_its_secret() {
     for sent in [&[][..], &GREETING[..7], GREETING] {
         let error = error_after_reset(Endpoint::Listener, SECRET, sent).await;
-        assert!(!matches!(error, HandshakeError::SecretMismatch(_)), "{sent:?}: {error}");
+        assert!(
+            !matches!(error, HandshakeError::SecretMismatch(_)),
+            "{sent:?}: {error}"
+        );
     }
 }
 
@@ -54,12 +63,19 @@ async fn member_that_abandons_a_dial_is_not_blamed_for_its_secret() {
 async fn remote_with_another_secret_is_blamed_even_if_it_resets_the_connection() {
     for (role, sent) in [(Endpoint::Listener, GREETING), (Endpoint::Dialer, &[][..])] {
         let error = error_after_reset(role, [2; 32], sent).await;
-        assert_eq!(error.to_string(), "it probably has another cluster secret, or none", "{role:?}");
+        assert_eq!(
+            error.to_string(),
+            "it probably has another cluster secret, or none",
+            "{role:?}"
+        );
     }
 }
 
 #[test]
 fn private_ipfs_node_blames_the_swarm_key_and_not_the_cluster_secret() {
     let explanation = mismatch_explanation(true, true);
-    assert!(explanation.contains("swarm key") && !explanation.contains("cluster"), "{explanation}");
+    assert!(
+        explanation.contains("swarm key") && !explanation.contains("cluster"),
+        "{explanation}"
+    );
 }

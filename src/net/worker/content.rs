@@ -87,7 +87,14 @@ impl Worker {
         }
         let (number, n_queries) = self.search(|dht| dht.get_providers(key.clone()));
         if n_queries > 0 {
-            self.content.finds.insert(number, Find { found, seen: HashSet::new(), n_queries });
+            self.content.finds.insert(
+                number,
+                Find {
+                    found,
+                    seen: HashSet::new(),
+                    n_queries,
+                },
+            );
         }
     }
 
@@ -104,12 +111,20 @@ impl Worker {
 
     /// Passes the result of a query to the caller, if the query is a lookup of the closest servers.
     pub(super) fn on_servers(&mut self, scope: Scope, id: QueryId, servers: &[kad::PeerInfo]) {
-        let Some(respond_to) = self.content.lookups.remove(&(scope, id)) else { return };
+        let Some(respond_to) = self.content.lookups.remove(&(scope, id)) else {
+            return;
+        };
         let contact = |server: &kad::PeerInfo| {
-            let claimed = server.addrs.iter().filter_map(|addr| addrs::claimed_by(&server.peer_id, addr));
-            let usable =
-                claimed.filter(|addr| dht::is_routable_addr(scope, self.config.is_loopback_only, addr));
-            Contact { peer: server.peer_id, addrs: usable.take(dht::MAX_ADDRS_PER_PEER).collect() }
+            let claimed = server
+                .addrs
+                .iter()
+                .filter_map(|addr| addrs::claimed_by(&server.peer_id, addr));
+            let usable = claimed
+                .filter(|addr| dht::is_routable_addr(scope, self.config.is_loopback_only, addr));
+            Contact {
+                peer: server.peer_id,
+                addrs: usable.take(dht::MAX_ADDRS_PER_PEER).collect(),
+            }
         };
         let _ = respond_to.send(Ok(servers.iter().map(contact).collect()));
     }
@@ -133,7 +148,11 @@ impl Worker {
     ) {
         let scopes = self.scopes();
         if scopes.is_empty() || self.content.provides.len() >= MAX_PROVIDES {
-            let _ = respond_to.send(Err(if scopes.is_empty() { Error::NoDhtPeers } else { Error::Busy }));
+            let _ = respond_to.send(Err(if scopes.is_empty() {
+                Error::NoDhtPeers
+            } else {
+                Error::Busy
+            }));
             return;
         }
         let mut queries = Vec::new();
@@ -147,8 +166,17 @@ impl Worker {
         let number = self.content.next;
         self.content.next += 1;
         let n_queries = queries.len();
-        self.content.queries.extend(queries.into_iter().map(|query| (query, number)));
-        self.content.provides.insert(number, Provide { respond_to, n_queries, is_announced: false });
+        self.content
+            .queries
+            .extend(queries.into_iter().map(|query| (query, number)));
+        self.content.provides.insert(
+            number,
+            Provide {
+                respond_to,
+                n_queries,
+                is_announced: false,
+            },
+        );
     }
 
     /// Starts a search for the values of a key. If both DHTs are empty, the search ends without results.
@@ -159,14 +187,25 @@ impl Worker {
         }
         let (number, n_queries) = self.search(|dht| dht.get_record(key.clone()));
         if n_queries > 0 {
-            self.content.gets.insert(number, Get { found, n_found: 0, n_queries });
+            self.content.gets.insert(
+                number,
+                Get {
+                    found,
+                    n_found: 0,
+                    n_queries,
+                },
+            );
         }
     }
 
     /// Passes a value that a DHT query found to the caller.
     pub(super) fn on_value(&mut self, scope: Scope, id: QueryId, value: Vec<u8>) {
-        let Some(number) = self.content.queries.get(&(scope, id)).copied() else { return };
-        let Some(get) = self.content.gets.get_mut(&number) else { return };
+        let Some(number) = self.content.queries.get(&(scope, id)).copied() else {
+            return;
+        };
+        let Some(get) = self.content.gets.get_mut(&number) else {
+            return;
+        };
         get.n_found += 1;
         // Stop the query if the value limit is reached, or if the caller's channel is full or closed.
         let is_enough = get.n_found >= MAX_VALUES || get.found.try_send(value).is_err();
@@ -177,22 +216,37 @@ impl Worker {
 
     /// Passes the providers that a DHT query found to the caller.
     pub(super) fn on_providers(&mut self, scope: Scope, id: QueryId, providers: HashSet<PeerId>) {
-        let Some(number) = self.content.queries.get(&(scope, id)).copied() else { return };
+        let Some(number) = self.content.queries.get(&(scope, id)).copied() else {
+            return;
+        };
         let local_peer = *self.swarm.local_peer_id();
         for peer in providers {
-            let Some(find) = self.content.finds.get_mut(&number) else { break };
+            let Some(find) = self.content.finds.get_mut(&number) else {
+                break;
+            };
             if find.seen.len() >= MAX_PROVIDERS || !find.seen.insert(peer) {
                 continue;
             }
-            let addrs = if peer == local_peer { Vec::new() } else { self.addrs_received(scope, peer) };
-            let Some(find) = self.content.finds.get_mut(&number) else { break };
+            let addrs = if peer == local_peer {
+                Vec::new()
+            } else {
+                self.addrs_received(scope, peer)
+            };
+            let Some(find) = self.content.finds.get_mut(&number) else {
+                break;
+            };
             // If the caller's channel is full, skip this provider. If the channel is closed, stop the query.
             if find.found.try_send(Contact { peer, addrs }).is_err() && find.found.is_closed() {
                 self.finish(scope, id);
                 break;
             }
         }
-        if self.content.finds.get(&number).is_some_and(|find| find.found.is_closed()) {
+        if self
+            .content
+            .finds
+            .get(&number)
+            .is_some_and(|find| find.found.is_closed())
+        {
             self.finish(scope, id);
         }
     }
@@ -201,7 +255,12 @@ impl Worker {
     /// runs before a dial, so this function calls that callback.
     fn addrs_received(&mut self, scope: Scope, peer: PeerId) -> Vec<Multiaddr> {
         let id = ConnectionId::new_unchecked(usize::MAX);
-        let known = self.dht(scope).handle_pending_outbound_connection(id, Some(peer), &[], Endpoint::Dialer);
+        let known = self.dht(scope).handle_pending_outbound_connection(
+            id,
+            Some(peer),
+            &[],
+            Endpoint::Dialer,
+        );
         let mut addrs: Vec<Multiaddr> = known.unwrap_or_default();
         addrs.retain_mut(|addr| match addrs::claimed_by(&peer, addr) {
             Some(claimed) => {
@@ -224,7 +283,9 @@ impl Worker {
     /// Handles the end of a query in the WAN or LAN DHT. A search or announcement is complete once all its queries have
     /// ended.
     pub(super) fn on_query_finished(&mut self, scope: Scope, id: QueryId, is_ok: bool) {
-        let Some(number) = self.content.queries.remove(&(scope, id)) else { return };
+        let Some(number) = self.content.queries.remove(&(scope, id)) else {
+            return;
+        };
         if let Some(find) = self.content.finds.get_mut(&number) {
             find.n_queries -= 1;
             if find.n_queries == 0 {
@@ -243,7 +304,11 @@ impl Worker {
             if provide.n_queries == 0
                 && let Some(provide) = self.content.provides.remove(&number)
             {
-                let result = if provide.is_announced { Ok(()) } else { Err(Error::NotProvided) };
+                let result = if provide.is_announced {
+                    Ok(())
+                } else {
+                    Err(Error::NotProvided)
+                };
                 let _ = provide.respond_to.send(result);
             }
         }
@@ -260,7 +325,9 @@ impl Worker {
     pub(super) fn on_add_provider(&mut self, scope: Scope, mut record: ProviderRecord) {
         let provider = record.provider;
         let is_loopback_only = self.config.is_loopback_only;
-        record.addresses.retain(|addr| dht::is_routable_addr(scope, is_loopback_only, addr));
+        record
+            .addresses
+            .retain(|addr| dht::is_routable_addr(scope, is_loopback_only, addr));
         record.addresses.truncate(dht::MAX_ADDRS_PER_PEER);
         if record.addresses.is_empty() {
             return;

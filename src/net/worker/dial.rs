@@ -54,7 +54,10 @@ impl Worker {
         if self.swarm.is_connected(&peer) {
             let _ = respond_to.send(Ok(()));
         } else if peer == *self.swarm.local_peer_id() {
-            let _ = respond_to.send(Err(Error::Dial { peer, reason: "it is this peer".to_owned() }));
+            let _ = respond_to.send(Err(Error::Dial {
+                peer,
+                reason: "it is this peer".to_owned(),
+            }));
         } else {
             self.connect(peer, Some(respond_to));
         }
@@ -85,8 +88,8 @@ impl Worker {
                 store.add(peer, addr, Some(RECENT_TTL), now);
             }
         }
-        let has_capacity =
-            self.connections.len() < self.config.marks.high && self.dials.len() < MAX_DISCOVERED_DIALS;
+        let has_capacity = self.connections.len() < self.config.marks.high
+            && self.dials.len() < MAX_DISCOVERED_DIALS;
         if has_capacity && peer != *self.swarm.local_peer_id() && !self.swarm.is_connected(&peer) {
             self.connect(peer, None);
         }
@@ -99,7 +102,11 @@ impl Worker {
         respond_to: Option<oneshot::Sender<Result<(), Error>>>,
     ) -> bool {
         let is_new = !self.dials.contains_key(&peer);
-        self.dials.entry(peer).or_default().waiting.extend(respond_to);
+        self.dials
+            .entry(peer)
+            .or_default()
+            .waiting
+            .extend(respond_to);
         if is_new {
             self.advance_dial(peer, "no addresses are known".to_owned());
         }
@@ -113,7 +120,8 @@ impl Worker {
             known.retain(|addr| !dial.taken.contains(addr));
             // Only a few addresses are dialled at a time, and the newest are the most likely to work.
             known.reverse();
-            let (relayed, direct): (Vec<_>, Vec<_>) = known.iter().cloned().partition(addrs::is_relayed);
+            let (relayed, direct): (Vec<_>, Vec<_>) =
+                known.iter().cloned().partition(addrs::is_relayed);
             let attempt = match dial.next {
                 Step::Direct => {
                     (dial.next, dial.n_known) = (Step::Relayed, known.len());
@@ -121,18 +129,30 @@ impl Worker {
                 }
                 Step::Relayed => {
                     dial.next = Step::Search;
-                    if relayed.is_empty() { Err(reason.clone()) } else { self.dial_at(peer, relayed) }
+                    if relayed.is_empty() {
+                        Err(reason.clone())
+                    } else {
+                        self.dial_at(peer, relayed)
+                    }
                 }
                 Step::Search => {
                     (dial.next, dial.reason) = (Step::Found, reason.clone());
                     let is_awaited = !dial.waiting.is_empty();
-                    if is_awaited && self.look_up(peer) { Ok(()) } else { Err(reason.clone()) }
+                    if is_awaited && self.look_up(peer) {
+                        Ok(())
+                    } else {
+                        Err(reason.clone())
+                    }
                 }
                 Step::Found => {
                     dial.next = Step::Over;
                     reason = std::mem::take(&mut dial.reason);
                     let is_new = known.len() > dial.n_known;
-                    if is_new { self.dial_at(peer, known) } else { Err(reason.clone()) }
+                    if is_new {
+                        self.dial_at(peer, known)
+                    } else {
+                        Err(reason.clone())
+                    }
                 }
                 Step::Over => return self.end_dial(&peer, Err(reason)),
             };
@@ -144,10 +164,15 @@ impl Worker {
     }
 
     fn dial_at(&mut self, peer: PeerId, addrs: Vec<Multiaddr>) -> Result<(), String> {
-        let options =
-            DialOpts::peer_id(peer).condition(PeerCondition::DisconnectedAndNotDialing).addresses(addrs);
+        let options = DialOpts::peer_id(peer)
+            .condition(PeerCondition::DisconnectedAndNotDialing)
+            .addresses(addrs);
         // The caches of identify and the DHTs would bring back an address that another peer has taken.
-        let options = match self.dials.get(&peer).is_none_or(|dial| dial.taken.is_empty()) {
+        let options = match self
+            .dials
+            .get(&peer)
+            .is_none_or(|dial| dial.taken.is_empty())
+        {
             true => options.extend_addresses_through_behaviour().build(),
             false => options.build(),
         };
@@ -161,13 +186,21 @@ impl Worker {
     ///
     /// A Go peer listens before it starts bitswap, which then overlooks the existing connections and never fetches CRDT
     /// nodes over them. The RPC protocol is announced after bitswap has started.
-    pub(super) fn redial_after_start(&mut self, connection: ConnectionId, protocols: &[StreamProtocol]) {
-        let Some(remote) = self.seen.get_mut(&connection) else { return };
+    pub(super) fn redial_after_start(
+        &mut self,
+        connection: ConnectionId,
+        protocols: &[StreamProtocol],
+    ) {
+        let Some(remote) = self.seen.get_mut(&connection) else {
+            return;
+        };
         let is_starting = !protocols.contains(&StreamProtocol::new(rpc::PROTOCOL));
         let was_starting = std::mem::replace(&mut remote.is_starting, is_starting);
         if was_starting && !is_starting {
             let (peer, addr) = (remote.peer, remote.addr.clone());
-            let options = DialOpts::peer_id(peer).condition(PeerCondition::Always).addresses(vec![addr]);
+            let options = DialOpts::peer_id(peer)
+                .condition(PeerCondition::Always)
+                .addresses(vec![addr]);
             if let Err(e) = self.swarm.dial(options.allocate_new_port().build()) {
                 warn!(target: "pstoremgr", "cannot connect to {peer} again after its start: {}", reason(&e));
             }
@@ -192,11 +225,16 @@ impl Worker {
     }
 
     /// Starts to dial known peers until `wanted` peers are connected.
-    pub(super) fn bootstrap(&mut self, wanted: usize, respond_to: Option<oneshot::Sender<Vec<PeerId>>>) {
+    pub(super) fn bootstrap(
+        &mut self,
+        wanted: usize,
+        respond_to: Option<oneshot::Sender<Vec<PeerId>>>,
+    ) {
         let missing = wanted.saturating_sub(self.swarm.connected_peers().count());
         let mut candidates = self.shared.peerstore().by_priority(Instant::now());
         candidates.retain(|peer| !self.swarm.is_connected(peer));
-        self.rounds.push(Round::new(missing, candidates, respond_to));
+        self.rounds
+            .push(Round::new(missing, candidates, respond_to));
         self.advance_rounds();
     }
 
@@ -227,9 +265,17 @@ impl Worker {
             self.bootstrap(self.config.marks.low, None);
         }
         if self.config.has_peer_addresses && self.n_ticks.is_multiple_of(TICKS_PER_PRIORITY_ROUND) {
-            let is_reached = self.config.priority_peers.iter().any(|peer| self.swarm.is_connected(peer));
+            let is_reached = self
+                .config
+                .priority_peers
+                .iter()
+                .any(|peer| self.swarm.is_connected(peer));
             if !is_reached {
-                self.rounds.push(Round::new(1, self.config.priority_peers.iter().copied(), None));
+                self.rounds.push(Round::new(
+                    1,
+                    self.config.priority_peers.iter().copied(),
+                    None,
+                ));
                 self.advance_rounds();
             }
         }
@@ -250,8 +296,10 @@ impl Worker {
         if let Some(members) = self.shared.members.get() {
             protected.extend(members());
         }
-        let is_protected = |peer: &PeerId| protected.contains(peer) || self.shared.streams.is_busy(peer, now);
-        self.connections.excess(self.config.marks, is_protected, now)
+        let is_protected =
+            |peer: &PeerId| protected.contains(peer) || self.shared.streams.is_busy(peer, now);
+        self.connections
+            .excess(self.config.marks, is_protected, now)
     }
 
     pub(super) fn on_dial_failed(&mut self, peer: Option<PeerId>, error: &DialError) {
@@ -279,7 +327,9 @@ impl Worker {
         if let Some(dial) = self.dials.get_mut(peer)
             && !dial.taken.contains(&addr)
             && dial.taken.len() < MAX_TAKEN_ADDRS
-            && known.iter().any(|other| *other != addr && !dial.taken.contains(other))
+            && known
+                .iter()
+                .any(|other| *other != addr && !dial.taken.contains(other))
         {
             dial.taken.push(addr);
             dial.next = Step::Direct;
@@ -293,7 +343,10 @@ impl Worker {
                 self.shared.peerstore().set_priority(*peer, UNREACHABLE);
             }
             for respond_to in dial.waiting {
-                let result = result.clone().map_err(|reason| Error::Dial { peer: *peer, reason });
+                let result = result.clone().map_err(|reason| Error::Dial {
+                    peer: *peer,
+                    reason,
+                });
                 let _ = respond_to.send(result);
             }
         }

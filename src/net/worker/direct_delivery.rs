@@ -31,7 +31,11 @@ pub(super) struct DirectDelivery {
 
 impl DirectDelivery {
     pub(super) fn new(local_peer: PeerId) -> Self {
-        Self { local_peer, heard_at: HashMap::new(), max_silence: None }
+        Self {
+            local_peer,
+            heard_at: HashMap::new(),
+            max_silence: None,
+        }
     }
 
     pub(super) fn on_joined(&mut self, peer: PeerId, now: Instant) {
@@ -49,7 +53,12 @@ impl DirectDelivery {
 
     /// Returns the digest of this peer and its subscribers, unless it cannot send to all of them.
     fn digest(&self) -> Option<u64> {
-        let end = |peer: &PeerId| peer.to_bytes().last_chunk().copied().map_or(0, u64::from_be_bytes);
+        let end = |peer: &PeerId| {
+            peer.to_bytes()
+                .last_chunk()
+                .copied()
+                .map_or(0, u64::from_be_bytes)
+        };
         let peers = self.heard_at.keys().chain([&self.local_peer]);
         (self.heard_at.len() <= MAX_DIRECT_PEERS).then(|| peers.map(end).fold(0, u64::wrapping_add))
     }
@@ -58,7 +67,12 @@ impl DirectDelivery {
     pub(super) fn append_trailer(&self, metric: &mut Vec<u8>) {
         let hears_all = self.max_silence.is_some() && self.heard_at.values().all(Option::is_some);
         metric.extend(MAGIC);
-        metric.extend(self.digest().filter(|_| hears_all).unwrap_or(0).to_be_bytes());
+        metric.extend(
+            self.digest()
+                .filter(|_| hears_all)
+                .unwrap_or(0)
+                .to_be_bytes(),
+        );
     }
 
     /// Removes the trailer from a received metric, and returns whether other peers may still need it.
@@ -69,12 +83,19 @@ impl DirectDelivery {
         metric: &mut Vec<u8>,
         now: Instant,
     ) -> bool {
-        let trailer = metric.last_chunk::<TRAILER_BYTES>().and_then(|trailer| trailer.strip_prefix(&MAGIC));
-        let digest = trailer.and_then(|digest| digest.try_into().ok()).map(u64::from_be_bytes);
+        let trailer = metric
+            .last_chunk::<TRAILER_BYTES>()
+            .and_then(|trailer| trailer.strip_prefix(&MAGIC));
+        let digest = trailer
+            .and_then(|digest| digest.try_into().ok())
+            .map(u64::from_be_bytes);
         if digest.is_some() {
             metric.truncate(metric.len() - TRAILER_BYTES);
         }
-        if let Some(heard_at) = self.heard_at.get_mut(&source).filter(|_| source == from || digest.is_none())
+        if let Some(heard_at) = self
+            .heard_at
+            .get_mut(&source)
+            .filter(|_| source == from || digest.is_none())
         {
             *heard_at = digest.map(|_| now);
         }
@@ -84,13 +105,20 @@ impl DirectDelivery {
     /// Returns when the next subscriber is overdue, as long as this peer's metrics are not relayed.
     pub(super) fn deadline(&self) -> Option<Instant> {
         // `None` is the smallest value, so one overdue subscriber is enough.
-        let oldest = self.heard_at.values().min().filter(|_| self.heard_at.len() <= MAX_DIRECT_PEERS)?;
+        let oldest = self
+            .heard_at
+            .values()
+            .min()
+            .filter(|_| self.heard_at.len() <= MAX_DIRECT_PEERS)?;
         Some((*oldest)? + self.max_silence?)
     }
 
     /// Marks the subscriber as overdue whose [`Self::deadline`] has passed, and returns it.
     pub(super) fn take_overdue(&mut self) -> Option<PeerId> {
-        let (peer, heard_at) = self.heard_at.iter_mut().min_by_key(|(_, heard_at)| **heard_at)?;
+        let (peer, heard_at) = self
+            .heard_at
+            .iter_mut()
+            .min_by_key(|(_, heard_at)| **heard_at)?;
         heard_at.take().map(|_| *peer)
     }
 }
@@ -103,7 +131,9 @@ mod tests {
 
     fn peer_among(local: PeerId, subscribers: &[PeerId], now: Instant) -> DirectDelivery {
         let mut peer = DirectDelivery::new(local);
-        subscribers.iter().for_each(|subscriber| peer.on_joined(*subscriber, now));
+        subscribers
+            .iter()
+            .for_each(|subscriber| peer.on_joined(*subscriber, now));
         peer.set_ping_lifetime(LIFETIME);
         peer
     }
@@ -111,7 +141,8 @@ mod tests {
     fn is_relayed(sender: &DirectDelivery, receiver: &mut DirectDelivery, now: Instant) -> bool {
         let mut metric = b"metric".to_vec();
         sender.append_trailer(&mut metric);
-        let is_relayed = receiver.on_received(sender.local_peer, sender.local_peer, &mut metric, now);
+        let is_relayed =
+            receiver.on_received(sender.local_peer, sender.local_peer, &mut metric, now);
         assert_eq!(metric, b"metric");
         is_relayed
     }
@@ -131,7 +162,11 @@ mod tests {
         let ([a, b, c], now) = ([(); 3].map(|()| PeerId::random()), Instant::now());
         let (mut sender, mut middle) = (peer_among(a, &[b, c], now), peer_among(b, &[a, c], now));
         is_relayed(&middle, &mut sender, now + LIFETIME / 2);
-        assert!(sender.deadline().is_some_and(|at| at > now + LIFETIME / 2 && at < now + LIFETIME * 3 / 4));
+        assert!(
+            sender
+                .deadline()
+                .is_some_and(|at| at > now + LIFETIME / 2 && at < now + LIFETIME * 3 / 4)
+        );
         assert_eq!((sender.take_overdue(), sender.deadline()), (Some(c), None));
         assert!(is_relayed(&sender, &mut middle, now));
     }

@@ -32,9 +32,11 @@ impl Worker {
                     usable.push(addr)
                 }
                 addrs::Listen::SecureWebSocket if self.has_contacts => {
-                    let reason =
-                        "a secure WebSocket needs ssl_cert_file and ssl_key_file in ipfs_connector.network";
-                    return Err(Error::Listen { addr: addr.clone(), reason: reason.to_owned() });
+                    let reason = "a secure WebSocket needs ssl_cert_file and ssl_key_file in ipfs_connector.network";
+                    return Err(Error::Listen {
+                        addr: addr.clone(),
+                        reason: reason.to_owned(),
+                    });
                 }
                 addrs::Listen::SecureWebSocket => {
                     return Err(Error::UnsupportedListenAddress { addr: addr.clone() });
@@ -62,7 +64,10 @@ impl Worker {
                     waiting.insert(id);
                 }
                 // A failure on one address is not fatal, so that a machine without IPv6 can still listen on IPv4.
-                Err(e) if self.has_contacts && addrs::ip(addr) == Some(Ipv6Addr::UNSPECIFIED.into()) => {
+                Err(e)
+                    if self.has_contacts
+                        && addrs::ip(addr) == Some(Ipv6Addr::UNSPECIFIED.into()) =>
+                {
                     info!(target: "node", "not listening on {addr}, because IPv6 is unavailable: {e}");
                 }
                 Err(e) => error!(target: "cluster", "cannot listen on {addr}: {e}"),
@@ -71,24 +76,37 @@ impl Worker {
         // The embedded node may have no listen address. It then serves blocks over its outbound connections.
         let is_dial_only = configured.is_empty() && self.has_contacts;
         if waiting.is_empty() && !is_dial_only {
-            let addrs = configured.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let addrs = configured
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(", ");
             return Err(Error::NoListenAddress { addrs });
         }
         let deadline = tokio::time::Instant::now() + LISTEN_TIMEOUT;
         while !waiting.is_empty() {
-            let Ok(event) = tokio::time::timeout_at(deadline, self.swarm.select_next_some()).await else {
+            let Ok(event) = tokio::time::timeout_at(deadline, self.swarm.select_next_some()).await
+            else {
                 break;
             };
             match &event {
                 SwarmEvent::NewListenAddr { listener_id, .. } => {
                     waiting.remove(listener_id);
                 }
-                SwarmEvent::ListenerClosed { listener_id, addresses, reason: Err(e) }
-                    if waiting.contains(listener_id) =>
-                {
-                    let addr =
-                        addresses.first().or(configured.first()).cloned().unwrap_or_else(Multiaddr::empty);
-                    return Err(Error::Listen { addr, reason: e.to_string() });
+                SwarmEvent::ListenerClosed {
+                    listener_id,
+                    addresses,
+                    reason: Err(e),
+                } if waiting.contains(listener_id) => {
+                    let addr = addresses
+                        .first()
+                        .or(configured.first())
+                        .cloned()
+                        .unwrap_or_else(Multiaddr::empty);
+                    return Err(Error::Listen {
+                        addr,
+                        reason: e.to_string(),
+                    });
                 }
                 _ => {}
             }
@@ -98,8 +116,12 @@ impl Worker {
         while let Some(event) = self.swarm.select_next_some().now_or_never() {
             self.on_swarm_event(event);
         }
-        let quic_ports: Vec<u16> =
-            self.listening.iter().filter(|addr| addrs::is_quic(addr)).filter_map(port).collect();
+        let quic_ports: Vec<u16> = self
+            .listening
+            .iter()
+            .filter(|addr| addrs::is_quic(addr))
+            .filter_map(port)
+            .collect();
         if !quic_ports.is_empty() {
             udp_buffers::enlarge(&quic_ports);
         }
@@ -112,12 +134,16 @@ impl Worker {
             self.observed.insert(addr, now);
         }
         while self.observed.len() > MAX_OBSERVED
-            && let Some(oldest) =
-                self.observed.iter().min_by_key(|(_, at)| **at).map(|(addr, _)| addr.clone())
+            && let Some(oldest) = self
+                .observed
+                .iter()
+                .min_by_key(|(_, at)| **at)
+                .map(|(addr, _)| addr.clone())
         {
             self.observed.remove(&oldest);
         }
-        self.observed.retain(|_, at| now.duration_since(*at) < RECENT_TTL);
+        self.observed
+            .retain(|_, at| now.duration_since(*at) < RECENT_TTL);
         self.announce();
     }
 
@@ -129,12 +155,20 @@ impl Worker {
             .chain(&self.reach.confirmed)
             .chain(&self.reach.tested)
             .chain(self.observed.keys());
-        let OpenOptions { announce, append_announce, .. } = &self.config.options;
+        let OpenOptions {
+            announce,
+            append_announce,
+            ..
+        } = &self.config.options;
         let mut announced = addrs::announced(detected, announce, &self.config.no_announce);
         announced.retain(|addr| !append_announce.contains(addr));
         announced.extend_from_slice(append_announce);
-        let expired: Vec<Multiaddr> =
-            self.swarm.external_addresses().filter(|addr| !announced.contains(addr)).cloned().collect();
+        let expired: Vec<Multiaddr> = self
+            .swarm
+            .external_addresses()
+            .filter(|addr| !announced.contains(addr))
+            .cloned()
+            .collect();
         for addr in &expired {
             self.swarm.remove_external_address(addr);
         }

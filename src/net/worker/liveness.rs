@@ -45,8 +45,15 @@ impl Worker {
 
     /// Sends this peer's gossip subscriptions again after one of several connections to `peer` has closed. libp2p sends
     /// them only on the first connection, so a peer that restarted while that one lingered would never learn them.
-    pub(super) fn resubscribe(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
-        let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() else { return };
+    pub(super) fn resubscribe(
+        &mut self,
+        peer: PeerId,
+        connection: ConnectionId,
+        endpoint: &ConnectedPoint,
+    ) {
+        let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() else {
+            return;
+        };
         // The event is not real, so it bypasses the wrapper that tracks connections.
         (**gossip).on_swarm_event(FromSwarm::ConnectionEstablished(ConnectionEstablished {
             peer_id: peer,
@@ -55,6 +62,8 @@ impl Worker {
             failed_addresses: &[],
             other_established: 0,
         }));
-        self.subscriptions.values().for_each(|subscription| subscription.on_missed(&peer));
+        self.subscriptions
+            .values()
+            .for_each(|subscription| subscription.on_missed(&peer));
     }
 }

@@ -56,14 +56,23 @@ impl Reachability {
     /// Returns the peers whose connections look idle but carry a reservation or a relayed connection.
     pub(super) fn relay_peers(&self) -> impl Iterator<Item = PeerId> {
         let relays = self.reservations.values().chain(self.circuits.values());
-        relays.chain(&self.relay_clients).chain(self.served_circuits.iter().flatten()).copied()
+        relays
+            .chain(&self.relay_clients)
+            .chain(self.served_circuits.iter().flatten())
+            .copied()
     }
 
     /// Records the relay of a new connection, if it has one.
     pub(super) fn opened(&mut self, connection: ConnectionId, endpoint: &ConnectedPoint) {
-        let (ConnectedPoint::Dialer { address, .. } | ConnectedPoint::Listener { local_addr: address, .. }) =
-            endpoint;
-        let relay = address.iter().take_while(|part| *part != Protocol::P2pCircuit).last();
+        let (ConnectedPoint::Dialer { address, .. }
+        | ConnectedPoint::Listener {
+            local_addr: address,
+            ..
+        }) = endpoint;
+        let relay = address
+            .iter()
+            .take_while(|part| *part != Protocol::P2pCircuit)
+            .last();
         if let Some(Protocol::P2p(relay)) = relay
             && addrs::is_relayed(address)
         {
@@ -89,10 +98,17 @@ impl Reachability {
             relay::Event::ReservationTimedOut { src_peer_id } => {
                 self.relay_clients.remove(&src_peer_id);
             }
-            relay::Event::CircuitReqAccepted { src_peer_id, dst_peer_id } => {
+            relay::Event::CircuitReqAccepted {
+                src_peer_id,
+                dst_peer_id,
+            } => {
                 self.served_circuits.push([src_peer_id, dst_peer_id]);
             }
-            relay::Event::CircuitClosed { src_peer_id, dst_peer_id, .. } => {
+            relay::Event::CircuitClosed {
+                src_peer_id,
+                dst_peer_id,
+                ..
+            } => {
                 let closed = [src_peer_id, dst_peer_id];
                 if let Some(at) = self.served_circuits.iter().position(|ends| *ends == closed) {
                     self.served_circuits.swap_remove(at);
@@ -105,7 +121,9 @@ impl Reachability {
 
 impl Worker {
     pub(super) fn on_autonat(&mut self, event: autonat::v1::Event) {
-        let autonat::v1::Event::StatusChanged { old, new } = event else { return };
+        let autonat::v1::Event::StatusChanged { old, new } = event else {
+            return;
+        };
         info!(target: "autonat", ?old, ?new, "reachability changed");
         match new {
             NatStatus::Public(_) => {
@@ -118,7 +136,13 @@ impl Worker {
     }
 
     /// Announces the addresses that tests have confirmed, in place of the earlier ones.
-    pub(super) fn on_verdict(&mut self, Verdict { reachable, is_private }: Verdict) {
+    pub(super) fn on_verdict(
+        &mut self,
+        Verdict {
+            reachable,
+            is_private,
+        }: Verdict,
+    ) {
         for addr in reachable.difference(&self.reach.tested) {
             info!(target: "node", "other IPFS nodes reach this node at {addr}");
         }
@@ -146,26 +170,41 @@ impl Worker {
 
     pub(super) fn on_upnp(&mut self, event: upnp::Event) {
         match event {
-            upnp::Event::NewExternalAddr { local_addr, external_addr } => {
+            upnp::Event::NewExternalAddr {
+                local_addr,
+                external_addr,
+            } => {
                 info!(target: "nat", %local_addr, %external_addr, "a port is open on the gateway");
             }
-            upnp::Event::ExpiredExternalAddr { local_addr, external_addr } => {
+            upnp::Event::ExpiredExternalAddr {
+                local_addr,
+                external_addr,
+            } => {
                 info!(target: "nat", %local_addr, %external_addr, "a port is closed on the gateway");
             }
             upnp::Event::GatewayNotFound => debug!(target: "nat", "no gateway to open ports on"),
-            upnp::Event::NonRoutableGateway => debug!(target: "nat", "the gateway has no public address"),
+            upnp::Event::NonRoutableGateway => {
+                debug!(target: "nat", "the gateway has no public address")
+            }
         }
     }
 
     pub(super) fn on_relay_client(&self, event: relay::client::Event) {
-        if let relay::client::Event::ReservationReqAccepted { relay_peer_id, renewal: false, .. } = event {
+        if let relay::client::Event::ReservationReqAccepted {
+            relay_peer_id,
+            renewal: false,
+            ..
+        } = event
+        {
             info!(target: "relay", relay = %relay_peer_id, "others reach us through a relay");
         }
     }
 
     pub(super) fn on_hole_punched(&self, event: dcutr::Event) {
         match event.result {
-            Ok(_) => debug!(target: "p2p-holepunch", peer = %event.remote_peer_id, "direct connection"),
+            Ok(_) => {
+                debug!(target: "p2p-holepunch", peer = %event.remote_peer_id, "direct connection")
+            }
             Err(e) => {
                 debug!(target: "p2p-holepunch", peer = %event.remote_peer_id, "no direct connection: {e}")
             }
@@ -174,14 +213,16 @@ impl Worker {
 
     /// Announces an external address that AutoNAT, a UPnP gateway or a relay has confirmed.
     pub(super) fn on_confirmed(&mut self, addr: &Multiaddr) {
-        let addr = addrs::claimed_by(self.swarm.local_peer_id(), addr).unwrap_or_else(|| addr.clone());
+        let addr =
+            addrs::claimed_by(self.swarm.local_peer_id(), addr).unwrap_or_else(|| addr.clone());
         if self.reach.confirmed.len() < MAX_CONFIRMED && self.reach.confirmed.insert(addr) {
             self.announce();
         }
     }
 
     pub(super) fn on_unconfirmed(&mut self, addr: &Multiaddr) {
-        let addr = addrs::claimed_by(self.swarm.local_peer_id(), addr).unwrap_or_else(|| addr.clone());
+        let addr =
+            addrs::claimed_by(self.swarm.local_peer_id(), addr).unwrap_or_else(|| addr.clone());
         if self.reach.confirmed.remove(&addr) {
             self.announce();
         }

@@ -24,7 +24,10 @@ pub(super) struct Searches {
 
 impl Searches {
     fn n_of(&self, peer: &PeerId) -> usize {
-        self.queries.values().filter(|wanted| *wanted == peer).count()
+        self.queries
+            .values()
+            .filter(|wanted| *wanted == peer)
+            .count()
     }
 }
 
@@ -87,18 +90,27 @@ impl Worker {
 
     pub(super) fn on_dht_event(&mut self, scope: Scope, event: kad::Event) {
         match event {
-            kad::Event::OutboundQueryProgressed { id, result, step, .. } => {
+            kad::Event::OutboundQueryProgressed {
+                id, result, step, ..
+            } => {
                 self.on_progress(scope, id, result, step.last);
             }
             // Only the embedded node stores provider records. The cluster's swarm ignores those that Go peers send for
             // each block of their CRDT DAG.
-            kad::Event::InboundRequest { request: InboundRequest::AddProvider { record: Some(record) } }
-                if self.has_contacts =>
-            {
+            kad::Event::InboundRequest {
+                request:
+                    InboundRequest::AddProvider {
+                        record: Some(record),
+                    },
+            } if self.has_contacts => {
                 self.on_add_provider(scope, record);
             }
             kad::Event::InboundRequest {
-                request: InboundRequest::PutRecord { record: Some(record), .. },
+                request:
+                    InboundRequest::PutRecord {
+                        record: Some(record),
+                        ..
+                    },
             } if self.has_contacts => {
                 self.on_put_record(scope, record);
             }
@@ -127,14 +139,21 @@ impl Worker {
                 }
                 return;
             }
-            QueryResult::PutRecord(result) => return self.on_query_finished(scope, id, result.is_ok()),
+            QueryResult::PutRecord(result) => {
+                return self.on_query_finished(scope, id, result.is_ok());
+            }
             _ => return,
         };
         let (Ok(kad::GetClosestPeersOk { peers, .. })
         | Err(kad::GetClosestPeersError::Timeout { peers, .. })) = result;
         self.on_servers(scope, id, &peers);
-        let Some(peer) = self.searches.queries.get(&(scope, id)).copied() else { return };
-        let found = peers.into_iter().filter(|found| found.peer_id == peer).flat_map(|found| found.addrs);
+        let Some(peer) = self.searches.queries.get(&(scope, id)).copied() else {
+            return;
+        };
+        let found = peers
+            .into_iter()
+            .filter(|found| found.peer_id == peer)
+            .flat_map(|found| found.addrs);
         {
             let now = Instant::now();
             let mut store = self.shared.peerstore();
@@ -160,8 +179,13 @@ impl Worker {
 }
 
 fn n_addrs(dht: &mut Dht, peer: &PeerId) -> usize {
-    let Some(bucket) = dht.kbucket(*peer) else { return 0 };
-    bucket.iter().find(|entry| entry.node.key.preimage() == peer).map_or(0, |entry| entry.node.value.len())
+    let Some(bucket) = dht.kbucket(*peer) else {
+        return 0;
+    };
+    bucket
+        .iter()
+        .find(|entry| entry.node.key.preimage() == peer)
+        .map_or(0, |entry| entry.node.value.len())
 }
 
 fn has_capacity(dht: &mut Dht, peer: &PeerId, addrs: &[Multiaddr]) -> bool {

@@ -39,18 +39,28 @@ async fn start_as(mut plan: Plan, change: impl FnOnce(&mut Worker)) -> TestPeer 
     let (local_peer, tasks) = (plan.keypair.public().to_peer_id(), plan.tasks.clone());
     let (commands, inbox) = mpsc::channel(MAX_COMMANDS);
     let (bitswap, fetches) = Bitswap::new(std::mem::take(&mut plan.bitswap));
-    let shared = Arc::new(Shared::new(Instant::now(), Streams::new(local_peer, LIMIT), bitswap));
+    let shared = Arc::new(Shared::new(
+        Instant::now(),
+        Streams::new(local_peer, LIMIT),
+        bitswap,
+    ));
     let mut worker = Worker::new(plan, vec![], inbox, Arc::clone(&shared)).unwrap();
     worker.listen().await.unwrap();
     change(&mut worker);
-    let network = Network { local_peer, commands, shared };
+    let network = Network {
+        local_peer,
+        commands,
+        shared,
+    };
     bitswap::start(&network, fetches, &tasks).unwrap();
     tasks.spawn("network", worker.run(tasks.token()));
     TestPeer { network, tasks }
 }
 
 fn full_addr(peer: &TestPeer) -> Multiaddr {
-    peer.network.listen_addrs()[0].clone().with(Protocol::P2p(peer.network.local_peer()))
+    peer.network.listen_addrs()[0]
+        .clone()
+        .with(Protocol::P2p(peer.network.local_peer()))
 }
 
 fn keep_direct_addresses(worker: &mut Worker) {
@@ -75,14 +85,20 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
     hidden.network.dial(relay_peer).await.unwrap();
     // The unreachable peer finds the relay among its connections, makes a reservation and announces it.
     eventually("the peer announces an address at the relay", async || {
-        hidden.network.listen_addrs().iter().any(is_through(relay_peer))
+        hidden
+            .network
+            .listen_addrs()
+            .iter()
+            .any(is_through(relay_peer))
     })
     .await
     .unwrap();
 
     let caller = start(keep_direct_addresses).await;
     let (hidden_peer, caller_peer) = (hidden.network.local_peer(), caller.network.local_peer());
-    let at_relay = full_addr(&relay).with(Protocol::P2pCircuit).with(Protocol::P2p(hidden_peer));
+    let at_relay = full_addr(&relay)
+        .with(Protocol::P2pCircuit)
+        .with(Protocol::P2p(hidden_peer));
     assert_eq!(caller.network.add_addr(&at_relay).unwrap(), hidden_peer);
     caller.network.dial(hidden_peer).await.unwrap();
     // After hole punching, the dialling side knows a direct address that the other side never announced.
@@ -96,9 +112,11 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
     .await
     .unwrap();
     drop(relay);
-    eventually("the relay is gone", async || !caller.network.connected_peers().contains(&relay_peer))
-        .await
-        .unwrap();
+    eventually("the relay is gone", async || {
+        !caller.network.connected_peers().contains(&relay_peer)
+    })
+    .await
+    .unwrap();
     assert_eq!(caller.network.connected_peers(), [hidden_peer]);
 }
 
@@ -112,13 +130,22 @@ async fn peer_that_was_dialled_during_its_start_is_dialled_again() {
         let rpc = [libp2p::StreamProtocol::new(crate::rpc::PROTOCOL)];
         worker.redial_after_start(early, &rpc);
         worker.redial_after_start(early, &[]);
-        assert_eq!(worker.swarm.network_info().connection_counters().num_pending_outgoing(), 0);
+        assert_eq!(
+            worker
+                .swarm
+                .network_info()
+                .connection_counters()
+                .num_pending_outgoing(),
+            0
+        );
         worker.redial_after_start(early, &rpc);
     })
     .await;
-    eventually("a new connection is open", async || dialler.network.connected_peers().contains(&peer))
-        .await
-        .unwrap();
+    eventually("a new connection is open", async || {
+        dialler.network.connected_peers().contains(&peer)
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
@@ -126,14 +153,19 @@ async fn peer_that_refused_gossip_during_its_start_is_disconnected() {
     let other = start(|_| {}).await;
     let (peer, addr) = (other.network.local_peer(), full_addr(&other));
     let dialler = start(|worker| {
-        worker.seen.insert(ConnectionId::new_unchecked(usize::MAX), Remote::new(peer, addr.clone(), true));
+        worker.seen.insert(
+            ConnectionId::new_unchecked(usize::MAX),
+            Remote::new(peer, addr.clone(), true),
+        );
         worker.on_gossip(libp2p::gossipsub::Event::GossipsubNotSupported { peer_id: peer });
     })
     .await;
     dialler.network.connect(&addr).await.unwrap();
-    eventually("the connection is closed", async || dialler.network.connected_peers().is_empty())
-        .await
-        .unwrap();
+    eventually("the connection is closed", async || {
+        dialler.network.connected_peers().is_empty()
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
@@ -141,19 +173,33 @@ async fn unreachable_peer_does_not_relay() {
     let no_relay = start(|_| {}).await;
     let hidden = start(Worker::make_private).await;
     hidden.network.add_addr(&full_addr(&no_relay)).unwrap();
-    hidden.network.dial(no_relay.network.local_peer()).await.unwrap();
+    hidden
+        .network
+        .dial(no_relay.network.local_peer())
+        .await
+        .unwrap();
     let caller = start(|_| {}).await;
-    let at_relay =
-        full_addr(&no_relay).with(Protocol::P2pCircuit).with(Protocol::P2p(hidden.network.local_peer()));
+    let at_relay = full_addr(&no_relay)
+        .with(Protocol::P2pCircuit)
+        .with(Protocol::P2p(hidden.network.local_peer()));
     caller.network.add_addr(&at_relay).unwrap();
-    let error = caller.network.dial(hidden.network.local_peer()).await.unwrap_err().to_string();
+    let error = caller
+        .network
+        .dial(hidden.network.local_peer())
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.starts_with("failed to dial"), "{error}");
     assert!(!hidden.network.listen_addrs().iter().any(addrs::is_relayed));
 }
 
 /// Makes the connection manager close every connection that is not exempt, once there are more than `high`.
 fn trim_above(worker: &mut Worker, high: usize) {
-    worker.config.marks = Watermarks { high, low: 0, grace: Duration::ZERO };
+    worker.config.marks = Watermarks {
+        high,
+        low: 0,
+        grace: Duration::ZERO,
+    };
     worker.config.maintenance_every = Duration::from_millis(50);
 }
 
@@ -163,9 +209,11 @@ async fn provoke_trimming(peer: &TestPeer, addr: &Multiaddr) {
     idle.network.add_addr(addr).unwrap();
     // The connection may be closed before the dial reports it.
     let _ = idle.network.dial(peer.network.local_peer()).await;
-    eventually("the idle connection is closed", async || idle.network.connected_peers().is_empty())
-        .await
-        .unwrap();
+    eventually("the idle connection is closed", async || {
+        idle.network.connected_peers().is_empty()
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
@@ -183,8 +231,18 @@ async fn neither_side_trims_the_connection_of_a_reservation() {
     let (relay_addr, hidden_addr) = (full_addr(&relay), full_addr(&hidden));
     let (relay_peer, mut events) = (relay.network.local_peer(), hidden.network.peer_events());
     hidden.network.connect(&relay_addr).await.unwrap();
-    let has_reservation = || hidden.network.listen_addrs().iter().any(is_through(relay_peer));
-    eventually("the peer announces an address at the relay", async || has_reservation()).await.unwrap();
+    let has_reservation = || {
+        hidden
+            .network
+            .listen_addrs()
+            .iter()
+            .any(is_through(relay_peer))
+    };
+    eventually("the peer announces an address at the relay", async || {
+        has_reservation()
+    })
+    .await
+    .unwrap();
     for _ in 0..2 {
         provoke_trimming(&hidden, &hidden_addr).await;
         provoke_trimming(&relay, &relay_addr).await;
@@ -199,14 +257,27 @@ async fn neither_side_trims_the_connection_of_a_reservation() {
 fn both_ends_and_the_relay_of_a_circuit_are_exempt_until_it_closes() {
     let (relay, src_peer_id, dst_peer_id) = (PeerId::random(), PeerId::random(), PeerId::random());
     let direct: Multiaddr = format!("/ip4/10.0.0.7/tcp/1/p2p/{relay}").parse().unwrap();
-    let inbound = |local_addr| ConnectedPoint::Listener { local_addr, send_back_addr: Multiaddr::empty() };
+    let inbound = |local_addr| ConnectedPoint::Listener {
+        local_addr,
+        send_back_addr: Multiaddr::empty(),
+    };
     let (mut reach, connection) = (Reachability::default(), ConnectionId::new_unchecked(1));
     reach.opened(ConnectionId::new_unchecked(0), &inbound(direct.clone()));
     reach.opened(connection, &inbound(direct.with(Protocol::P2pCircuit)));
-    reach.on_relay_service(&relay::Event::CircuitReqAccepted { src_peer_id, dst_peer_id });
-    assert_eq!(reach.relay_peers().collect::<Vec<_>>(), [relay, src_peer_id, dst_peer_id]);
+    reach.on_relay_service(&relay::Event::CircuitReqAccepted {
+        src_peer_id,
+        dst_peer_id,
+    });
+    assert_eq!(
+        reach.relay_peers().collect::<Vec<_>>(),
+        [relay, src_peer_id, dst_peer_id]
+    );
     reach.closed(PeerId::random(), connection, true);
-    reach.on_relay_service(&relay::Event::CircuitClosed { src_peer_id, dst_peer_id, error: None });
+    reach.on_relay_service(&relay::Event::CircuitClosed {
+        src_peer_id,
+        dst_peer_id,
+        error: None,
+    });
     assert_eq!(reach.relay_peers().count(), 0);
 }
 
@@ -222,17 +293,26 @@ impl Blocks for Everything {
 async fn busy_and_protected_connections_are_not_trimmed() {
     const PROTOCOL: &str = "/test/transfer";
     let hub = start(|worker| {
-        worker.config.marks = Watermarks { high: 3, low: 0, grace: Duration::ZERO };
+        worker.config.marks = Watermarks {
+            high: 3,
+            low: 0,
+            grace: Duration::ZERO,
+        };
         worker.config.maintenance_every = Duration::from_millis(200);
     })
     .await;
     let mut streams = hub.network.accept(&[PROTOCOL], 1).unwrap();
     hub.network.serve_blocks(Arc::new(Everything));
     let hub_peer = hub.network.local_peer();
-    let (caller, reader, member, wanted) =
-        (start(|_| {}).await, start(|_| {}).await, start(|_| {}).await, start(|_| {}).await);
+    let (caller, reader, member, wanted) = (
+        start(|_| {}).await,
+        start(|_| {}).await,
+        start(|_| {}).await,
+        start(|_| {}).await,
+    );
     let member_peer = member.network.local_peer();
-    hub.network.protect_members(Arc::new(move || vec![member_peer]));
+    hub.network
+        .protect_members(Arc::new(move || vec![member_peer]));
     hub.network.protect([wanted.network.local_peer()]);
     let mut kept = Vec::new();
     for peer in [&caller, &reader, &member, &wanted] {
@@ -252,21 +332,27 @@ async fn busy_and_protected_connections_are_not_trimmed() {
     idle.network.add_addr(&full_addr(&hub)).unwrap();
     idle.network.dial(hub_peer).await.unwrap();
     let idle_peer = idle.network.local_peer();
-    eventually("the idle connection is closed", async || !idle.network.connected_peers().contains(&hub_peer))
-        .await
-        .unwrap();
-    eventually("the hub sees the disconnect", async || !hub.network.connected_peers().contains(&idle_peer))
-        .await
-        .unwrap();
+    eventually("the idle connection is closed", async || {
+        !idle.network.connected_peers().contains(&hub_peer)
+    })
+    .await
+    .unwrap();
+    eventually("the hub sees the disconnect", async || {
+        !hub.network.connected_peers().contains(&idle_peer)
+    })
+    .await
+    .unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     kept.sort_unstable();
     assert_eq!(hub.network.connected_peers(), kept);
     // Once its transfer has ended, a connection can be trimmed.
     drop((sent, received));
     let caller_peer = caller.network.local_peer();
-    eventually("the caller is closed", async || !hub.network.connected_peers().contains(&caller_peer))
-        .await
-        .unwrap();
+    eventually("the caller is closed", async || {
+        !hub.network.connected_peers().contains(&caller_peer)
+    })
+    .await
+    .unwrap();
 }
 
 /// Starts the swarm of an embedded node without a secret.
@@ -288,15 +374,25 @@ async fn start_open(change: impl FnOnce(&mut Worker)) -> TestPeer {
 #[tokio::test]
 async fn a_server_stores_all_provider_records_of_one_stream() {
     let (server, provider) = (start_open(|_| {}).await, start_open(|_| {}).await);
-    let cids: Vec<Cid> =
-        (0..1000_u32).map(|n| Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes()))).collect();
+    let cids: Vec<Cid> = (0..1000_u32)
+        .map(|n| Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes())))
+        .collect();
     let keys: Vec<Vec<u8>> = cids.iter().map(|cid| cid.hash().to_bytes()).collect();
-    assert!(matches!(provider.network.provide(&cids[0]).await, Err(Error::NoDhtPeers)));
+    assert!(matches!(
+        provider.network.provide(&cids[0]).await,
+        Err(Error::NoDhtPeers)
+    ));
     provider.network.connect(&full_addr(&server)).await.unwrap();
-    eventually("the first record is confirmed", async || provider.network.provide(&cids[0]).await.is_ok())
+    eventually("the first record is confirmed", async || {
+        provider.network.provide(&cids[0]).await.is_ok()
+    })
+    .await
+    .unwrap();
+    let servers = provider
+        .network
+        .closest_servers(Scope::Lan, &keys[0])
         .await
         .unwrap();
-    let servers = provider.network.closest_servers(Scope::Lan, &keys[0]).await.unwrap();
     provider
         .network
         .add_provider(Scope::Lan, &servers[0], keys[1..].iter().map(Vec::as_slice))
@@ -305,9 +401,11 @@ async fn a_server_stores_all_provider_records_of_one_stream() {
     // The provider would name itself in a search, so it must be offline.
     let provider_peer = provider.network.local_peer();
     drop(provider);
-    eventually("the provider is offline", async || server.network.connected_peers().is_empty())
-        .await
-        .unwrap();
+    eventually("the provider is offline", async || {
+        server.network.connected_peers().is_empty()
+    })
+    .await
+    .unwrap();
     let reader = start_open(|_| {}).await;
     reader.network.connect(&full_addr(&server)).await.unwrap();
     for cid in [cids[0], cids[1], cids[999]] {
@@ -327,9 +425,15 @@ async fn a_server_stores_all_provider_records_of_one_stream() {
 
 #[tokio::test]
 async fn busy_and_protected_kubo_connections_are_not_trimmed() {
-    let Some(program) = kubo::program_on_request() else { return };
+    let Some(program) = kubo::program_on_request() else {
+        return;
+    };
     let hub = start_open(|worker| {
-        worker.config.marks = Watermarks { high: 2, low: 0, grace: Duration::ZERO };
+        worker.config.marks = Watermarks {
+            high: 2,
+            low: 0,
+            grace: Duration::ZERO,
+        };
         worker.config.maintenance_every = Duration::from_millis(200);
     })
     .await;
@@ -343,7 +447,14 @@ async fn busy_and_protected_kubo_connections_are_not_trimmed() {
         daemon.rpc.call("swarm/connect", &[("arg", &addr)]).await;
     }
     let cid = Cid::new_v1(0x55, Code::Sha2_256.digest(b"a block")).to_string();
-    assert_eq!(reader.rpc.call_raw("block/get", &[("arg", &cid)]).await.unwrap(), b"a block");
+    assert_eq!(
+        reader
+            .rpc
+            .call_raw("block/get", &[("arg", &cid)])
+            .await
+            .unwrap(),
+        b"a block"
+    );
     let mut kept = vec![reader.peer, wanted.peer];
     kept.sort_unstable();
     // Each new idle connection exceeds the high-water mark and is trimmed.
@@ -351,25 +462,41 @@ async fn busy_and_protected_kubo_connections_are_not_trimmed() {
         let idle = start_open(|_| {}).await;
         idle.network.add_addr(&full_addr(&hub)).unwrap();
         idle.network.dial(hub.network.local_peer()).await.unwrap();
-        eventually("the idle connection is closed", async || idle.network.connected_peers().is_empty())
-            .await
-            .unwrap();
-        eventually("the hub sees the disconnect", async || hub.network.connected_peers() == kept)
-            .await
-            .unwrap();
+        eventually("the idle connection is closed", async || {
+            idle.network.connected_peers().is_empty()
+        })
+        .await
+        .unwrap();
+        eventually("the hub sees the disconnect", async || {
+            hub.network.connected_peers() == kept
+        })
+        .await
+        .unwrap();
     }
 }
 
 #[tokio::test]
 async fn discovered_peer_with_another_secret_is_not_saved() {
-    let (own, member, neighbour) = (start(|_| {}).await, start(|_| {}).await, TestPeer::start().await);
+    let (own, member, neighbour) = (
+        start(|_| {}).await,
+        start(|_| {}).await,
+        TestPeer::start().await,
+    );
     for found in [&neighbour, &member] {
-        let found = Cmd::Found { peer: found.id(), addrs: found.network.listen_addrs() };
+        let found = Cmd::Found {
+            peer: found.id(),
+            addrs: found.network.listen_addrs(),
+        };
         own.network.command(found).unwrap();
     }
-    eventually("the member is connected", async || own.network.connected_peers() == [member.id()])
-        .await
-        .unwrap();
+    eventually("the member is connected", async || {
+        own.network.connected_peers() == [member.id()]
+    })
+    .await
+    .unwrap();
     assert_eq!(own.network.known_peers().len(), 2);
-    assert_eq!(own.network.peerstore_lines(), [full_addr(&member).to_string()]);
+    assert_eq!(
+        own.network.peerstore_lines(),
+        [full_addr(&member).to_string()]
+    );
 }

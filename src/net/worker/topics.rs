@@ -15,7 +15,10 @@ use super::{Remote, Worker};
 use crate::{MAX_MESSAGES, Message, Quota, Topic, Validator, monitor};
 
 /// Maximum bytes of gossip per second from untrusted signers. Excess messages are neither delivered nor forwarded.
-const UNTRUSTED_BYTES: Quota = Quota { per_peer: 64 << 10, total: 1 << 20 };
+const UNTRUSTED_BYTES: Quota = Quota {
+    per_peer: 64 << 10,
+    total: 1 << 20,
+};
 
 /// Minimum size charged for a message, so that the byte limit also limits the number of messages.
 const MIN_MESSAGE_BYTES: usize = 512;
@@ -29,7 +32,11 @@ pub(super) struct RateLimit {
 
 impl RateLimit {
     pub(super) fn new(now: Instant) -> Self {
-        Self { started_at: now, n_bytes: 0, by_signer: HashMap::new() }
+        Self {
+            started_at: now,
+            n_bytes: 0,
+            by_signer: HashMap::new(),
+        }
     }
 
     /// Returns whether a message is within the rate limits, and charges it if so.
@@ -72,23 +79,39 @@ impl Worker {
             error!(target: "pubsub", topic = %hash, "cannot subscribe: {e}");
         }
         let is_subscribed = |topics: &[&TopicHash]| topics.contains(&&hash);
-        let peers: HashSet<PeerId> =
-            gossip.all_peers().filter(|(_, topics)| is_subscribed(topics)).map(|(peer, _)| *peer).collect();
+        let peers: HashSet<PeerId> = gossip
+            .all_peers()
+            .filter(|(_, topics)| is_subscribed(topics))
+            .map(|(peer, _)| *peer)
+            .collect();
         topic.subscribers.send_replace(peers.len());
-        self.subscriptions.insert(hash, Subscription { topic, validator, messages, peers });
+        self.subscriptions.insert(
+            hash,
+            Subscription {
+                topic,
+                validator,
+                messages,
+                peers,
+            },
+        );
     }
 
     pub(super) fn on_publish(&mut self, topic: &Topic, mut data: Vec<u8>) {
         if is_metrics(&topic.ident.hash()) {
-            if let Some(ping) = wire::metric::decode(&data).ok().filter(|metric| metric.name == monitor::PING)
+            if let Some(ping) = wire::metric::decode(&data)
+                .ok()
+                .filter(|metric| metric.name == monitor::PING)
             {
-                let lifetime =
-                    u64::try_from(ping.expire.saturating_sub(Time::now().unix_nanos())).unwrap_or(0);
-                self.direct_delivery.set_ping_lifetime(Duration::from_nanos(lifetime));
+                let lifetime = u64::try_from(ping.expire.saturating_sub(Time::now().unix_nanos()))
+                    .unwrap_or(0);
+                self.direct_delivery
+                    .set_ping_lifetime(Duration::from_nanos(lifetime));
             }
             self.direct_delivery.append_trailer(&mut data);
         }
-        let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() else { return };
+        let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() else {
+            return;
+        };
         match gossip.publish(topic.ident.hash(), data) {
             Ok(_) => metrics::GOSSIP_PUBLISHED.inc(),
             Err(PublishError::NoPeersSubscribedToTopic) => {}
@@ -98,22 +121,39 @@ impl Worker {
 
     pub(super) fn on_gossip(&mut self, event: gossipsub::Event) {
         match event {
-            gossipsub::Event::Message { propagation_source, message_id, mut message } => {
-                let is_relayed = message.source.filter(|_| is_metrics(&message.topic)).is_none_or(|source| {
-                    let now = tokio::time::Instant::now();
-                    self.direct_delivery.on_received(source, propagation_source, &mut message.data, now)
-                });
+            gossipsub::Event::Message {
+                propagation_source,
+                message_id,
+                mut message,
+            } => {
+                let is_relayed = message
+                    .source
+                    .filter(|_| is_metrics(&message.topic))
+                    .is_none_or(|source| {
+                        let now = tokio::time::Instant::now();
+                        self.direct_delivery.on_received(
+                            source,
+                            propagation_source,
+                            &mut message.data,
+                            now,
+                        )
+                    });
                 let acceptance = match self.deliver(propagation_source, message) {
                     MessageAcceptance::Accept if !is_relayed => MessageAcceptance::Ignore,
                     acceptance => acceptance,
                 };
                 if let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() {
-                    gossip.report_message_validation_result(&message_id, &propagation_source, acceptance);
+                    gossip.report_message_validation_result(
+                        &message_id,
+                        &propagation_source,
+                        acceptance,
+                    );
                 }
             }
             gossipsub::Event::Subscribed { peer_id, topic } => {
                 if is_metrics(&topic) {
-                    self.direct_delivery.on_joined(peer_id, tokio::time::Instant::now());
+                    self.direct_delivery
+                        .on_joined(peer_id, tokio::time::Instant::now());
                 }
                 if let Some(subscription) = self.subscriptions.get_mut(&topic) {
                     subscription.joined(peer_id);
@@ -130,7 +170,10 @@ impl Worker {
             gossipsub::Event::GossipsubNotSupported { peer_id } => {
                 self.update_gossip_support(peer_id, |remote| remote.has_refused_gossip = true);
             }
-            gossipsub::Event::SlowPeer { peer_id, failed_messages } => {
+            gossipsub::Event::SlowPeer {
+                peer_id,
+                failed_messages,
+            } => {
                 debug!(target: "pubsub", peer = %peer_id, ?failed_messages, "peer is too slow for its messages");
             }
         }
@@ -160,14 +203,17 @@ impl Worker {
     }
 
     fn deliver(&mut self, from: PeerId, message: gossipsub::Message) -> MessageAcceptance {
-        let (Some(source), Some(subscription)) = (message.source, self.subscriptions.get(&message.topic))
+        let (Some(source), Some(subscription)) =
+            (message.source, self.subscriptions.get(&message.topic))
         else {
             return MessageAcceptance::Ignore;
         };
         // Half of the topic's message queue is reserved for messages that trusted peers have signed.
         let is_admitted = self.shared.streams.has_trusted_quota(&source)
             || subscription.messages.capacity() > MAX_MESSAGES / 2
-                && self.untrusted_gossip.admits(source, message.data.len(), Instant::now());
+                && self
+                    .untrusted_gossip
+                    .admits(source, message.data.len(), Instant::now());
         if !is_admitted {
             metrics::GOSSIP_REFUSED.inc();
             return MessageAcceptance::Ignore;
@@ -176,7 +222,11 @@ impl Worker {
             metrics::GOSSIP_REFUSED.inc();
             return MessageAcceptance::Reject;
         }
-        match subscription.messages.try_send(Message { source, from, data: message.data }) {
+        match subscription.messages.try_send(Message {
+            source,
+            from,
+            data: message.data,
+        }) {
             Ok(()) => metrics::GOSSIP_RECEIVED.inc(),
             Err(mpsc::error::TrySendError::Closed(_)) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
@@ -221,8 +271,16 @@ mod tests {
     fn untrusted_gossip_is_limited_for_each_signer_and_for_all_together() {
         let now = Instant::now();
         let (mut limit, greedy) = (RateLimit::new(now), PeerId::random());
-        assert_eq!((0..1000).filter(|_| limit.admits(greedy, 1, now)).count(), 128);
-        assert_eq!((0..5000).filter(|_| limit.admits(PeerId::random(), 1, now)).count(), 2048 - 128);
+        assert_eq!(
+            (0..1000).filter(|_| limit.admits(greedy, 1, now)).count(),
+            128
+        );
+        assert_eq!(
+            (0..5000)
+                .filter(|_| limit.admits(PeerId::random(), 1, now))
+                .count(),
+            2048 - 128
+        );
         let later = now + Duration::from_secs(1);
         assert!(!limit.admits(greedy, UNTRUSTED_BYTES.per_peer + 1, later));
         assert!(limit.admits(greedy, UNTRUSTED_BYTES.per_peer, later));

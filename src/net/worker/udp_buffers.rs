@@ -15,10 +15,15 @@ const BUFFER_BYTES: usize = 7 << 20;
 pub(super) fn enlarge(ports: &[u16]) {
     let descriptors = std::fs::read_dir("/proc/self/fd").or_else(|_| std::fs::read_dir("/dev/fd"));
     for entry in descriptors.into_iter().flatten().flatten() {
-        let Ok(number @ 0..) = entry.file_name().to_string_lossy().parse::<RawFd>() else { continue };
+        let Ok(number @ 0..) = entry.file_name().to_string_lossy().parse::<RawFd>() else {
+            continue;
+        };
         // SAFETY: the number is not -1. Another thread may close or reuse the descriptor meanwhile. The queries below
         // then fail or describe another file, and only a socket that the caller keeps open is changed.
-        #[allow(unsafe_code, reason = "there is no safe way to borrow a descriptor by its number")]
+        #[allow(
+            unsafe_code,
+            reason = "there is no safe way to borrow a descriptor by its number"
+        )]
         let descriptor = unsafe { BorrowedFd::borrow_raw(number) };
         let socket = SockRef::from(&descriptor);
         let addr = socket.local_addr().ok().and_then(|addr| addr.as_socket());

@@ -68,7 +68,11 @@ impl Confirmed {
     }
 
     fn get(&mut self, block: Fingerprint) -> Option<Cid> {
-        if let Some(root) = self.older.remove(&block).filter(|_| !self.newer.contains_key(&block)) {
+        if let Some(root) = self
+            .older
+            .remove(&block)
+            .filter(|_| !self.newer.contains_key(&block))
+        {
             self.insert(block, root);
         }
         self.newer.get(&block).map(|root| **root)
@@ -103,7 +107,10 @@ impl Content {
 
     /// Starts the task that indexes the local pins. Unless `is_eager` is set, it waits for the first search.
     pub(super) fn start(&self, is_eager: bool, tasks: &Tasks) {
-        tasks.spawn_until_stopped("pin index", Arc::clone(&self.0.index).run(self.0.repo.clone(), is_eager));
+        tasks.spawn_until_stopped(
+            "pin index",
+            Arc::clone(&self.0.index).run(self.0.repo.clone(), is_eager),
+        );
     }
 
     /// Finds the pin that contains a block. If `is_offline` is set, the other members are not asked.
@@ -117,7 +124,9 @@ impl Content {
         };
         let mut found = match self.0.index.current().await {
             Some(table) => {
-                let pin = self.read(move |inner| inner.pin_above(&table, &cid)).await?;
+                let pin = self
+                    .read(move |inner| inner.pin_above(&table, &cid))
+                    .await?;
                 pin.map_or(Ownership::Foreign, |pin| Ownership::Dag(Box::new(pin)))
             }
             None => Ownership::Unknown,
@@ -137,7 +146,10 @@ impl Content {
 
     /// Remembers that blocks are part of the DAG at `root`.
     pub(super) fn confirm(&self, root: Cid, blocks: &[Cid]) {
-        let blocks: Vec<_> = blocks.iter().map(|cid| Fingerprint::of(&to_v1(cid))).collect();
+        let blocks: Vec<_> = blocks
+            .iter()
+            .map(|cid| Fingerprint::of(&to_v1(cid)))
+            .collect();
         let (root, mut confirmed) = (Arc::new(root), self.0.confirmed.lock());
         for block in blocks {
             confirmed.insert(block, Arc::clone(&root));
@@ -145,9 +157,16 @@ impl Content {
     }
 
     async fn ask_members(&self, cid: Cid) -> Result<Ownership, Error> {
-        let _permit = self.0.remote_searches.acquire().await.map_err(|_| Error::Stopped)?;
-        let (mut responses, mut found) =
-            (self.0.cluster.ask_members(Message::FindPin(cid)), Ownership::Foreign);
+        let _permit = self
+            .0
+            .remote_searches
+            .acquire()
+            .await
+            .map_err(|_| Error::Stopped)?;
+        let (mut responses, mut found) = (
+            self.0.cluster.ask_members(Message::FindPin(cid)),
+            Ownership::Foreign,
+        );
         while let Some(response) = responses.next().await {
             match response {
                 Message::Pin(root) => {
@@ -166,7 +185,12 @@ impl Content {
         &self,
         job: impl FnOnce(&Inner) -> Result<Option<Pin>, Error> + Send + 'static,
     ) -> Result<Option<Pin>, Error> {
-        let _permit = self.0.local_searches.acquire().await.map_err(|_| Error::Stopped)?;
+        let _permit = self
+            .0
+            .local_searches
+            .acquire()
+            .await
+            .map_err(|_| Error::Stopped)?;
         let inner = Arc::clone(&self.0);
         blocking(move || job(&inner)).await
     }
@@ -176,9 +200,13 @@ impl Content {
 impl Inner {
     /// Returns the pins of a CID in both of its versions.
     fn pins(&self, cid: &Cid) -> Result<Vec<Pin>, Error> {
-        let v0 = Cid::new_v0(*cid.hash()).ok().filter(|_| cid.codec() == ipld::DAG_PB);
+        let v0 = Cid::new_v0(*cid.hash())
+            .ok()
+            .filter(|_| cid.codec() == ipld::DAG_PB);
         let versions = [to_v1(cid)].into_iter().chain(v0);
-        versions.filter_map(|cid| self.cluster.pin(&self.repo, &cid).transpose()).collect()
+        versions
+            .filter_map(|cid| self.cluster.pin(&self.repo, &cid).transpose())
+            .collect()
     }
 
     fn dag_pin(&self, root: &Cid) -> Result<Option<Pin>, Error> {
@@ -204,7 +232,11 @@ impl Inner {
     }
 
     fn pin_above(&self, table: &Table, cid: &Cid) -> Result<Option<Pin>, Error> {
-        let search = |cid: Cid| table.find_ancestor(&cid, |parent| self.dag_pin(parent)).transpose();
+        let search = |cid: Cid| {
+            table
+                .find_ancestor(&cid, |parent| self.dag_pin(parent))
+                .transpose()
+        };
         aliases(cid).into_iter().find_map(search).transpose()
     }
 }

@@ -59,32 +59,47 @@ fn key(prefix: u8, cid: &Cid, suffix: &[u8]) -> Vec<u8> {
 impl Table {
     fn new(repo: &Repo) -> Self {
         let dir = repo.scratch_dir();
-        Self { rows: Lsm::temporary(&dir), expanded: Arc::new(Lsm::temporary(&dir)) }
+        Self {
+            rows: Lsm::temporary(&dir),
+            expanded: Arc::new(Lsm::temporary(&dir)),
+        }
     }
 
     /// Returns a parent of a block with its number. Parents are numbered from 0, and `None` selects the newest.
     fn parent(&self, cid: &Cid, number: Option<u64>) -> Result<Option<(u64, Cid)>, Error> {
-        let key =
-            number.map_or_else(|| key(NEWEST, cid, &[]), |number| key(OLDER, cid, &number.to_be_bytes()));
-        let Some(row) = self.rows.get(&key).map_err(scratch_failed)? else { return Ok(None) };
-        let decoded = row
-            .split_first_chunk()
-            .and_then(|(number, parent)| Some((u64::from_be_bytes(*number), Cid::try_from(parent).ok()?)));
-        decoded.map(Some).ok_or_else(|| Error::message("a row of the index of pinned blocks is damaged"))
+        let key = number.map_or_else(
+            || key(NEWEST, cid, &[]),
+            |number| key(OLDER, cid, &number.to_be_bytes()),
+        );
+        let Some(row) = self.rows.get(&key).map_err(scratch_failed)? else {
+            return Ok(None);
+        };
+        let decoded = row.split_first_chunk().and_then(|(number, parent)| {
+            Some((u64::from_be_bytes(*number), Cid::try_from(parent).ok()?))
+        });
+        decoded
+            .map(Some)
+            .ok_or_else(|| Error::message("a row of the index of pinned blocks is damaged"))
     }
 
     fn add_link(&self, parent: &Cid, child: &Cid) -> Result<(), Error> {
-        let row = |number: u64, parent: &Cid| Some([&number.to_be_bytes()[..], &parent.to_bytes()].concat());
+        let row = |number: u64, parent: &Cid| {
+            Some([&number.to_be_bytes()[..], &parent.to_bytes()].concat())
+        };
         let parent = to_v1(parent);
         let number = match self.parent(child, None)? {
             Some((_, newest)) if newest == parent => return Ok(()),
             Some((number, newest)) => {
-                self.rows.set_and_spill(key(OLDER, child, &number.to_be_bytes()), row(number, &newest));
+                self.rows.set_and_spill(
+                    key(OLDER, child, &number.to_be_bytes()),
+                    row(number, &newest),
+                );
                 number + 1
             }
             None => 0,
         };
-        self.rows.set_and_spill(key(NEWEST, child, &[]), row(number, &parent));
+        self.rows
+            .set_and_spill(key(NEWEST, child, &[]), row(number, &parent));
         Ok(())
     }
 
@@ -112,8 +127,12 @@ impl Table {
     ) -> Result<Option<R>, Error> {
         let (mut pending, mut seen) = (vec![(*cid, None)], HashSet::new());
         for _ in 0..MAX_STEPS {
-            let Some((child, number)) = pending.pop() else { break };
-            let Some((number, parent)) = self.parent(&child, number)? else { continue };
+            let Some((child, number)) = pending.pop() else {
+                break;
+            };
+            let Some((number, parent)) = self.parent(&child, number)? else {
+                continue;
+            };
             pending.extend(number.checked_sub(1).map(|older| (child, Some(older))));
             if seen.insert(parent) {
                 if let Some(found) = select(&parent)? {
@@ -157,7 +176,8 @@ impl ParentIndex {
         };
         self.wake.notify_one();
         let mut fulfilled = self.fulfilled.subscribe();
-        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, fulfilled.wait_for(|last| *last >= number)).await;
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, fulfilled.wait_for(|last| *last >= number))
+            .await;
         self.table.lock().clone()
     }
 
@@ -224,17 +244,24 @@ fn drain(new_pins: &mut broadcast::Receiver<Cid>, mut roots: Option<Vec<Cid>>) -
 }
 
 /// Adds the DAGs at `roots`, or else those of all recursive pins. Returns the numbers of DAGs and of new links.
-async fn add_pins(table: &Arc<Table>, repo: &Repo, roots: Option<Vec<Cid>>) -> Result<(u64, u64), Error> {
+async fn add_pins(
+    table: &Arc<Table>,
+    repo: &Repo,
+    roots: Option<Vec<Cid>>,
+) -> Result<(u64, u64), Error> {
     let (table, repo) = (Arc::clone(table), repo.clone());
     blocking(move || {
         repo.blocks().wait_for(Coverage::Complete)?;
         let add = |(n_dags, n_links), root| Ok((n_dags + 1, n_links + table.add_dag(&repo, root)?));
         match roots {
             Some(roots) => roots.into_iter().try_fold((0, 0), add),
-            None => repo.pins().all().try_fold((0, 0), |counts, pin| match pin? {
-                (root, pin) if pin.kind == PinKind::Recursive => add(counts, root),
-                _ => Ok(counts),
-            }),
+            None => repo
+                .pins()
+                .all()
+                .try_fold((0, 0), |counts, pin| match pin? {
+                    (root, pin) if pin.kind == PinKind::Recursive => add(counts, root),
+                    _ => Ok(counts),
+                }),
         }
     })
     .await
@@ -248,19 +275,32 @@ mod tests {
     use crate::testing::{block, node, repo};
 
     fn is_below(table: &Table, cid: &Cid, root: &Cid) -> bool {
-        table.find_ancestor(cid, |parent| Ok((parent == root).then_some(()))).unwrap().is_some()
+        table
+            .find_ancestor(cid, |parent| Ok((parent == root).then_some(())))
+            .unwrap()
+            .is_some()
     }
 
     #[test]
     fn shared_block_is_found_below_each_of_its_roots() {
         let ((_dir, repo), leaf, cached) = (repo(), block(b"leaf"), block(b"cached"));
         let shared = node(&[leaf.cid, leaf.cid]);
-        let roots: Vec<_> = (0..100u8).map(|n| node(&[shared.cid, block(&[n]).cid])).collect();
-        repo.put(&[&roots[..], &[leaf.clone(), cached.clone(), shared]].concat()).unwrap();
+        let roots: Vec<_> = (0..100u8)
+            .map(|n| node(&[shared.cid, block(&[n]).cid]))
+            .collect();
+        repo.put(&[&roots[..], &[leaf.clone(), cached.clone(), shared]].concat())
+            .unwrap();
         let table = Table::new(&repo);
-        let n_links: u64 = roots.iter().map(|root| table.add_dag(&repo, root.cid).unwrap()).sum();
+        let n_links: u64 = roots
+            .iter()
+            .map(|root| table.add_dag(&repo, root.cid).unwrap())
+            .sum();
         assert_eq!(n_links, 2 + 2 * 100, "the shared node is read once");
-        assert!(roots.iter().all(|root| is_below(&table, &leaf.cid, &root.cid)));
+        assert!(
+            roots
+                .iter()
+                .all(|root| is_below(&table, &leaf.cid, &root.cid))
+        );
         assert!(is_below(&table, &block(&[1]).cid, &roots[1].cid));
         assert!(!is_below(&table, &block(&[1]).cid, &roots[0].cid));
         assert!(!is_below(&table, &cached.cid, &roots[0].cid));
@@ -272,12 +312,27 @@ mod tests {
         let pin = |data: &[u8], kind| {
             let (leaf, root) = (block(data), node(&[block(data).cid]));
             repo.put(&[leaf.clone(), root.clone()]).unwrap();
-            repo.pins().set(root.cid, Pin { kind, name: String::new() }).unwrap();
+            repo.pins()
+                .set(
+                    root.cid,
+                    Pin {
+                        kind,
+                        name: String::new(),
+                    },
+                )
+                .unwrap();
             (leaf.cid, root.cid)
         };
-        let has =
-            async |(leaf, root)| index.current().await.is_some_and(|table| is_below(&table, &leaf, &root));
-        let (earlier, direct) = (pin(b"earlier", PinKind::Recursive), pin(b"direct", PinKind::Direct));
+        let has = async |(leaf, root)| {
+            index
+                .current()
+                .await
+                .is_some_and(|table| is_below(&table, &leaf, &root))
+        };
+        let (earlier, direct) = (
+            pin(b"earlier", PinKind::Recursive),
+            pin(b"direct", PinKind::Direct),
+        );
         let tasks = base::task::Tasks::new();
         tasks.spawn_until_stopped("index", Arc::clone(&index).run(repo.clone(), false));
         let indexed = async {
@@ -285,7 +340,9 @@ mod tests {
             let later = pin(b"later", PinKind::Recursive);
             while !has(later).await {}
         };
-        tokio::time::timeout(Duration::from_secs(60), indexed).await.unwrap();
+        tokio::time::timeout(Duration::from_secs(60), indexed)
+            .await
+            .unwrap();
         assert!(!has(direct).await);
     }
 

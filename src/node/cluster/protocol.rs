@@ -53,9 +53,14 @@ impl Message {
             Self::FindPin(cid) => (2, cid.to_bytes()),
             Self::Pin(cid) => (3, cid.to_bytes()),
             Self::GetRecord(name) => (4, name.to_bytes()),
-            Self::Record { name, bytes, is_guest } => {
-                (5 + u8::from(*is_guest), [&name.to_bytes()[..], bytes].concat())
-            }
+            Self::Record {
+                name,
+                bytes,
+                is_guest,
+            } => (
+                5 + u8::from(*is_guest),
+                [&name.to_bytes()[..], bytes].concat(),
+            ),
         };
         [&[kind], &payload[..]].concat()
     }
@@ -69,8 +74,13 @@ impl Message {
             3 => Self::Pin(Cid::try_from(payload).ok()?),
             4 => Self::GetRecord(PeerId::from_bytes(payload).ok()?),
             5 | 6 => {
-                let name = PeerId::from_multihash(multihash::Multihash::read(&mut payload).ok()?).ok()?;
-                Self::Record { name, bytes: payload.to_vec(), is_guest: *kind == 6 }
+                let name =
+                    PeerId::from_multihash(multihash::Multihash::read(&mut payload).ok()?).ok()?;
+                Self::Record {
+                    name,
+                    bytes: payload.to_vec(),
+                    is_guest: *kind == 6,
+                }
             }
             _ => return None,
         })
@@ -79,7 +89,9 @@ impl Message {
     pub(super) async fn write(&self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let bytes = self.encode();
         let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
-        stream.write_all(&[&length.to_be_bytes()[..], &bytes].concat()).await?;
+        stream
+            .write_all(&[&length.to_be_bytes()[..], &bytes].concat())
+            .await?;
         stream.close().await
     }
 
@@ -105,8 +117,14 @@ impl Message {
 impl Cluster {
     /// Returns the connected nodes of trusted members that speak the protocol.
     pub(super) fn responders(&self) -> Vec<PeerId> {
-        let trusted = self.members().into_iter().filter(|member| member.is_trusted);
-        trusted.map(|member| member.node.peer).filter(|node| self.swarm.speaks(node, PROTOCOL)).collect()
+        let trusted = self
+            .members()
+            .into_iter()
+            .filter(|member| member.is_trusted);
+        trusted
+            .map(|member| member.node.peer)
+            .filter(|node| self.swarm.speaks(node, PROTOCOL))
+            .collect()
     }
 
     /// Sends a request to the trusted members, and yields the responses that arrive in time.
@@ -116,19 +134,30 @@ impl Cluster {
             let (this, request) = (this.clone(), request.clone());
             async move { this.ask(node, &request).await }
         });
-        responses.buffer_unordered(MAX_CONCURRENT).filter_map(std::future::ready).boxed()
+        responses
+            .buffer_unordered(MAX_CONCURRENT)
+            .filter_map(std::future::ready)
+            .boxed()
     }
 
     /// Sends a request to one node. Returns `None` if it fails or times out.
     pub(super) async fn ask(&self, node: PeerId, request: &Message) -> Option<Message> {
         let exchange = async {
-            let mut stream = self.swarm.open(node, PROTOCOL).await.map_err(io::Error::other)?;
+            let mut stream = self
+                .swarm
+                .open(node, PROTOCOL)
+                .await
+                .map_err(io::Error::other)?;
             request.write(&mut stream).await?;
             Message::read(&mut stream).await
         };
-        let response = tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|late| Err(late.into()));
+        let response = tokio::time::timeout(TIMEOUT, exchange)
+            .await
+            .unwrap_or_else(|late| Err(late.into()));
         response
-            .inspect_err(|cause| debug!(target: "node", %node, "a member has not responded: {cause}"))
+            .inspect_err(
+                |cause| debug!(target: "node", %node, "a member has not responded: {cause}"),
+            )
             .ok()
     }
 }
@@ -141,16 +170,37 @@ mod tests {
     #[tokio::test]
     async fn messages_round_trip_and_truncated_ones_are_rejected() {
         let (cid, name) = (block(b"a").cid, PeerId::random());
-        let record = |is_guest| Message::Record { name, bytes: vec![7; ipns::MAX_BYTES], is_guest };
-        let others = [Message::FindPin(cid), Message::Pin(cid), Message::GetRecord(name), Message::Indexing];
-        for message in others.into_iter().chain([Message::Nothing, record(false), record(true)]) {
+        let record = |is_guest| Message::Record {
+            name,
+            bytes: vec![7; ipns::MAX_BYTES],
+            is_guest,
+        };
+        let others = [
+            Message::FindPin(cid),
+            Message::Pin(cid),
+            Message::GetRecord(name),
+            Message::Indexing,
+        ];
+        for message in others
+            .into_iter()
+            .chain([Message::Nothing, record(false), record(true)])
+        {
             let mut bytes = Vec::new();
             message.write(&mut bytes).await.unwrap();
             assert_eq!(Message::read(&mut &bytes[..]).await.unwrap(), message);
             assert!(Message::read(&mut &bytes[..bytes.len() - 1]).await.is_err());
         }
-        for invalid in [&[0, 0][..], &[0, 1, 99], &[0, 2, 2, 1], &[0xff, 0xff], &[0, 1, 0, 0]] {
-            assert!(Message::read(&mut &invalid[..]).await.is_err(), "{invalid:?}");
+        for invalid in [
+            &[0, 0][..],
+            &[0, 1, 99],
+            &[0, 2, 2, 1],
+            &[0xff, 0xff],
+            &[0, 1, 0, 0],
+        ] {
+            assert!(
+                Message::read(&mut &invalid[..]).await.is_err(),
+                "{invalid:?}"
+            );
         }
     }
 }

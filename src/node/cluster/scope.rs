@@ -28,7 +28,11 @@ pub(crate) struct Scope {
 impl Scope {
     /// Creates the scope of a request. If `is_offline` is set, other members are not asked about blocks.
     pub(crate) const fn new(content: Content, is_offline: bool) -> Self {
-        Self { content, is_offline, pin: OnceLock::new() }
+        Self {
+            content,
+            is_offline,
+            pin: OnceLock::new(),
+        }
     }
 
     /// Looks up the root of the request's path, and opens the scope to its DAG if that is pinned.
@@ -66,7 +70,9 @@ impl Scope {
     /// Remembers the links of a block that the request has read, because a trustless client asks for them next. This
     /// also finds the blocks of pins that only Kubo daemons hold.
     pub(crate) async fn confirm_links(&self, cid: Cid, block: &Bytes) -> Result<(), Error> {
-        let Some(pin) = self.pin.get().copied().filter(|_| cid.codec() != ipld::RAW) else { return Ok(()) };
+        let Some(pin) = self.pin.get().copied().filter(|_| cid.codec() != ipld::RAW) else {
+            return Ok(());
+        };
         let (content, block) = (self.content.clone(), block.clone());
         compute(block.len(), move || {
             content.confirm(pin, &links(&cid, &block));

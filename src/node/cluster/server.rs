@@ -30,38 +30,57 @@ pub(crate) fn start(core: &Arc<Core>) -> Result<(), Error> {
     if core.is_alone {
         return Ok(());
     }
-    let mut streams =
-        core.swarm.accept(PROTOCOL, MAX_TRUSTED_REQUESTS).map_err(|cause| Error::Start(cause.to_string()))?;
+    let mut streams = core
+        .swarm
+        .accept(PROTOCOL, MAX_TRUSTED_REQUESTS)
+        .map_err(|cause| Error::Start(cause.to_string()))?;
     let this = Arc::clone(core);
-    core.tasks.spawn_until_stopped("member requests", async move {
-        let limits =
-            [MAX_UNTRUSTED_REQUESTS, MAX_TRUSTED_REQUESTS].map(tokio::sync::Semaphore::new).map(Arc::new);
-        while let Some((node, stream)) = streams.recv().await {
-            let member = this.cluster.members().into_iter().find(|member| member.node.peer == node);
-            let Some(Member { is_trusted, .. }) = member else { continue };
-            let Ok(permit) = Arc::clone(&limits[usize::from(is_trusted)]).try_acquire_owned() else {
-                continue;
-            };
-            let core = Arc::clone(&this);
-            this.tasks.spawn_until_stopped("member request", async move {
-                let _permit = permit;
-                if let Ok(Err(cause)) = tokio::time::timeout(TIMEOUT, serve(&core, stream, is_trusted)).await
-                {
-                    debug!(target: "node", %node, "a member's request has failed: {cause}");
-                }
-            });
-        }
-    });
-    core.tasks.spawn_until_stopped("member records", share_records(Arc::clone(core)));
+    core.tasks
+        .spawn_until_stopped("member requests", async move {
+            let limits = [MAX_UNTRUSTED_REQUESTS, MAX_TRUSTED_REQUESTS]
+                .map(tokio::sync::Semaphore::new)
+                .map(Arc::new);
+            while let Some((node, stream)) = streams.recv().await {
+                let member = this
+                    .cluster
+                    .members()
+                    .into_iter()
+                    .find(|member| member.node.peer == node);
+                let Some(Member { is_trusted, .. }) = member else {
+                    continue;
+                };
+                let Ok(permit) = Arc::clone(&limits[usize::from(is_trusted)]).try_acquire_owned()
+                else {
+                    continue;
+                };
+                let core = Arc::clone(&this);
+                this.tasks
+                    .spawn_until_stopped("member request", async move {
+                        let _permit = permit;
+                        if let Ok(Err(cause)) =
+                            tokio::time::timeout(TIMEOUT, serve(&core, stream, is_trusted)).await
+                        {
+                            debug!(target: "node", %node, "a member's request has failed: {cause}");
+                        }
+                    });
+            }
+        });
+    core.tasks
+        .spawn_until_stopped("member records", share_records(Arc::clone(core)));
     if is_public {
-        core.tasks.spawn_until_stopped("member connections", stay_connected(Arc::clone(core)));
+        core.tasks
+            .spawn_until_stopped("member connections", stay_connected(Arc::clone(core)));
     }
     Ok(())
 }
 
 async fn serve(core: &Core, mut stream: net::Stream, is_trusted: bool) -> io::Result<()> {
     let request = Message::read(&mut stream).await?;
-    respond(core, request, is_trusted).await.map_err(io::Error::other)?.write(&mut stream).await
+    respond(core, request, is_trusted)
+        .await
+        .map_err(io::Error::other)?
+        .write(&mut stream)
+        .await
 }
 
 async fn respond(core: &Core, request: Message, is_trusted: bool) -> Result<Message, Error> {
@@ -71,8 +90,16 @@ async fn respond(core: &Core, request: Message, is_trusted: bool) -> Result<Mess
             Ownership::Unknown => Message::Indexing,
             Ownership::Block(_) | Ownership::Foreign => Message::Nothing,
         },
-        Message::GetRecord(name) => core.names.record_message(&name).await?.unwrap_or(Message::Nothing),
-        Message::Record { name, bytes, is_guest } if is_trusted => {
+        Message::GetRecord(name) => core
+            .names
+            .record_message(&name)
+            .await?
+            .unwrap_or(Message::Nothing),
+        Message::Record {
+            name,
+            bytes,
+            is_guest,
+        } if is_trusted => {
             core.names.store_replica(name, bytes, is_guest).await?;
             Message::Nothing
         }
@@ -93,7 +120,9 @@ async fn stay_connected(core: Arc<Core>) {
                 debug!(target: "node", node = %node.peer, "cannot reach a member's node: {cause}");
             }
         };
-        stream::iter(members).for_each_concurrent(MAX_CONCURRENT_MEMBERS, dial).await;
+        stream::iter(members)
+            .for_each_concurrent(MAX_CONCURRENT_MEMBERS, dial)
+            .await;
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }
@@ -123,8 +152,11 @@ async fn share_records(core: Arc<Core>) {
             }
             Some(node)
         };
-        let sent: Vec<_> =
-            stream::iter(nodes).map(send).buffer_unordered(MAX_CONCURRENT_MEMBERS).collect().await;
+        let sent: Vec<_> = stream::iter(nodes)
+            .map(send)
+            .buffer_unordered(MAX_CONCURRENT_MEMBERS)
+            .collect()
+            .await;
         informed.extend(sent.into_iter().flatten());
     }
 }

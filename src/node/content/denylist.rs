@@ -45,7 +45,10 @@ pub(crate) struct Denylist {
 
 impl Denylist {
     /// Loads the lists at `paths`, which are relative to `config_dir`. Returns `None` if there are no paths.
-    pub(crate) async fn open(config_dir: &Path, paths: &[String]) -> Result<Option<Arc<Self>>, Error> {
+    pub(crate) async fn open(
+        config_dir: &Path,
+        paths: &[String],
+    ) -> Result<Option<Arc<Self>>, Error> {
         if paths.is_empty() {
             return Ok(None);
         }
@@ -54,14 +57,26 @@ impl Denylist {
             let first_snapshot = files::scan(&paths)?;
             let (rules, fault) = files::load(&first_snapshot)?;
             let (rules, fault) = (RwLock::new(Arc::new(rules)), RwLock::new(fault));
-            Ok(Some(Arc::new(Self { rules, fault, members: OnceLock::new(), paths, first_snapshot })))
+            Ok(Some(Arc::new(Self {
+                rules,
+                fault,
+                members: OnceLock::new(),
+                paths,
+                first_snapshot,
+            })))
         });
-        opened.await.map_err(|cause| Error::Start(format!("network.denylists: {cause}")))
+        opened
+            .await
+            .map_err(|cause| Error::Start(format!("network.denylists: {cause}")))
     }
 
     /// Starts reloading the lists when their files change.
     pub(crate) fn watch(self: &Arc<Self>, tasks: &Tasks) {
-        let watching = files::watch(Arc::clone(self), Arc::clone(&self.paths), self.first_snapshot.clone());
+        let watching = files::watch(
+            Arc::clone(self),
+            Arc::clone(&self.paths),
+            self.first_snapshot.clone(),
+        );
         tasks.spawn_until_stopped("denylist", watching);
     }
 
@@ -86,20 +101,31 @@ impl Denylist {
     }
 
     fn is_member(&self, peer: &PeerId) -> bool {
-        self.members.get().is_some_and(|members| members().iter().any(|member| member.peer == *peer))
+        self.members
+            .get()
+            .is_some_and(|members| members().iter().any(|member| member.peer == *peer))
     }
 }
 
 /// Fails if the denylists at `paths`, which are relative to `config_dir`, cannot be read or have an invalid line.
 pub async fn check_denylists(config_dir: &Path, paths: &[String]) -> Result<(), Error> {
-    let fault = Denylist::open(config_dir, paths).await?.map(|denylist| denylist.fault());
-    fault.filter(|fault| !fault.is_empty()).map_or(Ok(()), |fault| Err(Error::message(fault)))
+    let fault = Denylist::open(config_dir, paths)
+        .await?
+        .map(|denylist| denylist.fault());
+    fault
+        .filter(|fault| !fault.is_empty())
+        .map_or(Ok(()), |fault| Err(Error::message(fault)))
 }
 
 /// Returns the lists in `directory` that `paths` do not include. Performs blocking I/O.
 pub fn unread_denylists(config_dir: &Path, paths: &[String], directory: &Path) -> Vec<PathBuf> {
-    let scanned = paths.iter().filter_map(|path| files::scan(&[config_dir.join(path)]).ok());
-    let read: Vec<PathBuf> = scanned.flatten().filter_map(|(file, _)| file.canonicalize().ok()).collect();
+    let scanned = paths
+        .iter()
+        .filter_map(|path| files::scan(&[config_dir.join(path)]).ok());
+    let read: Vec<PathBuf> = scanned
+        .flatten()
+        .filter_map(|(file, _)| file.canonicalize().ok())
+        .collect();
     let mut lists = files::lists_in(directory).unwrap_or_default();
     lists.retain(|list| list.canonicalize().is_ok_and(|list| !read.contains(&list)));
     lists

@@ -36,8 +36,12 @@ const MAX_MFS_BLOCKS: usize = 1024;
 /// budget.
 const MAX_ATTEMPTS: usize = 128;
 /// How long an attempt may stall in successive rounds. The first suits a connected source, and the later ones a search.
-const STALL_TIMEOUTS: [Duration; 4] =
-    [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(8), Duration::from_secs(30)];
+const STALL_TIMEOUTS: [Duration; 4] = [
+    Duration::from_millis(500),
+    Duration::from_secs(2),
+    Duration::from_secs(8),
+    Duration::from_secs(30),
+];
 /// Interval at which an attempt is checked for progress.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// Minimum pause between two traversals.
@@ -102,17 +106,26 @@ fn has_mfs_blocks(repairs: &[Repair]) -> bool {
 
 /// Publishes the pins that are still damaged, and returns the earlier list.
 fn publish_pins(damage: &Damage, repairs: &[Repair]) -> Arc<[Cid]> {
-    let pins = repairs.iter().filter(|repair| repair.mfs_root.is_none() && repair.lacks != Lack::Nothing);
-    *damage.obstacles.lock() =
-        pins.clone().filter(|pin| pin.lacks == Lack::Nodes).map(|pin| pin.cid).collect();
+    let pins = repairs
+        .iter()
+        .filter(|repair| repair.mfs_root.is_none() && repair.lacks != Lack::Nothing);
+    *damage.obstacles.lock() = pins
+        .clone()
+        .filter(|pin| pin.lacks == Lack::Nodes)
+        .map(|pin| pin.cid)
+        .collect();
     damage.pins.send_replace(pins.map(|pin| pin.cid).collect())
 }
 
 fn publish(damage: &Damage, survey: &Survey) {
     let before = publish_pins(damage, &survey.repairs);
     let pins = Arc::clone(&damage.pins.borrow());
-    damage.n_unlisted_pins.store(survey.n_unlisted, Ordering::Relaxed);
-    damage.is_mfs_damaged.store(has_mfs_blocks(&survey.repairs), Ordering::Relaxed);
+    damage
+        .n_unlisted_pins
+        .store(survey.n_unlisted, Ordering::Relaxed);
+    damage
+        .is_mfs_damaged
+        .store(has_mfs_blocks(&survey.repairs), Ordering::Relaxed);
     if let Some(first) = pins.first().filter(|_| before != pins) {
         let n_pins = pins.len() as u64 + survey.n_unlisted;
         error!(target: "node", n_pins, "pins such as {first} lack blocks, which are fetched again");
@@ -145,9 +158,11 @@ fn survey(repo: &Repo) -> Result<Survey, Error> {
         }
         match lacks {
             Lack::Nothing => {}
-            _ if survey.repairs.len() < MAX_LISTED => {
-                survey.repairs.push(Repair { cid, mfs_root: None, lacks })
-            }
+            _ if survey.repairs.len() < MAX_LISTED => survey.repairs.push(Repair {
+                cid,
+                mfs_root: None,
+                lacks,
+            }),
             _ => survey.n_unlisted += 1,
         }
     }
@@ -155,7 +170,11 @@ fn survey(repo: &Repo) -> Result<Survey, Error> {
         let limit = survey.repairs.len() + MAX_MFS_BLOCKS;
         each_missing(repo, root, &mut |cid, was_stored, lacks| {
             if (was_stored || cid == root) && survey.repairs.len() < limit {
-                survey.repairs.push(Repair { cid, mfs_root: Some(root), lacks });
+                survey.repairs.push(Repair {
+                    cid,
+                    mfs_root: Some(root),
+                    lacks,
+                });
             }
         })?;
     }
@@ -163,10 +182,26 @@ fn survey(repo: &Repo) -> Result<Survey, Error> {
 }
 
 /// Visits the missing blocks of a DAG. `visit` is also told whether the block was stored.
-fn each_missing(repo: &Repo, root: Cid, visit: &mut dyn FnMut(Cid, bool, Lack)) -> Result<(), Error> {
+fn each_missing(
+    repo: &Repo,
+    root: Cid,
+    visit: &mut dyn FnMut(Cid, bool, Lack),
+) -> Result<(), Error> {
     let mut walk = LocalWalk::new(repo, true, |cid: &Cid, (): &(), found| {
-        if let Found::Missing { was_stored, may_have_links } = found {
-            visit(*cid, was_stored, if may_have_links { Lack::Nodes } else { Lack::Leaves });
+        if let Found::Missing {
+            was_stored,
+            may_have_links,
+        } = found
+        {
+            visit(
+                *cid,
+                was_stored,
+                if may_have_links {
+                    Lack::Nodes
+                } else {
+                    Lack::Leaves
+                },
+            );
         }
     });
     Ok(walk.add(root, ()).and_then(|()| walk.finish())?)
@@ -178,15 +213,25 @@ async fn repair_all(core: &Core, damage: &Damage, mut repairs: Vec<Repair>) {
     let (had_mfs_blocks, mut round) = (has_mfs_blocks(&repairs), 0);
     while !repairs.is_empty() && has_mfs_blocks(&repairs) == had_mfs_blocks {
         // The longest timeout is left out if other repairs would have to wait for it.
-        let timeouts = &STALL_TIMEOUTS[..STALL_TIMEOUTS.len() - usize::from(repairs.len() > MAX_ATTEMPTS)];
+        let timeouts =
+            &STALL_TIMEOUTS[..STALL_TIMEOUTS.len() - usize::from(repairs.len() > MAX_ATTEMPTS)];
         let at = round % timeouts.len();
         for fetches in [Lack::Nodes, Lack::Leaves] {
             // A DAG node may be lost for good, so the rest of its pin gets a short attempt in some later rounds.
             let takes_all = fetches == Lack::Leaves && at == 0 && round > 0;
             let due = repairs.iter().copied().enumerate();
-            let due: Vec<_> = due.filter(|(_, repair)| repair.lacks == fetches || takes_all).collect();
+            let due: Vec<_> = due
+                .filter(|(_, repair)| repair.lacks == fetches || takes_all)
+                .collect();
             let (timeout, max_wants) = (timeouts[at], (MAX_ATTEMPTS / due.len().max(1)).max(1));
-            let pass = Pass { core, damage, fetches, timeout, max_wants, has_source: AtomicBool::new(false) };
+            let pass = Pass {
+                core,
+                damage,
+                fetches,
+                timeout,
+                max_wants,
+                has_source: AtomicBool::new(false),
+            };
             pass.run(due, &mut repairs).await;
             repairs.retain(|repair| repair.lacks != Lack::Nothing);
         }
@@ -208,12 +253,18 @@ struct Pass<'a> {
 impl Pass<'_> {
     /// Runs the repairs that are `due`, each given with its index in `repairs`, and publishes their results.
     async fn run(&self, due: Vec<(usize, Repair)>, repairs: &mut [Repair]) {
-        let attempts = stream::iter(due).map(|(i, repair)| async move { (i, self.attempt(repair).await) });
-        let (mut ended, mut n_unpublished) =
-            (attempts.buffer_unordered(MAX_ATTEMPTS).ready_chunks(MAX_ATTEMPTS), 0);
+        let attempts =
+            stream::iter(due).map(|(i, repair)| async move { (i, self.attempt(repair).await) });
+        let (mut ended, mut n_unpublished) = (
+            attempts
+                .buffer_unordered(MAX_ATTEMPTS)
+                .ready_chunks(MAX_ATTEMPTS),
+            0,
+        );
         while let Some(results) = ended.next().await {
             for (i, lacks) in results {
-                n_unpublished += usize::from(std::mem::replace(&mut repairs[i].lacks, lacks) != lacks);
+                n_unpublished +=
+                    usize::from(std::mem::replace(&mut repairs[i].lacks, lacks) != lacks);
             }
             // Each publication copies the list, so a long one is published less often.
             if n_unpublished > repairs.len() / 1000 {
@@ -247,7 +298,9 @@ impl Pass<'_> {
 
     /// It takes no lease, because a repair may never end and the pin already protects the blocks.
     async fn fetch(&self, repair: Repair, progress: &Progress) -> Result<Lack, Error> {
-        let Some(kind) = self.needed_kind(repair).await? else { return Ok(Lack::Nothing) };
+        let Some(kind) = self.needed_kind(repair).await? else {
+            return Ok(Lack::Nothing);
+        };
         let (cid, session) = (repair.cid, self.core.fetcher.session());
         let (session, leaves) = match self.fetches {
             Lack::Nodes => (session.using_reserve(), Leaves::Skip),
@@ -255,7 +308,9 @@ impl Pass<'_> {
         };
         let source = Source::new(self.core.repo.clone(), Some(session), None);
         match kind {
-            PinKind::Recursive => pins::walk(&source, cid, leaves, self.max_wants, progress).await?,
+            PinKind::Recursive => {
+                pins::walk(&source, cid, leaves, self.max_wants, progress).await?
+            }
             PinKind::Direct => drop(source.block(cid).await?),
         }
         self.has_source.store(true, Ordering::Relaxed);
@@ -271,17 +326,22 @@ impl Pass<'_> {
 
     /// Waits until an attempt has stalled or its pin has been removed, and returns what is still lacking.
     async fn watch(&self, repair: Repair, progress: &Progress) -> Lack {
-        let (mut seen, mut stalled_for, pins) = (progress.get(), Duration::ZERO, self.core.repo.pins());
+        let (mut seen, mut stalled_for, pins) =
+            (progress.get(), Duration::ZERO, self.core.repo.pins());
         let mut n_unpins = pins.n_unpins();
         loop {
             sleep(CHECK_EVERY).await;
-            let has_changed =
-                std::mem::replace(&mut n_unpins, pins.n_unpins()) != n_unpins || repair.mfs_root.is_some();
+            let has_changed = std::mem::replace(&mut n_unpins, pins.n_unpins()) != n_unpins
+                || repair.mfs_root.is_some();
             if has_changed && matches!(self.needed_kind(repair).await, Ok(None)) {
                 return Lack::Nothing;
             }
             let is_stalled = std::mem::replace(&mut seen, progress.get()) == seen;
-            stalled_for = if is_stalled { stalled_for + CHECK_EVERY } else { Duration::ZERO };
+            stalled_for = if is_stalled {
+                stalled_for + CHECK_EVERY
+            } else {
+                Duration::ZERO
+            };
             if stalled_for >= self.timeout
                 || (stalled_for >= STALL_TIMEOUTS[1] && self.has_source.load(Ordering::Relaxed))
             {

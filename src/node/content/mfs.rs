@@ -52,8 +52,15 @@ pub(crate) struct CidFormat {
 impl CidFormat {
     /// Returns the CID version and hash function of an existing CID.
     pub(crate) fn of(cid: &Cid) -> Self {
-        let version = if cid.version() == cid::Version::V0 { 0 } else { 1 };
-        Self { version, hash: hash_label(cid.hash().code()) }
+        let version = if cid.version() == cid::Version::V0 {
+            0
+        } else {
+            1
+        };
+        Self {
+            version,
+            hash: hash_label(cid.hash().code()),
+        }
     }
 
     fn builder(&self) -> Result<CidBuilder, Error> {
@@ -112,19 +119,30 @@ pub(crate) struct Edit {
 
 impl Mfs {
     pub(crate) fn new() -> Self {
-        Self { edit_lock: Arc::new(Semaphore::new(1)), sizes: SizeCache::default() }
+        Self {
+            edit_lock: Arc::new(Semaphore::new(1)),
+            sizes: SizeCache::default(),
+        }
     }
 
     /// Waits for earlier MFS edits to finish and starts a new one. `protected` is an existing DAG that the edit will
     /// link into the tree, and that must not be garbage collected meanwhile.
     pub(crate) async fn edit(&self, source: Source, protected: Option<Cid>) -> Result<Edit, Error> {
-        let edit_lock = Arc::clone(&self.edit_lock).acquire_owned().await.map_err(|_| Error::Stopped)?;
+        let edit_lock = Arc::clone(&self.edit_lock)
+            .acquire_owned()
+            .await
+            .map_err(|_| Error::Stopped)?;
         let lease = source.repo().leases().acquire(protected);
         if let Some(protected) = protected {
             let repo = source.repo().clone();
             blocking(move || Ok(gc::protect(&repo, protected)?)).await?;
         }
-        Ok(Edit { source, sizes: self.sizes.clone(), _edit_guard: edit_lock, _lease: lease })
+        Ok(Edit {
+            source,
+            sizes: self.sizes.clone(),
+            _edit_guard: edit_lock,
+            _lease: lease,
+        })
     }
 }
 
@@ -135,7 +153,13 @@ pub(crate) fn names(path: &str) -> Vec<&str> {
 
 /// Returns the parent directory of a path, like Go's `path.Dir`.
 pub(crate) fn parent_dir(path: &str) -> &str {
-    path.rsplit_once('/').map_or("/", |(parent_dir, _)| if parent_dir.is_empty() { "/" } else { parent_dir })
+    path.rsplit_once('/').map_or("/", |(parent_dir, _)| {
+        if parent_dir.is_empty() {
+            "/"
+        } else {
+            parent_dir
+        }
+    })
 }
 
 /// Returns the root CID of the MFS tree, which is the empty directory until the first edit.
@@ -157,9 +181,14 @@ pub(crate) async fn lookup(source: &Source, path: &str) -> Result<Cid, Error> {
     let mut cid = root(source).await?;
     for (at, name) in names.iter().enumerate() {
         if !is_directory(source, cid).await? {
-            return Err(Error::message(format!("cannot access {}: Not a directory", names[..=at].join("/"))));
+            return Err(Error::message(format!(
+                "cannot access {}: Not a directory",
+                names[..=at].join("/")
+            )));
         }
-        cid = child(source, cid, name).await?.ok_or_else(|| Error::message(MISSING))?;
+        cid = child(source, cid, name)
+            .await?
+            .ok_or_else(|| Error::message(MISSING))?;
     }
     Ok(cid)
 }
@@ -193,13 +222,20 @@ async fn read(source: &Source, cid: Cid) -> Result<UnixFs, Error> {
 }
 
 fn check_codec(cid: &Cid) -> Result<(), Error> {
-    if cid.codec() == DAG_PB { Ok(()) } else { Err(Error::message("unrecognized node type in cache node")) }
+    if cid.codec() == DAG_PB {
+        Ok(())
+    } else {
+        Err(Error::message("unrecognized node type in cache node"))
+    }
 }
 
 /// Returns a CID together with the cumulative size of its DAG.
 pub(crate) async fn item(source: &Source, cid: Cid) -> Result<Item, Error> {
     if cid.codec() == RAW {
-        return Ok(Item { cid, tsize: source.size(cid).await? });
+        return Ok(Item {
+            cid,
+            tsize: source.size(cid).await?,
+        });
     }
     let (_, tsize) = source.decode(cid, |block| unixfs::measure(&block)).await?;
     Ok(Item { cid, tsize })
@@ -210,20 +246,33 @@ impl Directory {
     async fn read(source: &Source, cid: Cid, budget: &mut MemoryBudget) -> Result<Self, Error> {
         let UnixFs { mode, mtime, .. } = read(source, cid).await?;
         let listed = Entries::open(source, cid).await?;
-        let mut listed = listed.ok_or_else(|| Error::message(format!("{cid} is not a directory")))?;
+        let mut listed =
+            listed.ok_or_else(|| Error::message(format!("{cid} is not a directory")))?;
         let mut entries = Vec::new();
         while let Some(link) = listed.next().await? {
             budget.spend(size_of::<DirectoryEntry>() + link.name.len())?;
-            entries.push(DirectoryEntry { name: link.name, cid: link.cid, tsize: link.tsize });
+            entries.push(DirectoryEntry {
+                name: link.name,
+                cid: link.cid,
+                tsize: link.tsize,
+            });
         }
-        Ok(Self { entries, mode, mtime })
+        Ok(Self {
+            entries,
+            mode,
+            mtime,
+        })
     }
 
     fn set(&mut self, name: &str, item: Option<Item>) {
         let name = byte_text::to_bytes(name);
         self.entries.retain(|entry| entry.name != name);
         if let Some(item) = item {
-            self.entries.push(DirectoryEntry { name, cid: item.cid, tsize: item.tsize });
+            self.entries.push(DirectoryEntry {
+                name,
+                cid: item.cid,
+                tsize: item.tsize,
+            });
         }
     }
 
@@ -269,13 +318,21 @@ fn with_meta(block: &Block, mode: Option<u32>, mtime: Option<(i64, u32)>) -> Res
 fn dag_pb(like: &Cid, node: &Node) -> Result<Block, Error> {
     let data = Bytes::from(node.encode());
     let (code, len) = (like.hash().code(), like.hash().size());
-    let hash = ipld::hash::digest(code, len, &data)
-        .ok_or_else(|| Error::message(format!("unrecognized hash function: {:?}", hash_label(code))))?;
+    let hash = ipld::hash::digest(code, len, &data).ok_or_else(|| {
+        Error::message(format!(
+            "unrecognized hash function: {:?}",
+            hash_label(code)
+        ))
+    })?;
     let cid = match like.version() {
         cid::Version::V0 => Cid::new_v0(hash).map_err(|cause| Error::message(cause.to_string()))?,
         cid::Version::V1 => Cid::new_v1(DAG_PB, hash),
     };
-    Ok(Block { cid, data, is_spare: false })
+    Ok(Block {
+        cid,
+        data,
+        is_spare: false,
+    })
 }
 
 impl Edit {
@@ -290,7 +347,12 @@ impl Edit {
     }
 
     /// Like [`Self::set`], but also stores `blocks`, which are the newly created blocks of `item`.
-    async fn put(&self, path: &str, mut item: Option<Item>, mut blocks: Vec<Block>) -> Result<(), Error> {
+    async fn put(
+        &self,
+        path: &str,
+        mut item: Option<Item>,
+        mut blocks: Vec<Block>,
+    ) -> Result<(), Error> {
         let names = names(path);
         let mut directories: Vec<(Cid, &str)> = Vec::with_capacity(names.len());
         for name in &names {
@@ -307,9 +369,14 @@ impl Edit {
         }
         let mut budget = MemoryBudget::default();
         for (cid, name) in directories.into_iter().rev() {
-            item = Some(self.set_entry(cid, name, item, &mut budget, &mut blocks).await?);
+            item = Some(
+                self.set_entry(cid, name, item, &mut budget, &mut blocks)
+                    .await?,
+            );
         }
-        let Some(root) = item else { return Err(Error::message("cannot delete root")) };
+        let Some(root) = item else {
+            return Err(Error::message("cannot delete root"));
+        };
         self.write(blocks, root.cid).await
     }
 
@@ -324,17 +391,28 @@ impl Edit {
     ) -> Result<Item, Error> {
         let root = read(&self.source, cid).await?;
         if root.kind == Kind::Hamt {
-            let sharded = Sharded { source: &self.source, sizes: &self.sizes, cid, root };
-            if let Some(changed) = sharded.set(&byte_text::to_bytes(name), item, budget, out).await? {
+            let sharded = Sharded {
+                source: &self.source,
+                sizes: &self.sizes,
+                cid,
+                root,
+            };
+            if let Some(changed) = sharded
+                .set(&byte_text::to_bytes(name), item, budget, out)
+                .await?
+            {
                 return Ok(changed);
             }
         }
         let mut directory = Directory::read(&self.source, cid, budget).await?;
         directory.set(name, item);
-        let encoded = compute(directory.entries.len() * size_of::<DirectoryEntry>(), move || {
-            let mut blocks = Vec::new();
-            Ok((directory.write(&CidFormat::of(&cid), &mut blocks)?, blocks))
-        });
+        let encoded = compute(
+            directory.entries.len() * size_of::<DirectoryEntry>(),
+            move || {
+                let mut blocks = Vec::new();
+                Ok((directory.write(&CidFormat::of(&cid), &mut blocks)?, blocks))
+            },
+        );
         let (changed, blocks) = encoded.await?;
         out.extend(blocks);
         Ok(changed)
@@ -388,7 +466,10 @@ impl Edit {
         let mut n_existing = 0;
         for (at, name) in names.iter().enumerate() {
             if !is_directory(&self.source, cid).await? {
-                return Err(Error::message(format!("{} was not a directory", names[..at - 1].join("/"))));
+                return Err(Error::message(format!(
+                    "{} was not a directory",
+                    names[..at - 1].join("/")
+                )));
             }
             match child(&self.source, cid, name).await? {
                 Some(next) => cid = next,
@@ -399,18 +480,27 @@ impl Edit {
         }
         if n_existing == names.len() {
             let is_allowed = parents && is_directory(&self.source, cid).await?;
-            return if is_allowed { Ok(()) } else { Err(Error::message(EXISTS)) };
+            return if is_allowed {
+                Ok(())
+            } else {
+                Err(Error::message(EXISTS))
+            };
         }
         // The missing directories are built from the innermost to the outermost.
         let mut blocks = Vec::new();
-        let empty = || Directory { entries: Vec::new(), mode: None, mtime: None };
+        let empty = || Directory {
+            entries: Vec::new(),
+            mode: None,
+            mtime: None,
+        };
         let mut item = empty().write(&cid_format, &mut blocks)?;
         for name in names[n_existing + 1..].iter().rev() {
             let mut directory = empty();
             directory.set(name, Some(item));
             item = directory.write(&cid_format, &mut blocks)?;
         }
-        self.put(&names[..=n_existing].join("/"), Some(item), blocks).await
+        self.put(&names[..=n_existing].join("/"), Some(item), blocks)
+            .await
     }
 
     /// Moves a file or directory. Go: boxo `mfs`, `Mv`.
@@ -422,7 +512,9 @@ impl Edit {
         }
         let target = self.directory(&format!("{to_dir}/")).await?;
         let source = self.directory(&format!("{from_dir}/")).await?;
-        let moved = child(&self.source, source, from_name).await?.ok_or_else(|| Error::message(MISSING))?;
+        let moved = child(&self.source, source, from_name)
+            .await?
+            .ok_or_else(|| Error::message(MISSING))?;
         if names(to).starts_with(&names(from)) && names(to).len() > names(from).len() {
             return Err(Error::message(format!("cannot move {from} into itself")));
         }
@@ -457,20 +549,41 @@ impl Edit {
             change(&mut mode, &mut mtime);
             // A raw block cannot hold metadata, so its content is wrapped in a CIDv0 dag-pb node, as in Kubo.
             let like = empty_directory();
-            let node = Node { links: Vec::new(), data: Some(UnixFs::file(&block)) };
+            let node = Node {
+                links: Vec::new(),
+                data: Some(UnixFs::file(&block)),
+            };
             blocking(move || with_meta(&dag_pb(&like, &node)?, mode, mtime)).await?
         } else {
             let unixfs = read(&self.source, cid).await?;
             (mode, mtime) = (unixfs.mode, unixfs.mtime);
             change(&mut mode, &mut mtime);
-            blocking(move || with_meta(&Block { cid, data: block, is_spare: false }, mode, mtime)).await?
+            blocking(move || {
+                with_meta(
+                    &Block {
+                        cid,
+                        data: block,
+                        is_spare: false,
+                    },
+                    mode,
+                    mtime,
+                )
+            })
+            .await?
         };
-        let item = Item { cid: block.cid, tsize: unixfs::measure(&block.data)?.1 };
+        let item = Item {
+            cid: block.cid,
+            tsize: unixfs::measure(&block.data)?.1,
+        };
         self.put(path, Some(item), vec![block]).await
     }
 
     /// Re-encodes a directory with a different CID version or hash function.
-    pub(crate) async fn set_cid_format(&self, path: &str, cid_format: &CidFormat) -> Result<(), Error> {
+    pub(crate) async fn set_cid_format(
+        &self,
+        path: &str,
+        cid_format: &CidFormat,
+    ) -> Result<(), Error> {
         let cid = lookup(&self.source, path).await?;
         if !is_directory(&self.source, cid).await? {
             return Err(Error::message("can only update directories"));

@@ -59,7 +59,9 @@ pub struct StoreMonitor {
 impl StoreMonitor {
     /// Returns the current counters and faults. Reads no file.
     pub fn status(&self) -> StoreStatus {
-        let Some(repo) = self.repo.upgrade() else { return StoreStatus::default() };
+        let Some(repo) = self.repo.upgrade() else {
+            return StoreStatus::default();
+        };
         let (blocks, health, damage) = (repo.blocks(), &repo.blocks().health, &self.damage);
         let conditions = [
             (
@@ -81,12 +83,20 @@ impl StoreMonitor {
         let mut faults = blocks.faults();
         faults.extend(repo.write_fault());
         if repo.collector().has_kept_garbage() {
-            faults.extend(gc::describe_obstacles(damage.obstacles.lock().iter().copied()));
+            faults.extend(gc::describe_obstacles(
+                damage.obstacles.lock().iter().copied(),
+            ));
         }
-        faults.extend(conditions.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned()));
+        faults.extend(
+            conditions
+                .into_iter()
+                .filter(|(holds, _)| *holds)
+                .map(|(_, text)| text.to_owned()),
+        );
         StoreStatus {
             n_corrupt_blocks: health.n_corrupt_blocks.load(Relaxed),
-            n_damaged_pins: damage.pins.borrow().len() as u64 + damage.n_unlisted_pins.load(Relaxed),
+            n_damaged_pins: damage.pins.borrow().len() as u64
+                + damage.n_unlisted_pins.load(Relaxed),
             n_repaired_pins: damage.n_repaired_pins.load(Relaxed),
             n_index_rebuilds: health.n_index_rebuilds.load(Relaxed),
             n_collections: repo.collector().n_collections.load(Relaxed),
@@ -106,10 +116,17 @@ impl StoreMonitor {
 
 /// Rebuilds the index of a stopped node's block store, and returns the number of blocks and their size in bytes.
 /// `folder` is the configuration directory. Performs blocking I/O.
-pub fn rebuild_index(config: &Embedded, blockstore: &Blockstore, folder: &Path) -> Result<(u64, u64), Error> {
+pub fn rebuild_index(
+    config: &Embedded,
+    blockstore: &Blockstore,
+    folder: &Path,
+) -> Result<(u64, u64), Error> {
     let dir = config.path(folder);
     if !dir.join("blocks").is_dir() {
-        return Err(Error::message(format!("there is no block store in {}", dir.display())));
+        return Err(Error::message(format!(
+            "there is no block store in {}",
+            dir.display()
+        )));
     }
     let owner = crate::identity(&dir)?.public().to_peer_id();
     let stat = Repo::rebuild_index(&RepoArgs::new(config, blockstore.clone(), folder, owner))?;

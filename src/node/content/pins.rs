@@ -47,7 +47,10 @@ pub(crate) struct Progress {
 impl Progress {
     /// Returns the number of DAG nodes and bytes processed so far.
     pub(crate) fn get(&self) -> (u64, u64) {
-        (self.n_nodes.load(Ordering::Relaxed), self.n_bytes.load(Ordering::Relaxed))
+        (
+            self.n_nodes.load(Ordering::Relaxed),
+            self.n_bytes.load(Ordering::Relaxed),
+        )
     }
 
     fn add(&self, n_bytes: u64) {
@@ -67,7 +70,10 @@ enum BlockLookup {
 
 impl BlockLookup {
     fn decode(cid: &Cid, block: &[u8]) -> Result<Self, Error> {
-        Ok(Self::Block(block.len() as u64, LinkList::of_block(cid, block, ())?))
+        Ok(Self::Block(
+            block.len() as u64,
+            LinkList::of_block(cid, block, ())?,
+        ))
     }
 }
 
@@ -112,7 +118,9 @@ pub(crate) async fn walk(
             steps.push(Box::pin(lookup_local(source, chunk, leaves)));
             has_lookup = true;
         }
-        let Some(step) = steps.next().await.transpose()? else { return Ok(()) };
+        let Some(step) = steps.next().await.transpose()? else {
+            return Ok(());
+        };
         match step.was_local {
             true => has_lookup = false,
             false => max_wants = MAX_WANTS,
@@ -140,9 +148,16 @@ pub(crate) async fn walk(
 
 async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
     let block = source.fetch(cid).await?;
-    let n_decoded = if cid.codec() == ipld::RAW { 0 } else { block.len() };
+    let n_decoded = if cid.codec() == ipld::RAW {
+        0
+    } else {
+        block.len()
+    };
     let found = compute(n_decoded, move || BlockLookup::decode(&cid, &block)).await?;
-    Ok(Step { blocks: vec![(cid, found)], was_local: false })
+    Ok(Step {
+        blocks: vec![(cid, found)],
+        was_local: false,
+    })
 }
 
 /// Looks up blocks in the repository, after marking them as live for any running garbage collection.
@@ -150,9 +165,13 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
     let repo = source.repo().clone();
     blocking(move || {
         repo.leases().mark(&cids);
-        let trusted_from =
-            if leaves == Leaves::Verify { stamp_before(TRUST_LEAVES_FOR).max(repo.opened_at()) } else { 0 };
-        let (mut blocks, mut to_write, mut n_bytes) = (Vec::with_capacity(cids.len()), Vec::new(), 0);
+        let trusted_from = if leaves == Leaves::Verify {
+            stamp_before(TRUST_LEAVES_FOR).max(repo.opened_at())
+        } else {
+            0
+        };
+        let (mut blocks, mut to_write, mut n_bytes) =
+            (Vec::with_capacity(cids.len()), Vec::new(), 0);
         for cid in cids {
             let entry = match repo.lookup(&cid)? {
                 Lookup::Present(entry) => Some(entry),
@@ -160,8 +179,8 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
                 Lookup::Lost(_) | Lookup::Absent => None,
             };
             // A new pin must not rely on a pack that may not have reached the disk.
-            let needs_write =
-                leaves == Leaves::Verify && entry.is_some_and(|entry| !repo.blocks().is_durable(&entry));
+            let needs_write = leaves == Leaves::Verify
+                && entry.is_some_and(|entry| !repo.blocks().is_durable(&entry));
             let leaf = entry.filter(|entry| entry.is_leaf(cid.codec()) && !needs_write);
             let found = if leaves == Leaves::Skip && cid.codec() == ipld::RAW {
                 BlockLookup::Block(0, LinkList::new())
@@ -171,7 +190,11 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
                 BlockLookup::Postponed
             } else if let Some(block) = repo.get(&cid)? {
                 n_bytes += block.len();
-                let stored = Block { cid, data: block.clone(), is_spare: false };
+                let stored = Block {
+                    cid,
+                    data: block.clone(),
+                    is_spare: false,
+                };
                 // A DAG node that was uploaded as a raw block came without the blocks that its long CIDs contain.
                 for inner in ipld::stored_apart(&stored) {
                     if !matches!(repo.lookup(&inner.cid)?, Lookup::Present(_)) {
@@ -188,13 +211,21 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
         if !to_write.is_empty() {
             repo.put(&to_write)?;
         }
-        Ok(Step { blocks, was_local: true })
+        Ok(Step {
+            blocks,
+            was_local: true,
+        })
     })
     .await
 }
 
 /// Fetches the missing blocks of a pin and then stores the pin. Error messages match boxo's.
-pub(crate) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progress>) -> Result<(), Error> {
+pub(crate) async fn pin(
+    source: &Source,
+    cid: Cid,
+    pin: Pin,
+    progress: Arc<Progress>,
+) -> Result<(), Error> {
     let _lease = source.repo().leases().acquire(Some(cid));
     let result = async {
         match pin.kind {
@@ -208,13 +239,16 @@ pub(crate) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progr
         let repo = source.repo().clone();
         blocking(move || Ok(repo.pins().set(cid, pin)?)).await
     };
-    result.await.map_err(|cause| Error::message(format!("pin: {cause}")))
+    result
+        .await
+        .map_err(|cause| Error::message(format!("pin: {cause}")))
 }
 
 /// Pins `to` recursively, using the same pin name as `from`. If `unpins` is set, also unpins `from`.
 pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
     let repo = source.repo().clone();
-    let (is_from, is_to) = blocking(move || Ok((repo.pins().get(&from)?, repo.pins().get(&to)?))).await?;
+    let (is_from, is_to) =
+        blocking(move || Ok((repo.pins().get(&from)?, repo.pins().get(&to)?))).await?;
     let is_recursive = |pin: Option<Pin>| pin.is_some_and(|pin| pin.kind == PinKind::Recursive);
     if !is_recursive(is_from) {
         return Err(Error::UpdateFrom);
@@ -256,7 +290,12 @@ pub(crate) struct IndirectPins {
 impl IndirectPins {
     pub(crate) fn new(source: &Source) -> Self {
         let walk = Distinct::new(source.local().reader(), MAX_PIN_LINK_BYTES);
-        Self { pins: all(source.repo().clone()), walk, root: Cid::default(), unread: None }
+        Self {
+            pins: all(source.repo().clone()),
+            walk,
+            root: Cid::default(),
+            unread: None,
+        }
     }
 
     /// Like [`Self::new`], but leaves out the blocks that have a pin of their own.
@@ -278,7 +317,9 @@ impl IndirectPins {
                 self.unread = Some(link.cid);
                 return Ok(Some((link, self.root)));
             }
-            let Some((root, pin)) = self.pins.try_next().await? else { return Ok(None) };
+            let Some((root, pin)) = self.pins.try_next().await? else {
+                return Ok(None);
+            };
             (self.root, self.unread) = (root, (pin.kind == PinKind::Recursive).then_some(root));
         }
     }

@@ -50,8 +50,17 @@ impl Deref for Source {
 impl Source {
     /// Creates a block source. Without a session, it serves only local blocks.
     pub(crate) fn new(repo: Repo, session: Option<Session>, names: Option<(Names, bool)>) -> Self {
-        let blocks = Arc::new(Blocks { repo, session: session.map(Arc::new), scope: None });
-        Self { reader: read::Source::new(Arc::clone(&blocks) as _), blocks, names, filter: None }
+        let blocks = Arc::new(Blocks {
+            repo,
+            session: session.map(Arc::new),
+            scope: None,
+        });
+        Self {
+            reader: read::Source::new(Arc::clone(&blocks) as _),
+            blocks,
+            names,
+            filter: None,
+        }
     }
 
     /// Returns the handle with which the functions of [`read`] stream content.
@@ -61,7 +70,13 @@ impl Source {
 
     /// Makes the source refuse what `filter` denies.
     pub(crate) fn filtered(self, filter: Option<Arc<Filter>>) -> Self {
-        Self { reader: self.reader.filtered(filter.clone().map(|filter| filter as _)), filter, ..self }
+        Self {
+            reader: self
+                .reader
+                .filtered(filter.clone().map(|filter| filter as _)),
+            filter,
+            ..self
+        }
     }
 
     pub(crate) fn filter(&self) -> Option<&Filter> {
@@ -70,17 +85,27 @@ impl Source {
 
     /// Returns a clone of the source that fetches no blocks.
     pub(crate) fn local(&self) -> Self {
-        self.reading_from(Blocks { session: None, ..Blocks::clone(&self.blocks) })
+        self.reading_from(Blocks {
+            session: None,
+            ..Blocks::clone(&self.blocks)
+        })
     }
 
     /// Confines the source to the cluster's content. Other blocks are not found, even if they are stored.
     pub(crate) fn within(self, scope: Scope) -> Self {
-        self.reading_from(Blocks { scope: Some(Arc::new(scope)), ..Blocks::clone(&self.blocks) })
+        self.reading_from(Blocks {
+            scope: Some(Arc::new(scope)),
+            ..Blocks::clone(&self.blocks)
+        })
     }
 
     fn reading_from(&self, blocks: Blocks) -> Self {
         let blocks = Arc::new(blocks);
-        Self { reader: self.reader.with_blocks(Arc::clone(&blocks) as _), blocks, ..self.clone() }
+        Self {
+            reader: self.reader.with_blocks(Arc::clone(&blocks) as _),
+            blocks,
+            ..self.clone()
+        }
     }
 
     pub(crate) fn scope(&self) -> Option<&Scope> {
@@ -89,18 +114,27 @@ impl Source {
 
     /// Returns a clone of the source that records the CID of each requested block.
     pub(crate) fn recording(&self) -> Self {
-        Self { reader: self.reader.with_recording(true), ..self.clone() }
+        Self {
+            reader: self.reader.with_recording(true),
+            ..self.clone()
+        }
     }
 
     /// Returns a clone of the source that does not record requested blocks.
     pub(crate) fn unrecorded(&self) -> Self {
-        Self { reader: self.reader.with_recording(false), ..self.clone() }
+        Self {
+            reader: self.reader.with_recording(false),
+            ..self.clone()
+        }
     }
 
     /// Resolves a content path to its last block.
     pub(crate) async fn resolve(&self, path: &Path) -> Result<Resolved, Error> {
         let (path, max_age) = self.follow(path.clone()).await?;
-        Ok(Resolved { max_age, ..path::resolve(self, &path).await? })
+        Ok(Resolved {
+            max_age,
+            ..path::resolve(self, &path).await?
+        })
     }
 
     /// Like [`Self::resolve`], for the content that a request reads. The filter sees every path that leads to it.
@@ -109,19 +143,32 @@ impl Source {
         self.enter(&path)?;
         let resolved = path::resolve(self, &path).await?;
         self.enter_resolved(&path, &resolved).await?;
-        Ok(Resolved { max_age, ..resolved })
+        Ok(Resolved {
+            max_age,
+            ..resolved
+        })
     }
 
     /// Resolves the name at the start of a mutable path. Returns the immutable path and how long it may be cached.
     pub(crate) async fn follow(&self, path: Path) -> Result<(Path, Option<Duration>), Error> {
-        let Path::Mutable { name, segments } = path else { return Ok((path, None)) };
-        let (names, is_offline) =
-            self.names.as_ref().ok_or_else(|| Error::message("could not resolve name"))?;
+        let Path::Mutable { name, segments } = path else {
+            return Ok((path, None));
+        };
+        let (names, is_offline) = self
+            .names
+            .as_ref()
+            .ok_or_else(|| Error::message("could not resolve name"))?;
         let check = |name: &str, below: &str| {
             let below = byte_text::from_bytes(below.as_bytes());
-            let below = below.split('/').filter(|segment| !segment.is_empty()).map(str::to_owned);
+            let below = below
+                .split('/')
+                .filter(|segment| !segment.is_empty())
+                .map(str::to_owned);
             let segments = below.chain(segments.clone()).collect();
-            Ok(self.enter(&Path::Mutable { name: name.to_owned(), segments })?)
+            Ok(self.enter(&Path::Mutable {
+                name: name.to_owned(),
+                segments,
+            })?)
         };
         let found = names.resolve_checked(&name, *is_offline, check).await?;
         let mut text = byte_text::from_bytes(found.path.as_bytes());
@@ -145,7 +192,9 @@ impl Source {
 
     /// Fetches a block that is missing from the repository, and stores it.
     pub(crate) async fn fetch(&self, cid: Cid) -> Result<Bytes, Error> {
-        let Some(block) = self.inlined(&cid) else { return self.blocks.fetch(cid).await };
+        let Some(block) = self.inlined(&cid) else {
+            return self.blocks.fetch(cid).await;
+        };
         let (repo, data) = (self.repo().clone(), block.data.clone());
         blocking(move || Ok(repo.put(&[block])?)).await?;
         Ok(data)
@@ -159,7 +208,9 @@ pub(crate) struct StoredBlocks(pub(crate) WeakRepo);
 impl BlockSource for StoredBlocks {
     async fn block(&self, cid: Cid) -> Result<Bytes, read::Error> {
         let repo = self.0.upgrade().ok_or(read::Error::Stopped)?;
-        blocking(move || Ok(repo.get(&cid)?)).await?.ok_or(read::Error::NotFound(cid))
+        blocking(move || Ok(repo.get(&cid)?))
+            .await?
+            .ok_or(read::Error::NotFound(cid))
     }
 }
 
@@ -207,7 +258,9 @@ impl Blocks {
     }
 
     async fn fetch(&self, cid: Cid) -> Result<Bytes, Error> {
-        let Some(session) = &self.session else { return Err(Error::NotFound(cid)) };
+        let Some(session) = &self.session else {
+            return Err(Error::NotFound(cid));
+        };
         tokio::select! {
             biased;
             fetched = Box::pin(session.block(cid)) => fetched,

@@ -16,7 +16,9 @@ use cluster_compat::http::conn::{Handler, PeerAddr, Request, boxed};
 use cluster_compat::http::cors::{Cors, CorsOptions};
 use cluster_compat::http::respond::Response;
 use http::StatusCode;
-use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_SECURITY_POLICY, HeaderValue, ORIGIN, VARY};
+use http::header::{
+    ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_SECURITY_POLICY, HeaderValue, ORIGIN, VARY,
+};
 
 use super::host::Hosts;
 use super::response::text_response;
@@ -36,7 +38,11 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub(super) fn new(config: &Embedded, network: &NodeNetwork, published: &PublishedHosts) -> Self {
+    pub(super) fn new(
+        config: &Embedded,
+        network: &NodeNetwork,
+        published: &PublishedHosts,
+    ) -> Self {
         let mut hosts = network.gateway_allowed_hosts.clone();
         if !hosts.is_empty() {
             // Nobody can register a name below `localhost`.
@@ -47,7 +53,10 @@ impl Access {
         Self {
             hosts: hosts.iter().map(|host| host.to_ascii_lowercase()).collect(),
             gateways: Hosts::new(config.known_gateways(), false),
-            origins: Cors::new(&CorsOptions { allowed_origins, ..CorsOptions::default() }),
+            origins: Cors::new(&CorsOptions {
+                allowed_origins,
+                ..CorsOptions::default()
+            }),
         }
     }
 
@@ -57,9 +66,18 @@ impl Access {
             return handler;
         }
         Arc::new(move |request: Request, peer: PeerAddr| {
-            if let Some(host) = self.refused_host(&request).filter(|_| matches!(peer, PeerAddr::Ip(_))) {
-                let message = format!("forbidden: the host {} is not in gateway_allowed_hosts", quote(&host));
-                return boxed(std::future::ready(text_response(StatusCode::FORBIDDEN, &message)));
+            if let Some(host) = self
+                .refused_host(&request)
+                .filter(|_| matches!(peer, PeerAddr::Ip(_)))
+            {
+                let message = format!(
+                    "forbidden: the host {} is not in gateway_allowed_hosts",
+                    quote(&host)
+                );
+                return boxed(std::future::ready(text_response(
+                    StatusCode::FORBIDDEN,
+                    &message,
+                )));
             }
             let origin = request.headers().get(ORIGIN).cloned();
             let (access, pending) = (Arc::clone(&self), handler(request, peer));
@@ -74,7 +92,8 @@ impl Access {
             return None;
         }
         let forwarded = request.headers().get("x-forwarded-host");
-        let forwarded = forwarded.map(|host| String::from_utf8_lossy(host.as_bytes()).to_ascii_lowercase());
+        let forwarded =
+            forwarded.map(|host| String::from_utf8_lossy(host.as_bytes()).to_ascii_lowercase());
         let mut hosts = std::iter::once(requested_host(request)).chain(forwarded);
         hosts.find(|host| !is_host_allowed(host, &self.hosts) && !self.gateways.is_configured(host))
     }

@@ -80,7 +80,11 @@ pub(super) async fn document(
         return redirect(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
     }
     let cid = resolved.cid;
-    let (size, value) = source.decode(cid, move |block| Ok((block.len(), ipld::value(&cid, &block)))).await?;
+    let (size, value) = source
+        .decode(cid, move |block| {
+            Ok((block.len(), ipld::value(&cid, &block)))
+        })
+        .await?;
     let mut response = pages::response(preview::page(&cid, format, size, value, request));
     if let Ok(etag) = HeaderValue::from_str(&preview::etag(&resolved.cid)) {
         response.headers_mut().insert(ETAG, etag);
@@ -99,7 +103,11 @@ async fn serve(
 ) -> Result<Response, GatewayError> {
     let block = source.block(resolved.cid).await?;
     let size = block.len() as u64;
-    let Some(part) = ByteRange::of(request.headers, &headers::etag(&resolved.cid, Some(format)), size) else {
+    let Some(part) = ByteRange::of(
+        request.headers,
+        &headers::etag(&resolved.cid, Some(format)),
+        size,
+    ) else {
         return Ok(ranges::not_satisfiable(size));
     };
     // The block is in memory, so its offsets fit in `usize`.
@@ -132,7 +140,10 @@ pub(super) fn set_content_headers(
     let filename = filename.as_str();
     let name = if filename.is_empty() { name } else { filename };
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
+    headers.insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static(format.content_type()),
+    );
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if let Some(value) = disposition.header(name) {
         headers.insert(CONTENT_DISPOSITION, value);

@@ -84,9 +84,14 @@ impl AsRef<[u8]> for Piece {
 impl Budget {
     /// Creates the budget of a peer with the given `memory_limit`, which is 0 if there is none.
     pub(crate) fn new(memory_limit: u64) -> Self {
-        let n_bytes = if memory_limit == 0 { DEFAULT_BYTES } else { memory_limit / LIMIT_DIVISOR };
+        let n_bytes = if memory_limit == 0 {
+            DEFAULT_BYTES
+        } else {
+            memory_limit / LIMIT_DIVISOR
+        };
         let (resource, n_short) = ("the gateway's memory", n_bytes / SHORT_DIVISOR);
-        let n_far_ahead = ((n_bytes - n_short) / FAR_AHEAD_DIVISOR / LONG_BYTES).clamp(1, u32::MAX.into());
+        let n_far_ahead =
+            ((n_bytes - n_short) / FAR_AHEAD_DIVISOR / LONG_BYTES).clamp(1, u32::MAX.into());
         Self {
             short: Pool::new(resource, n_short),
             long: Pool::new(resource, n_bytes - n_short),
@@ -108,8 +113,14 @@ impl Budget {
             return Ok((self.reserve(n_bytes).await?, PREFETCH));
         }
         Ok(match Arc::clone(&self.far_ahead).try_acquire_owned() {
-            Ok(permit) => (self.take(n_bytes, HELD_BLOCKS, Some(permit)).await?, PREFETCH),
-            Err(_) => (self.take(n_bytes, NARROW_HELD_BLOCKS, None).await?, NARROW_PREFETCH),
+            Ok(permit) => (
+                self.take(n_bytes, HELD_BLOCKS, Some(permit)).await?,
+                PREFETCH,
+            ),
+            Err(_) => (
+                self.take(n_bytes, NARROW_HELD_BLOCKS, None).await?,
+                NARROW_PREFETCH,
+            ),
         })
     }
 
@@ -125,9 +136,11 @@ impl Budget {
         let is_long = n_bytes > SHORT_BYTES;
         let pool = if is_long { &self.long } else { &self.short };
         match tokio::time::timeout(WAIT_TIMEOUT, pool.take(n_bytes.min(n_blocks << 20))).await {
-            Ok(share) => {
-                Ok(Some(Reservation { share, n_blocks: is_long.then_some(n_blocks), _far_ahead: permit }))
-            }
+            Ok(share) => Ok(Some(Reservation {
+                share,
+                n_blocks: is_long.then_some(n_blocks),
+                _far_ahead: permit,
+            })),
             Err(_) => {
                 let message = "the gateway has too many downloads; try again later";
                 Err(GatewayError::new(StatusCode::SERVICE_UNAVAILABLE, message))
@@ -145,8 +158,13 @@ impl Reservation {
         }
         // The first pieces of an archive may be headers, so they say little about the rest. A file has a length, and only
         // its first piece can be less than a block.
-        let sample_bytes = if head.headers.contains_key(CONTENT_LENGTH) { 1 } else { SHORT_BYTES };
-        let (reservation, mut n_sent, mut largest, mut charged) = (Arc::new(self), 0, MIN_BLOCK_BYTES, 0);
+        let sample_bytes = if head.headers.contains_key(CONTENT_LENGTH) {
+            1
+        } else {
+            SHORT_BYTES
+        };
+        let (reservation, mut n_sent, mut largest, mut charged) =
+            (Arc::new(self), 0, MIN_BLOCK_BYTES, 0);
         let frames = stream::poll_fn(move |cx| {
             let frame = std::task::ready!(Pin::new(&mut body).poll_frame(cx));
             let keep = |data: Bytes| {
@@ -159,7 +177,10 @@ impl Reservation {
                     reservation.share.resize(n_blocks * largest);
                 }
                 n_sent += data.len() as u64;
-                Bytes::from_owner(Piece { data, _reservation: Arc::clone(&reservation) })
+                Bytes::from_owner(Piece {
+                    data,
+                    _reservation: Arc::clone(&reservation),
+                })
             };
             Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(keep))))
         });
@@ -169,8 +190,11 @@ impl Reservation {
 
 /// Wraps a handler so that the pools know the client of each request.
 pub(super) fn layer(handler: Handler) -> Handler {
-    let handler =
-        admission::layer(handler, Some(Arc::new(Admission::new(None, Limits::default()))), text_response);
+    let handler = admission::layer(
+        handler,
+        Some(Arc::new(Admission::new(None, Limits::default()))),
+        text_response,
+    );
     Arc::new(move |request: Request, peer: PeerAddr| {
         let client = client_of(&request, peer);
         handler(request, client)
@@ -180,13 +204,25 @@ pub(super) fn layer(handler: Handler) -> Handler {
 /// Returns the address by which memory is shared. A reverse proxy on this machine appends its client to
 /// `X-Forwarded-For`. An IPv6 client has a whole /64 network.
 fn client_of(request: &Request, peer: PeerAddr) -> PeerAddr {
-    let PeerAddr::Ip(direct) = peer else { return peer };
-    let header = request.headers().get_all("x-forwarded-for").into_iter().next_back();
+    let PeerAddr::Ip(direct) = peer else {
+        return peer;
+    };
+    let header = request
+        .headers()
+        .get_all("x-forwarded-for")
+        .into_iter()
+        .next_back();
     let forwarded: Option<IpAddr> =
         header.and_then(|value| value.to_str().ok()?.rsplit(',').next()?.trim().parse().ok());
     PeerAddr::Ip(
-        match forwarded.filter(|_| direct.to_canonical().is_loopback()).unwrap_or(direct).to_canonical() {
-            IpAddr::V6(ip) if !ip.is_loopback() => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        match forwarded
+            .filter(|_| direct.to_canonical().is_loopback())
+            .unwrap_or(direct)
+            .to_canonical()
+        {
+            IpAddr::V6(ip) if !ip.is_loopback() => {
+                Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()
+            }
             ip => ip,
         },
     )
@@ -206,7 +242,10 @@ mod tests {
         assert_eq!(response.headers()[CONTENT_LENGTH], "100");
         let unsent = response.body_mut().frame().await.unwrap().unwrap();
         drop(response);
-        assert_eq!(budget.reserve(u64::MAX).await.err().unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(
+            budget.reserve(u64::MAX).await.err().unwrap().status,
+            StatusCode::SERVICE_UNAVAILABLE
+        );
         assert!(budget.reserve(SHORT_BYTES).await.unwrap().is_some());
         drop(unsent);
         assert!(budget.reserve(u64::MAX).await.is_ok());
@@ -216,9 +255,12 @@ mod tests {
     async fn file_of_small_blocks_makes_room_with_its_second_block() {
         let budget = Budget::new(64 << 20);
         let reservation = budget.reserve(u64::MAX).await.unwrap().unwrap();
-        let blocks = [(); 2].map(|()| Ok(hyper::body::Frame::data(Bytes::from(vec![7; 256 << 10]))));
+        let blocks =
+            [(); 2].map(|()| Ok(hyper::body::Frame::data(Bytes::from(vec![7; 256 << 10]))));
         let mut response = Response::new(Body::frames(stream::iter(blocks)));
-        response.headers_mut().insert(CONTENT_LENGTH, u64::MAX.into());
+        response
+            .headers_mut()
+            .insert(CONTENT_LENGTH, u64::MAX.into());
         let mut response = reservation.attach(response);
         for has_room in [false, true] {
             response.body_mut().frame().await.unwrap().unwrap();
@@ -232,7 +274,10 @@ mod tests {
         while let Ok(download) = budget.reserve_file(u64::MAX).await {
             downloads.push(download);
         }
-        let n_far_ahead = downloads.iter().filter(|(_, prefetch)| *prefetch == PREFETCH).count();
+        let n_far_ahead = downloads
+            .iter()
+            .filter(|(_, prefetch)| *prefetch == PREFETCH)
+            .count();
         // One client gets three quarters of the pool.
         assert_eq!((n_far_ahead, downloads.len()), (4, 38));
     }
@@ -242,6 +287,9 @@ mod tests {
         let request = http::Request::get("/").header("x-forwarded-for", "11.0.0.1, 2001:db8::5");
         let request: Request = request.body(Bytes::new().into()).unwrap();
         let of = |peer: &str| client_of(&request, PeerAddr::Ip(peer.parse().unwrap())).to_string();
-        assert_eq!([of("127.0.0.1"), of("11.0.0.2")], ["2001:db8::", "11.0.0.2"]);
+        assert_eq!(
+            [of("127.0.0.1"), of("11.0.0.2")],
+            ["2001:db8::", "11.0.0.2"]
+        );
     }
 }

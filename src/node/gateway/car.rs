@@ -5,7 +5,9 @@ use std::ops::Range;
 use cluster_compat::go::query::Query;
 use cluster_compat::http::respond::Response;
 use cluster_compat::types::{Cid, parse_cid};
-use http::header::{ACCEPT, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderValue};
+use http::header::{
+    ACCEPT, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderValue,
+};
 use ipld::read::car::{ExportScope, ExportSpec, write};
 use ipld::read::path::Resolved;
 use ipld::read::unixfs;
@@ -44,32 +46,53 @@ enum Scope {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { scope: Scope::All, bytes: (0, None), repeats: false }
+        Self {
+            scope: Scope::All,
+            bytes: (0, None),
+            repeats: false,
+        }
     }
 }
 
 impl Options {
     /// Returns the specification for exporting the whole UnixFS file or directory listing at `cid`.
     pub(super) fn entity_spec(&self, cid: Cid) -> ExportSpec {
-        Self { scope: Scope::Entity, ..self.clone() }.wanted(Vec::new(), cid, u64::MAX)
+        Self {
+            scope: Scope::Entity,
+            ..self.clone()
+        }
+        .wanted(Vec::new(), cid, u64::MAX)
     }
 
     /// Parses CAR parameters from the query, falling back to the `Accept` header. The error is a message for the
     /// client.
     pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Self, String> {
-        let accept = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let accepted = accept.split(',').find(|kind| kind.contains("application/vnd.ipld.car"));
+        let accept = headers
+            .get(ACCEPT)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default();
+        let accepted = accept
+            .split(',')
+            .find(|kind| kind.contains("application/vnd.ipld.car"));
         let parameter = |name: &str| {
             let of_query = query.get(&format!("car-{name}"));
-            let of_header = accepted.unwrap_or_default().split(';').filter_map(|part| part.split_once('='));
+            let of_header = accepted
+                .unwrap_or_default()
+                .split(';')
+                .filter_map(|part| part.split_once('='));
             let mut of_header = of_header.filter(|(key, _)| key.trim() == name);
             match of_query {
-                "" => of_header.next().map_or("", |(_, value)| value.trim().trim_matches('"')).to_owned(),
+                "" => of_header
+                    .next()
+                    .map_or("", |(_, value)| value.trim().trim_matches('"'))
+                    .to_owned(),
                 text => text.to_owned(),
             }
         };
         if !matches!(parameter("version").as_str(), "" | "1") {
-            return Err("unsupported application/vnd.ipld.car version: only version=1 is supported".into());
+            return Err(
+                "unsupported application/vnd.ipld.car version: only version=1 is supported".into(),
+            );
         }
         if !matches!(parameter("order").as_str(), "" | "unk" | "dfs") {
             return Err("unsupported application/vnd.ipld.car block order parameter".into());
@@ -96,7 +119,11 @@ impl Options {
                 format!("invalid application/vnd.ipld.car entity-bytes URL parameter: {text:?}")
             })?,
         };
-        Ok(Self { scope, bytes, repeats })
+        Ok(Self {
+            scope,
+            bytes,
+            repeats,
+        })
     }
 
     /// Returns the specification for exporting the blocks along a path and the DAG at its target `end`. `size` is the
@@ -168,7 +195,13 @@ pub(super) async fn serve(
         false => u64::MAX,
     };
     let wanted = request.car.wanted(path_blocks, resolved.cid, size);
-    respond(source, wanted, request, resolved.roots.first().unwrap_or(&resolved.cid)).await
+    respond(
+        source,
+        wanted,
+        request,
+        resolved.roots.first().unwrap_or(&resolved.cid),
+    )
+    .await
 }
 
 /// Serves a CAR with the blocks that prove that a path does not exist below `root`.
@@ -180,7 +213,10 @@ pub(super) async fn serve_absence_proof(
 ) -> Result<Response, GatewayError> {
     let etag = request.car.etag(&request.text, &path_blocks, root);
     let empty_root = parse_cid(EMPTY_ROOT).map_err(Error::message)?;
-    let wanted = ExportSpec { rest: None, ..request.car.wanted(path_blocks, empty_root, 0) };
+    let wanted = ExportSpec {
+        rest: None,
+        ..request.car.wanted(path_blocks, empty_root, 0)
+    };
     let mut response = respond(source, wanted, request, &root).await?;
     let headers = response.headers_mut();
     if let Ok(etag) = HeaderValue::from_str(&etag) {
@@ -216,7 +252,10 @@ async fn respond(
         &format!("{name}.car"),
     );
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(request.car.content_type()));
+    headers.insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static(request.car.content_type()),
+    );
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("none"));
     Ok(response)
 }
@@ -225,7 +264,11 @@ async fn respond(
 fn range(text: &str) -> Option<(i64, Option<i64>)> {
     let (from, to) = text.split_once(':')?;
     let from: i64 = from.parse().ok()?;
-    let to: Option<i64> = if to == "*" { None } else { Some(to.parse().ok()?) };
+    let to: Option<i64> = if to == "*" {
+        None
+    } else {
+        Some(to.parse().ok()?)
+    };
     // The file size is not known yet, so the offsets can be compared only if both count from the start or both from the
     // end.
     let is_backwards = to.is_some_and(|to| (from >= 0) == (to >= 0) && from > to);
@@ -247,12 +290,27 @@ mod tests {
         let all = Options::default();
         assert_eq!(request("format=car", "*/*"), Ok(all.clone()));
         let dups = "application/vnd.ipld.car; version=1; dups=y";
-        assert_eq!(request("", dups), Ok(Options { repeats: true, ..all.clone() }));
-        assert_eq!(request("car-dups=n", dups), Ok(all.clone()), "the query overrides the header");
+        assert_eq!(
+            request("", dups),
+            Ok(Options {
+                repeats: true,
+                ..all.clone()
+            })
+        );
+        assert_eq!(
+            request("car-dups=n", dups),
+            Ok(all.clone()),
+            "the query overrides the header"
+        );
         let part = request("dag-scope=entity&entity-bytes=-10:-1", "*/*").unwrap();
         assert!(part.needs_size());
         assert_eq!(part.range(100), 90..100);
-        assert_eq!(request("dag-scope=entity&entity-bytes=5:*", "*/*").unwrap().range(0), 5..u64::MAX);
+        assert_eq!(
+            request("dag-scope=entity&entity-bytes=5:*", "*/*")
+                .unwrap()
+                .range(0),
+            5..u64::MAX
+        );
         for bad in [
             "car-version=2",
             "car-order=bfs",

@@ -11,7 +11,11 @@ use crate::names::Names;
 
 /// Returns the name resolver for requests of the public.
 pub(super) fn names(core: &Core) -> Names {
-    if core.network.cluster_only_gateway { core.names.within_cluster() } else { core.names.clone() }
+    if core.network.cluster_only_gateway {
+        core.names.within_cluster()
+    } else {
+        core.names.clone()
+    }
 }
 
 /// Returns the block source for a gateway request.
@@ -20,7 +24,12 @@ pub(super) fn source(core: &Core, is_offline: bool) -> Source {
         return core.gateway_source(is_offline);
     }
     let session = (!is_offline).then(|| {
-        let members = core.cluster.members().into_iter().map(|member| member.node.peer).collect();
+        let members = core
+            .cluster
+            .members()
+            .into_iter()
+            .map(|member| member.node.peer)
+            .collect();
         core.fetcher.session().for_gateway().limited_to(members)
     });
     Source::new(core.repo.clone(), session, Some((names(core), is_offline)))
@@ -29,7 +38,9 @@ pub(super) fn source(core: &Core, is_offline: bool) -> Source {
 
 /// Fails if the source is confined to the cluster's content, and the root of a path is not part of it.
 pub(super) async fn check_root(source: &Source, path: &Path) -> Result<(), GatewayError> {
-    let (Some(scope), Path::Immutable { root, .. }) = (source.scope(), path) else { return Ok(()) };
+    let (Some(scope), Path::Immutable { root, .. }) = (source.scope(), path) else {
+        return Ok(());
+    };
     if Scope::is_probe(root) {
         return Ok(());
     }
@@ -54,5 +65,8 @@ pub(super) fn indexing() -> GatewayError {
 }
 
 fn not_found(message: String) -> GatewayError {
-    GatewayError { is_missing: true, ..GatewayError::new(StatusCode::NOT_FOUND, message) }
+    GatewayError {
+        is_missing: true,
+        ..GatewayError::new(StatusCode::NOT_FOUND, message)
+    }
 }

@@ -21,20 +21,34 @@ pub(super) fn etags(
     let cid = &resolved.cid;
     Ok(match request.format {
         Some(Format::Car) => {
-            vec![request.car.etag(&resolved.to_path(Encoder::default()), path_blocks, resolved.cid)]
+            vec![request.car.etag(
+                &resolved.to_path(Encoder::default()),
+                path_blocks,
+                resolved.cid,
+            )]
         }
         Some(Format::Raw | Format::Tar) => vec![headers::etag(cid, request.format)],
         Some(Format::DagJson | Format::DagCbor) => {
-            vec![headers::etag(cid, Some(block::document_format(native_format, request)?))]
+            vec![headers::etag(
+                cid,
+                Some(block::document_format(native_format, request)?),
+            )]
         }
         _ if native_format.is_none() => vec![headers::etag(cid, None), listing::etag(cid)],
         _ if block::is_previewed(native_format, request) => vec![preview::etag(cid)],
-        _ => vec![headers::etag(cid, Some(block::document_format(native_format, request)?))],
+        _ => vec![headers::etag(
+            cid,
+            Some(block::document_format(native_format, request)?),
+        )],
     })
 }
 
 /// Builds the 304 Not Modified response, with its `ETag` and `Cache-Control` headers.
-pub(super) fn not_modified(etag: &str, resolved: &Resolved, request: &ContentRequest<'_>) -> Response {
+pub(super) fn not_modified(
+    etag: &str,
+    resolved: &Resolved,
+    request: &ContentRequest<'_>,
+) -> Response {
     let mut response = respond::empty(StatusCode::NOT_MODIFIED);
     let headers = response.headers_mut();
     let cache_policy = match () {

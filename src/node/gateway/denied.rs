@@ -24,7 +24,9 @@ pub(super) async fn check(
     resolved: &Resolved,
     request: &ContentRequest<'_>,
 ) -> Result<(), Error> {
-    let Some(filter) = source.filter() else { return Ok(()) };
+    let Some(filter) = source.filter() else {
+        return Ok(());
+    };
     let source = source.unrecorded();
     source.enter_resolved(path, resolved).await?;
     let mut target = resolved.cid;
@@ -54,14 +56,28 @@ pub(super) fn enter_target(
     target: &Path,
     request: &ContentRequest<'_>,
 ) -> Result<(), Error> {
-    let Some(filter) = source.filter() else { return Ok(()) };
-    if let (Path::Mutable { name, .. }, Path::Immutable { segments, .. }) = (&request.path, target) {
-        filter.enter(&Path::Mutable { name: name.clone(), segments: segments.clone() })?;
+    let Some(filter) = source.filter() else {
+        return Ok(());
+    };
+    if let (Path::Mutable { name, .. }, Path::Immutable { segments, .. }) = (&request.path, target)
+    {
+        filter.enter(&Path::Mutable {
+            name: name.clone(),
+            segments: segments.clone(),
+        })?;
     }
     Ok(filter.enter(target)?)
 }
 
 fn below(root: crate::Cid, segments: &[&str]) -> Path {
-    let segments = segments.iter().map(|segment| (*segment).to_owned()).collect();
-    Path::Immutable { namespace: Namespace::Ipfs, root, inlined: None, segments }
+    let segments = segments
+        .iter()
+        .map(|segment| (*segment).to_owned())
+        .collect();
+    Path::Immutable {
+        namespace: Namespace::Ipfs,
+        root,
+        inlined: None,
+        segments,
+    }
 }

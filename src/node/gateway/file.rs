@@ -26,9 +26,15 @@ pub(super) async fn serve(
     };
     let filename = request.filename();
     let filename = filename.as_str();
-    let name = if filename.is_empty() || request.is_site { name } else { filename };
+    let name = if filename.is_empty() || request.is_site {
+        name
+    } else {
+        filename
+    };
     // The blocks at both ends of a range are read whole.
-    let n_bytes = (part.range.end - part.range.start).saturating_add(SHORT_BYTES).min(entry.size);
+    let n_bytes = (part.range.end - part.range.start)
+        .saturating_add(SHORT_BYTES)
+        .min(entry.size);
     let prefetch = request.reserve_file(n_bytes).await?;
     let kind = match media_type::by_name(name) {
         Some(kind) => Some(kind),
@@ -39,8 +45,12 @@ pub(super) async fn serve(
     let body = match request.is_head {
         true => Body::empty(),
         false => {
-            let pieces =
-                unixfs::bytes_with_prefetch(source.reader(), entry.cid, part.range.clone(), prefetch);
+            let pieces = unixfs::bytes_with_prefetch(
+                source.reader(),
+                entry.cid,
+                part.range.clone(),
+                prefetch,
+            );
             prefetched_body(pieces, 1).await?
         }
     };

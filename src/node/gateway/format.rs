@@ -29,7 +29,11 @@ const ALL: [(Format, &str, &str); 8] = [
     (Format::Cbor, "cbor", "application/cbor"),
     (Format::DagJson, "dag-json", "application/vnd.ipld.dag-json"),
     (Format::DagCbor, "dag-cbor", "application/vnd.ipld.dag-cbor"),
-    (Format::Record, "ipns-record", "application/vnd.ipfs.ipns-record"),
+    (
+        Format::Record,
+        "ipns-record",
+        "application/vnd.ipfs.ipns-record",
+    ),
 ];
 
 impl Format {
@@ -37,16 +41,24 @@ impl Format {
     pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Option<Self>, GatewayError> {
         let wanted = query.get("format");
         if !wanted.is_empty() {
-            let found = ALL.iter().find(|(_, query_value, _)| *query_value == wanted);
-            let refused =
-                || GatewayError::new(StatusCode::BAD_REQUEST, format!("unsupported format {wanted:?}"));
+            let found = ALL
+                .iter()
+                .find(|(_, query_value, _)| *query_value == wanted);
+            let refused = || {
+                GatewayError::new(
+                    StatusCode::BAD_REQUEST,
+                    format!("unsupported format {wanted:?}"),
+                )
+            };
             return found.map(|(format, ..)| Some(*format)).ok_or_else(refused);
         }
         for kind in accepted(headers) {
             if let Some((format, ..)) = ALL.iter().find(|(_, _, known)| *known == kind) {
                 return Ok(Some(*format));
             }
-            if kind.starts_with("application/vnd.ipld.") || kind.starts_with("application/vnd.ipfs.") {
+            if kind.starts_with("application/vnd.ipld.")
+                || kind.starts_with("application/vnd.ipfs.")
+            {
                 let message = format!("unsupported response format requested: {kind}");
                 return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
             }
@@ -83,7 +95,10 @@ impl Format {
 
 /// Returns the media types in the `Accept` header, without their parameters.
 fn accepted(headers: &HeaderMap) -> impl Iterator<Item = String> {
-    let lines = headers.get_all(ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
+    let lines = headers
+        .get_all(ACCEPT)
+        .into_iter()
+        .filter_map(|value| value.to_str().ok());
     lines.flat_map(|line| line.split(',')).map(|kind| {
         let essence = kind.split(';').next().unwrap_or_default();
         essence.trim().to_ascii_lowercase()
@@ -107,8 +122,14 @@ mod tests {
         };
         let browser = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
         assert_eq!(of("", browser), Ok(None));
-        assert_eq!(of("format=car", "application/vnd.ipld.raw"), Ok(Some(Format::Car)));
-        assert_eq!(of("", "text/plain, application/vnd.ipld.CAR; dups=y"), Ok(Some(Format::Car)));
+        assert_eq!(
+            of("format=car", "application/vnd.ipld.raw"),
+            Ok(Some(Format::Car))
+        );
+        assert_eq!(
+            of("", "text/plain, application/vnd.ipld.CAR; dups=y"),
+            Ok(Some(Format::Car))
+        );
         assert_eq!(of("", "application/json"), Ok(Some(Format::Json)));
         assert_eq!(of("", "application/vnd.ipld.nothing"), Err(400));
         assert_eq!(of("format=zip", "*/*"), Err(400));

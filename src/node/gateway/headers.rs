@@ -16,7 +16,13 @@ pub(super) fn escape(path: &str) -> String {
 
 /// Returns the entity tag of a block or file in the given response format.
 pub(super) fn etag(cid: &Cid, format: Option<Format>) -> String {
-    let kind = format.map(|format| format.content_type().rsplit(['/', '.']).next().unwrap_or_default());
+    let kind = format.map(|format| {
+        format
+            .content_type()
+            .rsplit(['/', '.'])
+            .next()
+            .unwrap_or_default()
+    });
     match (format, kind) {
         (Some(Format::Tar), Some(kind)) => format!("W/\"{cid}.{kind}\""),
         (_, Some(kind)) => format!("\"{cid}.{kind}\""),
@@ -26,17 +32,29 @@ pub(super) fn etag(cid: &Cid, format: Option<Format>) -> String {
 
 /// Builds a `Cache-Control` value with `max-age` and optionally `stale-while-revalidate`. Returns `None` if the maximum
 /// age is unknown or zero.
-pub(super) fn cache_control(max_age: Option<Duration>, stale: Option<Duration>) -> Option<HeaderValue> {
-    let secs = max_age.map(|max_age| max_age.as_secs()).filter(|secs| *secs > 0)?;
+pub(super) fn cache_control(
+    max_age: Option<Duration>,
+    stale: Option<Duration>,
+) -> Option<HeaderValue> {
+    let secs = max_age
+        .map(|max_age| max_age.as_secs())
+        .filter(|secs| *secs > 0)?;
     let stale = stale.map(|stale| format!(", stale-while-revalidate={}", stale.as_secs()));
-    HeaderValue::try_from(format!("public, max-age={secs}{}", stale.unwrap_or_default())).ok()
+    HeaderValue::try_from(format!(
+        "public, max-age={secs}{}",
+        stale.unwrap_or_default()
+    ))
+    .ok()
 }
 
 /// Makes caches revalidate a response by its `ETag` before each use. Browsers would otherwise keep a redirect for ever.
 /// `Last-Modified` is removed, because a rollback makes it go backwards.
 pub(super) fn require_revalidation(headers: &mut HeaderMap) {
     headers.remove(LAST_MODIFIED);
-    if headers.get(CACHE_CONTROL).is_none_or(|policy| policy != "no-store") {
+    if headers
+        .get(CACHE_CONTROL)
+        .is_none_or(|policy| policy != "no-store")
+    {
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     }
 }
@@ -51,7 +69,11 @@ pub(super) enum Disposition {
 impl Disposition {
     /// Returns the disposition that the `download` query parameter requests.
     pub(super) fn of(query: &Query) -> Self {
-        if query.get("download") == "true" { Self::Attachment } else { Self::Inline }
+        if query.get("download") == "true" {
+            Self::Attachment
+        } else {
+            Self::Inline
+        }
     }
 
     /// Builds the `Content-Disposition` value, with the file name in both ASCII and UTF-8.
@@ -60,15 +82,28 @@ impl Disposition {
             Self::Inline => "inline",
             Self::Attachment => "attachment",
         };
-        let plain: String = name.chars().map(|char| if char.is_ascii() { char } else { '_' }).collect();
-        let (plain, encoded) = (path_escape(&plain), path_escape_raw(&byte_text::to_bytes(name)));
-        HeaderValue::try_from(format!("{disposition}; filename=\"{plain}\"; filename*=UTF-8''{encoded}")).ok()
+        let plain: String = name
+            .chars()
+            .map(|char| if char.is_ascii() { char } else { '_' })
+            .collect();
+        let (plain, encoded) = (
+            path_escape(&plain),
+            path_escape_raw(&byte_text::to_bytes(name)),
+        );
+        HeaderValue::try_from(format!(
+            "{disposition}; filename=\"{plain}\"; filename*=UTF-8''{encoded}"
+        ))
+        .ok()
     }
 }
 
 /// Returns the file name of a content path, or an empty string if the path ends at its root CID or domain.
 pub(super) fn file_name(path: &str) -> &str {
-    path.split('/').filter(|segment| !segment.is_empty()).skip(2).last().unwrap_or_default()
+    path.split('/')
+        .filter(|segment| !segment.is_empty())
+        .skip(2)
+        .last()
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -77,7 +112,10 @@ mod tests {
 
     #[test]
     fn escaped_paths_and_etags_match_go() {
-        assert_eq!(escape("/a b+c=d/%2C/\u{105}?#"), "/a%20b+c=d/%252C/%C4%85%3F%23");
+        assert_eq!(
+            escape("/a b+c=d/%2C/\u{105}?#"),
+            "/a%20b+c=d/%252C/%C4%85%3F%23"
+        );
         let cid: Cid = "bafkqaaa".parse().unwrap();
         for (format, expected) in [
             (None, "\"bafkqaaa\""),
@@ -91,7 +129,9 @@ mod tests {
 
     #[test]
     fn content_disposition_matches_go() {
-        let header = Disposition::Attachment.header("\u{442}est &\"a\".png").unwrap();
+        let header = Disposition::Attachment
+            .header("\u{442}est &\"a\".png")
+            .unwrap();
         let expected = "attachment; filename=\"_est%20&%22a%22.png\"; \
                         filename*=UTF-8''%D1%82est%20&%22a%22.png";
         assert_eq!(header.to_str().unwrap(), expected);

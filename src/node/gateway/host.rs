@@ -72,7 +72,10 @@ pub(super) struct Hosts {
 
 impl Hosts {
     pub(super) fn new(gateways: BTreeMap<String, PublicGateway>, has_websites: bool) -> Self {
-        Self { gateways, has_websites }
+        Self {
+            gateways,
+            has_websites,
+        }
     }
 
     /// Routes a request by its host and its percent-decoded `path`.
@@ -95,7 +98,11 @@ impl Hosts {
             let allows_deserialized = gateway.deserialized_responses;
             if !serves(gateway, path) {
                 let is_website = !gateway.no_dnslink && links.has(without_port(&host)).await;
-                return Ok(if is_website { website(&host, allows_deserialized) } else { Route::Missing });
+                return Ok(if is_website {
+                    website(&host, allows_deserialized)
+                } else {
+                    Route::Missing
+                });
             }
             if gateway.use_subdomains
                 && let Some(location) =
@@ -103,7 +110,11 @@ impl Hosts {
             {
                 return Ok(Route::Moved(location));
             }
-            return Ok(Route::Content { path: path.to_owned(), origin: Origin::Shared, allows_deserialized });
+            return Ok(Route::Content {
+                path: path.to_owned(),
+                origin: Origin::Shared,
+                allows_deserialized,
+            });
         }
         if let Some(subdomain) = self.subdomain(&host) {
             return subdomain.route(links, head, path).await;
@@ -111,7 +122,11 @@ impl Hosts {
         if self.has_websites && links.has(without_port(&host)).await {
             return Ok(website(&host, true));
         }
-        Ok(Route::Content { path: path.to_owned(), origin: Origin::Shared, allows_deserialized: true })
+        Ok(Route::Content {
+            path: path.to_owned(),
+            origin: Origin::Shared,
+            allows_deserialized: true,
+        })
     }
 
     /// Returns whether a host is a configured gateway or one of its content subdomains.
@@ -132,8 +147,13 @@ impl Hosts {
         let name = without_port(&host);
         let exact = self.gateways.get(&host).or_else(|| self.gateways.get(name));
         exact.or_else(|| {
-            let mut patterns = self.gateways.iter().filter(|(pattern, _)| pattern.contains('*'));
-            patterns.find(|(pattern, _)| matches(pattern, name)).map(|(_, gateway)| gateway)
+            let mut patterns = self
+                .gateways
+                .iter()
+                .filter(|(pattern, _)| pattern.contains('*'));
+            patterns
+                .find(|(pattern, _)| matches(pattern, name))
+                .map(|(_, gateway)| gateway)
         })
     }
 
@@ -143,8 +163,15 @@ impl Hosts {
         // The shortest gateway suffix is tried first, because `ROOT` in `ROOT.NAMESPACE.GATEWAY` may contain dots too.
         dots.windows(2).rev().find_map(|pair| {
             let (namespace, gateway_host) = (&host[pair[0] + 1..pair[1]], &host[pair[1] + 1..]);
-            let gateway = self.find(gateway_host).filter(|_| NAMESPACES.contains(&namespace))?;
-            Some(Subdomain { root: &host[..pair[0]], namespace, gateway_host, gateway })
+            let gateway = self
+                .find(gateway_host)
+                .filter(|_| NAMESPACES.contains(&namespace))?;
+            Some(Subdomain {
+                root: &host[..pair[0]],
+                namespace,
+                gateway_host,
+                gateway,
+            })
         })
     }
 }
@@ -159,8 +186,18 @@ struct Subdomain<'a> {
 }
 
 impl Subdomain<'_> {
-    async fn route(&self, links: &DnsLinks, head: &Parts, path: &str) -> Result<Route, GatewayError> {
-        let Self { root, namespace, gateway_host, gateway } = *self;
+    async fn route(
+        &self,
+        links: &DnsLinks,
+        head: &Parts,
+        path: &str,
+    ) -> Result<Route, GatewayError> {
+        let Self {
+            root,
+            namespace,
+            gateway_host,
+            gateway,
+        } = *self;
         if !gateway.use_subdomains || !serves(gateway, &format!("/{namespace}/{root}")) {
             return Ok(Route::Missing);
         }
@@ -208,7 +245,11 @@ fn without_parents(path: &str) -> Cow<'_, str> {
             name => kept.push(name),
         }
     }
-    let slash = if path.ends_with('/') && !kept.is_empty() { "/" } else { "" };
+    let slash = if path.ends_with('/') && !kept.is_empty() {
+        "/"
+    } else {
+        ""
+    };
     format!("/{}{slash}", kept.join("/")).into()
 }
 
@@ -216,16 +257,30 @@ fn without_parents(path: &str) -> Cow<'_, str> {
 fn host_of(head: &Parts) -> String {
     let text = |name: &str| {
         let value = head.headers.get(name).and_then(|value| value.to_str().ok());
-        value.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
+        value
+            .map(|text| text.trim().to_owned())
+            .filter(|text| !text.is_empty())
     };
-    let requested = || head.uri.authority().map(ToString::to_string).or_else(|| text(HOST.as_str()));
-    text("x-forwarded-host").or_else(requested).unwrap_or_default()
+    let requested = || {
+        head.uri
+            .authority()
+            .map(ToString::to_string)
+            .or_else(|| text(HOST.as_str()))
+    };
+    text("x-forwarded-host")
+        .or_else(requested)
+        .unwrap_or_default()
 }
 
 /// Rejects a request that names a malformed host anywhere. Every request must pass this before it is routed.
 pub(super) fn check_request(head: &Parts) -> Result<(), GatewayError> {
-    let headers = ["host", "x-forwarded-host"].into_iter().flat_map(|name| head.headers.get_all(name));
-    let target = head.uri.authority().map(|authority| authority.as_str().as_bytes());
+    let headers = ["host", "x-forwarded-host"]
+        .into_iter()
+        .flat_map(|name| head.headers.get_all(name));
+    let target = head
+        .uri
+        .authority()
+        .map(|authority| authority.as_str().as_bytes());
     let mut hosts = headers.map(|value| value.as_bytes()).chain(target);
     let checked = hosts.try_for_each(|host| check_host(String::from_utf8_lossy(host).trim_ascii()));
     checked.map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))
@@ -234,7 +289,10 @@ pub(super) fn check_request(head: &Parts) -> Result<(), GatewayError> {
 /// Rejects a host that is too long or malformed. An HTTP/1.0 client may send none.
 fn check_host(host: &str) -> Result<(), String> {
     if host.len() > MAX_HOST_BYTES {
-        return Err(format!("the host has {} bytes, the limit is {MAX_HOST_BYTES}", host.len()));
+        return Err(format!(
+            "the host has {} bytes, the limit is {MAX_HOST_BYTES}",
+            host.len()
+        ));
     }
     if !host.is_empty() && !is_host_well_formed(host) {
         return Err(format!("{host:?} is not a host name"));
@@ -246,7 +304,10 @@ fn check_host(host: &str) -> Result<(), String> {
 fn without_port(host: &str) -> &str {
     match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((address, _)) => address,
-        None => host.split_once(':').filter(|(_, port)| !port.contains(':')).map_or(host, |(name, _)| name),
+        None => host
+            .split_once(':')
+            .filter(|(_, port)| !port.contains(':'))
+            .map_or(host, |(name, _)| name),
     }
 }
 
@@ -263,7 +324,9 @@ fn matches(pattern: &str, name: &str) -> bool {
     let is_like = |(pattern, label): (&str, &str)| match pattern.split_once('*') {
         None => pattern == label,
         Some((begin, end)) => {
-            label.len() > begin.len() + end.len() && label.starts_with(begin) && label.ends_with(end)
+            label.len() > begin.len() + end.len()
+                && label.starts_with(begin)
+                && label.ends_with(end)
         }
     };
     pattern.split('.').count() == name.split('.').count()
@@ -271,7 +334,9 @@ fn matches(pattern: &str, name: &str) -> bool {
 }
 
 fn is_https(headers: &HeaderMap) -> bool {
-    headers.get("x-forwarded-proto").is_some_and(|proto| proto.as_bytes().eq_ignore_ascii_case(b"https"))
+    headers
+        .get("x-forwarded-proto")
+        .is_some_and(|proto| proto.as_bytes().eq_ignore_ascii_case(b"https"))
 }
 
 /// Returns the subdomain URL for a content path, or `None` if the path cannot be served from a subdomain.
@@ -283,8 +348,13 @@ async fn subdomain_url(
     inlines: bool,
 ) -> Result<Option<String>, GatewayError> {
     let mut parts = path.splitn(4, '/').skip(1);
-    let (Some(namespace), Some(root)) = (parts.next(), parts.next()) else { return Ok(None) };
-    if !NAMESPACES.contains(&namespace) || root.is_empty() || without_port(host).parse::<IpAddr>().is_ok() {
+    let (Some(namespace), Some(root)) = (parts.next(), parts.next()) else {
+        return Ok(None);
+    };
+    if !NAMESPACES.contains(&namespace)
+        || root.is_empty()
+        || without_port(host).parse::<IpAddr>().is_ok()
+    {
         return Ok(None);
     }
     let is_key = matches!(namespace, "ipns" | "p2p");
@@ -314,13 +384,23 @@ async fn subdomain_url(
                 _ => root.to_owned(),
             };
             let becomes_label = (inlines || is_https) && root.contains('.');
-            if becomes_label && links.has(&root).await { inline_domain(&root)? } else { root }
+            if becomes_label && links.has(&root).await {
+                inline_domain(&root)?
+            } else {
+                root
+            }
         }
     };
     let scheme = if is_https { "https" } else { "http" };
     let rest = headers::escape(parts.next().unwrap_or_default());
-    let query = head.uri.query().map_or_else(String::new, |query| format!("?{query}"));
-    Ok(Some(format!("{scheme}://{}.{namespace}.{host}/{rest}{query}", path_escape(&root))))
+    let query = head
+        .uri
+        .query()
+        .map_or_else(String::new, |query| format!("?{query}"));
+    Ok(Some(format!(
+        "{scheme}://{}.{namespace}.{host}/{rest}{query}",
+        path_escape(&root)
+    )))
 }
 
 /// Returns a CID as a DNS label, re-encoded in base 36 if `text` is too long.
@@ -328,7 +408,10 @@ fn label(text: &str, cid: &Cid) -> Result<String, GatewayError> {
     if text.len() <= MAX_LABEL {
         return Ok(text.to_owned());
     }
-    let shorter = multibase::encode(Base::Base36Lower, Cid::new_v1(cid.codec(), *cid.hash()).to_bytes());
+    let shorter = multibase::encode(
+        Base::Base36Lower,
+        Cid::new_v1(cid.codec(), *cid.hash()).to_bytes(),
+    );
     if shorter.len() <= MAX_LABEL {
         return Ok(shorter);
     }
@@ -347,8 +430,9 @@ fn inline_domain(domain: &str) -> Result<String, GatewayError> {
     if label.len() <= MAX_LABEL {
         return Ok(label);
     }
-    let message =
-        format!("inlined DNSLink incompatible with DNS label length limit of {MAX_LABEL}: {label:?}");
+    let message = format!(
+        "inlined DNSLink incompatible with DNS label length limit of {MAX_LABEL}: {label:?}"
+    );
     Err(GatewayError::new(StatusCode::BAD_REQUEST, message))
 }
 

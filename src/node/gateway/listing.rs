@@ -35,8 +35,15 @@ pub(super) fn etag(cid: &Cid) -> String {
 }
 
 /// Returns the `Cache-Control` value for a generated page.
-pub(super) fn cache_policy(resolved: &Resolved, request: &ContentRequest<'_>) -> Option<HeaderValue> {
-    let max_age = if request.is_mutable() { resolved.max_age } else { Some(LISTING_AGE) };
+pub(super) fn cache_policy(
+    resolved: &Resolved,
+    request: &ContentRequest<'_>,
+) -> Option<HeaderValue> {
+    let max_age = if request.is_mutable() {
+        resolved.max_age
+    } else {
+        Some(LISTING_AGE)
+    };
     headers::cache_control(max_age, Some(STALE_AGE))
 }
 
@@ -51,7 +58,12 @@ pub(super) async fn serve(
         return redirect(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
     }
     let segments = vec!["index.html".to_owned()];
-    let index = Path::Immutable { namespace: Namespace::Ipfs, root: entry.cid, inlined: None, segments };
+    let index = Path::Immutable {
+        namespace: Namespace::Ipfs,
+        root: entry.cid,
+        inlined: None,
+        segments,
+    };
     match source.resolve(&index).await {
         Ok(found) => {
             let index = unixfs::stat(source, found.cid).await?;
@@ -69,13 +81,17 @@ pub(super) async fn serve(
     let mut response = match request.is_head {
         true => respond::empty(StatusCode::OK),
         false => {
-            request.reserve(source.size(entry.cid).await?.saturating_mul(MARKUP_FACTOR)).await?;
+            request
+                .reserve(source.size(entry.cid).await?.saturating_mul(MARKUP_FACTOR))
+                .await?;
             pages::response(page(source, entry, request).await?)
         }
     };
     if request.is_head {
         let html = HeaderValue::from_static("text/html; charset=utf-8");
-        response.headers_mut().insert(http::header::CONTENT_TYPE, html);
+        response
+            .headers_mut()
+            .insert(http::header::CONTENT_TYPE, html);
     }
     if let Ok(etag) = HeaderValue::from_str(&etag(&entry.cid)) {
         response.headers_mut().insert(ETAG, etag);
@@ -86,9 +102,17 @@ pub(super) async fn serve(
     Ok(response)
 }
 
-async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> Result<String, Error> {
+async fn page(
+    source: &Source,
+    entry: &Entry,
+    request: &ContentRequest<'_>,
+) -> Result<String, Error> {
     let directory_url = headers::escape(&format!("/{}", request.url_path.trim_matches('/')));
-    let directory_url = if directory_url == "/" { directory_url } else { format!("{directory_url}/") };
+    let directory_url = if directory_url == "/" {
+        directory_url
+    } else {
+        format!("{directory_url}/")
+    };
     let directory_url = pages::escape(&directory_url);
     let (mut rows, mut n_bytes, mut has_more) = (Vec::new(), 0, false);
     if let Some(mut entries) = Entries::open(source, entry.cid).await? {
@@ -116,8 +140,11 @@ async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> R
         size::bytes(entry.total)
     );
     if request.is_below_root() {
-        writeln!(body, "<tr><td><a href=\"{directory_url}..\">..</a></td><td></td><td></td></tr>")
-            .unwrap_or_default();
+        writeln!(
+            body,
+            "<tr><td><a href=\"{directory_url}..\">..</a></td><td></td><td></td></tr>"
+        )
+        .unwrap_or_default();
     }
     body.extend(rows.iter().map(|(_, row)| row.as_str()));
     body.push_str("</table>\n");
@@ -136,12 +163,15 @@ async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> R
 
 /// Renders the table row of a directory entry. `directory_url` is the directory's URL, escaped for HTML.
 fn row(link: &PbLink, directory_url: &str, request: &ContentRequest<'_>) -> String {
-    let cid = link
-        .long_cid
-        .as_deref()
-        .map_or_else(|| link.cid.to_string(), |long| multibase::encode(multibase::Base::Base32Lower, long));
+    let cid = link.long_cid.as_deref().map_or_else(
+        || link.cid.to_string(),
+        |long| multibase::encode(multibase::Base::Base32Lower, long),
+    );
     // The file name is escaped twice, as in Kubo's directory listings.
-    let filename = format!("?filename={}", query::escape(&query::escape_path(&link.name)));
+    let filename = format!(
+        "?filename={}",
+        query::escape(&query::escape_path(&link.name))
+    );
     format!(
         "<tr><td><a href=\"{directory_url}{}\">{}</a></td><td>{}</td><td>{}</td></tr>\n",
         pages::escape(&query::path_escape_raw(&link.name)),
@@ -155,9 +185,13 @@ fn row(link: &PbLink, directory_url: &str, request: &ContentRequest<'_>) -> Stri
 fn abbreviate(cid: &str) -> String {
     match (
         cid.get(..ABBREVIATED_CHARS),
-        cid.len().checked_sub(ABBREVIATED_CHARS).and_then(|at| cid.get(at..)),
+        cid.len()
+            .checked_sub(ABBREVIATED_CHARS)
+            .and_then(|at| cid.get(at..)),
     ) {
-        (Some(begin), Some(end)) if cid.len() > 2 * ABBREVIATED_CHARS => format!("{begin}\u{2026}{end}"),
+        (Some(begin), Some(end)) if cid.len() > 2 * ABBREVIATED_CHARS => {
+            format!("{begin}\u{2026}{end}")
+        }
         _ => cid.to_owned(),
     }
 }

@@ -19,9 +19,18 @@ const BUILT_IN: &[(&str, &[&str])] = &[
     ("application/vnd.android.package-archive", &["apk"]),
     ("application/vnd.ms-excel", &["xls"]),
     ("application/vnd.ms-powerpoint", &["ppt"]),
-    ("application/vnd.openxmlformats-officedocument.presentationml.presentation", &["pptx"]),
-    ("application/vnd.openxmlformats-officedocument.spreadsheetml.sheet", &["xlsx"]),
-    ("application/vnd.openxmlformats-officedocument.wordprocessingml.document", &["docx"]),
+    (
+        "application/vnd.openxmlformats-officedocument.presentationml.presentation",
+        &["pptx"],
+    ),
+    (
+        "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
+        &["xlsx"],
+    ),
+    (
+        "application/vnd.openxmlformats-officedocument.wordprocessingml.document",
+        &["docx"],
+    ),
     ("application/wasm", &["wasm"]),
     ("application/xhtml+xml", &["xht", "xhtml"]),
     ("application/zip", &["zip"]),
@@ -58,8 +67,12 @@ const BUILT_IN: &[(&str, &[&str])] = &[
 /// Paths of the freedesktop.org database. The first one that exists is used.
 const GLOB_FILES: [&str; 2] = ["/usr/local/share/mime/globs2", "/usr/share/mime/globs2"];
 /// Paths of tables in Apache's format, which are used if there is no freedesktop.org database.
-const TYPE_FILES: [&str; 4] =
-    ["/etc/mime.types", "/etc/apache2/mime.types", "/etc/apache/mime.types", "/etc/httpd/conf/mime.types"];
+const TYPE_FILES: [&str; 4] = [
+    "/etc/mime.types",
+    "/etc/apache2/mime.types",
+    "/etc/apache/mime.types",
+    "/etc/httpd/conf/mime.types",
+];
 
 /// The table of this machine. The first request reads it, which is a small, single blocking read.
 static TABLE: LazyLock<Table> = LazyLock::new(|| {
@@ -67,7 +80,10 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     let read = |path: &&str| std::fs::read_to_string(path).ok();
     match GLOB_FILES.iter().find_map(read) {
         Some(globs) => table.add_globs(&globs),
-        None => TYPE_FILES.iter().filter_map(read).for_each(|types| table.add_types(&types)),
+        None => TYPE_FILES
+            .iter()
+            .filter_map(read)
+            .for_each(|types| table.add_types(&types)),
     }
     table
 });
@@ -83,7 +99,9 @@ struct Table(HashMap<String, String>);
 impl Table {
     fn built_in() -> Self {
         let pairs = BUILT_IN.iter().flat_map(|(kind, extensions)| {
-            extensions.iter().map(|extension| ((*extension).to_owned(), (*kind).to_owned()))
+            extensions
+                .iter()
+                .map(|extension| ((*extension).to_owned(), (*kind).to_owned()))
         });
         Self(pairs.collect())
     }
@@ -95,7 +113,9 @@ impl Table {
             if let (Some(kind), Some(glob)) = (fields.next(), fields.next())
                 && let Some(extension) = glob.strip_prefix("*.")
             {
-                self.0.entry(extension.to_owned()).or_insert_with(|| kind.to_owned());
+                self.0
+                    .entry(extension.to_owned())
+                    .or_insert_with(|| kind.to_owned());
             }
         }
     }
@@ -103,19 +123,29 @@ impl Table {
     /// Adds lines of the form `TYPE EXTENSION...`. The last type of an extension wins.
     fn add_types(&mut self, text: &str) {
         for line in text.lines() {
-            let mut words = line.split_whitespace().take_while(|word| !word.starts_with('#'));
+            let mut words = line
+                .split_whitespace()
+                .take_while(|word| !word.starts_with('#'));
             if let Some(kind) = words.next() {
-                self.0.extend(words.map(|extension| (extension.to_owned(), kind.to_owned())));
+                self.0
+                    .extend(words.map(|extension| (extension.to_owned(), kind.to_owned())));
             }
         }
     }
 
     fn content_type(&self, name: &str) -> Option<String> {
         let (_, extension) = name.rsplit_once('.')?;
-        let kind = self.0.get(extension).or_else(|| self.0.get(&extension.to_lowercase()))?;
+        let kind = self
+            .0
+            .get(extension)
+            .or_else(|| self.0.get(&extension.to_lowercase()))?;
         // An HTML page declares its own encoding.
         let has_charset = kind.starts_with("text/") && kind != "text/html";
-        Some(if has_charset { format!("{}; charset=utf-8", kind.to_lowercase()) } else { kind.clone() })
+        Some(if has_charset {
+            format!("{}; charset=utf-8", kind.to_lowercase())
+        } else {
+            kind.clone()
+        })
     }
 }
 
@@ -144,14 +174,32 @@ mod tests {
         (b"\n<html\n  lang=\"en\">", "text/html"),
         (b"<pre>a", TEXT),
         (b"<svg>", TEXT),
-        (b"<svg a='>'\n xmlns='http://www.w3.org/2000/svg'/>", "image/svg+xml"),
-        (b"<?xml version=\"1.0\"?>\n<!-- c -->\n<svg>", "image/svg+xml"),
+        (
+            b"<svg a='>'\n xmlns='http://www.w3.org/2000/svg'/>",
+            "image/svg+xml",
+        ),
+        (
+            b"<?xml version=\"1.0\"?>\n<!-- c -->\n<svg>",
+            "image/svg+xml",
+        ),
         (b"<?xml version=\"1.0\"?><a/>", "text/xml; charset=utf-8"),
-        (b"<?xml version='1.0' encoding='ISO-8859-1'?><a/>", "text/xml; charset=ISO-8859-1"),
+        (
+            b"<?xml version='1.0' encoding='ISO-8859-1'?><a/>",
+            "text/xml; charset=ISO-8859-1",
+        ),
         (b"<?xml version=\"1.0\"?><rss>", "application/rss+xml"),
-        (b"<?xml version=\"1.0\"?><feed xmlns=\"http://www.w3.org/2005/Atom\">", "application/atom+xml"),
-        (b"<?xml version=\"1.0\"?><!DOCTYPE html>", "application/xhtml+xml"),
-        (b"{\"a\": [1, 2e3, null,], \"b\": {\"type\": \"Point\"}}", "application/json"),
+        (
+            b"<?xml version=\"1.0\"?><feed xmlns=\"http://www.w3.org/2005/Atom\">",
+            "application/atom+xml",
+        ),
+        (
+            b"<?xml version=\"1.0\"?><!DOCTYPE html>",
+            "application/xhtml+xml",
+        ),
+        (
+            b"{\"a\": [1, 2e3, null,], \"b\": {\"type\": \"Point\"}}",
+            "application/json",
+        ),
         (b"{\"a\": 1", TEXT),
         (b"[section]\na=1\n", TEXT),
         (b"{\"type\": \"Point\"}", "application/geo+json"),
@@ -162,7 +210,10 @@ mod tests {
         (b"a,b\n1\n", TEXT),
         (b"#!/bin/sh\n", "text/x-shellscript"),
         (b"#!/usr/bin/env python3\n", "text/x-python"),
-        (b"1\n00:00:01,000 --> 00:00:02,000\nhi\n", "application/x-subrip"),
+        (
+            b"1\n00:00:01,000 --> 00:00:02,000\nhi\n",
+            "application/x-subrip",
+        ),
         (b"From: a\nTo: b\n\nhi", "message/rfc822"),
         (b"%PDF-1.7", "application/pdf"),
         (b"\x89PNG\r\n\x1a\n0000", "image/png"),
@@ -173,16 +224,30 @@ mod tests {
         (b"wOF2\0\x01\0\0", "font/woff2"),
         (b"\0asm\x01\0\0\0", "application/wasm"),
         (b"\x28\xb5\x2f\xfd\0", "application/zstd"),
-        (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "application/x-ole-storage"),
-        (b"PK\x03\x04......................\x01\0\0\0a", "application/zip"),
-        (b"PK\x03\x04......................\x09\0\0\0META-INF/", "application/java-archive"),
-        (b"PK\x03\x04......................\x08\0\0\0mimetypeapplication/epub+zip", "application/epub+zip"),
+        (
+            b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1",
+            "application/x-ole-storage",
+        ),
+        (
+            b"PK\x03\x04......................\x01\0\0\0a",
+            "application/zip",
+        ),
+        (
+            b"PK\x03\x04......................\x09\0\0\0META-INF/",
+            "application/java-archive",
+        ),
+        (
+            b"PK\x03\x04......................\x08\0\0\0mimetypeapplication/epub+zip",
+            "application/epub+zip",
+        ),
     ];
 
     #[test]
     fn extension_gives_the_type() {
         let mut table = Table::built_in();
-        table.add_globs("# a:b:*.c\n50:text/markdown:*.md\n40:text/other:*.md\n50:text/other:*.json\n");
+        table.add_globs(
+            "# a:b:*.c\n50:text/markdown:*.md\n40:text/other:*.md\n50:text/other:*.json\n",
+        );
         table.add_types("# a b\nfont/woff2 woff2 # c\n");
         for (name, expected) in [
             ("a.txt", Some(TEXT)),
@@ -202,21 +267,34 @@ mod tests {
     #[test]
     fn content_gives_the_same_type_as_in_kubo() {
         for (bytes, expected) in SAMPLES {
-            assert_eq!(sniff::media_type(bytes), *expected, "{}", bytes.escape_ascii());
+            assert_eq!(
+                sniff::media_type(bytes),
+                *expected,
+                "{}",
+                bytes.escape_ascii()
+            );
         }
     }
 
     #[test]
     fn type_does_not_depend_on_where_the_sample_ends() {
         for (start, item, expected) in [
-            ("[", "{\"a\\\"\": [-1.5e-3, true, null]},\n", "application/json"),
+            (
+                "[",
+                "{\"a\\\"\": [-1.5e-3, true, null]},\n",
+                "application/json",
+            ),
             ("{}\n", "{\"a\": false}\n", "application/x-ndjson"),
             ("a,b\n", "\"1,2\",3\n", "text/csv"),
             ("a", "\u{8a9e}", TEXT),
         ] {
             for shift in 0..item.len() {
                 let file = format!("{}{start}{}", " ".repeat(shift), item.repeat(SAMPLE_BYTES));
-                assert_eq!(sniff::media_type(&file.as_bytes()[..SAMPLE_BYTES]), expected, "{item} {shift}");
+                assert_eq!(
+                    sniff::media_type(&file.as_bytes()[..SAMPLE_BYTES]),
+                    expected,
+                    "{item} {shift}"
+                );
             }
         }
     }
@@ -235,12 +313,19 @@ mod tests {
             let mut bytes = Vec::new();
             for _ in 0..3 {
                 let sample = SAMPLES[chance.below(SAMPLES.len())].0;
-                let start = if bytes.is_empty() { 0 } else { chance.below(sample.len() + 1) };
+                let start = if bytes.is_empty() {
+                    0
+                } else {
+                    chance.below(sample.len() + 1)
+                };
                 bytes.extend(sample[start..].iter().take(chance.below(80)));
             }
             let kind = sniff::media_type(&bytes);
             let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/+-._".contains(&byte);
-            assert!(kind.replacen("; charset=", "", 1).bytes().all(is_plain), "{kind}");
+            assert!(
+                kind.replacen("; charset=", "", 1).bytes().all(is_plain),
+                "{kind}"
+            );
         }
     }
 }

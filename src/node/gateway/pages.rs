@@ -20,8 +20,12 @@ const STYLE: &str = include_str!("page.css");
 /// preceding path, so the size grows quadratically.
 const MAX_LINKED_BYTES: usize = 1 << 20;
 /// The source files that determine the appearance of generated pages.
-const SOURCES: [&str; 4] =
-    [STYLE, include_str!("pages.rs"), include_str!("listing.rs"), include_str!("preview.rs")];
+const SOURCES: [&str; 4] = [
+    STYLE,
+    include_str!("pages.rs"),
+    include_str!("listing.rs"),
+    include_str!("preview.rs"),
+];
 
 /// Hash of [`SOURCES`] for entity tags, so that a new version of the page layout invalidates cached pages.
 pub(super) static LAYOUT_VERSION: LazyLock<String> =
@@ -38,7 +42,11 @@ pub(super) fn escape(text: &str) -> String {
             '"' => out.push_str("&#34;"),
             '\'' => out.push_str("&#39;"),
             // Control characters are invisible and bidirectional overrides can spoof a name, so both are replaced.
-            '\0'..='\x08' | '\x0b'..='\x1f' | '\x7f' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+            '\0'..='\x08'
+            | '\x0b'..='\x1f'
+            | '\x7f'
+            | '\u{202a}'..='\u{202e}'
+            | '\u{2066}'..='\u{2069}' => {
                 out.push('\u{fffd}');
             }
             other => out.push(other),
@@ -60,16 +68,23 @@ pub(super) fn page(title: &str, body: &str) -> String {
 /// Renders an HTML error page.
 pub(super) fn error(status: StatusCode, message: &str) -> String {
     let title = status.to_string();
-    page(&title, &format!("<h1>{}</h1>\n<p>{}</p>\n", escape(&title), escape(message)))
+    page(
+        &title,
+        &format!("<h1>{}</h1>\n<p>{}</p>\n", escape(&title), escape(message)),
+    )
 }
 
 /// Builds the response for a generated HTML page, with a restrictive content security policy.
 pub(super) fn response(page: String) -> Response {
     let mut response = Response::new(Body::whole(page));
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+    headers.insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("text/html; charset=utf-8"),
+    );
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    let policy = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
+    let policy =
+        "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
     response
 }
@@ -77,10 +92,17 @@ pub(super) fn response(page: String) -> Response {
 /// Renders the content path as breadcrumbs, with a link for each segment.
 pub(super) fn breadcrumbs(request: &ContentRequest<'_>) -> String {
     let gateway = escape(&request.link_prefix());
-    let mut segments = request.text.split('/').filter(|segment| !segment.is_empty());
+    let mut segments = request
+        .text
+        .split('/')
+        .filter(|segment| !segment.is_empty());
     let mut out = format!("/{}", segments.next().unwrap_or_default());
     // On a DNSLink website, URLs omit the namespace and the root of the content path.
-    let mut href = if request.is_website() { String::new() } else { out.clone() };
+    let mut href = if request.is_website() {
+        String::new()
+    } else {
+        out.clone()
+    };
     for (at, segment) in segments.enumerate() {
         let label = escape(&byte_text::printable(segment));
         if out.len() > MAX_LINKED_BYTES {
@@ -121,10 +143,19 @@ mod tests {
     fn untrusted_text_is_escaped() {
         let evil = "\"><script>alert('1')</script>&amp;\u{202e}gpj.exe\0\n";
         let escaped = escape(evil);
-        assert!(!escaped.contains(['<', '>', '"', '\'', '\0', '\u{202e}']), "{escaped}");
-        assert!(escaped.contains("&amp;amp;") && escaped.ends_with('\n'), "{escaped}");
+        assert!(
+            !escaped.contains(['<', '>', '"', '\'', '\0', '\u{202e}']),
+            "{escaped}"
+        );
+        assert!(
+            escaped.contains("&amp;amp;") && escaped.ends_with('\n'),
+            "{escaped}"
+        );
         let page = error(StatusCode::NOT_FOUND, evil);
-        assert!(page.contains("404 Not Found") && !page.contains("<script"), "{page}");
+        assert!(
+            page.contains("404 Not Found") && !page.contains("<script"),
+            "{page}"
+        );
         assert_eq!(LAYOUT_VERSION.len(), 12);
     }
 }

@@ -48,7 +48,12 @@ pub(super) fn page(
             }
         }
         Err(cause) => {
-            writeln!(body, "<p>The block cannot be shown: {}</p>", pages::escape(&cause)).unwrap_or_default();
+            writeln!(
+                body,
+                "<p>The block cannot be shown: {}</p>",
+                pages::escape(&cause)
+            )
+            .unwrap_or_default();
         }
     }
     pages::page(&request.text, &body)
@@ -56,7 +61,9 @@ pub(super) fn page(
 
 /// Renders an IPLD value recursively. The decoders limit the nesting depth, which bounds the recursion.
 fn render_value(out: &mut String, value: &Value, budget: &mut usize, request: &ContentRequest<'_>) {
-    let Some(rest) = budget.checked_sub(1) else { return };
+    let Some(rest) = budget.checked_sub(1) else {
+        return;
+    };
     *budget = rest;
     match value {
         Value::Map(entries) => {
@@ -65,7 +72,8 @@ fn render_value(out: &mut String, value: &Value, budget: &mut usize, request: &C
                 if *budget == 0 {
                     break;
                 }
-                write!(out, "<li><b>{}</b>: ", pages::escape(&truncate_text(key))).unwrap_or_default();
+                write!(out, "<li><b>{}</b>: ", pages::escape(&truncate_text(key)))
+                    .unwrap_or_default();
                 render_value(out, value, budget, request);
                 out.push_str("</li>\n");
             }
@@ -83,18 +91,31 @@ fn render_value(out: &mut String, value: &Value, budget: &mut usize, request: &C
             }
             out.push_str("</ul>\n");
         }
-        Value::Link(cid) => out.push_str(&pages::link(request, &cid.to_string(), "", &cid.to_string())),
+        Value::Link(cid) => out.push_str(&pages::link(
+            request,
+            &cid.to_string(),
+            "",
+            &cid.to_string(),
+        )),
         Value::LongLink(_, long) => {
             let cid = multibase::encode(multibase::Base::Base32Lower, long);
             out.push_str(&pages::link(request, &cid, "", &cid));
         }
         Value::Text(text) => {
-            write!(out, "<span class=\"value\">{}</span>", pages::escape(&truncate_text(text)))
-                .unwrap_or_default();
+            write!(
+                out,
+                "<span class=\"value\">{}</span>",
+                pages::escape(&truncate_text(text))
+            )
+            .unwrap_or_default();
         }
         Value::Bytes(bytes) => {
             let begin = STANDARD_NO_PAD.encode(&bytes[..bytes.len().min(MAX_BYTES)]);
-            let more = if bytes.len() > MAX_BYTES { "\u{2026}" } else { "" };
+            let more = if bytes.len() > MAX_BYTES {
+                "\u{2026}"
+            } else {
+                ""
+            };
             let n_bytes = bytes.len();
             write!(out, "<code>{begin}{more}</code> ({n_bytes} bytes)").unwrap_or_default();
         }
@@ -108,5 +129,9 @@ fn render_value(out: &mut String, value: &Value, budget: &mut usize, request: &C
 /// Truncates a text value to [`MAX_TEXT_BYTES`] and marks the truncation with an ellipsis.
 fn truncate_text(text: &[u8]) -> String {
     let begin = String::from_utf8_lossy(&text[..text.len().min(MAX_TEXT_BYTES)]);
-    if text.len() > MAX_TEXT_BYTES { format!("{begin}\u{2026}") } else { begin.into_owned() }
+    if text.len() > MAX_TEXT_BYTES {
+        format!("{begin}\u{2026}")
+    } else {
+        begin.into_owned()
+    }
 }

@@ -23,7 +23,9 @@ pub(super) async fn serve(
 ) -> Result<Response, GatewayError> {
     let refused = |message: String| GatewayError::new(StatusCode::BAD_REQUEST, message);
     let name = match &request.path {
-        Path::Immutable { .. } => return Err(refused(format!("{} is not an IPNS link", request.text))),
+        Path::Immutable { .. } => {
+            return Err(refused(format!("{} is not an IPNS link", request.text)));
+        }
         Path::Mutable { segments, .. } if !segments.is_empty() => {
             return Err(refused(format!(
                 "{} goes on behind its name, which alone has a record",
@@ -41,11 +43,19 @@ pub(super) async fn serve(
         None => {
             let mut response = Response::new(Body::whole(signed.bytes));
             let name = format!("{name}.ipns-record");
-            set_content_headers(&mut response, Format::Record, request, Disposition::Attachment, &name);
+            set_content_headers(
+                &mut response,
+                Format::Record,
+                request,
+                Disposition::Attachment,
+                &name,
+            );
             response
         }
     };
-    if let Some(age) = headers::cache_control(Some(signed.record.cache_ttl(SystemTime::now())), None) {
+    if let Some(age) =
+        headers::cache_control(Some(signed.record.cache_ttl(SystemTime::now())), None)
+    {
         response.headers_mut().insert(CACHE_CONTROL, age);
     }
     if let Ok(etag) = HeaderValue::from_str(&etag) {

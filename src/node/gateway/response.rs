@@ -9,8 +9,8 @@ use futures::{Stream, StreamExt as _, stream};
 use http::StatusCode;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName,
-    HeaderValue, LOCATION, X_CONTENT_TYPE_OPTIONS,
+    ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap,
+    HeaderName, HeaderValue, LOCATION, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::body::{Body as _, Frame};
 use ipld::read;
@@ -26,7 +26,10 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// CORS headers of every gateway response. Go: boxo `gateway/headers.go`.
 const CORS_HEADERS: [(HeaderName, &str); 4] = [
-    (ACCESS_CONTROL_ALLOW_HEADERS, "Content-Type, Range, User-Agent, X-Requested-With"),
+    (
+        ACCESS_CONTROL_ALLOW_HEADERS,
+        "Content-Type, Range, User-Agent, X-Requested-With",
+    ),
     (ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, OPTIONS"),
     (ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
     (
@@ -46,7 +49,11 @@ pub(super) struct GatewayError {
 
 impl GatewayError {
     pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), is_missing: false }
+        Self {
+            status,
+            message: message.into(),
+            is_missing: false,
+        }
     }
 
     /// Creates the error for a path that cannot be resolved.
@@ -54,13 +61,19 @@ impl GatewayError {
         let error = Self::from(cause);
         match cause {
             Error::BadPath(_) => error,
-            _ => Self { message: format!("failed to resolve {path}: {}", error.message), ..error },
+            _ => Self {
+                message: format!("failed to resolve {path}: {}", error.message),
+                ..error
+            },
         }
     }
 
     /// Renders the error as an HTML page for browsers, or as a line of plain text for other clients.
     pub(super) fn into_response(self, accepts_html: bool) -> Response {
-        let (status, message) = (self.status, cluster_compat::byte_text::printable(&self.message));
+        let (status, message) = (
+            self.status,
+            cluster_compat::byte_text::printable(&self.message),
+        );
         let mut response = match accepts_html {
             true => pages::response(pages::error(status, &message)),
             false => text_response(status, &message),
@@ -68,7 +81,9 @@ impl GatewayError {
         *response.status_mut() = status;
         if status == StatusCode::GONE {
             // Caches may keep a 410 indefinitely, but a rule of the denylist can be withdrawn.
-            response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+            response
+                .headers_mut()
+                .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
         response
     }
@@ -86,7 +101,10 @@ impl From<&Error> for GatewayError {
             _ if is_unknown_version(cause) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Self { is_missing, ..Self::new(status, cause.to_string()) }
+        Self {
+            is_missing,
+            ..Self::new(status, cause.to_string())
+        }
     }
 }
 
@@ -108,7 +126,9 @@ pub(super) fn text_response(status: StatusCode, message: &str) -> Response {
     *response.status_mut() = status;
     let kind = HeaderValue::from_static("text/plain; charset=utf-8");
     response.headers_mut().insert(CONTENT_TYPE, kind);
-    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+        .headers_mut()
+        .insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }
 
@@ -116,8 +136,8 @@ pub(super) fn text_response(status: StatusCode, message: &str) -> Response {
 pub(super) fn redirect(status: StatusCode, location: &str) -> Result<Response, GatewayError> {
     let mut response = respond::empty(status);
     let location = HeaderValue::from_str(location);
-    let location =
-        location.map_err(|_| GatewayError::new(StatusCode::BAD_REQUEST, "the place cannot be named"))?;
+    let location = location
+        .map_err(|_| GatewayError::new(StatusCode::BAD_REQUEST, "the place cannot be named"))?;
     response.headers_mut().insert(LOCATION, location);
     Ok(response)
 }
@@ -183,12 +203,23 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stalled_body_is_aborted_after_the_timeout() {
         let first = stream::iter([Ok(Bytes::from_static(b"one"))]);
-        let complete = prefetched_body(first.clone(), 1).await.unwrap().collect().await.unwrap().to_bytes();
+        let complete = prefetched_body(first.clone(), 1)
+            .await
+            .unwrap()
+            .collect()
+            .await
+            .unwrap()
+            .to_bytes();
         assert_eq!(complete, "one");
-        let stuck = prefetched_body(first.chain(stream::pending()), 1).await.unwrap();
+        let stuck = prefetched_body(first.chain(stream::pending()), 1)
+            .await
+            .unwrap();
         let pieces: Vec<_> = stuck.into_data_stream().into_stream().collect().await;
         assert_eq!(pieces.len(), 2);
-        assert_eq!(pieces[1].as_ref().unwrap_err().to_string(), "no block within 30 s");
+        assert_eq!(
+            pieces[1].as_ref().unwrap_err().to_string(),
+            "no block within 30 s"
+        );
         let refused = prefetched_body(stream::iter([Err(read::Error::Stopped)]), 1).await;
         assert!(matches!(refused, Err(Error::Stopped)));
     }

@@ -15,8 +15,9 @@ use cluster_compat::http::respond::{self, Response};
 use cluster_compat::types::{Cid, Multiaddr, PeerId, check_id_length, parse_cid};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use http::header::{
-    ACCEPT, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, HeaderMap, HeaderValue, RETRY_AFTER, VARY,
+    ACCEPT, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, HeaderMap,
+    HeaderValue, RETRY_AFTER, VARY,
 };
 use http::request::Parts;
 use http::{Method, StatusCode};
@@ -72,30 +73,55 @@ impl Router {
 
     pub(super) async fn respond(&self, head: Parts, body: RequestBody) -> Response {
         let is_head = head.method == Method::HEAD;
-        let late = |_| Err(GatewayError::new(StatusCode::GATEWAY_TIMEOUT, "the request has timed out"));
-        let result = tokio::time::timeout(TIMEOUT, self.handle(head, body)).await.unwrap_or_else(late);
+        let late = |_| {
+            Err(GatewayError::new(
+                StatusCode::GATEWAY_TIMEOUT,
+                "the request has timed out",
+            ))
+        };
+        let result = tokio::time::timeout(TIMEOUT, self.handle(head, body))
+            .await
+            .unwrap_or_else(late);
         let mut response = result.unwrap_or_else(|error| error.into_response(false));
         let status = response.status();
-        let mut set = |name, value| response.headers_mut().insert(name, HeaderValue::from_static(value));
+        let mut set = |name, value| {
+            response
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value))
+        };
         set(ACCESS_CONTROL_ALLOW_ORIGIN, "*");
         set(ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, PUT, OPTIONS");
-        set(ACCESS_CONTROL_ALLOW_HEADERS, "Accept, Cache-Control, Content-Type, If-None-Match, User-Agent");
+        set(
+            ACCESS_CONTROL_ALLOW_HEADERS,
+            "Accept, Cache-Control, Content-Type, If-None-Match, User-Agent",
+        );
         set(ACCESS_CONTROL_EXPOSE_HEADERS, "Etag, Retry-After");
         set(VARY, "Accept");
-        if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
+        if matches!(
+            status,
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
+        ) {
             set(RETRY_AFTER, "5");
         }
         if status.is_client_error() || status.is_server_error() {
             set(CACHE_CONTROL, "no-store");
         }
-        if is_head { without_body(response) } else { response }
+        if is_head {
+            without_body(response)
+        } else {
+            response
+        }
     }
 
     async fn handle(&self, head: Parts, body: RequestBody) -> Result<Response, GatewayError> {
         if head.method == Method::OPTIONS {
             return Ok(respond::empty(StatusCode::NO_CONTENT));
         }
-        if head.uri.query().is_some_and(|query| query.len() > MAX_QUERY_BYTES) {
+        if head
+            .uri
+            .query()
+            .is_some_and(|query| query.len() > MAX_QUERY_BYTES)
+        {
             let message = format!("the query has more than {MAX_QUERY_BYTES} bytes");
             return Err(GatewayError::new(StatusCode::URI_TOO_LONG, message));
         }
@@ -115,7 +141,11 @@ impl Router {
             }
             "ipns" if is_get || head.method == Method::PUT => {
                 let name = parse_ipns_name(key).ok_or_else(|| invalid("an IPNS name"))?;
-                if is_get { self.get_name(name, &head).await } else { self.put_name(name, &head, body).await }
+                if is_get {
+                    self.get_name(name, &head).await
+                } else {
+                    self.put_name(name, &head, body).await
+                }
             }
             "providers" | "peers" | "ipns" | "dht" => {
                 let message = format!("{} {PREFIX}{endpoint} is not supported", head.method);
@@ -129,7 +159,12 @@ impl Router {
     }
 
     async fn providers(&self, cid: Cid) -> Result<Listing, GatewayError> {
-        if self.core.denylist.as_ref().is_some_and(|denylist| denylist.filter().check_block(&cid).is_err()) {
+        if self
+            .core
+            .denylist
+            .as_ref()
+            .is_some_and(|denylist| denylist.filter().check_block(&cid).is_err())
+        {
             return Ok(Listing::Known(Vec::new()));
         }
         match self.core.content.owner(cid, false).await? {
@@ -137,7 +172,9 @@ impl Router {
                 let holders = self.core.cluster.providers(&pin);
                 // If no holder is online, others may still have the content.
                 if !holders.is_empty() || self.is_cluster_only() {
-                    return Ok(Listing::Known(holders.into_iter().map(Record::of_member).collect()));
+                    return Ok(Listing::Known(
+                        holders.into_iter().map(Record::of_member).collect(),
+                    ));
                 }
             }
             Ownership::Foreign if self.is_cluster_only() => return Ok(Listing::Known(Vec::new())),
@@ -149,32 +186,46 @@ impl Router {
 
     async fn search_providers(&self, cid: Cid) -> Result<BoxStream<'static, Record>, GatewayError> {
         let permit = self.start_search().await?;
-        let mut found = self.core.swarm.find_providers(&cid).await.map_err(|_| crate::Error::Stopped)?;
+        let mut found = self
+            .core
+            .swarm
+            .find_providers(&cid)
+            .await
+            .map_err(|_| crate::Error::Stopped)?;
         let (records, mut receiver) = tokio::sync::mpsc::channel(records::MAX_RECORDS);
         let cluster = self.core.cluster.clone();
         // The search runs in a task, so that a client that stops reading does not keep its permit.
-        self.core.tasks.spawn_until_stopped("routing search", async move {
-            let _permit = permit;
-            let forward = async {
-                while let Some(contact) = found.recv().await {
-                    let mut contacts = cluster.with_announced_addrs(vec![contact]).into_iter();
-                    if contacts.any(|contact| records.try_send(Record::of_stranger(contact)).is_err()) {
-                        return;
+        self.core
+            .tasks
+            .spawn_until_stopped("routing search", async move {
+                let _permit = permit;
+                let forward = async {
+                    while let Some(contact) = found.recv().await {
+                        let mut contacts = cluster.with_announced_addrs(vec![contact]).into_iter();
+                        if contacts
+                            .any(|contact| records.try_send(Record::of_stranger(contact)).is_err())
+                        {
+                            return;
+                        }
                     }
+                };
+                tokio::select! {
+                    _ = tokio::time::timeout(SEARCH_TIMEOUT, forward) => {}
+                    () = records.closed() => {}
                 }
-            };
-            tokio::select! {
-                _ = tokio::time::timeout(SEARCH_TIMEOUT, forward) => {}
-                () = records.closed() => {}
-            }
-        });
+            });
         Ok(stream::poll_fn(move |context| receiver.poll_recv(context)).boxed())
     }
 
     async fn peer(&self, peer: PeerId) -> Result<Vec<Record>, GatewayError> {
         let Core { swarm, cluster, .. } = &*self.core;
-        let local = Contact { peer: swarm.local_peer(), addrs: Vec::new() };
-        let mut members = [local].into_iter().chain(cluster.members().into_iter().map(|member| member.node));
+        let local = Contact {
+            peer: swarm.local_peer(),
+            addrs: Vec::new(),
+        };
+        let mut members = [local]
+            .into_iter()
+            .chain(cluster.members().into_iter().map(|member| member.node));
         if let Some(member) = members.find(|member| member.peer == peer) {
             return Ok(cluster
                 .with_announced_addrs(vec![member])
@@ -191,9 +242,19 @@ impl Router {
             let addr = Multiaddr::empty().with(Protocol::P2p(peer));
             let _ = tokio::time::timeout(SEARCH_TIMEOUT, swarm.connect(&addr)).await;
         }
-        let known = swarm.known_peers().into_iter().find(|known| known.peer == peer);
-        let found = cluster.with_announced_addrs(vec![known.unwrap_or(Contact { peer, addrs: Vec::new() })]);
-        Ok(found.into_iter().filter(|contact| !contact.addrs.is_empty()).map(Record::of_stranger).collect())
+        let known = swarm
+            .known_peers()
+            .into_iter()
+            .find(|known| known.peer == peer);
+        let found = cluster.with_announced_addrs(vec![known.unwrap_or(Contact {
+            peer,
+            addrs: Vec::new(),
+        })]);
+        Ok(found
+            .into_iter()
+            .filter(|contact| !contact.addrs.is_empty())
+            .map(Record::of_stranger)
+            .collect())
     }
 
     fn is_cluster_only(&self) -> bool {
@@ -202,26 +263,41 @@ impl Router {
 
     /// Waits for the permission to start a DHT operation.
     async fn start_search(&self) -> Result<OwnedSemaphorePermit, GatewayError> {
-        let permit = tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(&self.searches).acquire_owned()).await;
+        let permit =
+            tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(&self.searches).acquire_owned()).await;
         permit.ok().and_then(Result::ok).ok_or_else(busy)
     }
 }
 
 fn busy() -> GatewayError {
-    GatewayError::new(StatusCode::TOO_MANY_REQUESTS, "the router is busy; try again later")
+    GatewayError::new(
+        StatusCode::TOO_MANY_REQUESTS,
+        "the router is busy; try again later",
+    )
 }
 
 fn invalid(expected: &str) -> GatewayError {
-    GatewayError::new(StatusCode::BAD_REQUEST, format!("the path must end with {expected}"))
+    GatewayError::new(
+        StatusCode::BAD_REQUEST,
+        format!("the path must end with {expected}"),
+    )
 }
 
 /// Returns whether the `Accept` header names a media type, with a weight above zero.
 fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
-    let lines = headers.get_all(ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
+    let lines = headers
+        .get_all(ACCEPT)
+        .into_iter()
+        .filter_map(|value| value.to_str().ok());
     lines.flat_map(|line| line.split(',')).any(|range| {
         let mut parts = range.split(';').map(str::trim);
-        let is_refusal =
-            |part: &str| part.strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0_f32));
-        parts.next().is_some_and(|name| name.eq_ignore_ascii_case(media_type)) && !parts.any(is_refusal)
+        let is_refusal = |part: &str| {
+            part.strip_prefix("q=")
+                .is_some_and(|weight| weight.parse() == Ok(0.0_f32))
+        };
+        parts
+            .next()
+            .is_some_and(|name| name.eq_ignore_ascii_case(media_type))
+            && !parts.any(is_refusal)
     })
 }

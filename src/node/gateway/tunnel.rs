@@ -31,8 +31,14 @@ pub(super) fn open(gateway: &Arc<Gateway>, mut request: Request, peer: PeerAddr)
         let serve = async {
             match upgrade.await {
                 Ok(stream) => {
-                    conn::serve_stream(TokioIo::new(stream), peer, handler, ConnOptions::default(), stop)
-                        .await;
+                    conn::serve_stream(
+                        TokioIo::new(stream),
+                        peer,
+                        handler,
+                        ConnOptions::default(),
+                        stop,
+                    )
+                    .await;
                 }
                 Err(cause) => debug!(target: "gateway", "no tunnel: {cause}"),
             }

@@ -18,7 +18,12 @@ const MAX_BYTES: usize = 8192;
 /// Returns the header for a path, or `None` if the path's root has no canonical form.
 pub(super) fn header(path: &Path, has_slash: bool) -> Option<HeaderValue> {
     let (mut uri, segments) = match path {
-        Path::Immutable { root, inlined, segments, .. } => {
+        Path::Immutable {
+            root,
+            inlined,
+            segments,
+            ..
+        } => {
             let root = match inlined.as_deref() {
                 Some((_, long)) => multibase::encode(Base::Base32Lower, long),
                 None => Cid::new_v1(root.codec(), *root.hash()).to_string(),
@@ -29,23 +34,38 @@ pub(super) fn header(path: &Path, has_slash: bool) -> Option<HeaderValue> {
     };
     for segment in segments {
         uri.push('/');
-        uri.extend(percent_encode(&byte_text::to_bytes(segment), PATH_HEADER_ESCAPES));
+        uri.extend(percent_encode(
+            &byte_text::to_bytes(segment),
+            PATH_HEADER_ESCAPES,
+        ));
     }
     if has_slash {
         uri.push('/');
     }
-    HeaderValue::try_from(uri).ok().filter(|value| value.len() <= MAX_BYTES)
+    HeaderValue::try_from(uri)
+        .ok()
+        .filter(|value| value.len() <= MAX_BYTES)
 }
 
 /// Returns a key in base 36, or a domain of at least two labels in lower-case ASCII.
 fn canonical_name(name: &str) -> Option<String> {
     if let Some(key) = names::parse_ipns_name(name) {
-        return Some(multibase::encode(Base::Base36Lower, ipns::name_cid(&key).to_bytes()));
+        return Some(multibase::encode(
+            Base::Base36Lower,
+            ipns::name_cid(&key).to_bytes(),
+        ));
     }
-    if !name.chars().all(|char| char.is_alphanumeric() || matches!(char, '-' | '.')) {
+    if !name
+        .chars()
+        .all(|char| char.is_alphanumeric() || matches!(char, '-' | '.'))
+    {
         return None;
     }
-    let url = Url::parse(&format!("http://{}", name.strip_suffix('.').unwrap_or(name))).ok()?;
+    let url = Url::parse(&format!(
+        "http://{}",
+        name.strip_suffix('.').unwrap_or(name)
+    ))
+    .ok()?;
     let domain = url.domain()?;
     (domain.contains('.') && !domain.split('.').any(str::is_empty)).then(|| domain.to_owned())
 }
@@ -60,16 +80,32 @@ mod tests {
         let v1 = "ipfs://bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354";
         for (text, expected) in [
             (v0.to_owned(), Some(v1.to_owned())),
-            (format!("{v0}//a b/\u{105}&%41~/"), Some(format!("{v1}/a%20b/%C4%85%26%2541~/"))),
-            ("/ipns/Example.ORG./".to_owned(), Some("ipns://example.org/".to_owned())),
-            ("/ipns/b\u{fc}cher.example".to_owned(), Some("ipns://xn--bcher-kva.example".to_owned())),
+            (
+                format!("{v0}//a b/\u{105}&%41~/"),
+                Some(format!("{v1}/a%20b/%C4%85%26%2541~/")),
+            ),
+            (
+                "/ipns/Example.ORG./".to_owned(),
+                Some("ipns://example.org/".to_owned()),
+            ),
+            (
+                "/ipns/b\u{fc}cher.example".to_owned(),
+                Some("ipns://xn--bcher-kva.example".to_owned()),
+            ),
             ("/ipns/localhost".to_owned(), None),
             ("/ipns/a..example".to_owned(), None),
             ("/ipns/user@example.org".to_owned(), None),
             (format!("{v0}/{}", "&".repeat(3000)), None),
         ] {
-            let value = header(&ipld::read::path::parse(&text).unwrap(), text.ends_with('/'));
-            assert_eq!(value.as_ref().map(|value| value.to_str().unwrap()), expected.as_deref(), "{text}");
+            let value = header(
+                &ipld::read::path::parse(&text).unwrap(),
+                text.ends_with('/'),
+            );
+            assert_eq!(
+                value.as_ref().map(|value| value.to_str().unwrap()),
+                expected.as_deref(),
+                "{text}"
+            );
         }
     }
 }

@@ -34,17 +34,28 @@ pub(super) async fn fallback(
     path: &Path,
     request: &ContentRequest<'_>,
 ) -> Result<Option<Fallback>, GatewayError> {
-    let Path::Immutable { segments, .. } = path else { return Ok(None) };
+    let Path::Immutable { segments, .. } = path else {
+        return Ok(None);
+    };
     let request_path = format!("/{}", segments.join("/"));
-    let found = target(source, path, request_path).await.map_err(|error| GatewayError {
-        message: format!("trouble processing _redirects file of {}: {}", request.text, error.message),
-        ..error
-    })?;
-    let Some((status, to)) = found else { return not_found_page(source, path, request).await };
+    let found = target(source, path, request_path)
+        .await
+        .map_err(|error| GatewayError {
+            message: format!(
+                "trouble processing _redirects file of {}: {}",
+                request.text, error.message
+            ),
+            ..error
+        })?;
+    let Some((status, to)) = found else {
+        return not_found_page(source, path, request).await;
+    };
     Ok(Some(match status {
         200 => Fallback::Path(website_path(path, &to)?),
         300..400 => Fallback::Response(redirect_with_query(status, &to, request)?),
-        _ => Fallback::Response(error_page(source, &website_path(path, &to)?, status, request).await?),
+        _ => Fallback::Response(
+            error_page(source, &website_path(path, &to)?, status, request).await?,
+        ),
     }))
 }
 
@@ -65,7 +76,9 @@ async fn not_found_page(
     if entry.kind != EntryKind::File {
         return Ok(None);
     }
-    Ok(Some(Fallback::Response(error_page(source, &page, 404, request).await?)))
+    Ok(Some(Fallback::Response(
+        error_page(source, &page, 404, request).await?,
+    )))
 }
 
 /// Returns the status and target of the first `_redirects` rule that matches a path.
@@ -76,8 +89,9 @@ async fn target(
 ) -> Result<Option<(u16, String)>, GatewayError> {
     let rules = rules(source, website).await?;
     let found = blocking(move || {
-        let found =
-            rules.iter().find_map(|rule| Some(rule.apply(&request_path)?.map(|to| (rule.status, to))));
+        let found = rules
+            .iter()
+            .find_map(|rule| Some(rule.apply(&request_path)?.map(|to| (rule.status, to))));
         found.transpose().map_err(Error::message)
     });
     Ok(found.await?)
@@ -88,7 +102,9 @@ fn website_path(website: &Path, to: &str) -> Result<Path, Error> {
     path::check_limits(to)?;
     let mut path = website.clone();
     if let Path::Immutable { segments, .. } = &mut path {
-        let steps = to.split('/').filter(|segment| !matches!(*segment, "" | "." | ".."));
+        let steps = to
+            .split('/')
+            .filter(|segment| !matches!(*segment, "" | "." | ".."));
         *segments = steps.map(str::to_owned).collect();
     }
     Ok(path)
@@ -100,13 +116,16 @@ async fn rules(source: &Source, website: &Path) -> Result<Vec<Rule>, GatewayErro
         Err(Error::NoPath(_)) => return Ok(Vec::new()),
         Err(cause) => return Err(cause.into()),
     };
-    let internal_error = |message: &str| GatewayError::new(StatusCode::INTERNAL_SERVER_ERROR, message);
+    let internal_error =
+        |message: &str| GatewayError::new(StatusCode::INTERNAL_SERVER_ERROR, message);
     if file.kind != EntryKind::File {
         return Err(internal_error("_redirects is not a file"));
     }
     // One byte beyond the limit is read, so that the parser can detect an oversized file.
     let n_bytes = file.size.min(redirects::MAX_BYTES as u64 + 1);
-    let pieces: Vec<_> = unixfs::bytes(source.reader(), file.cid, 0..n_bytes).try_collect().await?;
+    let pieces: Vec<_> = unixfs::bytes(source.reader(), file.cid, 0..n_bytes)
+        .try_collect()
+        .await?;
     redirects::parse(&pieces.concat())
         .map_err(|cause| internal_error(&format!("could not parse _redirects: {cause}")))
 }
@@ -119,17 +138,25 @@ fn redirect_with_query(
 ) -> Result<Response, GatewayError> {
     let mut location = to.to_owned();
     if !request.raw_query.is_empty() {
-        let (url, fragment) = to.split_once('#').map_or((to, ""), |(url, fragment)| (url, fragment));
+        let (url, fragment) = to
+            .split_once('#')
+            .map_or((to, ""), |(url, fragment)| (url, fragment));
         let (url, query) = url.split_once('?').unwrap_or((url, ""));
         let mut query = Query::parse(query);
-        request.query.iter().for_each(|(key, value)| query.add(key, value));
+        request
+            .query
+            .iter()
+            .for_each(|(key, value)| query.add(key, value));
         location = format!("{url}?{}", query.encode());
         if !fragment.is_empty() {
             location = format!("{location}#{fragment}");
         }
     }
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::MOVED_PERMANENTLY);
-    redirect(status, &percent_encode(&byte_text::to_bytes(&location), UNSAFE).to_string())
+    redirect(
+        status,
+        &percent_encode(&byte_text::to_bytes(&location), UNSAFE).to_string(),
+    )
 }
 
 /// Serves the website's custom error page with the given status.
@@ -142,23 +169,34 @@ async fn error_page(
     let refused = |cause: Error| GatewayError::unresolved(&path.to_string(), &cause);
     denied::enter_target(source, path, request).map_err(refused)?;
     let found = source.resolve(path).await.map_err(refused)?;
-    let entry = unixfs::stat(source, found.cid).await.map_err(|cause| refused(cause.into()))?;
+    let entry = unixfs::stat(source, found.cid)
+        .await
+        .map_err(|cause| refused(cause.into()))?;
     if entry.kind != EntryKind::File {
         let message = format!("could not convert node for {status} page to file");
-        return Err(GatewayError::new(StatusCode::INTERNAL_SERVER_ERROR, message));
+        return Err(GatewayError::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            message,
+        ));
     }
     request.reserve(entry.size).await?;
     let body = match request.is_head {
         true => Body::empty(),
-        false => prefetched_body(unixfs::bytes(source.reader(), entry.cid, 0..entry.size), 1).await?,
+        false => {
+            prefetched_body(unixfs::bytes(source.reader(), entry.cid, 0..entry.size), 1).await?
+        }
     };
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::NOT_FOUND);
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, entry.size.into());
-    let kind = media_type::by_name(headers::file_name(&path.to_string())).filter(|_| request.is_site);
+    let kind =
+        media_type::by_name(headers::file_name(&path.to_string())).filter(|_| request.is_site);
     let kind = kind.and_then(|kind| HeaderValue::try_from(kind).ok());
-    headers.insert(CONTENT_TYPE, kind.unwrap_or(HeaderValue::from_static("text/html")));
+    headers.insert(
+        CONTENT_TYPE,
+        kind.unwrap_or(HeaderValue::from_static("text/html")),
+    );
     if let Ok(etag) = HeaderValue::from_str(&headers::etag(&entry.cid, None)) {
         headers.insert(ETAG, etag);
     }

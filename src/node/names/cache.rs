@@ -44,7 +44,10 @@ impl RecordCache {
 
     /// Returns the last known record of a name, however old it is.
     pub(super) fn last_known(&self, name: &PeerId) -> Option<SignedRecord> {
-        self.records.lock().get(name).map(|entry| entry.signed.clone())
+        self.records
+            .lock()
+            .get(name)
+            .map(|entry| entry.signed.clone())
     }
 
     /// Caches a record and returns it. A valid record with a higher sequence number is renewed and returned instead, so
@@ -52,15 +55,27 @@ impl RecordCache {
     pub(super) fn insert(&self, name: PeerId, signed: SignedRecord) -> SignedRecord {
         let (now, mut records) = (Instant::now(), self.records.lock());
         let signed = match records.remove(&name) {
-            Some(old) if old.signed.record.sequence > signed.record.sequence && old.is_valid() => old.signed,
+            Some(old) if old.signed.record.sequence > signed.record.sequence && old.is_valid() => {
+                old.signed
+            }
             _ => signed,
         };
         if records.len() >= MAX_CACHED
-            && let Some(unused) = records.iter().min_by_key(|(_, entry)| entry.used_at).map(|(name, _)| *name)
+            && let Some(unused) = records
+                .iter()
+                .min_by_key(|(_, entry)| entry.used_at)
+                .map(|(name, _)| *name)
         {
             records.remove(&unused);
         }
-        records.insert(name, Entry { signed: signed.clone(), stored_at: now, used_at: now });
+        records.insert(
+            name,
+            Entry {
+                signed: signed.clone(),
+                stored_at: now,
+                used_at: now,
+            },
+        );
         signed
     }
 
@@ -73,21 +88,30 @@ impl RecordCache {
         let (sender, new) = watch::channel(None);
         let (mut outcome, is_first) = {
             let mut lookups = self.lookups.lock();
-            lookups.retain(|_, outcome| outcome.borrow().is_none() && outcome.has_changed().is_ok());
+            lookups
+                .retain(|_, outcome| outcome.borrow().is_none() && outcome.has_changed().is_ok());
             let is_first = !lookups.contains_key(&name);
             (lookups.entry(name).or_insert(new).clone(), is_first)
         };
         if is_first {
             start(sender);
         }
-        let result = outcome.wait_for(Option::is_some).await.ok().and_then(|result| Option::clone(&result));
+        let result = outcome
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|result| Option::clone(&result));
         result.unwrap_or(Err(Error::Stopped))
     }
 }
 
 impl Entry {
     fn is_valid(&self) -> bool {
-        !self.signed.record.remaining_lifetime(SystemTime::now()).is_zero()
+        !self
+            .signed
+            .record
+            .remaining_lifetime(SystemTime::now())
+            .is_zero()
     }
 }
 
@@ -105,7 +129,12 @@ mod tests {
     fn record(sequence: u64, year: u32) -> SignedRecord {
         let expires_at = format!("{year}-01-02T03:04:05Z");
         SignedRecord {
-            record: Record { value: "/ipfs/bafkqaaa".into(), sequence, expires_at, ttl: TTL },
+            record: Record {
+                value: "/ipfs/bafkqaaa".into(),
+                sequence,
+                expires_at,
+                ttl: TTL,
+            },
             bytes: Vec::new(),
         }
     }
@@ -137,13 +166,23 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_requests_share_one_lookup() {
-        let (cache, name, started) = (RecordCache::default(), PeerId::random(), Mutex::new(Vec::new()));
+        let (cache, name, started) = (
+            RecordCache::default(),
+            PeerId::random(),
+            Mutex::new(Vec::new()),
+        );
         let request = || cache.share_lookup(name, |sender| started.lock().push(sender));
         let respond = async { started.lock()[0].send_replace(Some(Ok(record(1, 2200)))) };
         let (one, other, _) = futures::join!(request(), request(), respond);
-        assert_eq!((one.unwrap(), other.unwrap()), (record(1, 2200), record(1, 2200)));
+        assert_eq!(
+            (one.unwrap(), other.unwrap()),
+            (record(1, 2200), record(1, 2200))
+        );
         assert_eq!(started.lock().len(), 1);
         // A later request starts another lookup, and fails if that lookup is dropped.
-        assert!(matches!(cache.share_lookup(name, drop).await, Err(Error::Stopped)));
+        assert!(matches!(
+            cache.share_lookup(name, drop).await,
+            Err(Error::Stopped)
+        ));
     }
 }

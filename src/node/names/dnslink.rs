@@ -58,9 +58,15 @@ struct CacheEntry {
 impl DnsLinks {
     /// Creates a resolver. `configured` maps domains to paths and takes precedence over DNS.
     pub(crate) fn new(configured: &BTreeMap<String, String>) -> Self {
-        let configured = configured.iter().map(|(domain, path)| (normalize(domain), path.clone()));
+        let configured = configured
+            .iter()
+            .map(|(domain, path)| (normalize(domain), path.clone()));
         let configured = Arc::new(configured.collect());
-        Self { configured, published: PublishedHosts::default(), cache: Arc::default() }
+        Self {
+            configured,
+            published: PublishedHosts::default(),
+            cache: Arc::default(),
+        }
     }
 
     /// Adds the hosts of published names, which take precedence over all other domains.
@@ -81,12 +87,18 @@ impl DnsLinks {
     pub(crate) async fn resolve(&self, domain: &str) -> Result<Resolution, Error> {
         if let Some(name) = self.published.name_of(domain) {
             let cid = self.published.current(name).await?;
-            return Ok(Resolution { path: format!("/ipfs/{cid}"), max_age: Duration::ZERO });
+            return Ok(Resolution {
+                path: format!("/ipfs/{cid}"),
+                max_age: Duration::ZERO,
+            });
         }
         let domain = normalize(domain);
         if let Some(path) = self.configured.get(&domain) {
             // A configured path may change at the next restart, so clients must not cache it.
-            return Ok(Resolution { path: path.clone(), max_age: Duration::ZERO });
+            return Ok(Resolution {
+                path: path.clone(),
+                max_age: Duration::ZERO,
+            });
         }
         if let Some(cache) = self.cached(&domain) {
             return cache;
@@ -127,7 +139,10 @@ impl DnsLinks {
             .expires_at
             .checked_duration_since(Instant::now())
             .filter(|remaining| !remaining.is_zero())?;
-        Some(cache.link.clone().map(|link| Resolution { max_age: remaining, ..link }))
+        Some(cache.link.clone().map(|link| Resolution {
+            max_age: remaining,
+            ..link
+        }))
     }
 
     fn cache_result(&self, domain: String, link: Result<Resolution, Error>) {
@@ -139,7 +154,13 @@ impl DnsLinks {
             cache.clear();
         }
         let age = link.as_ref().map_or(NEGATIVE_TTL, |link| link.max_age);
-        cache.insert(domain, CacheEntry { link, expires_at: now + age });
+        cache.insert(
+            domain,
+            CacheEntry {
+                link,
+                expires_at: now + age,
+            },
+        );
     }
 }
 
@@ -151,7 +172,9 @@ fn normalize(domain: &str) -> String {
 fn may_be_public(domain: &str) -> bool {
     let is_label = |label: &str| {
         (1..=MAX_LABEL_BYTES).contains(&label.len())
-            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+            && label
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
     };
     domain.len() <= MAX_DOMAIN_BYTES
         && domain.contains('.')
@@ -163,23 +186,42 @@ fn may_be_public(domain: &str) -> bool {
 async fn query_dns(domain: &str) -> Result<Resolution, Error> {
     let fqdn = format!("{domain}.");
     let failed = |cause: &str| {
-        Error::message(format!("DNSLink lookup for {} failed: {UNRESOLVED}: {cause}", quote(&fqdn)))
+        Error::message(format!(
+            "DNSLink lookup for {} failed: {UNRESOLVED}: {cause}",
+            quote(&fqdn)
+        ))
     };
-    let missing = "DNSLink lookup could not find a TXT record (https://docs.ipfs.tech/concepts/dnslink/)";
-    let resolver = TokioResolver::builder_tokio().and_then(hickory_resolver::ResolverBuilder::build);
-    let Ok(resolver) = resolver else { return Err(failed(missing)) };
+    let missing =
+        "DNSLink lookup could not find a TXT record (https://docs.ipfs.tech/concepts/dnslink/)";
+    let resolver =
+        TokioResolver::builder_tokio().and_then(hickory_resolver::ResolverBuilder::build);
+    let Ok(resolver) = resolver else {
+        return Err(failed(missing));
+    };
     for query_name in [format!("_dnslink.{fqdn}"), fqdn.clone()] {
         let response = tokio::time::timeout(DNS_TIMEOUT, resolver.txt_lookup(query_name)).await;
         let Ok(Ok(response)) = response else { continue };
-        let max_age = response.answers().iter().map(|record| record.ttl).min().unwrap_or_default();
+        let max_age = response
+            .answers()
+            .iter()
+            .map(|record| record.ttl)
+            .min()
+            .unwrap_or_default();
         let max_age = Duration::from_secs(max_age.into());
-        let texts = response.answers().iter().filter_map(|record| match &record.data {
-            RData::TXT(text) => {
-                let joined: Vec<u8> = text.txt_data.iter().flat_map(|part| part.iter().copied()).collect();
-                String::from_utf8(joined).ok()
-            }
-            _ => None,
-        });
+        let texts = response
+            .answers()
+            .iter()
+            .filter_map(|record| match &record.data {
+                RData::TXT(text) => {
+                    let joined: Vec<u8> = text
+                        .txt_data
+                        .iter()
+                        .flat_map(|part| part.iter().copied())
+                        .collect();
+                    String::from_utf8(joined).ok()
+                }
+                _ => None,
+            });
         let mut paths = texts.filter_map(|text| text.strip_prefix("dnslink=").map(str::to_owned));
         let mut paths = paths.by_ref().filter(|text| parse(text).is_ok());
         match (paths.next(), paths.next()) {
@@ -205,9 +247,20 @@ mod tests {
         let configured = [("Docs.example.org".to_owned(), "/ipfs/bafkqaaa".to_owned())];
         let links = DnsLinks::new(&configured.into_iter().collect());
         assert!(links.has("docs.example.org").await);
-        assert_eq!(links.resolve("docs.EXAMPLE.org.").await.unwrap().path, "/ipfs/bafkqaaa");
+        assert_eq!(
+            links.resolve("docs.EXAMPLE.org.").await.unwrap().path,
+            "/ipfs/bafkqaaa"
+        );
         // These hosts are rejected without a DNS query.
-        for host in ["127.0.0.1", "::1", "", "machine", "a..b", "a b.example", &"a.".repeat(200)] {
+        for host in [
+            "127.0.0.1",
+            "::1",
+            "",
+            "machine",
+            "a..b",
+            "a b.example",
+            &"a.".repeat(200),
+        ] {
             assert!(!links.has(host).await, "{host}");
         }
     }
@@ -215,8 +268,12 @@ mod tests {
     #[tokio::test]
     async fn lookups_are_cached_for_their_ttl() {
         let links = DnsLinks::new(&BTreeMap::new());
-        let link =
-            |secs| Ok(Resolution { path: "/ipfs/bafkqaaa".into(), max_age: Duration::from_secs(secs) });
+        let link = |secs| {
+            Ok(Resolution {
+                path: "/ipfs/bafkqaaa".into(),
+                max_age: Duration::from_secs(secs),
+            })
+        };
         links.cache_result("kept.example".into(), link(60));
         links.cache_result("over.example".into(), link(0));
         links.cache_result("none.example".into(), Err(Error::message("nothing")));

@@ -83,38 +83,68 @@ pub(crate) struct SignedRecord {
 impl SignedRecord {
     /// Decodes an IPNS record and verifies that it is valid for `name` at `now`.
     pub(crate) fn read(name: &PeerId, bytes: Vec<u8>, now: SystemTime) -> Result<Self, String> {
-        Ok(Self { record: verify(name, &bytes, now)?, bytes })
+        Ok(Self {
+            record: verify(name, &bytes, now)?,
+            bytes,
+        })
     }
 
     /// Returns whether this record supersedes `other`, comparing the sequence number, the expiry time and then the
     /// bytes. Go: boxo `ipns`, `selectRecord`.
     pub(crate) fn supersedes(&self, other: &Self) -> bool {
-        let rank = |record: &Record| (record.sequence, Time::parse_rfc3339(&record.expires_at).ok());
+        let rank = |record: &Record| {
+            (
+                record.sequence,
+                Time::parse_rfc3339(&record.expires_at).ok(),
+            )
+        };
         (rank(&self.record), &self.bytes) > (rank(&other.record), &other.bytes)
     }
 }
 
 /// DHT validator: returns whether `value` is a valid IPNS record for `key` and supersedes the stored record.
 pub(crate) fn is_better(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool {
-    let name = key.strip_prefix(DHT_KEY_PREFIX).and_then(|name| PeerId::from_bytes(name).ok());
+    let name = key
+        .strip_prefix(DHT_KEY_PREFIX)
+        .and_then(|name| PeerId::from_bytes(name).ok());
     let read = |bytes: &[u8]| SignedRecord::read(&name?, bytes.to_vec(), SystemTime::now()).ok();
-    read(value).is_some_and(|new| stored.and_then(read).is_none_or(|stored| new.supersedes(&stored)))
+    read(value).is_some_and(|new| {
+        stored
+            .and_then(read)
+            .is_none_or(|stored| new.supersedes(&stored))
+    })
 }
 
 /// Encodes and signs an IPNS record.
 pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
-    let ttl = i64::try_from(record.ttl.as_nanos()).unwrap_or(i64::MAX).cast_unsigned();
+    let ttl = i64::try_from(record.ttl.as_nanos())
+        .unwrap_or(i64::MAX)
+        .cast_unsigned();
     let data = ipld::encode_cbor(&Value::Map(vec![
-        (b"Value".to_vec(), Value::Bytes(record.value.clone().into_bytes())),
-        (b"Validity".to_vec(), Value::Bytes(record.expires_at.clone().into_bytes())),
+        (
+            b"Value".to_vec(),
+            Value::Bytes(record.value.clone().into_bytes()),
+        ),
+        (
+            b"Validity".to_vec(),
+            Value::Bytes(record.expires_at.clone().into_bytes()),
+        ),
         (b"ValidityType".to_vec(), Value::Int(0)),
-        (b"Sequence".to_vec(), Value::Int(i128::from(record.sequence.cast_signed()))),
+        (
+            b"Sequence".to_vec(),
+            Value::Int(i128::from(record.sequence.cast_signed())),
+        ),
         (b"TTL".to_vec(), Value::Int(i128::from(ttl))),
     ]));
     let failed = |cause: libp2p::identity::SigningError| cause.to_string();
     // Like Kubo, the node also writes a V1 signature for clients from before 2021. It covers the name of the
     // validity type, not its number.
-    let old = [record.value.as_bytes(), record.expires_at.as_bytes(), b"EOL"].concat();
+    let old = [
+        record.value.as_bytes(),
+        record.expires_at.as_bytes(),
+        b"EOL",
+    ]
+    .concat();
     let public = key.public();
     let is_inline = public.to_peer_id().as_ref().code() == IDENTITY;
     let entry = Entry {
@@ -125,7 +155,10 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
         sequence: Some(record.sequence),
         ttl: Some(ttl),
         public_key: (!is_inline).then(|| public.encode_protobuf()),
-        signature_v2: Some(key.sign(&[SIGNATURE_PREFIX, &data].concat()).map_err(failed)?),
+        signature_v2: Some(
+            key.sign(&[SIGNATURE_PREFIX, &data].concat())
+                .map_err(failed)?,
+        ),
         data: Some(data),
     };
     let bytes = entry.encode_to_vec();
@@ -135,7 +168,9 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
 fn check_size(bytes: &[u8]) -> Result<(), String> {
     match bytes.len() {
         ..=MAX_BYTES => Ok(()),
-        n_bytes => Err(format!("the record has {n_bytes} bytes, at most {MAX_BYTES} are allowed")),
+        n_bytes => Err(format!(
+            "the record has {n_bytes} bytes, at most {MAX_BYTES} are allowed"
+        )),
     }
 }
 
@@ -145,8 +180,14 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
     check_size(bytes)?;
     let entry = Entry::decode(bytes).map_err(|cause| format!("record is malformed: {cause}"))?;
     let key = public_key(name, entry.public_key())?;
-    let data = entry.data.as_deref().ok_or("the record has no signed data")?;
-    let signature = entry.signature_v2.as_deref().ok_or("the record has no signature of version 2")?;
+    let data = entry
+        .data
+        .as_deref()
+        .ok_or("the record has no signed data")?;
+    let signature = entry
+        .signature_v2
+        .as_deref()
+        .ok_or("the record has no signature of version 2")?;
     if !key.verify(&[SIGNATURE_PREFIX, data].concat(), signature) {
         return Err("the record's signature is not that of its name".into());
     }
@@ -161,7 +202,11 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
         _ => None,
     };
     let (value, validity) = (bytes_of("Value"), bytes_of("Validity"));
-    let (sequence, ttl, validity_type) = (number_of("Sequence"), number_of("TTL"), number_of("ValidityType"));
+    let (sequence, ttl, validity_type) = (
+        number_of("Sequence"),
+        number_of("TTL"),
+        number_of("ValidityType"),
+    );
     // The V1 fields are not covered by the V2 signature. If the record has a V1 part, it must match the signed data.
     let has_v1 = !entry.signature_v1().is_empty() || !entry.value().is_empty();
     let is_consistent = value == Some(entry.value())
@@ -180,14 +225,21 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
     let end = Time::parse_rfc3339(&expires_at)
         .map_err(|cause| format!("the record's end {expires_at:?}: {cause}"))?;
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    if end <= Time::from_unix(i64::try_from(now.as_secs()).unwrap_or(i64::MAX), now.subsec_nanos()) {
+    if end
+        <= Time::from_unix(
+            i64::try_from(now.as_secs()).unwrap_or(i64::MAX),
+            now.subsec_nanos(),
+        )
+    {
         return Err(format!("the record ended at {expires_at}"));
     }
     Ok(Record {
         value: value.map(value_text).unwrap_or_default(),
         sequence: sequence.unwrap_or(0).cast_unsigned(),
         expires_at,
-        ttl: ttl.map_or(DEFAULT_TTL, |nanos| Duration::from_nanos(nanos.max(0).cast_unsigned())),
+        ttl: ttl.map_or(DEFAULT_TTL, |nanos| {
+            Duration::from_nanos(nanos.max(0).cast_unsigned())
+        }),
     })
 }
 
@@ -217,14 +269,18 @@ fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
 /// Stores a record that another node has published, even an expired one, unless the repository has a later one. Performs
 /// blocking I/O.
 pub fn adopt_record(repo: &blockstore::Repo, name: &PeerId, bytes: &[u8]) -> Result<(), String> {
-    let (record, row) = (verify(name, bytes, SystemTime::UNIX_EPOCH)?, name.to_bytes());
+    let (record, row) = (
+        verify(name, bytes, SystemTime::UNIX_EPOCH)?,
+        name.to_bytes(),
+    );
     let stored = repo.name_record(&row).map_err(|cause| cause.to_string())?;
     let stored = stored.and_then(|stored| verify(name, &stored, SystemTime::UNIX_EPOCH).ok());
     if stored.is_some_and(|stored| stored.sequence >= record.sequence) {
         return Ok(());
     }
     let lifetime = super::LIFETIME.max(record.remaining_lifetime(SystemTime::now()));
-    repo.set_name_record(&row, bytes.to_vec(), lifetime).map_err(|cause| cause.to_string())
+    repo.set_name_record(&row, bytes.to_vec(), lifetime)
+        .map_err(|cause| cause.to_string())
 }
 
 /// Returns the DHT key of a name's IPNS record.
@@ -276,8 +332,16 @@ mod tests {
     #[test]
     fn expired_record_is_rejected() {
         let key = Keypair::generate_ed25519();
-        let old = Record { expires_at: "2020-01-02T03:04:05Z".into(), ..record() };
-        let refused = verify(&key.public().to_peer_id(), &sign(&old, &key).unwrap(), now()).unwrap_err();
+        let old = Record {
+            expires_at: "2020-01-02T03:04:05Z".into(),
+            ..record()
+        };
+        let refused = verify(
+            &key.public().to_peer_id(),
+            &sign(&old, &key).unwrap(),
+            now(),
+        )
+        .unwrap_err();
         assert_eq!(refused, "the record ended at 2020-01-02T03:04:05Z");
     }
 
@@ -287,20 +351,34 @@ mod tests {
         let dht_key = routing_key(&key.public().to_peer_id());
         let written = |sequence, year: u32| {
             let expires_at = format!("{year}-01-02T03:04:05Z");
-            sign(&Record { sequence, expires_at, ..record() }, &key).unwrap()
+            sign(
+                &Record {
+                    sequence,
+                    expires_at,
+                    ..record()
+                },
+                &key,
+            )
+            .unwrap()
         };
         let stored = written(7, 2100);
         assert!(is_better(&dht_key, &stored, None));
-        for (sequence, year, expected) in
-            [(8, 2090, true), (7, 2101, true), (7, 2100, false), (6, 2200, false)]
-        {
+        for (sequence, year, expected) in [
+            (8, 2090, true),
+            (7, 2101, true),
+            (7, 2100, false),
+            (6, 2200, false),
+        ] {
             assert_eq!(
                 is_better(&dht_key, &written(sequence, year), Some(&stored)),
                 expected,
                 "{sequence} {year}"
             );
         }
-        assert!(!is_better(&dht_key, &written(9, 2020), Some(&stored)), "an expired record is rejected");
+        assert!(
+            !is_better(&dht_key, &written(9, 2020), Some(&stored)),
+            "an expired record is rejected"
+        );
         assert!(
             !is_better(&routing_key(&PeerId::random()), &stored, None),
             "a record of another name is rejected"
@@ -313,9 +391,17 @@ mod tests {
         let parse = |line: &str| {
             let (name, record) = line.split_once(' ').unwrap();
             let name = PeerId::from_multihash(*name.parse::<Cid>().unwrap().hash()).unwrap();
-            (name, base64::engine::general_purpose::STANDARD.decode(record).unwrap())
+            (
+                name,
+                base64::engine::general_purpose::STANDARD
+                    .decode(record)
+                    .unwrap(),
+            )
         };
-        include_str!("../../../fixtures/kubo/ipns-records.txt").lines().map(parse).collect()
+        include_str!("../../../fixtures/kubo/ipns-records.txt")
+            .lines()
+            .map(parse)
+            .collect()
     }
 
     /// Returns the key that signed the first of [`kubo_records`].
@@ -326,20 +412,34 @@ mod tests {
     #[test]
     fn kubo_records_of_all_key_types_are_accepted() {
         for (name, bytes) in kubo_records() {
-            assert_eq!(verify(&name, &bytes, now()).unwrap().value, "/ipfs/bafkqaaa", "{name}");
+            assert_eq!(
+                verify(&name, &bytes, now()).unwrap().value,
+                "/ipfs/bafkqaaa",
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn signed_record_is_identical_to_kubos() {
         let (name, bytes) = kubo_records().remove(0);
-        assert_eq!(sign(&verify(&name, &bytes, now()).unwrap(), &fixed_key()).unwrap(), bytes);
+        assert_eq!(
+            sign(&verify(&name, &bytes, now()).unwrap(), &fixed_key()).unwrap(),
+            bytes
+        );
     }
 
     #[test]
     fn oversized_record_is_not_signed() {
-        let long = Record { value: format!("/ipfs/bafkqaaa/{}", "a".repeat(MAX_BYTES / 2)), ..record() };
-        assert!(sign(&long, &fixed_key()).unwrap_err().contains("at most 10240"));
+        let long = Record {
+            value: format!("/ipfs/bafkqaaa/{}", "a".repeat(MAX_BYTES / 2)),
+            ..record()
+        };
+        assert!(
+            sign(&long, &fixed_key())
+                .unwrap_err()
+                .contains("at most 10240")
+        );
     }
 
     /// Returns a record whose protobuf fields were changed after signing.
@@ -358,8 +458,14 @@ mod tests {
             fields.retain(|(key, _)| key != field.as_bytes());
             fields.extend(value.map(|value| (field.as_bytes().to_vec(), value)));
             let data = ipld::encode_cbor(&Value::Map(fields));
-            let signature = fixed_key().sign(&[SIGNATURE_PREFIX, &data].concat()).unwrap();
-            *entry = Entry { signature_v2: Some(signature), data: Some(data), ..Entry::default() };
+            let signature = fixed_key()
+                .sign(&[SIGNATURE_PREFIX, &data].concat())
+                .unwrap();
+            *entry = Entry {
+                signature_v2: Some(signature),
+                data: Some(data),
+                ..Entry::default()
+            };
         })
     }
 
@@ -368,25 +474,66 @@ mod tests {
         let (own, other) = (fixed_key().public(), Keypair::generate_ed25519().public());
         let padding = |n_bytes| Some(Value::Bytes(vec![0; n_bytes]));
         let n_free = MAX_BYTES + 1000 - with_data("_pad", padding(1000)).len();
-        let v2_only =
-            |entry: &mut Entry| (entry.value, entry.signature_v1, entry.ttl) = (None, None, Some(1));
+        let v2_only = |entry: &mut Entry| {
+            (entry.value, entry.signature_v1, entry.ttl) = (None, None, Some(1))
+        };
         vec![
-            ("wrong V1 signature", with_fields(|entry| entry.signature_v1 = Some(vec![1; 64])), true),
-            ("no V2 signature", with_fields(|entry| entry.signature_v2 = None), false),
+            (
+                "wrong V1 signature",
+                with_fields(|entry| entry.signature_v1 = Some(vec![1; 64])),
+                true,
+            ),
+            (
+                "no V2 signature",
+                with_fields(|entry| entry.signature_v2 = None),
+                false,
+            ),
             ("no data", with_fields(|entry| entry.data = None), false),
-            ("V1 without value", with_fields(|entry| entry.value = None), false),
-            ("V1 without sequence", with_fields(|entry| entry.sequence = None), false),
-            ("V1 with another type", with_fields(|entry| entry.validity_type = Some(1)), false),
+            (
+                "V1 without value",
+                with_fields(|entry| entry.value = None),
+                false,
+            ),
+            (
+                "V1 without sequence",
+                with_fields(|entry| entry.sequence = None),
+                false,
+            ),
+            (
+                "V1 with another type",
+                with_fields(|entry| entry.validity_type = Some(1)),
+                false,
+            ),
             ("V2 with a stray TTL", with_fields(v2_only), true),
-            ("own key", with_fields(|entry| entry.public_key = Some(own.encode_protobuf())), true),
-            ("other key", with_fields(|entry| entry.public_key = Some(other.encode_protobuf())), false),
+            (
+                "own key",
+                with_fields(|entry| entry.public_key = Some(own.encode_protobuf())),
+                true,
+            ),
+            (
+                "other key",
+                with_fields(|entry| entry.public_key = Some(other.encode_protobuf())),
+                false,
+            ),
             ("no TTL", with_data("TTL", None), true),
             ("negative TTL", with_data("TTL", Some(Value::Int(-1))), true),
             ("no sequence", with_data("Sequence", None), true),
-            ("negative sequence", with_data("Sequence", Some(Value::Int(-1))), true),
-            ("value is no path", with_data("Value", Some(Value::Bytes(vec![0xff]))), true),
+            (
+                "negative sequence",
+                with_data("Sequence", Some(Value::Int(-1))),
+                true,
+            ),
+            (
+                "value is no path",
+                with_data("Value", Some(Value::Bytes(vec![0xff]))),
+                true,
+            ),
             ("no validity", with_data("Validity", None), false),
-            ("unknown validity type", with_data("ValidityType", Some(Value::Int(1))), false),
+            (
+                "unknown validity type",
+                with_data("ValidityType", Some(Value::Int(1))),
+                false,
+            ),
             ("largest", with_data("_pad", padding(n_free)), true),
             ("too large", with_data("_pad", padding(n_free + 1)), false),
         ]
@@ -399,7 +546,10 @@ mod tests {
             assert_eq!(verify(&name, &bytes, now()).is_ok(), is_valid, "{case}");
         }
         let cid: Cid = "bafkqabtimvwgy3yk".parse().unwrap();
-        for (value, path) in [(Vec::new(), EMPTY_PATH.to_owned()), (cid.to_bytes(), format!("/ipfs/{cid}"))] {
+        for (value, path) in [
+            (Vec::new(), EMPTY_PATH.to_owned()),
+            (cid.to_bytes(), format!("/ipfs/{cid}")),
+        ] {
             let bytes = with_data("Value", Some(Value::Bytes(value)));
             assert_eq!(verify(&name, &bytes, now()).unwrap().value, path);
         }
@@ -409,6 +559,9 @@ mod tests {
     fn secp256k1_record_round_trips() {
         let key = Keypair::generate_secp256k1();
         let bytes = sign(&record(), &key).unwrap();
-        assert_eq!(verify(&key.public().to_peer_id(), &bytes, now()).unwrap(), record());
+        assert_eq!(
+            verify(&key.public().to_peer_id(), &bytes, now()).unwrap(),
+            record()
+        );
     }
 }

@@ -29,7 +29,8 @@ const INTEGER: u8 = 0x02;
 const OCTET_STRING: u8 = 0x04;
 const SEQUENCE: u8 = 0x30;
 const ED25519_ALGORITHM: &[u8] = b"\x06\x03\x2b\x65\x70";
-const SECP256K1_ALGORITHM: &[u8] = b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x0a";
+const SECP256K1_ALGORITHM: &[u8] =
+    b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x0a";
 const RSA_ALGORITHM: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
 
 /// The format of an exported key. Neither format is encrypted.
@@ -53,7 +54,9 @@ impl KeyFormat {
 
     /// Returns the format with the given name.
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::Protobuf, Self::Pem].into_iter().find(|format| format.name() == name)
+        [Self::Protobuf, Self::Pem]
+            .into_iter()
+            .find(|format| format.name() == name)
     }
 }
 
@@ -66,14 +69,19 @@ pub struct PrivateKey {
 
 impl PrivateKey {
     pub(in super::super) fn of(keypair: Keypair) -> Result<Self, Error> {
-        let protobuf = keypair.to_protobuf_encoding().map_err(|cause| Error::message(cause.to_string()))?;
+        let protobuf = keypair
+            .to_protobuf_encoding()
+            .map_err(|cause| Error::message(cause.to_string()))?;
         Ok(Self { keypair, protobuf })
     }
 
     /// Decodes a key file.
     pub fn decode(bytes: &[u8], format: KeyFormat) -> Result<Self, Error> {
         let invalid = |cause: &dyn std::fmt::Display| {
-            Error::message(format!("unable to unmarshall format={}: {cause}", format.name()))
+            Error::message(format!(
+                "unable to unmarshall format={}: {cause}",
+                format.name()
+            ))
         };
         let protobuf = match format {
             KeyFormat::Protobuf if bytes.trim_ascii_start().starts_with(b"-----BEGIN ") => {
@@ -85,10 +93,13 @@ impl PrivateKey {
             }
             KeyFormat::Protobuf => bytes.to_vec(),
             KeyFormat::Pem => pem_to_protobuf(bytes).ok_or_else(|| {
-                invalid(&"expected an unencrypted Ed25519, secp256k1 or RSA key in a PRIVATE KEY block")
+                invalid(
+                    &"expected an unencrypted Ed25519, secp256k1 or RSA key in a PRIVATE KEY block",
+                )
             })?,
         };
-        let keypair = Keypair::from_protobuf_encoding(&protobuf).map_err(|cause| invalid(&cause))?;
+        let keypair =
+            Keypair::from_protobuf_encoding(&protobuf).map_err(|cause| invalid(&cause))?;
         Ok(Self { keypair, protobuf })
     }
 
@@ -108,17 +119,30 @@ impl PrivateKey {
             // This is the `ECPrivateKey` of RFC 5915, without the optional public key.
             (KeyType::Secp256k1, Some(secret)) => (
                 SECP256K1_ALGORITHM,
-                der(SEQUENCE, &[der(INTEGER, &[1]), der(OCTET_STRING, secret)].concat()),
+                der(
+                    SEQUENCE,
+                    &[der(INTEGER, &[1]), der(OCTET_STRING, secret)].concat(),
+                ),
             ),
             (KeyType::RSA, _) => (RSA_ALGORITHM, data.to_vec()),
             (other, _) => {
                 let supported = KeyFormat::Protobuf.name();
-                return Err(Error::message(format!("a key of type {other} needs format={supported}")));
+                return Err(Error::message(format!(
+                    "a key of type {other} needs format={supported}"
+                )));
             }
         };
-        let info = [der(INTEGER, &[0]), der(SEQUENCE, algorithm), der(OCTET_STRING, &key)].concat();
+        let info = [
+            der(INTEGER, &[0]),
+            der(SEQUENCE, algorithm),
+            der(OCTET_STRING, &key),
+        ]
+        .concat();
         // 48 bytes give the 64 characters of a PEM line.
-        let lines: Vec<String> = der(SEQUENCE, &info).chunks(48).map(|line| STANDARD.encode(line)).collect();
+        let lines: Vec<String> = der(SEQUENCE, &info)
+            .chunks(48)
+            .map(|line| STANDARD.encode(line))
+            .collect();
         Ok(format!("{PEM_BEGIN}\n{}\n{PEM_END}\n", lines.join("\n")).into_bytes())
     }
 
@@ -129,13 +153,21 @@ impl PrivateKey {
 
     /// Returns the IPNS name of the key in base 36.
     pub fn ipns_name(&self) -> String {
-        multibase::encode(Base::Base36Lower, ipns::name_cid(&self.keypair.public().to_peer_id()).to_bytes())
+        multibase::encode(
+            Base::Base36Lower,
+            ipns::name_cid(&self.keypair.public().to_peer_id()).to_bytes(),
+        )
     }
 }
 
 /// Encodes a DER value.
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let len: Vec<u8> = content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
+    let len: Vec<u8> = content
+        .len()
+        .to_be_bytes()
+        .into_iter()
+        .skip_while(|byte| *byte == 0)
+        .collect();
     match content.len() {
         short @ 0..=0x7f => [&[tag, short as u8], content].concat(),
         _ => [&[tag, 0x80 | len.len() as u8], &len[..], content].concat(),
@@ -145,30 +177,47 @@ fn der(tag: u8, content: &[u8]) -> Vec<u8> {
 /// Splits DER into the content of its first value, which must have the given tag, and the bytes after that value.
 fn split_der(tag: u8, bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     match bytes.strip_prefix(&[tag])? {
-        [len @ 0..=0x7f, rest @ ..] | [0x81, len, rest @ ..] => rest.split_at_checked(usize::from(*len)),
-        [0x82, high, low, rest @ ..] => rest.split_at_checked(usize::from(u16::from_be_bytes([*high, *low]))),
+        [len @ 0..=0x7f, rest @ ..] | [0x81, len, rest @ ..] => {
+            rest.split_at_checked(usize::from(*len))
+        }
+        [0x82, high, low, rest @ ..] => {
+            rest.split_at_checked(usize::from(u16::from_be_bytes([*high, *low])))
+        }
         _ => None,
     }
 }
 
 fn pem_to_protobuf(pem: &[u8]) -> Option<Vec<u8>> {
-    let (text, _) = str::from_utf8(pem).ok()?.split_once(PEM_BEGIN)?.1.split_once(PEM_END)?;
-    let bytes = STANDARD.decode(text.split_whitespace().collect::<String>()).ok()?;
+    let (text, _) = str::from_utf8(pem)
+        .ok()?
+        .split_once(PEM_BEGIN)?
+        .1
+        .split_once(PEM_END)?;
+    let bytes = STANDARD
+        .decode(text.split_whitespace().collect::<String>())
+        .ok()?;
     let (_version, rest) = split_der(INTEGER, split_der(SEQUENCE, &bytes)?.0)?;
     let (algorithm, rest) = split_der(SEQUENCE, rest)?;
     let (key, _) = split_der(OCTET_STRING, rest)?;
     match algorithm {
         ED25519_ALGORITHM => {
             let seed = split_der(OCTET_STRING, key)?.0.to_vec();
-            Keypair::ed25519_from_bytes(seed).ok()?.to_protobuf_encoding().ok()
+            Keypair::ed25519_from_bytes(seed)
+                .ok()?
+                .to_protobuf_encoding()
+                .ok()
         }
         SECP256K1_ALGORITHM => {
-            let ([1], rest) = split_der(INTEGER, split_der(SEQUENCE, key)?.0)? else { return None };
+            let ([1], rest) = split_der(INTEGER, split_der(SEQUENCE, key)?.0)? else {
+                return None;
+            };
             let (secret, _) = split_der(OCTET_STRING, rest)?;
             // Some encoders drop the leading zeros of the secret.
             let padded = [&vec![0; 32_usize.checked_sub(secret.len())?], secret].concat();
             let secret = secp256k1::SecretKey::try_from_bytes(padded).ok()?;
-            Keypair::from(secp256k1::Keypair::from(secret)).to_protobuf_encoding().ok()
+            Keypair::from(secp256k1::Keypair::from(secret))
+                .to_protobuf_encoding()
+                .ok()
         }
         RSA_ALGORITHM => {
             let mut protobuf = Vec::new();
@@ -197,7 +246,9 @@ fn failed(path: &Path, cause: impl std::fmt::Display) -> Error {
 impl Keystore {
     /// Returns the keystore of the node whose data is in the given directory.
     pub fn new(node_dir: &Path) -> Self {
-        Self { dir: node_dir.join("keystore") }
+        Self {
+            dir: node_dir.join("keystore"),
+        }
     }
 
     /// Returns the path of a key's file.
@@ -227,10 +278,13 @@ impl Keystore {
         };
         for file in files {
             let file = file.map_err(|cause| failed(&self.dir, cause))?.file_name();
-            let name =
-                file.to_str().and_then(|name| Base::Base32Lower.decode(name.strip_prefix("key_")?).ok());
+            let name = file
+                .to_str()
+                .and_then(|name| Base::Base32Lower.decode(name.strip_prefix("key_")?).ok());
             // Files whose names are not encoded key names are ignored.
-            let Some(Ok(name)) = name.map(String::from_utf8) else { continue };
+            let Some(Ok(name)) = name.map(String::from_utf8) else {
+                continue;
+            };
             keys.extend(self.get(&name)?.map(|key| (name, key)));
         }
         keys.sort_by(|one, other| one.0.cmp(&other.0));
@@ -249,9 +303,12 @@ impl Keystore {
         }
         let _lock = self.lock().map_err(|cause| failed(&self.dir, cause))?;
         if name == SELF || self.get(name)?.is_some() {
-            return Err(Error::message(format!("key with name '{name}' already exists")));
+            return Err(Error::message(format!(
+                "key with name '{name}' already exists"
+            )));
         }
-        self.write(name, &key.protobuf).map_err(|cause| failed(&self.dir, cause))
+        self.write(name, &key.protobuf)
+            .map_err(|cause| failed(&self.dir, cause))
     }
 
     /// Renames a key durably. Returns whether it replaced an existing key.
@@ -259,7 +316,9 @@ impl Keystore {
         let _lock = self.lock().map_err(|cause| failed(&self.dir, cause))?;
         let replaces = self.get(to)?.is_some();
         if replaces && !may_replace {
-            return Err(Error::message("key by that name already exists, refusing to overwrite"));
+            return Err(Error::message(
+                "key by that name already exists, refusing to overwrite",
+            ));
         }
         let path = self.path(to);
         std::fs::rename(self.path(from), &path)
@@ -271,18 +330,26 @@ impl Keystore {
     /// Removes a key durably.
     pub(super) fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path(name);
-        std::fs::remove_file(&path).and_then(|()| sync_parent(&path)).map_err(|cause| failed(&path, cause))
+        std::fs::remove_file(&path)
+            .and_then(|()| sync_parent(&path))
+            .map_err(|cause| failed(&path, cause))
     }
 
     /// Creates the directory if it is missing, and excludes other threads and processes from taking a name until the
     /// returned file is closed.
     fn lock(&self) -> io::Result<std::fs::File> {
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.dir)?;
         sync_parent(&self.dir)?;
         let directory = std::fs::File::open(&self.dir)?;
         // Some network file systems cannot lock a directory.
         if let Err(cause) = directory.lock() {
-            tracing::warn!("cannot lock {}; add one key at a time: {cause}", self.dir.display());
+            tracing::warn!(
+                "cannot lock {}; add one key at a time: {cause}",
+                self.dir.display()
+            );
         }
         Ok(directory)
     }
@@ -290,8 +357,12 @@ impl Keystore {
     /// Writes a key's file atomically and durably. The caller holds the lock.
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let part = self.dir.join(format!(".{}", file_name(name)));
-        let mut out =
-            std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
+        let mut out = std::fs::File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&part)?;
         out.write_all(bytes)?;
         out.sync_all()?;
         std::fs::rename(part, self.path(name))?;
@@ -315,23 +386,38 @@ mod tests {
         let mut accepted: Vec<String> = Vec::new();
         std::thread::scope(|scope| {
             let threads: [_; 8] = std::array::from_fn(|_| scope.spawn(insert));
-            accepted.extend(threads.into_iter().filter_map(|thread| thread.join().unwrap()));
+            accepted.extend(
+                threads
+                    .into_iter()
+                    .filter_map(|thread| thread.join().unwrap()),
+            );
         });
-        assert_eq!(accepted, [keystore.get("site").unwrap().unwrap().ipns_name()]);
+        assert_eq!(
+            accepted,
+            [keystore.get("site").unwrap().unwrap().ipns_name()]
+        );
     }
 
     #[test]
     fn secp256k1_key_survives_pem() {
         let key = PrivateKey::of(Keypair::generate_secp256k1()).unwrap();
         let pem = key.encode(KeyFormat::Pem).unwrap();
-        assert_eq!(PrivateKey::decode(&pem, KeyFormat::Pem).unwrap().protobuf, key.protobuf);
+        assert_eq!(
+            PrivateKey::decode(&pem, KeyFormat::Pem).unwrap().protobuf,
+            key.protobuf
+        );
     }
 
     #[test]
     fn damaged_pem_keys_cause_no_panic() {
         let key = PrivateKey::of(Keypair::generate_ed25519()).unwrap();
         let pem = String::from_utf8(key.encode(KeyFormat::Pem).unwrap()).unwrap();
-        assert_eq!(PrivateKey::decode(pem.as_bytes(), KeyFormat::Pem).unwrap().protobuf, key.protobuf);
+        assert_eq!(
+            PrivateKey::decode(pem.as_bytes(), KeyFormat::Pem)
+                .unwrap()
+                .protobuf,
+            key.protobuf
+        );
         let valid = STANDARD.decode(pem.lines().nth(1).unwrap()).unwrap();
         let decode = |der: &[u8]| {
             let pem = format!("{PEM_BEGIN}\n{}\n{PEM_END}\n", STANDARD.encode(der));

@@ -39,15 +39,23 @@ impl Lookup {
         search: Search,
     ) -> Self {
         let deadline = Instant::now() + search.timeout;
-        Self { name, found, valid_at, deadline, n_remaining: search.max_records, best: None, n_copies: 0 }
+        Self {
+            name,
+            found,
+            valid_at,
+            deadline,
+            n_remaining: search.max_records,
+            best: None,
+            n_copies: 0,
+        }
     }
 
     /// Returns the newest record as soon as a quorum of servers has returned it, or else when the lookup ends.
     pub(super) async fn provisional(&mut self) -> Option<SignedRecord> {
         let mut confirmed_at = None;
         while self.read(confirmed_at.unwrap_or(self.deadline)).await {
-            confirmed_at =
-                (self.n_copies >= QUORUM).then(|| confirmed_at.unwrap_or(Instant::now() + QUORUM_WAIT));
+            confirmed_at = (self.n_copies >= QUORUM)
+                .then(|| confirmed_at.unwrap_or(Instant::now() + QUORUM_WAIT));
         }
         self.best.clone()
     }
@@ -76,7 +84,9 @@ impl Lookup {
                     _ => (self.best, self.n_copies) = (Some(found), 1),
                 }
             }
-            Err(cause) => debug!(target: "namesys", name = %self.name, "ignoring an invalid record: {cause}"),
+            Err(cause) => {
+                debug!(target: "namesys", name = %self.name, "ignoring an invalid record: {cause}")
+            }
         }
         true
     }
@@ -92,10 +102,20 @@ mod tests {
     /// Starts a lookup. Returns it with a function that delivers a record with the given sequence number.
     fn start() -> (Lookup, impl Fn(u64)) {
         let (key, (servers, found)) = (Keypair::generate_ed25519(), mpsc::channel(16));
-        let lookup = Lookup::new(key.public().to_peer_id(), found, SystemTime::now(), Search::default());
+        let lookup = Lookup::new(
+            key.public().to_peer_id(),
+            found,
+            SystemTime::now(),
+            Search::default(),
+        );
         let deliver = move |sequence| {
             let (value, expires_at) = ("/ipfs/bafkqaaa".into(), "2200-01-02T03:04:05Z".into());
-            let record = Record { value, sequence, expires_at, ttl: Duration::ZERO };
+            let record = Record {
+                value,
+                sequence,
+                expires_at,
+                ttl: Duration::ZERO,
+            };
             servers.try_send(sign(&record, &key).unwrap()).unwrap();
         };
         (lookup, deliver)

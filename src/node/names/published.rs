@@ -30,8 +30,13 @@ pub(crate) struct PublishedHosts {
 
 impl PublishedHosts {
     pub(crate) fn new(hosts: &BTreeMap<String, String>) -> Self {
-        let names = hosts.iter().map(|(host, name)| (host.to_ascii_lowercase(), name.clone()));
-        Self { names: Arc::new(names.collect()), versions: Arc::default() }
+        let names = hosts
+            .iter()
+            .map(|(host, name)| (host.to_ascii_lowercase(), name.clone()));
+        Self {
+            names: Arc::new(names.collect()),
+            versions: Arc::default(),
+        }
     }
 
     /// Sets the source of the versions. Only the first call has an effect.
@@ -45,7 +50,9 @@ impl PublishedHosts {
 
     /// Returns the published name that a host stands for.
     pub(crate) fn name_of(&self, host: &str) -> Option<&str> {
-        self.names.get(&host.trim_end_matches('.').to_ascii_lowercase()).map(String::as_str)
+        self.names
+            .get(&host.trim_end_matches('.').to_ascii_lowercase())
+            .map(String::as_str)
     }
 
     /// Returns the CID of the current version of a published name.
@@ -56,7 +63,11 @@ impl PublishedHosts {
         };
         current
             .map_err(|cause| Error::message(format!("{UNKNOWN}: {cause}")))?
-            .ok_or_else(|| Error::NoPath(format!("the published name {name:?} has no current version")))
+            .ok_or_else(|| {
+                Error::NoPath(format!(
+                    "the published name {name:?} has no current version"
+                ))
+            })
     }
 }
 

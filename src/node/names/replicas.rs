@@ -42,7 +42,13 @@ pub(crate) struct Replicas {
 impl Replicas {
     pub(crate) fn new(cluster: Cluster, is_enabled: bool) -> Self {
         let revalidations = Arc::new(Semaphore::new(MAX_REVALIDATIONS));
-        Self { cluster, is_enabled, guests: Arc::default(), writing: Arc::default(), revalidations }
+        Self {
+            cluster,
+            is_enabled,
+            guests: Arc::default(),
+            writing: Arc::default(),
+            revalidations,
+        }
     }
 
     /// Returns the guest record of a name, unless it has expired.
@@ -52,7 +58,14 @@ impl Replicas {
 
     /// Sends a record to the trusted members, and waits briefly for them to store it.
     pub(super) async fn send(&self, name: PeerId, bytes: Vec<u8>, is_guest: bool) {
-        self.cluster.ask_members(Message::Record { name, bytes, is_guest }).count().await;
+        self.cluster
+            .ask_members(Message::Record {
+                name,
+                bytes,
+                is_guest,
+            })
+            .count()
+            .await;
     }
 }
 
@@ -63,7 +76,11 @@ struct Guests(HashMap<PeerId, (SignedRecord, Instant)>);
 impl Guests {
     fn get(&mut self, name: &PeerId) -> Option<SignedRecord> {
         let (signed, used_at) = self.0.get_mut(name)?;
-        (!signed.record.remaining_lifetime(SystemTime::now()).is_zero()).then(|| {
+        (!signed
+            .record
+            .remaining_lifetime(SystemTime::now())
+            .is_zero())
+        .then(|| {
             *used_at = Instant::now();
             signed.clone()
         })
@@ -72,7 +89,11 @@ impl Guests {
     fn insert(&mut self, name: PeerId, signed: SignedRecord) {
         self.0.insert(name, (signed, Instant::now()));
         if self.0.len() > MAX_GUESTS
-            && let Some(unused) = self.0.iter().min_by_key(|(_, (_, used_at))| used_at).map(|(name, _)| *name)
+            && let Some(unused) = self
+                .0
+                .iter()
+                .min_by_key(|(_, (_, used_at))| used_at)
+                .map(|(name, _)| *name)
         {
             self.0.remove(&unused);
         }
@@ -82,7 +103,10 @@ impl Guests {
 impl Names {
     /// Returns a clone that resolves only the names that this node or a member has a record of.
     pub(crate) fn within_cluster(&self) -> Self {
-        Self { is_within_cluster: true, ..self.clone() }
+        Self {
+            is_within_cluster: true,
+            ..self.clone()
+        }
     }
 
     /// Returns the newest record that this node or a trusted member has, without searching the DHTs.
@@ -96,34 +120,56 @@ impl Names {
         if let Some(cached) = local.as_ref().and_then(|_| self.cache.get(name)) {
             return Ok(cached);
         }
-        let found = if is_offline { local } else { self.refresh_from_members(name).await? };
+        let found = if is_offline {
+            local
+        } else {
+            self.refresh_from_members(name).await?
+        };
         found.ok_or_else(|| {
-            Error::NoPath(format!("{UNRESOLVED}: no member of the cluster has a record of it"))
+            Error::NoPath(format!(
+                "{UNRESOLVED}: no member of the cluster has a record of it"
+            ))
         })
     }
 
     /// Stores the newest record that the trusted members have, and then caches and returns the local record. Returns
     /// `None` if this node keeps no replicas.
-    pub(super) async fn refresh_from_members(&self, name: &PeerId) -> Result<Option<SignedRecord>, Error> {
+    pub(super) async fn refresh_from_members(
+        &self,
+        name: &PeerId,
+    ) -> Result<Option<SignedRecord>, Error> {
         if !self.replicas.is_enabled {
             return Ok(None);
         }
         let mut responses = self.replicas.cluster.ask_members(Message::GetRecord(*name));
         while let Some(response) = responses.next().await {
-            if let Message::Record { bytes, is_guest, .. } = response
+            if let Message::Record {
+                bytes, is_guest, ..
+            } = response
                 && let Err(cause) = self.store_replica(*name, bytes, is_guest).await
             {
                 debug!(target: "namesys", %name, "ignoring a member's record: {cause}");
             }
         }
-        Ok(self.valid_local_record(name).await?.map(|local| self.cache.insert(*name, local)))
+        Ok(self
+            .valid_local_record(name)
+            .await?
+            .map(|local| self.cache.insert(*name, local)))
     }
 
     /// Caches a newer record of a name if the DHTs have one. Does nothing if too many such lookups are running.
     pub(super) async fn revalidate(&self, name: PeerId, known: &SignedRecord) {
-        let Ok(_permit) = self.replicas.revalidations.try_acquire() else { return };
-        let Ok(lookup) = self.start_lookup(&name, SystemTime::now()).await else { return };
-        if let Some(newer) = lookup.finish().await.filter(|found| found.supersedes(known)) {
+        let Ok(_permit) = self.replicas.revalidations.try_acquire() else {
+            return;
+        };
+        let Ok(lookup) = self.start_lookup(&name, SystemTime::now()).await else {
+            return;
+        };
+        if let Some(newer) = lookup
+            .finish()
+            .await
+            .filter(|found| found.supersedes(known))
+        {
             self.cache.insert(name, newer);
         }
     }
@@ -136,14 +182,19 @@ impl Names {
         is_guest: bool,
     ) -> Result<(), Error> {
         if self.replicas.is_enabled {
-            let signed = SignedRecord::read(&name, bytes, SystemTime::now()).map_err(Error::message)?;
+            let signed =
+                SignedRecord::read(&name, bytes, SystemTime::now()).map_err(Error::message)?;
             self.store_if_newest(name, signed, is_guest).await?;
         }
         Ok(())
     }
 
     /// Stores a record from a client of `/routing/v1` and sends it to the members. Returns false if a newer one is known.
-    pub(crate) async fn accept_record(&self, name: PeerId, signed: SignedRecord) -> Result<bool, Error> {
+    pub(crate) async fn accept_record(
+        &self,
+        name: PeerId,
+        signed: SignedRecord,
+    ) -> Result<bool, Error> {
         self.refresh_from_members(&name).await?;
         if !self.store_if_newest(name, signed.clone(), true).await? {
             return Ok(false);
@@ -166,13 +217,23 @@ impl Names {
         signed: SignedRecord,
         is_guest: bool,
     ) -> Result<bool, Error> {
-        let Self { repo, cache, replicas, .. } = self.clone();
+        let Self {
+            repo,
+            cache,
+            replicas,
+            ..
+        } = self.clone();
         blocking(move || {
-            let (_writing, now, row) = (replicas.writing.lock(), SystemTime::now(), name.to_bytes());
+            let (_writing, now, row) =
+                (replicas.writing.lock(), SystemTime::now(), name.to_bytes());
             let stored = repo.name_record(&row)?;
             let is_durable = !is_guest || stored.is_some();
             let stored = stored.and_then(|bytes| SignedRecord::read(&name, bytes, now).ok());
-            let known = stored.iter().cloned().chain(replicas.guest(&name)).chain(cache.get(&name));
+            let known = stored
+                .iter()
+                .cloned()
+                .chain(replicas.guest(&name))
+                .chain(cache.get(&name));
             if known.into_iter().any(|known| known.supersedes(&signed)) {
                 return Ok(false);
             }
@@ -180,8 +241,9 @@ impl Names {
                 replicas.guests.lock().insert(name, signed.clone());
             } else if stored.as_ref() != Some(&signed) {
                 // If this node has the key too, it keeps republishing with its own lifetime.
-                let lifetime =
-                    repo.name_lifetime(&row)?.unwrap_or_else(|| signed.record.remaining_lifetime(now));
+                let lifetime = repo
+                    .name_lifetime(&row)?
+                    .unwrap_or_else(|| signed.record.remaining_lifetime(now));
                 repo.set_name_record(&row, signed.bytes.clone(), lifetime)?;
             }
             cache.insert(name, signed);
@@ -192,9 +254,15 @@ impl Names {
 
     /// Returns the local record of a name as a message for a member.
     pub(crate) async fn record_message(&self, name: &PeerId) -> Result<Option<Message>, Error> {
-        let Some(signed) = self.valid_local_record(name).await? else { return Ok(None) };
+        let Some(signed) = self.valid_local_record(name).await? else {
+            return Ok(None);
+        };
         let is_guest = self.local_record(name).await?.is_none();
-        Ok(Some(Message::Record { name: *name, bytes: signed.bytes, is_guest }))
+        Ok(Some(Message::Record {
+            name: *name,
+            bytes: signed.bytes,
+            is_guest,
+        }))
     }
 
     /// Returns the records of this node's keys as messages for a member.
@@ -219,7 +287,12 @@ mod tests {
         let record = |year: u32| {
             let (value, expires_at) = ("/ipfs/bafkqaaa".into(), format!("{year}-01-02T03:04:05Z"));
             SignedRecord {
-                record: Record { value, sequence: 0, expires_at, ttl: Duration::ZERO },
+                record: Record {
+                    value,
+                    sequence: 0,
+                    expires_at,
+                    ttl: Duration::ZERO,
+                },
                 bytes: Vec::new(),
             }
         };

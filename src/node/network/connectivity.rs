@@ -63,7 +63,12 @@ const MAX_ASKED_MEMBERS: usize = 8;
 const MAX_MEMBERS: usize = 4096;
 
 /// Loads the saved servers from the node's directory, and starts the tasks. Performs blocking I/O.
-pub(crate) fn start(core: &Arc<Core>, dir: &Path, has_swarm_key: bool, tasks: &Tasks) -> ConnectivityMonitor {
+pub(crate) fn start(
+    core: &Arc<Core>,
+    dir: &Path,
+    has_swarm_key: bool,
+    tasks: &Tasks,
+) -> ConnectivityMonitor {
     let monitor = ConnectivityMonitor::default();
     let mut supervisor = Supervisor {
         core: Arc::clone(core),
@@ -121,7 +126,8 @@ impl Supervisor {
                 attempt = None;
             }
             if lacks_servers && attempt.is_none() && Instant::now() >= self.next_attempt {
-                self.next_attempt = Instant::now() + self.backoff.mul_f64(1.0 + base::task::jitter() / 4.0);
+                self.next_attempt =
+                    Instant::now() + self.backoff.mul_f64(1.0 + base::task::jitter() / 4.0);
                 self.backoff = MAX_BACKOFF.min(self.backoff * 2);
                 attempt = Some(self.attempt().run().boxed());
             }
@@ -134,7 +140,8 @@ impl Supervisor {
         let swarm = &self.core.swarm;
         let mut bootstrap = self.core.peer_lists.get().bootstrap;
         // Members may share one list, which then names each of them.
-        let own_suffix = Multiaddr::empty().with(libp2p::multiaddr::Protocol::P2p(swarm.local_peer()));
+        let own_suffix =
+            Multiaddr::empty().with(libp2p::multiaddr::Protocol::P2p(swarm.local_peer()));
         bootstrap.retain(|addr| !addr.ends_with(&own_suffix));
         let (online, connections) = (swarm.members(), swarm.connections());
         let mut members = self.members.lock();
@@ -161,7 +168,11 @@ impl Supervisor {
             None if seen.private_reason.is_some() => DhtState::Private,
             None => DhtState::Connected,
         };
-        let saved = if seen.may_join { self.saved.usable_with(&bootstrap) } else { Vec::new() };
+        let saved = if seen.may_join {
+            self.saved.usable_with(&bootstrap)
+        } else {
+            Vec::new()
+        };
         let status = ConnectivityStatus {
             state,
             n_servers: seen.servers.len(),
@@ -233,7 +244,9 @@ impl Attempt {
 
     fn has_server(&self) -> bool {
         let connections = self.core.swarm.connections();
-        !Observation::of(&connections, &self.members.lock(), &self.bootstrap, false).servers.is_empty()
+        !Observation::of(&connections, &self.members.lock(), &self.bootstrap, false)
+            .servers
+            .is_empty()
     }
 
     /// Dials the servers in order, until the node has a connection to the DHT.
@@ -264,7 +277,9 @@ impl Attempt {
         let asked = stream::iter(members).for_each_concurrent(None, |member| async move {
             match exchange::ask(swarm, &member).await {
                 Ok(servers) => self.dial(servers).await,
-                Err(cause) => debug!(target: "node", peer = %member.peer, "got no DHT servers: {cause}"),
+                Err(cause) => {
+                    debug!(target: "node", peer = %member.peer, "got no DHT servers: {cause}")
+                }
             }
         });
         asked.await;

@@ -161,11 +161,17 @@ impl Fetcher {
 impl SessionState {
     fn record_block(&mut self, from: Sender, n_bytes: usize) {
         self.active_at = Instant::now();
-        let (kib, old) =
-            (u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB), self.expected_kib);
+        let (kib, old) = (
+            u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB),
+            self.expected_kib,
+        );
         // The block size estimate limits the number of concurrent requests. It rises immediately and decays slowly, so
         // that thousands of large blocks are never requested at once.
-        let new = if kib > old { kib } else { old - (old - kib).div_ceil(8) };
+        let new = if kib > old {
+            kib
+        } else {
+            old - (old - kib).div_ceil(8)
+        };
         self.expected_kib = new.clamp(MIN_ESTIMATE_KIB, MAX_ESTIMATE_KIB);
         match from {
             Sender::Gateway(gateway) => self.gateway = Some(gateway),
@@ -190,12 +196,32 @@ impl Session {
         if cid.hash().code() == ipld::names::IDENTITY {
             return Ok(Bytes::copy_from_slice(cid.hash().digest()));
         }
-        self.fetcher.swarm.check_verifiable(&cid).map_err(|cause| Error::message(cause.to_string()))?;
+        self.fetcher
+            .swarm
+            .check_verifiable(&cid)
+            .map_err(|cause| Error::message(cause.to_string()))?;
         let expected_kib = self.state.lock().expected_kib;
-        let _own_budget = self.byte_budget.acquire_many(expected_kib).await.map_err(|_| Error::Stopped)?;
-        let Fetcher { byte_budget, gateway_byte_budget, gateway_wants, .. } = &*self.fetcher;
-        let _want = if self.is_for_gateway { gateway_wants.acquire().await.ok() } else { None };
-        let shared_budget = if self.is_for_gateway { gateway_byte_budget } else { byte_budget };
+        let _own_budget = self
+            .byte_budget
+            .acquire_many(expected_kib)
+            .await
+            .map_err(|_| Error::Stopped)?;
+        let Fetcher {
+            byte_budget,
+            gateway_byte_budget,
+            gateway_wants,
+            ..
+        } = &*self.fetcher;
+        let _want = if self.is_for_gateway {
+            gateway_wants.acquire().await.ok()
+        } else {
+            None
+        };
+        let shared_budget = if self.is_for_gateway {
+            gateway_byte_budget
+        } else {
+            byte_budget
+        };
         let shared_budget = shared_budget.acquire_many(expected_kib).await;
         let mut shared_budget = Some(shared_budget.map_err(|_| Error::Stopped)?);
 
@@ -223,8 +249,19 @@ impl Session {
             (data, gateway) = search => (data, Sender::Gateway(gateway)),
         };
         self.state.lock().record_block(from, data.len());
-        let writes = if self.uses_reserve { &self.fetcher.reserve_writes } else { &self.fetcher.writes };
-        match writes.store(Block { cid, data: data.clone(), is_spare: false }).await {
+        let writes = if self.uses_reserve {
+            &self.fetcher.reserve_writes
+        } else {
+            &self.fetcher.writes
+        };
+        match writes
+            .store(Block {
+                cid,
+                data: data.clone(),
+                is_spare: false,
+            })
+            .await
+        {
             Err(Error::Write(_)) if self.is_for_reading => Ok(data),
             stored => stored.map(|()| data),
         }
@@ -232,22 +269,34 @@ impl Session {
 
     /// Makes a new session store its blocks with [`Repo::put_from_reserve`].
     pub(crate) fn using_reserve(self) -> Self {
-        Self { uses_reserve: true, ..self }
+        Self {
+            uses_reserve: true,
+            ..self
+        }
     }
 
     /// Limits a new session to Bitswap requests to the given peers.
     pub(crate) fn limited_to(self, peers: Arc<[PeerId]>) -> Self {
-        Self { only: Some(peers), ..self }
+        Self {
+            only: Some(peers),
+            ..self
+        }
     }
 
     /// Lets a new session return blocks that the node cannot store, so that a file may be larger than the node.
     pub(crate) fn for_reading(self) -> Self {
-        Self { is_for_reading: true, ..self }
+        Self {
+            is_for_reading: true,
+            ..self
+        }
     }
 
     /// Like [`Self::for_reading`], for a request of the public.
     pub(crate) fn for_gateway(self) -> Self {
-        Self { is_for_gateway: true, ..self.for_reading() }
+        Self {
+            is_for_gateway: true,
+            ..self.for_reading()
+        }
     }
 
     async fn over_bitswap(
@@ -265,11 +314,24 @@ impl Session {
             likely = holders(root);
         }
         let fetched = match &self.only {
-            Some(only) => self.fetcher.swarm.fetch_only_from(cid, &likely, Arc::clone(only)).await,
-            None => self.fetcher.swarm.fetch(cid, &likely, Arc::clone(missing)).await,
+            Some(only) => {
+                self.fetcher
+                    .swarm
+                    .fetch_only_from(cid, &likely, Arc::clone(only))
+                    .await
+            }
+            None => {
+                self.fetcher
+                    .swarm
+                    .fetch(cid, &likely, Arc::clone(missing))
+                    .await
+            }
         };
         let fetched = fetched.map_err(|cause| Error::message(cause.to_string()))?;
-        Ok((fetched.block, Sender::Peer(fetched.from.ok_or(Error::Stopped)?)))
+        Ok((
+            fetched.block,
+            Sender::Peer(fetched.from.ok_or(Error::Stopped)?),
+        ))
     }
 
     /// Asks the session's HTTP provider if it has one, and then all that have recently sent blocks.
@@ -305,7 +367,12 @@ impl Session {
             if self.state.lock().active_at.elapsed() < STALL_AFTER {
                 self.stall().await;
             }
-            if let Some(fetched) = self.fetcher.searcher.search(cid, root, self.is_for_gateway).await {
+            if let Some(fetched) = self
+                .fetcher
+                .searcher
+                .search(cid, root, self.is_for_gateway)
+                .await
+            {
                 return fetched;
             }
             // During the backoff, Bitswap asks the newly connected providers for the block.

@@ -16,7 +16,9 @@ const MAX_BIND_ATTEMPTS: usize = 20;
 
 /// Returns the swarm's listen addresses, with ports that are in use replaced by free ports.
 pub(crate) fn swarm(configured: &[Multiaddr]) -> Vec<Multiaddr> {
-    let Some(free) = ports::moved(configured) else { return configured.to_vec() };
+    let Some(free) = ports::moved(configured) else {
+        return configured.to_vec();
+    };
     log_moved_ports("swarm", configured, &free);
     free
 }
@@ -34,14 +36,22 @@ async fn gateway(configured: &Multiaddr) -> Result<Listener, Error> {
     let mut addr = configured.clone();
     for _ in 0..MAX_BIND_ATTEMPTS {
         match Listener::bind(&addr).await {
-            Err(HttpError::Bind { source, .. }) if source.kind() == std::io::ErrorKind::AddrInUse => {
-                let Some(free) = ports::moved(std::slice::from_ref(&addr)) else { continue };
+            Err(HttpError::Bind { source, .. })
+                if source.kind() == std::io::ErrorKind::AddrInUse =>
+            {
+                let Some(free) = ports::moved(std::slice::from_ref(&addr)) else {
+                    continue;
+                };
                 addr = free.into_iter().next().unwrap_or(addr);
             }
             bound => {
                 let listener = bound.map_err(|cause| Error::Start(cause.to_string()))?;
                 if addr != *configured {
-                    log_moved_ports("gateway", std::slice::from_ref(configured), &[listener.local_addr()]);
+                    log_moved_ports(
+                        "gateway",
+                        std::slice::from_ref(configured),
+                        &[listener.local_addr()],
+                    );
                 }
                 return Ok(listener);
             }
@@ -54,7 +64,11 @@ async fn gateway(configured: &Multiaddr) -> Result<Listener, Error> {
 pub(crate) async fn exactly(configured: &[Multiaddr]) -> Result<Vec<Listener>, Error> {
     let mut listeners = Vec::new();
     for addr in configured {
-        listeners.push(Listener::bind(addr).await.map_err(|cause| Error::Start(cause.to_string()))?);
+        listeners.push(
+            Listener::bind(addr)
+                .await
+                .map_err(|cause| Error::Start(cause.to_string()))?,
+        );
     }
     Ok(listeners)
 }

@@ -49,12 +49,17 @@ impl PeerLists {
             peering,
         };
         if !path.exists() {
-            return Ok(Self { path, lists: Mutex::new(unedited(Vec::new())) });
+            return Ok(Self {
+                path,
+                lists: Mutex::new(unedited(Vec::new())),
+            });
         }
         let name = path.display().to_string();
-        let mut lists: Lists =
-            serde_json::from_str(&read_text(&path).map_err(Error::Start)?).map_err(|cause| {
-                Error::Start(format!("cannot read {name}: {cause}; correct or delete the file"))
+        let mut lists: Lists = serde_json::from_str(&read_text(&path).map_err(Error::Start)?)
+            .map_err(|cause| {
+                Error::Start(format!(
+                    "cannot read {name}: {cause}; correct or delete the file"
+                ))
             })?;
         if lists.configured_bootstrap != configured {
             info!(target: "node", "the configured bootstrap list has changed and replaces the one in {name}");
@@ -63,7 +68,10 @@ impl PeerLists {
         } else if lists.bootstrap != configured {
             info!(target: "node", "the bootstrap list was changed through the RPC API and is read from {name}");
         }
-        Ok(Self { path, lists: Mutex::new(lists) })
+        Ok(Self {
+            path,
+            lists: Mutex::new(lists),
+        })
     }
 
     pub(crate) fn get(&self) -> Lists {
@@ -81,19 +89,27 @@ impl PeerLists {
         let mut edited = current.clone();
         let result = change(&mut edited)?;
         for (what, count, limit) in [
-            ("bootstrap addresses", edited.bootstrap.len(), MAX_ADDRS.max(current.bootstrap.len())),
+            (
+                "bootstrap addresses",
+                edited.bootstrap.len(),
+                MAX_ADDRS.max(current.bootstrap.len()),
+            ),
             ("peering addresses", edited.peering.len(), MAX_ADDRS),
             ("peering peers", contacts(&edited.peering).len(), MAX_PEERS),
         ] {
             if count > limit {
-                return Err(Error::message(format!("there would be {count} {what}, the limit is {limit}")));
+                return Err(Error::message(format!(
+                    "there would be {count} {what}, the limit is {limit}"
+                )));
             }
         }
         if edited != *current {
             save(&self.path, &edited).map_err(Error::Message)?;
             swarm.replace_bootstrap(&current.bootstrap, &edited.bootstrap);
             *current = edited;
-            searcher.select_routers(&current.bootstrap).map_err(Error::Message)?;
+            searcher
+                .select_routers(&current.bootstrap)
+                .map_err(Error::Message)?;
         }
         Ok(result)
     }
@@ -117,11 +133,19 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let open = |port| PeerLists::open(dir.path(), &addrs(port)).unwrap().get();
         assert_eq!(open(1).bootstrap, addrs(1));
-        let edited = Lists { configured_bootstrap: addrs(1), bootstrap: addrs(2), peering: addrs(3) };
+        let edited = Lists {
+            configured_bootstrap: addrs(1),
+            bootstrap: addrs(2),
+            peering: addrs(3),
+        };
         save(&dir.path().join(FILE), &edited).unwrap();
         assert_eq!(open(1), edited);
         assert_eq!((open(4).bootstrap, open(4).peering), (addrs(4), addrs(3)));
-        assert_eq!(open(1).bootstrap, addrs(1), "the replaced edit does not come back");
+        assert_eq!(
+            open(1).bootstrap,
+            addrs(1),
+            "the replaced edit does not come back"
+        );
     }
 
     #[test]

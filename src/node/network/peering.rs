@@ -35,8 +35,14 @@ pub(crate) struct Peering {
 impl Peering {
     /// Starts to connect to the peers at `addrs`.
     pub(crate) fn start(swarm: Swarm, addrs: &[Multiaddr], tasks: Tasks) -> Result<Self, Error> {
-        let peering = Self { swarm, tasks, peers: Mutex::default() };
-        contacts(addrs).into_iter().try_for_each(|contact| peering.add(contact))?;
+        let peering = Self {
+            swarm,
+            tasks,
+            peers: Mutex::default(),
+        };
+        contacts(addrs)
+            .into_iter()
+            .try_for_each(|contact| peering.add(contact))?;
         Ok(peering)
     }
 
@@ -45,13 +51,19 @@ impl Peering {
         let mut peers = self.peers.lock();
         if peers.len() >= MAX_PEERS && !peers.contains_key(&contact.peer) {
             let peer = contact.peer;
-            return Err(Error::message(format!("cannot peer with {peer}: the limit is {MAX_PEERS} peers")));
+            return Err(Error::message(format!(
+                "cannot peer with {peer}: the limit is {MAX_PEERS} peers"
+            )));
         }
         let stop = self.tasks.token().child_token();
-        peers.insert(contact.peer, (contact.addrs.clone(), stop.clone().drop_guard()));
+        peers.insert(
+            contact.peer,
+            (contact.addrs.clone(), stop.clone().drop_guard()),
+        );
         let swarm = self.swarm.clone();
         self.tasks.spawn("peering", async move {
-            stop.run_until_cancelled(stay_connected(swarm, contact)).await;
+            stop.run_until_cancelled(stay_connected(swarm, contact))
+                .await;
         });
         Ok(())
     }
@@ -65,7 +77,10 @@ impl Peering {
         self.peers
             .lock()
             .iter()
-            .map(|(peer, (addrs, _))| Contact { peer: *peer, addrs: addrs.clone() })
+            .map(|(peer, (addrs, _))| Contact {
+                peer: *peer,
+                addrs: addrs.clone(),
+            })
             .collect()
     }
 }
@@ -104,7 +119,10 @@ pub(crate) fn contacts(addrs: &[Multiaddr]) -> Vec<Contact> {
     for (peer, transport) in addrs.iter().filter_map(split_peer) {
         let at = *positions.entry(peer).or_insert(contacts.len());
         if at == contacts.len() {
-            contacts.push(Contact { peer, addrs: Vec::new() });
+            contacts.push(Contact {
+                peer,
+                addrs: Vec::new(),
+            });
         }
         if !transport.is_empty() {
             contacts[at].addrs.push(transport);

@@ -30,29 +30,46 @@ pub(crate) fn content(repo: &Repo, strategy: ProvideStrategy, peer: PeerId) -> C
         };
         Box::new(pages.flatten())
     };
-    Content { list: Arc::new(list), dir, settings: format!("{peer} {strategy}") }
+    Content {
+        list: Arc::new(list),
+        dir,
+        settings: format!("{peer} {strategy}"),
+    }
 }
 
 /// Lists the roots to announce. Other nodes usually search for roots, so these are announced first.
 fn roots(repo: &Repo, strategy: ProvideStrategy) -> Pages {
     let has_pins = strategy.has_all || strategy.has_pinned || strategy.has_roots;
-    let pins = Pins { repo: repo.clone(), after: None }.take_while(move |_| has_pins);
+    let pins = Pins {
+        repo: repo.clone(),
+        after: None,
+    }
+    .take_while(move |_| has_pins);
     let pins = pins.map(|page| page.into_iter().map(|(root, _)| root).collect::<Vec<Cid>>());
     Box::new(pins.chain(files_root(repo, strategy).map(|root| vec![root])))
 }
 
 /// Returns the root of the mutable file system, if it is provided.
 fn files_root(repo: &Repo, strategy: ProvideStrategy) -> Option<Cid> {
-    (strategy.has_all || strategy.has_files).then(|| repo.mfs_root().ok().flatten()).flatten()
+    (strategy.has_all || strategy.has_files)
+        .then(|| repo.mfs_root().ok().flatten())
+        .flatten()
 }
 
 /// Lists the blocks to announce after the roots.
 fn blocks(repo: &Repo, strategy: ProvideStrategy) -> Pages {
     if strategy.has_all {
-        return Box::new(Blocks { repo: repo.clone(), after: None });
+        return Box::new(Blocks {
+            repo: repo.clone(),
+            after: None,
+        });
     }
     let files = files_root(repo, strategy).map(|root| vec![(root, PinKind::Recursive)]);
-    let pins = Pins { repo: repo.clone(), after: None }.take_while(move |_| strategy.has_pinned);
+    let pins = Pins {
+        repo: repo.clone(),
+        after: None,
+    }
+    .take_while(move |_| strategy.has_pinned);
     stored_below(repo, strategy, files.into_iter().chain(pins))
 }
 
@@ -62,11 +79,16 @@ fn descendants(repo: &Repo, strategy: ProvideStrategy, roots: Vec<Cid>) -> Pages
         return Box::new(std::iter::empty());
     }
     let announced: HashSet<Cid> = roots.iter().copied().collect();
-    let roots = roots.into_iter().map(|root| (root, PinKind::Recursive)).collect();
-    Box::new(stored_below(repo, strategy, [roots].into_iter()).map(move |mut page| {
-        page.retain(|cid| !announced.contains(cid));
-        page
-    }))
+    let roots = roots
+        .into_iter()
+        .map(|root| (root, PinKind::Recursive))
+        .collect();
+    Box::new(
+        stored_below(repo, strategy, [roots].into_iter()).map(move |mut page| {
+            page.retain(|cid| !announced.contains(cid));
+            page
+        }),
+    )
 }
 
 /// Iterator over pages of the repository's pins.
@@ -81,7 +103,11 @@ impl Iterator for Pins {
     fn next(&mut self) -> Option<Self::Item> {
         let page = readable(self.repo.pins().after(self.after.as_ref()));
         self.after = Some(page.last()?.0);
-        Some(page.into_iter().map(|(root, pin)| (root, pin.kind)).collect())
+        Some(
+            page.into_iter()
+                .map(|(root, pin)| (root, pin.kind))
+                .collect(),
+        )
     }
 }
 
@@ -97,7 +123,11 @@ impl Iterator for Blocks {
     fn next(&mut self) -> Option<Self::Item> {
         let page = readable(self.repo.blocks_after(self.after.as_deref()));
         self.after = Some(page.last()?.0.clone());
-        Some(page.iter().filter_map(|(key, _)| gc::raw_cid(key)).collect())
+        Some(
+            page.iter()
+                .filter_map(|(key, _)| gc::raw_cid(key))
+                .collect(),
+        )
     }
 }
 
@@ -119,18 +149,23 @@ fn stored_below(
     let (found, mut seen) = (Rc::clone(&page), HashSet::new());
     let visit = move |cid: &Cid, (): &(), state| {
         // The blocks in the mutable file system may be missing.
-        if state == Found::Present && seen.insert(key(cid).last_chunk::<8>().copied().unwrap_or_default()) {
+        if state == Found::Present
+            && seen.insert(key(cid).last_chunk::<8>().copied().unwrap_or_default())
+        {
             found.borrow_mut().push(*cid);
         }
     };
     let mut walk = LocalWalk::new(repo, true, visit);
     if strategy.is_by_entity {
-        walk =
-            walk.following(|cid, block, ()| (cid.codec() != ipld::DAG_PB || !is_file(block)).then_some(()));
+        walk = walk.following(|cid, block, ()| {
+            (cid.codec() != ipld::DAG_PB || !is_file(block)).then_some(())
+        });
     }
     let mut next_page = move || {
         if !walk.step()? {
-            let Some(roots) = pins.next() else { return Ok(None) };
+            let Some(roots) = pins.next() else {
+                return Ok(None);
+            };
             for (root, kind) in roots {
                 match kind {
                     PinKind::Recursive => walk.add(root, ())?,
@@ -162,7 +197,10 @@ mod tests {
         let root = node(&[inner.cid]);
         let blocks = [&leaf, &lone, &direct, &inner, &root];
         repo.put(&blocks.map(Clone::clone)).unwrap();
-        let pin = |kind| Pin { kind, name: String::new() };
+        let pin = |kind| Pin {
+            kind,
+            name: String::new(),
+        };
         repo.pins().set(root.cid, pin(PinKind::Recursive)).unwrap();
         repo.pins().set(direct.cid, pin(PinKind::Direct)).unwrap();
         repo.set_mfs_root(lone.cid).unwrap();
@@ -196,7 +234,9 @@ mod tests {
         let (stored, missing) = (block(b"stored"), block(b"missing"));
         let root = node(&[stored.cid, missing.cid]);
         repo.put(&[root.clone(), stored.clone()]).unwrap();
-        let listed: Vec<Cid> = descendants(&repo, "all".parse().unwrap(), vec![root.cid]).flatten().collect();
+        let listed: Vec<Cid> = descendants(&repo, "all".parse().unwrap(), vec![root.cid])
+            .flatten()
+            .collect();
         assert_eq!(listed, [stored.cid]);
     }
 }

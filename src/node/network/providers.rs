@@ -55,7 +55,10 @@ impl Announcer {
             tasks.spawn("provider records", async move { running.run(stop).await });
             provider
         };
-        Self { wan: start("wan", Scope::Wan), lan: start("lan", Scope::Lan) }
+        Self {
+            wan: start("wan", Scope::Wan),
+            lan: start("lan", Scope::Lan),
+        }
     }
 
     /// Queues new roots, and later their descendants, for announcement. Returns immediately.
@@ -96,13 +99,22 @@ impl Dht for NetworkDht {
 
     async fn closest(&self, key: &[u8]) -> Vec<(u64, Contact)> {
         // The sweep repeats a lookup without results, which also suits an empty routing table and a busy network.
-        let servers = self.network.closest_servers(self.scope, key).await.unwrap_or_default();
-        servers.into_iter().map(|server| (position(&server.peer.to_bytes()), server)).collect()
+        let servers = self
+            .network
+            .closest_servers(self.scope, key)
+            .await
+            .unwrap_or_default();
+        servers
+            .into_iter()
+            .map(|server| (position(&server.peer.to_bytes()), server))
+            .collect()
     }
 
     async fn send(&self, server: &Contact, keys: Records<'_>) -> bool {
         if let Some(members) = &self.members
-            && members.needs_no_records(&self.network, self.scope, server.peer, keys.clone()).await
+            && members
+                .needs_no_records(&self.network, self.scope, server.peer, keys.clone())
+                .await
         {
             return true;
         }
@@ -115,6 +127,8 @@ impl Dht for NetworkDht {
 
     fn public_addrs(&self) -> BTreeSet<Multiaddr> {
         let addrs = self.network.listen_addrs().into_iter();
-        addrs.filter(|addr| self.scope == Scope::Wan && net::is_public(addr)).collect()
+        addrs
+            .filter(|addr| self.scope == Scope::Wan && net::is_public(addr))
+            .collect()
     }
 }

@@ -102,7 +102,10 @@ impl Swarm {
         filter.exempt(Box::new(move || {
             let (lists, members) = (peer_lists.get(), list_members(&of_filter));
             let of_members = members.into_iter().flat_map(|member| member.addrs);
-            of_members.chain(lists.bootstrap).chain(lists.peering).collect()
+            of_members
+                .chain(lists.bootstrap)
+                .chain(lists.peering)
+                .collect()
         }));
         let args = OpenArgs {
             keypair,
@@ -116,8 +119,18 @@ impl Swarm {
             tasks: tasks.clone(),
         };
         let network = Network::start_open_with(args, options).await?;
-        let announcer = Announcer::start(&network, &announced, (!is_alone).then_some(&members), &tasks);
-        Ok(Self { network, announcer, members, filter })
+        let announcer = Announcer::start(
+            &network,
+            &announced,
+            (!is_alone).then_some(&members),
+            &tasks,
+        );
+        Ok(Self {
+            network,
+            announcer,
+            members,
+            filter,
+        })
     }
 
     /// Sets the function that names the members' IPFS nodes. Only the first call has an effect.
@@ -145,9 +158,15 @@ impl Swarm {
     }
 
     /// Returns the libp2p protocols that the node reports as supported.
-    #[expect(clippy::unused_self, reason = "the protocols may later depend on the node's reachability")]
+    #[expect(
+        clippy::unused_self,
+        reason = "the protocols may later depend on the node's reachability"
+    )]
     pub(crate) fn protocols(&self) -> Vec<String> {
-        PROTOCOLS.iter().map(|protocol| (*protocol).to_owned()).collect()
+        PROTOCOLS
+            .iter()
+            .map(|protocol| (*protocol).to_owned())
+            .collect()
     }
 
     /// Returns the local addresses of the listening sockets.
@@ -182,7 +201,10 @@ impl Swarm {
 
     /// Replaces the bootstrap addresses in the peerstore, from which the swarm dials when it has few connections.
     pub(crate) fn replace_bootstrap(&self, old: &[Multiaddr], new: &[Multiaddr]) {
-        for (peer, _) in old.iter().filter(|addr| !new.contains(addr)).filter_map(super::peering::split_peer)
+        for (peer, _) in old
+            .iter()
+            .filter(|addr| !new.contains(addr))
+            .filter_map(super::peering::split_peer)
         {
             self.network.forget(&peer);
         }
@@ -214,7 +236,10 @@ impl Swarm {
 
     /// Searches the DHTs for providers of a block. The channel yields them as they are found and closes when the search
     /// ends.
-    pub(crate) async fn find_providers(&self, cid: &Cid) -> Result<mpsc::Receiver<Contact>, net::Error> {
+    pub(crate) async fn find_providers(
+        &self,
+        cid: &Cid,
+    ) -> Result<mpsc::Receiver<Contact>, net::Error> {
         self.network.find_providers(cid).await
     }
 
@@ -234,7 +259,10 @@ impl Swarm {
     }
 
     /// Searches the DHTs for the records of a key. The channel yields them as peers respond.
-    pub(crate) async fn get_values(&self, key: Vec<u8>) -> Result<mpsc::Receiver<Vec<u8>>, net::Error> {
+    pub(crate) async fn get_values(
+        &self,
+        key: Vec<u8>,
+    ) -> Result<mpsc::Receiver<Vec<u8>>, net::Error> {
         self.network.get_values(key).await
     }
 
@@ -270,7 +298,9 @@ impl Swarm {
         likely: &[PeerId],
         missing: Arc<Notify>,
     ) -> Result<Fetched, net::Error> {
-        self.network.fetch_block_from(cid, likely, Some(missing)).await
+        self.network
+            .fetch_block_from(cid, likely, Some(missing))
+            .await
     }
 
     /// Fetches a block from the peers in `only`; see [`Network::fetch_block_only_from`].
@@ -289,7 +319,11 @@ impl Swarm {
     }
 
     /// Opens a stream of a protocol to a peer.
-    pub(crate) async fn open(&self, peer: PeerId, protocol: &'static str) -> Result<net::Stream, net::Error> {
+    pub(crate) async fn open(
+        &self,
+        peer: PeerId,
+        protocol: &'static str,
+    ) -> Result<net::Stream, net::Error> {
         Ok(self.network.open(peer, &[protocol]).await?.0)
     }
 

@@ -27,7 +27,8 @@ pub fn find(config: &Embedded, config_dir: &Path) -> Result<Option<[u8; 32]>, Er
 
 /// Derives a key from a cluster secret. The key does not reveal the secret, so it can be given to other IPFS nodes.
 pub fn derive(secret: &[u8; 32]) -> [u8; 32] {
-    let hash = Code::Sha2_256.digest(&[b"ipfs-cluster swarm key\n".as_slice(), secret.as_slice()].concat());
+    let hash = Code::Sha2_256
+        .digest(&[b"ipfs-cluster swarm key\n".as_slice(), secret.as_slice()].concat());
     let mut key = [0; 32];
     key.copy_from_slice(hash.digest());
     key
@@ -35,7 +36,10 @@ pub fn derive(secret: &[u8; 32]) -> [u8; 32] {
 
 /// Writes `swarm.key` into a directory, readable only by its owner. Performs blocking I/O.
 pub fn save(dir: &Path, key: &[u8; 32]) -> Result<(), String> {
-    write_private(&dir.join(FILE), &format!("{HEADER}\n/base16/\n{}\n", hex::encode(key)))
+    write_private(
+        &dir.join(FILE),
+        &format!("{HEADER}\n/base16/\n{}\n", hex::encode(key)),
+    )
 }
 
 /// Marks a directory, so that its node refuses to start without a key. Performs blocking I/O.
@@ -60,7 +64,10 @@ pub(crate) fn load(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
 fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
     for path in dirs.iter().map(|dir| dir.join(FILE)) {
         let failed = |cause: &str| {
-            Error::Start(format!("failed to configure private network: {}: {cause}", path.display()))
+            Error::Start(format!(
+                "failed to configure private network: {}: {cause}",
+                path.display()
+            ))
         };
         let bytes = match std::fs::read(&path) {
             Ok(bytes) => text::to_utf8(bytes),
@@ -69,7 +76,11 @@ fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
         };
         return parse(&bytes).map(Some).map_err(|cause| failed(&cause));
     }
-    match dirs.iter().map(|dir| dir.join(MARKER)).find(|marker| marker.exists()) {
+    match dirs
+        .iter()
+        .map(|dir| dir.join(MARKER))
+        .find(|marker| marker.exists())
+    {
         Some(marker) => Err(Error::Start(format!(
             "the IPFS node is private, but its {FILE} is missing. Copy it from a member, or delete {} to publish \
              the node's content on the public IPFS network",
@@ -81,20 +92,36 @@ fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
 
 /// Splits off the first line, and returns it without its terminator, together with the remaining bytes.
 fn split_line(bytes: &[u8], terminator: u8) -> Result<(&[u8], &[u8]), String> {
-    let end = bytes.iter().position(|byte| *byte == terminator).ok_or("EOF")?;
+    let end = bytes
+        .iter()
+        .position(|byte| *byte == terminator)
+        .ok_or("EOF")?;
     Ok((bytes[..end].trim_ascii_end(), &bytes[end + 1..]))
 }
 
 fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
     if bytes.len() > MAX_BYTES {
-        return Err(format!("a key has at most {MAX_BYTES} bytes, this one {}", bytes.len()));
+        return Err(format!(
+            "a key has at most {MAX_BYTES} bytes, this one {}",
+            bytes.len()
+        ));
     }
     // The header decides how lines end, because a binary key may contain both CR and LF.
-    let before_lf = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let terminator = if before_lf.trim_ascii_end().contains(&b'\r') { b'\r' } else { b'\n' };
+    let before_lf = bytes
+        .split(|byte| *byte == b'\n')
+        .next()
+        .unwrap_or_default();
+    let terminator = if before_lf.trim_ascii_end().contains(&b'\r') {
+        b'\r'
+    } else {
+        b'\n'
+    };
     let (header, rest) = split_line(bytes, terminator)?;
     if header != HEADER.as_bytes() {
-        return Err(format!("expected file header {HEADER}, got: {}", String::from_utf8_lossy(header)));
+        return Err(format!(
+            "expected file header {HEADER}, got: {}",
+            String::from_utf8_lossy(header)
+        ));
     }
     let (encoding, rest) = split_line(rest, terminator)?;
     let key = match encoding {
@@ -104,12 +131,23 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
             hex::decode(digits).map_err(|cause| cause.to_string())?
         }
         b"/base64/" => {
-            let digits: Vec<u8> = rest.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
+            let digits: Vec<u8> = rest
+                .iter()
+                .copied()
+                .filter(|byte| !b"\r\n".contains(byte))
+                .collect();
             STANDARD.decode(digits).map_err(|cause| cause.to_string())?
         }
-        other => return Err(format!("unknown encoding: {}", String::from_utf8_lossy(other))),
+        other => {
+            return Err(format!(
+                "unknown encoding: {}",
+                String::from_utf8_lossy(other)
+            ));
+        }
     };
-    key.first_chunk::<32>().copied().ok_or_else(|| format!("the key has {} bytes instead of 32", key.len()))
+    key.first_chunk::<32>()
+        .copied()
+        .ok_or_else(|| format!("the key has {} bytes instead of 32", key.len()))
 }
 
 #[cfg(test)]
@@ -120,17 +158,32 @@ mod tests {
     fn key_is_parsed_in_each_encoding_and_errors_name_the_cause() {
         let key: [u8; 32] = std::array::from_fn(|n| n as u8 + 60);
         let written = |encoding: &str, body: &[u8]| {
-            parse(&[format!("/key/swarm/psk/1.0.0/\r\n/{encoding}/\n").as_bytes(), body].concat())
+            parse(
+                &[
+                    format!("/key/swarm/psk/1.0.0/\r\n/{encoding}/\n").as_bytes(),
+                    body,
+                ]
+                .concat(),
+            )
         };
         assert_eq!(written("bin", &key), Ok(key));
         assert_eq!(written("base16", hex::encode(key).as_bytes()), Ok(key));
-        assert_eq!(written("base16", format!("{}\n", hex::encode_upper(key)).as_bytes()), Ok(key));
-        assert_eq!(written("base64", format!("{}\n", STANDARD.encode(key)).as_bytes()), Ok(key));
+        assert_eq!(
+            written("base16", format!("{}\n", hex::encode_upper(key)).as_bytes()),
+            Ok(key)
+        );
+        assert_eq!(
+            written("base64", format!("{}\n", STANDARD.encode(key)).as_bytes()),
+            Ok(key)
+        );
         for (refused, expected) in [
             (written("bin", &key[..31]), "31 bytes instead of 32"),
             (written("base16", b"abcd\n"), "2 bytes instead of 32"),
             (written("base17", b""), "unknown encoding: /base17/"),
-            (parse(b"hello\n"), "expected file header /key/swarm/psk/1.0.0/, got: hello"),
+            (
+                parse(b"hello\n"),
+                "expected file header /key/swarm/psk/1.0.0/, got: hello",
+            ),
             (parse(b""), "EOF"),
         ] {
             let refused = refused.unwrap_err();
@@ -145,7 +198,10 @@ mod tests {
             for (encoding, body) in [
                 ("bin", key.to_vec()),
                 ("base16", format!("{}{end}", hex::encode(key)).into_bytes()),
-                ("base64", format!("{}{end}", STANDARD.encode(key)).into_bytes()),
+                (
+                    "base64",
+                    format!("{}{end}", STANDARD.encode(key)).into_bytes(),
+                ),
             ] {
                 let bytes = [format!("{HEADER}{end}/{encoding}/{end}").into_bytes(), body].concat();
                 assert_eq!(parse(&bytes), Ok(key), "{encoding} {end:?}");
@@ -157,7 +213,10 @@ mod tests {
     #[test]
     fn derived_key_is_stable_and_can_be_saved() {
         let (dir, key) = (tempfile::tempdir().unwrap(), derive(&[7; 32]));
-        assert_eq!(hex::encode(key), "6de44cb48fa3cb28a22fc262fbda5c5b6e7f10bb5cf0766fc0742f4b5dba5fcf");
+        assert_eq!(
+            hex::encode(key),
+            "6de44cb48fa3cb28a22fc262fbda5c5b6e7f10bb5cf0766fc0742f4b5dba5fcf"
+        );
         save(dir.path(), &key).unwrap();
         assert_eq!(find(&Embedded::default(), dir.path()).unwrap(), Some(key));
     }
@@ -167,7 +226,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(load(&[dir.path()]).unwrap(), None);
         require(dir.path()).unwrap();
-        assert!(load(&[dir.path()]).unwrap_err().to_string().contains("swarm.key is missing"));
+        assert!(
+            load(&[dir.path()])
+                .unwrap_err()
+                .to_string()
+                .contains("swarm.key is missing")
+        );
         save(dir.path(), &[7; 32]).unwrap();
         assert_eq!(load(&[dir.path()]).unwrap(), Some([7; 32]));
     }

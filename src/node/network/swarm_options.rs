@@ -19,7 +19,9 @@ pub(crate) async fn load(
 ) -> Result<OpenOptions, Error> {
     let mut options = OpenOptions::default();
     options.announce.clone_from(&config.announce_multiaddress);
-    options.append_announce.clone_from(&network.append_announce_multiaddress);
+    options
+        .append_announce
+        .clone_from(&network.append_announce_multiaddress);
     for addr in &mut options.append_announce {
         // Operators copy addresses from `ipfs id`, which ends them with the peer ID.
         if matches!(addr.iter().last(), Some(Protocol::P2p(_))) {
@@ -28,8 +30,10 @@ pub(crate) async fn load(
     }
     options.filter = AddressFilter::new(network.filtered_ranges().map_err(Error::Start)?);
     if let Some((chain, key)) = network.tls_paths(dir) {
-        let is_secure =
-            |addr: &Multiaddr| addr.iter().any(|part| matches!(part, Protocol::Tls | Protocol::Wss(_)));
+        let is_secure = |addr: &Multiaddr| {
+            addr.iter()
+                .any(|part| matches!(part, Protocol::Tls | Protocol::Wss(_)))
+        };
         if !config.swarm_listen_multiaddress.iter().any(is_secure) {
             return Err(Error::Start(
                 "network.ssl_cert_file is set, but nothing uses it: add an address such as \
@@ -38,8 +42,9 @@ pub(crate) async fn load(
             ));
         }
         let certificate = Certificate::watch(chain, key, tasks).await;
-        options.certificate =
-            Some(certificate.map_err(|cause| Error::Start(format!("network.ssl_cert_file: {cause}")))?);
+        options.certificate = Some(
+            certificate.map_err(|cause| Error::Start(format!("network.ssl_cert_file: {cause}")))?,
+        );
     }
     Ok(options)
 }

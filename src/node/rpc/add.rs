@@ -17,8 +17,13 @@ use crate::Core;
 
 /// Handles the `add` endpoint.
 pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let AddRequest { params, import, pin_name, to_files, output } =
-        AddRequest::parse(&call, &ImportDefaults::default(), AddParams::default())?;
+    let AddRequest {
+        params,
+        import,
+        pin_name,
+        to_files,
+        output,
+    } = AddRequest::parse(&call, &ImportDefaults::default(), AddParams::default())?;
     let announcement = Announcement::of(&call)?;
     let waits = announcement.waits && !import.only_hash;
     let host = NodeHost::new(Arc::clone(&core), pin_name.unwrap_or_default());

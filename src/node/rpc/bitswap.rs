@@ -48,7 +48,11 @@ struct Stat {
 
 /// Handles `bitswap/stat` and `stats/bitswap`.
 pub(super) async fn stat(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
-    let stat = core.swarm.bitswap_stat().await.map_err(|e| Failure::new(e.to_string()))?;
+    let stat = core
+        .swarm
+        .bitswap_stat()
+        .await
+        .map_err(|e| Failure::new(e.to_string()))?;
     Ok(Reply::one(&Stat {
         wantlist: links(&stat.wantlist),
         peers: stat.peers.iter().map(|peer| peer.to_base58()).collect(),
@@ -70,13 +74,21 @@ struct Keys {
 
 /// Handles the `bitswap/wantlist` endpoint.
 pub(super) async fn wantlist(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let keys = match call.has("peer").then(|| peer_id(call.text("peer"))).transpose()? {
+    let keys = match call
+        .has("peer")
+        .then(|| peer_id(call.text("peer")))
+        .transpose()?
+    {
         Some(peer) if peer != core.swarm.local_peer() => {
             let wanted = core.swarm.wantlist_of(&peer);
             (!wanted.is_empty()).then(|| links(&wanted))
         }
         _ => {
-            let stat = core.swarm.bitswap_stat().await.map_err(|e| Failure::new(e.to_string()))?;
+            let stat = core
+                .swarm
+                .bitswap_stat()
+                .await
+                .map_err(|e| Failure::new(e.to_string()))?;
             Some(links(&stat.wantlist))
         }
     };
@@ -96,10 +108,16 @@ struct Rates {
 }
 
 fn rates(swarm: &Swarm, protocol: Option<&str>) -> Rates {
-    let mut rates = Rates { total_in: 0, total_out: 0, rate_in: 0.0, rate_out: 0.0 };
+    let mut rates = Rates {
+        total_in: 0,
+        total_out: 0,
+        rate_in: 0.0,
+        rate_out: 0.0,
+    };
     let bandwidths = swarm.bandwidth();
-    let selected =
-        bandwidths.iter().filter(|(name, _)| protocol.is_none_or(|wanted| wanted == name.as_str()));
+    let selected = bandwidths
+        .iter()
+        .filter(|(name, _)| protocol.is_none_or(|wanted| wanted == name.as_str()));
     for (_, bandwidth) in selected {
         rates.total_in += bandwidth.total_in;
         rates.total_out += bandwidth.total_out;
@@ -116,7 +134,9 @@ pub(super) async fn bandwidth(core: Arc<Core>, call: Call) -> Result<Reply, Fail
     }
     if call.has("peer") {
         peer_id(call.text("peer"))?;
-        return Err(Failure::new("the embedded node counts its traffic by protocol, not by peer"));
+        return Err(Failure::new(
+            "the embedded node counts its traffic by protocol, not by peer",
+        ));
     }
     let protocol = call.has("proto").then(|| call.text("proto").to_owned());
     let interval = call.text("interval");

@@ -40,11 +40,20 @@ struct Stat {
 /// Handles the `block/get` endpoint.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
+    let arg = call
+        .take_args()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
     let cid = root_of(&source, &arg).await?;
     let block = source.block(cid).await?;
     let length = None;
-    Ok(Reply::Bytes("application/vnd.ipld.raw", length, stream::iter([Ok(block)]).boxed()))
+    Ok(Reply::Bytes(
+        "application/vnd.ipld.raw",
+        length,
+        stream::iter([Ok(block)]).boxed(),
+    ))
 }
 
 /// Handles the `block/stat` endpoint. Like Kubo, it reads the block, so a corrupt one is noticed. The cluster verifies
@@ -52,10 +61,18 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
 pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
-    let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
+    let arg = call
+        .take_args()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
     let cid = root_of(&source, &arg).await?;
     let size = source.block(cid).await?.len() as u64;
-    Ok(Reply::one(&Stat { key: encoder.text(&cid), size }))
+    Ok(Reply::one(&Stat {
+        key: encoder.text(&cid),
+        size,
+    }))
 }
 
 /// Options of `block/put` that determine the CID of a block.
@@ -90,15 +107,25 @@ impl CidOptions {
                 if hash != names::SHA2_256 || length.is_some_and(|length| length != 32) {
                     return Err(Failure::new("only sha2-255-32 is allowed with CIDv0"));
                 }
-                return Ok(Self { is_v0: true, codec: ipld::DAG_PB, hash, length: None });
+                return Ok(Self {
+                    is_v0: true,
+                    codec: ipld::DAG_PB,
+                    hash,
+                    length: None,
+                });
             }
             "protobuf" => "dag-pb",
             "cbor" => "dag-cbor",
             other => other,
         };
-        let codec =
-            names::codec_code(name).ok_or_else(|| Failure::new(format!("unknown multicodec: {name:?}")))?;
-        Ok(Self { is_v0: false, codec, hash, length })
+        let codec = names::codec_code(name)
+            .ok_or_else(|| Failure::new(format!("unknown multicodec: {name:?}")))?;
+        Ok(Self {
+            is_v0: false,
+            codec,
+            hash,
+            length,
+        })
     }
 
     fn cid_of(self, data: &[u8]) -> Result<Cid, Error> {
@@ -107,7 +134,9 @@ impl CidOptions {
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
         let length = self.length.unwrap_or(natural);
         if length > natural {
-            return Err(Error::message("invalid cid: requested length was too large for digest"));
+            return Err(Error::message(
+                "invalid cid: requested length was too large for digest",
+            ));
         }
         if length < names::MIN_DIGEST_BYTES && self.hash != 0 {
             return Err(Error::message(format!(
@@ -129,7 +158,11 @@ impl CidOptions {
 
 /// Rejects a new block above [`SOFT_LIMIT`], unless the call allows big blocks.
 pub(super) fn check_size(call_allows: bool, size: usize) -> Result<(), Error> {
-    if !call_allows && size > SOFT_LIMIT { Err(Error::message(TOO_BIG)) } else { Ok(()) }
+    if !call_allows && size > SOFT_LIMIT {
+        Err(Error::message(TOO_BIG))
+    } else {
+        Ok(())
+    }
 }
 
 /// Handles `block/put`. Each block is acknowledged once it is durable, and concurrent writes share a disk sync.
@@ -146,9 +179,17 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         source: core.source(true),
         core: Arc::clone(&core),
     });
-    let limit = if call.flag("allow-big-block") { HARD_LIMIT } else { SOFT_LIMIT };
+    let limit = if call.flag("allow-big-block") {
+        HARD_LIMIT
+    } else {
+        SOFT_LIMIT
+    };
     let blocks = stream::try_unfold(call.files()?, move |mut files| async move {
-        Ok::<_, Failure>(next_file(&mut files, limit).await?.map(|data| (data, files)))
+        Ok::<_, Failure>(
+            next_file(&mut files, limit)
+                .await?
+                .map(|data| (data, files)),
+        )
     });
     let written = blocks.map(move |data| {
         let put = Arc::clone(&put);
@@ -171,25 +212,44 @@ impl Put {
         let (cid_options, hashed) = (self.cid_options, data.clone());
         let cid = compute(data.len(), move || cid_options.cid_of(&hashed)).await?;
         let size = data.len() as u64;
-        let (repo, block) = (self.source.repo().clone(), Block { cid, data, is_spare: false });
+        let (repo, block) = (
+            self.source.repo().clone(),
+            Block {
+                cid,
+                data,
+                is_spare: false,
+            },
+        );
         blocking(move || Ok(repo.put(&[block])?)).await?;
         if self.pins {
-            let pin = Pin { kind: PinKind::Recursive, name: String::new() };
+            let pin = Pin {
+                kind: PinKind::Recursive,
+                name: String::new(),
+            };
             pins::pin(&self.source, cid, pin, Arc::new(Progress::default())).await?;
         }
         self.core.stored(&[cid]);
-        Ok(Stat { key: self.encoder.text(&cid), size })
+        Ok(Stat {
+            key: self.encoder.text(&cid),
+            size,
+        })
     }
 }
 
 /// Reads the next file of a multipart body into memory.
 pub(super) async fn next_file(files: &mut Files, limit: usize) -> Result<Option<Bytes>, Failure> {
-    let Some(entry) = files.next_entry().await.map_err(failed)? else { return Ok(None) };
+    let Some(entry) = files.next_entry().await.map_err(failed)? else {
+        return Ok(None);
+    };
     if entry.kind != EntryKind::File {
         return Err(Failure::new("expected a file"));
     }
     let error_message = || {
-        if limit == SOFT_LIMIT { TOO_BIG.to_owned() } else { format!("block has more than {limit} bytes") }
+        if limit == SOFT_LIMIT {
+            TOO_BIG.to_owned()
+        } else {
+            format!("block has more than {limit} bytes")
+        }
     };
     content(files, limit, error_message).await.map(Some)
 }
@@ -211,12 +271,20 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let source = source.clone();
         async move {
             let cid = root_of(&source, &arg).await?;
-            let error = remove(source, cid, force).await.err().map(|cause| cause.to_string());
-            let row = Removed { hash: encoder.text(&cid), error: error.unwrap_or_default() };
+            let error = remove(source, cid, force)
+                .await
+                .err()
+                .map(|cause| cause.to_string());
+            let row = Removed {
+                hash: encoder.text(&cid),
+                error: error.unwrap_or_default(),
+            };
             Ok::<_, Failure>((!quiet || !row.error.is_empty()).then_some(row))
         }
     });
-    Ok(Reply::many(rows.filter_map(|row| futures::future::ready(row.transpose()))))
+    Ok(Reply::many(
+        rows.filter_map(|row| futures::future::ready(row.transpose())),
+    ))
 }
 
 /// Removes a block, unless it is pinned directly, recursively or indirectly.
@@ -229,7 +297,11 @@ async fn remove(source: Source, cid: Cid, force: bool) -> Result<(), Error> {
         };
         return Err(Error::message(format!("pinned: {kind}")));
     }
-    if let Some(root) = pins::IndirectPins::new(&source).find(&[cid].into()).await?.get(&cid) {
+    if let Some(root) = pins::IndirectPins::new(&source)
+        .find(&[cid].into())
+        .await?
+        .get(&cid)
+    {
         return Err(Error::message(format!("pinned via {root}")));
     }
     let repo = source.repo().clone();

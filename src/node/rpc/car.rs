@@ -57,7 +57,11 @@ pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         max_blocks: MAX_VISITED,
     };
     let pieces = car::write(source.reader(), spec).map(|piece| piece.map_err(Failure::from));
-    Ok(Reply::Bytes("application/vnd.ipld.car", None, pieces.boxed()))
+    Ok(Reply::Bytes(
+        "application/vnd.ipld.car",
+        None,
+        pieces.boxed(),
+    ))
 }
 
 #[derive(Serialize, Default)]
@@ -115,26 +119,54 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             let found = import_car(sections, &source, allows_big, &mut stats).await?;
             roots.extend(found.into_iter().filter(|root| distinct.insert(*root)));
             if roots.len() > MAX_ROOTS {
-                return Err(Failure::new(format!("the import exceeds the limit of {MAX_ROOTS} roots")));
+                return Err(Failure::new(format!(
+                    "the import exceeds the limit of {MAX_ROOTS} roots"
+                )));
             }
         }
         if pins_roots {
             for cid in roots {
-                let pin = Pin { kind: PinKind::Recursive, name: String::new() };
+                let pin = Pin {
+                    kind: PinKind::Recursive,
+                    name: String::new(),
+                };
                 let done = pins::pin(&source, cid, pin, Arc::new(Progress::default())).await;
-                let pin_error = done.err().map(|cause| cause.to_string()).unwrap_or_default();
-                let pin_error = pin_error.strip_prefix("pin: ").unwrap_or(&pin_error).to_owned();
+                let pin_error = done
+                    .err()
+                    .map(|cause| cause.to_string())
+                    .unwrap_or_default();
+                let pin_error = pin_error
+                    .strip_prefix("pin: ")
+                    .unwrap_or(&pin_error)
+                    .to_owned();
                 if pin_error.is_empty() {
                     announcement.announce(&core, cid).await?;
                 }
-                let root = Root { cid: Link { cid: cid.to_string() }, pin_error };
-                if rows.send(Ok(Imported { root: Some(root), stats: None })).await.is_err() {
+                let root = Root {
+                    cid: Link {
+                        cid: cid.to_string(),
+                    },
+                    pin_error,
+                };
+                if rows
+                    .send(Ok(Imported {
+                        root: Some(root),
+                        stats: None,
+                    }))
+                    .await
+                    .is_err()
+                {
                     return Ok(());
                 }
             }
         }
         if shows_stats {
-            let _ = rows.send(Ok(Imported { root: None, stats: Some(stats) })).await;
+            let _ = rows
+                .send(Ok(Imported {
+                    root: None,
+                    stats: Some(stats),
+                }))
+                .await;
         }
         Ok(())
     });
@@ -148,19 +180,25 @@ async fn import_car(
     allows_big: bool,
     stats: &mut Stats,
 ) -> Result<Vec<Cid>, Failure> {
-    let roots = sections.roots().await.map_err(|cause| Failure::new(cause.to_string()))?;
+    let roots = sections
+        .roots()
+        .await
+        .map_err(|cause| Failure::new(cause.to_string()))?;
     let mut previous: Option<Cid> = None;
     let mut batch: Vec<Block> = Vec::new();
     let mut n_bytes = 0;
     loop {
-        let next = next_block(&mut sections).await.map_err(|cause| match previous {
-            Some(cid) => Failure::new(format!("import failed after block \"{cid}\": {cause}")),
-            None => Failure::new(format!("import failed: {cause}")),
-        })?;
+        let next = next_block(&mut sections)
+            .await
+            .map_err(|cause| match previous {
+                Some(cid) => Failure::new(format!("import failed after block \"{cid}\": {cause}")),
+                None => Failure::new(format!("import failed: {cause}")),
+            })?;
         let is_end = next.is_none();
         if let Some(block) = next {
-            let checked =
-                compute(block.data.len(), move || check(&block, previous, allows_big).map(|()| block));
+            let checked = compute(block.data.len(), move || {
+                check(&block, previous, allows_big).map(|()| block)
+            });
             let block = checked.await?;
             stats.n_blocks += 1;
             stats.n_bytes += block.data.len() as u64;
@@ -184,14 +222,21 @@ fn check(block: &Block, previous: Option<Cid>, allows_big: bool) -> Result<(), E
     if let Err(found) = verify(&block.cid, &block.data) {
         let context = previous.map_or_else(String::new, |cid| format!(" after block \"{cid}\""));
         let message = match found {
-            Some(found) => format!("mismatch in content integrity, expected: {}, got: {found}", block.cid),
+            Some(found) => format!(
+                "mismatch in content integrity, expected: {}, got: {found}",
+                block.cid
+            ),
             None => no_such_hash(block.cid.hash().code()),
         };
         return Err(Error::message(format!("import failed{context}: {message}")));
     }
     check_size(allows_big, block.data.len())
-        .and_then(|()| ipld::check(&block.cid, &block.data, &mut |_| Ok(())).map_err(Error::message))
-        .map_err(|cause| Error::message(format!("import failed at block \"{}\": {cause}", block.cid)))
+        .and_then(|()| {
+            ipld::check(&block.cid, &block.data, &mut |_| Ok(())).map_err(Error::message)
+        })
+        .map_err(|cause| {
+            Error::message(format!("import failed at block \"{}\": {cause}", block.cid))
+        })
 }
 
 /// Reads the next block of a CAR file. Returns `None` after the last block.

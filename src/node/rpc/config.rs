@@ -41,15 +41,24 @@ const UNSET: [(&str, &str); 6] = [
          Swarm.RelayService Swarm.ResourceMgr Swarm.Transports.Multiplexers Swarm.Transports.Network \
          Swarm.Transports.Security Version",
     ),
-    ("[]", "Addresses.AppendAnnounce Addresses.NoAnnounce Ipns.DelegatedPublishers"),
+    (
+        "[]",
+        "Addresses.AppendAnnounce Addresses.NoAnnounce Ipns.DelegatedPublishers",
+    ),
     (
         "false",
         "AutoConf.Enabled AutoTLS.Enabled Datastore.HashOnRead Experimental.FilestoreEnabled \
          Experimental.Libp2pStreamMounting Experimental.OptimisticProvide Experimental.P2pHttpProxy \
          Experimental.UrlstoreEnabled Pubsub.DisableSigning Swarm.DisableBandwidthMetrics Swarm.DisableNatPortMap",
     ),
-    ("0", "Datastore.BloomFilterSize Experimental.OptimisticProvideJobsPoolSize"),
-    ("\"\"", "Gateway.RootRedirect Ipns.RecordLifetime Ipns.RepublishPeriod Pubsub.Router"),
+    (
+        "0",
+        "Datastore.BloomFilterSize Experimental.OptimisticProvideJobsPoolSize",
+    ),
+    (
+        "\"\"",
+        "Gateway.RootRedirect Ipns.RecordLifetime Ipns.RepublishPeriod Pubsub.Router",
+    ),
 ];
 
 /// Returns the node's configuration in the JSON structure of Kubo's. It contains no secret.
@@ -60,7 +69,10 @@ fn configuration(core: &Core, lists: &Lists) -> Value {
         addrs => json!(texts(addrs)),
     };
     let config = &core.config;
-    let peering: Vec<AddrInfo> = contacts(&lists.peering).into_iter().map(AddrInfo::from).collect();
+    let peering: Vec<AddrInfo> = contacts(&lists.peering)
+        .into_iter()
+        .map(AddrInfo::from)
+        .collect();
     let mut gateways = Value::Null;
     for (host, gateway) in &config.public_gateways {
         gateways[host.as_str()] = gateway.as_ref().map_or(Value::Null, |gateway| {
@@ -75,32 +87,65 @@ fn configuration(core: &Core, lists: &Lists) -> Value {
     }
     let settings = [
         ("Addresses.API", one(&config.api_listen_multiaddress)),
-        ("Addresses.Announce", json!(texts(&config.announce_multiaddress))),
-        ("Addresses.Gateway", one(&config.gateway_listen_multiaddress)),
-        ("Addresses.Swarm", json!(texts(&config.swarm_listen_multiaddress))),
+        (
+            "Addresses.Announce",
+            json!(texts(&config.announce_multiaddress)),
+        ),
+        (
+            "Addresses.Gateway",
+            one(&config.gateway_listen_multiaddress),
+        ),
+        (
+            "Addresses.Swarm",
+            json!(texts(&config.swarm_listen_multiaddress)),
+        ),
         ("Bootstrap", json!(texts(&lists.bootstrap))),
         ("Datastore.GCPeriod", json!("1h")),
         ("Datastore.Spec", json!({"path": "blocks", "type": "lmdb"})),
         ("Datastore.StorageGCWatermark", json!(90)),
-        ("Datastore.StorageMax", json!(storage_max(config.storage_max_bytes))),
+        (
+            "Datastore.StorageMax",
+            json!(storage_max(config.storage_max_bytes)),
+        ),
         ("Discovery.MDNS.Enabled", json!(config.mdns)),
         ("Gateway.NoDNSLink", json!(config.no_dnslink)),
         ("Gateway.NoFetch", json!(config.no_fetch)),
         ("Gateway.PublicGateways", gateways),
-        ("HTTPRetrieval.Enabled", json!(core.fetcher.searcher.uses_gateways)),
-        ("Identity.PeerID", json!(core.swarm.local_peer().to_base58())),
-        ("Peering.Peers", if peering.is_empty() { Value::Null } else { json!(peering) }),
-        ("Provide.Strategy", json!(config.provide_strategy.to_string())),
-        ("Routing.DelegatedRouters", json!(core.fetcher.searcher.router_names())),
+        (
+            "HTTPRetrieval.Enabled",
+            json!(core.fetcher.searcher.uses_gateways),
+        ),
+        (
+            "Identity.PeerID",
+            json!(core.swarm.local_peer().to_base58()),
+        ),
+        (
+            "Peering.Peers",
+            if peering.is_empty() {
+                Value::Null
+            } else {
+                json!(peering)
+            },
+        ),
+        (
+            "Provide.Strategy",
+            json!(config.provide_strategy.to_string()),
+        ),
+        (
+            "Routing.DelegatedRouters",
+            json!(core.fetcher.searcher.router_names()),
+        ),
         ("Routing.Type", json!("auto")),
     ];
     let unset = UNSET.into_iter().flat_map(|(text, keys)| {
-        keys.split(' ').map(move |key| (key, serde_json::from_str::<Value>(text).unwrap_or_default()))
+        keys.split(' ')
+            .map(move |key| (key, serde_json::from_str::<Value>(text).unwrap_or_default()))
     });
     let mut all = Value::Null;
     for (key, value) in unset.chain(settings) {
         // Indexing creates the sections. No key in these tables leads through a value that is not a section.
-        *key.split('.').fold(&mut all, |section, name| &mut section[name]) = value;
+        *key.split('.')
+            .fold(&mut all, |section, name| &mut section[name]) = value;
     }
     all
 }
@@ -119,11 +164,19 @@ fn storage_max(bytes: u64) -> String {
 fn refuse_secret(key: &str) -> Result<(), Failure> {
     let key = key.to_lowercase();
     if key == "identity" || key == "identity.privkey" {
-        return Err(Failure::new("cannot show or change private key through API"));
+        return Err(Failure::new(
+            "cannot show or change private key through API",
+        ));
     }
     let pattern = ["pinning", "remoteservices", "*", "api", "key"];
-    if key.split('.').zip(pattern).all(|(name, wanted)| wanted == "*" || name == wanted) {
-        return Err(Failure::new("cannot show or change pinning services credentials"));
+    if key
+        .split('.')
+        .zip(pattern)
+        .all(|(name, wanted)| wanted == "*" || name == wanted)
+    {
+        return Err(Failure::new(
+            "cannot show or change pinning services credentials",
+        ));
     }
     Ok(())
 }
@@ -133,9 +186,12 @@ fn lookup<'a>(all: &'a mut Value, key: &str) -> Result<&'a mut Value, String> {
     let names: Vec<&str> = key.split('.').collect();
     let mut value = all;
     for (at, name) in names.iter().enumerate() {
-        let section =
-            value.as_object_mut().ok_or_else(|| format!("{} key is not a map", names[..at].join(".")))?;
-        value = section.get_mut(*name).ok_or_else(|| format!("{} not found", names[..=at].join(".")))?;
+        let section = value
+            .as_object_mut()
+            .ok_or_else(|| format!("{} key is not a map", names[..at].join(".")))?;
+        value = section
+            .get_mut(*name)
+            .ok_or_else(|| format!("{} not found", names[..=at].join(".")))?;
     }
     Ok(value)
 }
@@ -175,7 +231,9 @@ pub(super) async fn show(core: Arc<Core>, _call: Call) -> Result<Reply, Failure>
 /// Handles the `config/replace` endpoint.
 pub(super) async fn replace(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let document = call.file("the configuration", MAX_DOCUMENT_BYTES).await?;
-    let wanted = serde_json::from_slice::<Value>(&document).ok().filter(Value::is_object);
+    let wanted = serde_json::from_slice::<Value>(&document)
+        .ok()
+        .filter(Value::is_object);
     let wanted = wanted.ok_or_else(|| Failure::new("failed to decode file as config"))?;
     let replaced = update(core, move |all| {
         *all = wanted;
@@ -213,7 +271,9 @@ async fn update(
 fn take<T: DeserializeOwned>(all: &mut Value, key: &str) -> Result<Vec<T>, Error> {
     let value = lookup(all, key).map(Value::take).unwrap_or_default();
     let list: Option<Vec<T>> = serde_json::from_value(value).map_err(|cause| {
-        Error::message(format!("failed to set config value: {key}: {cause} (maybe use --json?)"))
+        Error::message(format!(
+            "failed to set config value: {key}: {cause} (maybe use --json?)"
+        ))
     })?;
     Ok(list.unwrap_or_default())
 }
@@ -222,13 +282,18 @@ fn take<T: DeserializeOwned>(all: &mut Value, key: &str) -> Result<Vec<T>, Error
 fn peering_addrs(peers: Vec<AddrInfo>) -> Result<Vec<Multiaddr>, Error> {
     let mut all = Vec::new();
     for AddrInfo { id, addrs } in peers {
-        let peer = peer_id(&id).map_err(|cause| Error::message(format!("Peering.Peers: {id:?}: {cause}")))?;
+        let peer = peer_id(&id)
+            .map_err(|cause| Error::message(format!("Peering.Peers: {id:?}: {cause}")))?;
         let addrs = addrs.unwrap_or_default();
         if addrs.is_empty() {
             all.push(Multiaddr::from(Protocol::P2p(peer)));
         }
         for text in addrs {
-            all.push(parse_multiaddr(&text).map_err(Error::Message)?.with(Protocol::P2p(peer)));
+            all.push(
+                parse_multiaddr(&text)
+                    .map_err(Error::Message)?
+                    .with(Protocol::P2p(peer)),
+            );
         }
     }
     Ok(all)

@@ -27,7 +27,9 @@ fn multicodec(text: &str, look_up: fn(&str) -> Option<u64>) -> Result<u64, Failu
         Some(digits) => u64::from_str_radix(digits, 16),
         None => text.parse(),
     };
-    code.ok().or_else(|| look_up(text)).ok_or_else(|| Failure::new(format!("unknown multicodec: {text:?}")))
+    code.ok()
+        .or_else(|| look_up(text))
+        .ok_or_else(|| Failure::new(format!("unknown multicodec: {text:?}")))
 }
 
 fn codec(text: &str) -> Result<u64, Failure> {
@@ -38,17 +40,27 @@ fn codec(text: &str) -> Result<u64, Failure> {
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let codec = codec(call.text("output-codec"))?;
     let source = core.source(call.is_offline());
-    let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
+    let arg = call
+        .take_args()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
     let resolved = source.resolve(&path::parse_arg(&arg)?).await?;
     let encoded = source.decode(resolved.cid, move |block| {
         let mut value = ipld::value(&resolved.cid, &block).map_err(read::Error::Message)?;
         if resolved.cid.codec() == ipld::DAG_PB && codec != ipld::DAG_PB {
             ipld::pb::add_absent_fields(&mut value);
         }
-        ipld::encode(codec, path::value_at(&value, &resolved.remainder)?).map_err(read::Error::Message)
+        ipld::encode(codec, path::value_at(&value, &resolved.remainder)?)
+            .map_err(read::Error::Message)
     });
     let encoded = encoded.await?;
-    Ok(Reply::Bytes("text/plain", None, stream::iter([Ok(Bytes::from(encoded))]).boxed()))
+    Ok(Reply::Bytes(
+        "text/plain",
+        None,
+        stream::iter([Ok(Bytes::from(encoded))]).boxed(),
+    ))
 }
 
 #[derive(Serialize)]
@@ -59,7 +71,10 @@ struct Put {
 
 /// Handles the `dag/put` endpoint.
 pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (input, store) = (codec(call.text("input-codec"))?, codec(call.text("store-codec"))?);
+    let (input, store) = (
+        codec(call.text("input-codec"))?,
+        codec(call.text("store-codec"))?,
+    );
     let hash_name = match call.text("hash") {
         "" => "sha2-256",
         name => name,
@@ -73,22 +88,38 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let _lease = lease;
         while let Some(data) = next_file(&mut files, HARD_LIMIT).await? {
             let block = compute(data.len(), move || {
-                let block = ipld::encode_block(store, &decode(input, &data)?).map_err(Error::message)?;
+                let block =
+                    ipld::encode_block(store, &decode(input, &data)?).map_err(Error::message)?;
                 check_size(allows_big, block.len())?;
                 let digest = names::natural_length(hash, &block)
                     .and_then(|length| ipld::hash::digest(hash, length, &block))
                     .ok_or_else(|| Error::message(names::no_such_hash(hash)))?;
-                Ok(Block { cid: Cid::new_v1(store, digest), data: block.into(), is_spare: false })
+                Ok(Block {
+                    cid: Cid::new_v1(store, digest),
+                    data: block.into(),
+                    is_spare: false,
+                })
             });
             let block = block.await?;
             let (repo, cid) = (source.repo().clone(), block.cid);
             blocking(move || Ok(repo.put(&[block])?)).await?;
             if pins {
-                let pin = Pin { kind: PinKind::Recursive, name: String::new() };
+                let pin = Pin {
+                    kind: PinKind::Recursive,
+                    name: String::new(),
+                };
                 pins::pin(&source, cid, pin, Arc::new(Progress::default())).await?;
             }
             core.stored(&[cid]);
-            if rows.send(Ok(Put { cid: Link { cid: cid.to_string() } })).await.is_err() {
+            if rows
+                .send(Ok(Put {
+                    cid: Link {
+                        cid: cid.to_string(),
+                    },
+                }))
+                .await
+                .is_err()
+            {
                 break;
             }
         }
@@ -100,7 +131,9 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 fn decode(codec: u64, data: &[u8]) -> Result<ipld::Value, Error> {
     // The decoder uses only the codec of the CID, so the hash can be a placeholder.
     let cid = Cid::new_v1(codec, multihash::Multihash::default());
-    ipld::check_codec(codec).and_then(|()| ipld::value(&cid, data)).map_err(Error::message)
+    ipld::check_codec(codec)
+        .and_then(|()| ipld::value(&cid, data))
+        .map_err(Error::message)
 }
 
 #[derive(Serialize)]
@@ -114,11 +147,24 @@ struct Resolved {
 /// Handles the `dag/resolve` endpoint.
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
+    let arg = call
+        .take_args()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
     let resolved = source.resolve(&path::parse_arg(&arg)?).await?;
-    let rem_path =
-        resolved.remainder.iter().map(|segment| format!("/{}", byte_text::printable(segment))).collect();
-    Ok(Reply::one(&Resolved { cid: Link { cid: resolved.cid_text() }, rem_path }))
+    let rem_path = resolved
+        .remainder
+        .iter()
+        .map(|segment| format!("/{}", byte_text::printable(segment)))
+        .collect();
+    Ok(Reply::one(&Resolved {
+        cid: Link {
+            cid: resolved.cid_text(),
+        },
+        rem_path,
+    }))
 }
 
 #[derive(Serialize, Clone, Default)]
@@ -139,7 +185,11 @@ struct Summary {
     total_size: u64,
     #[serde(rename = "SharedSize", skip_serializing_if = "is_zero")]
     shared_size: u64,
-    #[serde(rename = "Ratio", skip_serializing_if = "is_none", serialize_with = "write_ratio")]
+    #[serde(
+        rename = "Ratio",
+        skip_serializing_if = "is_none",
+        serialize_with = "write_ratio"
+    )]
     ratio: f32,
     #[serde(rename = "DagStats", skip_serializing_if = "Vec::is_empty")]
     dags: Vec<DagStat>,
@@ -155,7 +205,11 @@ fn is_none(number: &f32) -> bool {
 
 /// Serializes a whole number without a decimal point, as Go does.
 fn write_ratio<S: serde::Serializer>(ratio: &f32, out: S) -> Result<S::Ok, S::Error> {
-    if ratio.fract() == 0.0 { out.serialize_u64(*ratio as u64) } else { out.serialize_f32(*ratio) }
+    if ratio.fract() == 0.0 {
+        out.serialize_u64(*ratio as u64)
+    } else {
+        out.serialize_f32(*ratio)
+    }
 }
 
 /// Number of blocks between two progress lines of `dag/stat`. A line per block would cost more than the traversal.
@@ -177,7 +231,10 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
                 return Err(Failure::new(message));
             }
             let root = resolved.cid;
-            summary.dags.push(DagStat { cid: encoder.text(&root), ..DagStat::default() });
+            summary.dags.push(DagStat {
+                cid: encoder.text(&root),
+                ..DagStat::default()
+            });
             let mut walk = Distinct::new(source.reader(), MAX_LINK_BYTES);
             let (mut next, mut n_blocks) = (Some(root), 0);
             while let Some(cid) = next {
@@ -200,8 +257,11 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
         }
         summary.unique_blocks = all.n_blocks() as u64;
         summary.shared_size = redundant - summary.total_size;
-        summary.ratio =
-            if summary.total_size == 0 { 0.0 } else { redundant as f32 / summary.total_size as f32 };
+        summary.ratio = if summary.total_size == 0 {
+            0.0
+        } else {
+            redundant as f32 / summary.total_size as f32
+        };
         let _ = rows.send(Ok(summary)).await;
         Ok(())
     });

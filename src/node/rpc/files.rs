@@ -86,7 +86,10 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
                 return unixfs::bytes(source.reader(), cid, range).boxed();
             }
             let target = async move {
-                let target = source.decode(cid, |block| unixfs::decode(&block)).await?.data;
+                let target = source
+                    .decode(cid, |block| unixfs::decode(&block))
+                    .await?
+                    .data;
                 Ok(Bytes::from(target).slice(range.start as usize..range.end as usize))
             };
             stream::once(target).boxed()
@@ -100,15 +103,27 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.filtered_source(call.is_offline());
     let (archives, compresses) = (call.flag("archive"), call.flag("compress"));
-    let level = call.number("compression-level").unwrap_or(if compresses { 6 } else { 0 });
+    let level = call
+        .number("compression-level")
+        .unwrap_or(if compresses { 6 } else { 0 });
     if compresses && !(1..=9).contains(&level) {
         return Err(Failure::new("compression level must be between 1 and 9"));
     }
     let is_gzipped = compresses;
-    let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
+    let arg = call
+        .take_args()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
     let entry = entry(&source, &arg).await?;
-    let name =
-        byte_text::to_bytes(from_uri(&arg).trim_end_matches('/').rsplit('/').next().unwrap_or_default());
+    let name = byte_text::to_bytes(
+        from_uri(&arg)
+            .trim_end_matches('/')
+            .rsplit('/')
+            .next()
+            .unwrap_or_default(),
+    );
     let size = entry.total;
     let pieces = if is_gzipped && !archives {
         if entry.kind != EntryKind::File {
@@ -116,15 +131,34 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         }
         unixfs::bytes(source.reader(), entry.cid, 0..entry.size).boxed()
     } else {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
-        tar::pack(source.reader(), entry, name, tar::Times { now, has_fractions: !archives }).boxed()
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |now| now.as_secs() as i64);
+        tar::pack(
+            source.reader(),
+            entry,
+            name,
+            tar::Times {
+                now,
+                has_fractions: !archives,
+            },
+        )
+        .boxed()
     };
     let pieces = pieces.map(|piece| piece.map_err(Failure::from));
     if !is_gzipped {
-        return Ok(Reply::Bytes("application/x-tar", Some(size), pieces.boxed()));
+        return Ok(Reply::Bytes(
+            "application/x-tar",
+            Some(size),
+            pieces.boxed(),
+        ));
     }
     let level = Compression::new(u32::try_from(level).unwrap_or(6));
-    Ok(Reply::Bytes("application/gzip", Some(size), gzip(pieces, level).boxed()))
+    Ok(Reply::Bytes(
+        "application/gzip",
+        Some(size),
+        gzip(pieces, level).boxed(),
+    ))
 }
 
 /// Compresses a byte stream incrementally with gzip.
@@ -135,17 +169,23 @@ fn gzip(
     let state = (pieces, Some(GzEncoder::new(Vec::new(), level)));
     stream::try_unfold(state, |(mut pieces, encoder)| async move {
         let failed = |cause: std::io::Error| Error::message(cause.to_string());
-        let Some(mut encoder) = encoder else { return Ok(None) };
+        let Some(mut encoder) = encoder else {
+            return Ok(None);
+        };
         while let Some(piece) = pieces.try_next().await? {
-            let written =
-                compute(piece.len(), move || encoder.write_all(&piece).map(|()| encoder).map_err(failed));
+            let written = compute(piece.len(), move || {
+                encoder.write_all(&piece).map(|()| encoder).map_err(failed)
+            });
             encoder = written.await?;
             let compressed = std::mem::take(encoder.get_mut());
             if !compressed.is_empty() {
                 return Ok(Some((Bytes::from(compressed), (pieces, Some(encoder)))));
             }
         }
-        Ok(Some((Bytes::from(encoder.finish().map_err(failed)?), (pieces, None))))
+        Ok(Some((
+            Bytes::from(encoder.finish().map_err(failed)?),
+            (pieces, None),
+        )))
     })
 }
 
@@ -192,19 +232,32 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
         let listings = stream::iter(args).flat_map(move |arg| {
             let hash = byte_text::printable(&arg);
             let rows = rows_of(source.clone(), arg, false, resolves, encoder);
-            rows.map_ok(move |row| Listing { objects: vec![Object { hash: hash.clone(), links: vec![row] }] })
+            rows.map_ok(move |row| Listing {
+                objects: vec![Object {
+                    hash: hash.clone(),
+                    links: vec![row],
+                }],
+            })
         });
         return Ok(Reply::many(listings));
     }
     let objects = stream::iter(args).enumerate().flat_map(move |(at, arg)| {
         let separator = if at > 0 { "," } else { "" };
-        let opening =
-            format!(r#"{separator}{{"Hash":{},"Links":["#, json::to_string(&byte_text::printable(&arg)));
+        let opening = format!(
+            r#"{separator}{{"Hash":{},"Links":["#,
+            json::to_string(&byte_text::printable(&arg))
+        );
         let rows = rows_of(source.clone(), arg, true, resolves, encoder);
         enclosed(opening, rows.map_ok(|row| json::to_vec(&row)), "]}")
     });
     let text = |text: &'static str| stream::iter([Ok(Bytes::from(text))]);
-    Reply::document(text(r#"{"Objects":["#).chain(objects).chain(text("]}\n")).boxed()).await
+    Reply::document(
+        text(r#"{"Objects":["#)
+            .chain(objects)
+            .chain(text("]}\n"))
+            .boxed(),
+    )
+    .await
 }
 
 /// Streams the output rows for one path argument of `ls`.
@@ -218,9 +271,13 @@ fn rows_of(
     let entries = async move {
         let links = links_of(&source, &path, sorts).await?;
         // As in Kubo, only dag-pb blocks are read.
-        Ok::<_, Error>(with_entries(source, links, move |cid| resolves && cid.codec() == DAG_PB))
+        Ok::<_, Error>(with_entries(source, links, move |cid| {
+            resolves && cid.codec() == DAG_PB
+        }))
     };
-    let rows = stream::once(entries).try_flatten().map_ok(move |(link, entry)| row(&link, entry, encoder));
+    let rows = stream::once(entries)
+        .try_flatten()
+        .map_ok(move |(link, entry)| row(&link, entry, encoder));
     rows.err_into().boxed()
 }
 
@@ -230,7 +287,11 @@ pub(super) type Links = BoxStream<'static, Result<PbLink, Error>>;
 /// Streams the entries of a directory, or the links of any other DAG node.
 async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Error> {
     let cid = source.resolve(&path::parse_arg(text)?).await?.cid;
-    let directory = if cid.codec() == DAG_PB { Entries::open(source, cid).await? } else { None };
+    let directory = if cid.codec() == DAG_PB {
+        Entries::open(source, cid).await?
+    } else {
+        None
+    };
     Ok(match directory {
         Some(entries) if sorts => stream::iter(entries.sorted().await?).boxed(),
         Some(entries) => stream::try_unfold(entries, |mut entries| async move {
@@ -259,11 +320,18 @@ pub(super) fn with_entries(
     is_resolved: impl Fn(&Cid) -> bool + Send + 'static,
 ) -> BoxStream<'static, Result<(PbLink, Option<Entry>), Error>> {
     let resolve = move |link: Result<PbLink, Error>| {
-        let (source, resolves) = (source.clone(), link.as_ref().is_ok_and(|link| is_resolved(&link.cid)));
+        let (source, resolves) = (
+            source.clone(),
+            link.as_ref().is_ok_and(|link| is_resolved(&link.cid)),
+        );
         async move {
             let link = link?;
             source.record_progress();
-            let entry = if resolves { Some(unixfs::stat(&source, link.cid).await?) } else { None };
+            let entry = if resolves {
+                Some(unixfs::stat(&source, link.cid).await?)
+            } else {
+                None
+            };
             Ok((link, entry))
         }
     };

@@ -27,8 +27,16 @@ pub(super) struct NodeHost {
 impl NodeHost {
     /// Creates an importer backend whose pins are called `name`.
     pub(super) fn new(core: Arc<Core>, name: String) -> Self {
-        let (peer, lease) = (core.keypair.public().to_peer_id(), core.repo.leases().acquire(None));
-        Self { peer, name, _lease: lease, core }
+        let (peer, lease) = (
+            core.keypair.public().to_peer_id(),
+            core.repo.leases().acquire(None),
+        );
+        Self {
+            peer,
+            name,
+            _lease: lease,
+            core,
+        }
     }
 }
 
@@ -58,7 +66,9 @@ impl Host for NodeHost {
             }
             let repo = self.core.repo.clone();
             let cids: Vec<Cid> = batch.iter().map(|block| block.cid).collect();
-            blocking(move || Ok(repo.put(&batch)?)).await.map_err(failed)?;
+            blocking(move || Ok(repo.put(&batch)?))
+                .await
+                .map_err(failed)?;
             self.core.stored(&cids);
         }
         Ok(())
@@ -66,15 +76,23 @@ impl Host for NodeHost {
 
     async fn pin(&self, pin: ClusterPin) -> Result<ClusterPin, adder::Error> {
         let (repo, cid) = (self.core.repo.clone(), pin.cid);
-        let stored = Pin { kind: PinKind::Recursive, name: self.name.clone() };
-        blocking(move || Ok(repo.pins().set(cid, stored)?)).await.map_err(failed)?;
+        let stored = Pin {
+            kind: PinKind::Recursive,
+            name: self.name.clone(),
+        };
+        blocking(move || Ok(repo.pins().set(cid, stored)?))
+            .await
+            .map_err(failed)?;
         self.core.provide(&[cid]);
         Ok(pin)
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, adder::Error> {
         let (repo, cid) = (self.core.repo.clone(), *cid);
-        Ok(blocking(move || Ok(repo.pins().get(&cid)?)).await.map_err(failed)?.is_some())
+        Ok(blocking(move || Ok(repo.pins().get(&cid)?))
+            .await
+            .map_err(failed)?
+            .is_some())
     }
 
     /// Does nothing. Only sharded imports create pins that may need a rollback, and the node never shards.

@@ -36,7 +36,8 @@ const SUBSYSTEMS: &[&str] = &[
 const DEFAULT: &str = "(default)";
 
 fn control() -> Result<&'static Control, Failure> {
-    Control::get().ok_or_else(|| Failure::new("the program that runs this node has not set up logging"))
+    Control::get()
+        .ok_or_else(|| Failure::new("the program that runs this node has not set up logging"))
 }
 
 /// Handles the `log/ls` endpoint.
@@ -50,13 +51,24 @@ pub(super) async fn level(_core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let level_of = |name: &str| control.level(name).map_err(Failure::new);
     let arg = |at: usize| call.args.get(at).map_or("", String::as_str);
     let (subsystem, names) = match arg(0) {
-        "" if arg(1).is_empty() => return Ok(Reply::one(&json!({"Levels": {"": level_of(DEFAULT)?}}))),
-        "*" | "all" => ("*", SUBSYSTEMS.iter().copied().chain([DEFAULT]).collect::<Vec<&str>>()),
+        "" if arg(1).is_empty() => {
+            return Ok(Reply::one(&json!({"Levels": {"": level_of(DEFAULT)?}})));
+        }
+        "*" | "all" => (
+            "*",
+            SUBSYSTEMS
+                .iter()
+                .copied()
+                .chain([DEFAULT])
+                .collect::<Vec<&str>>(),
+        ),
         name if SUBSYSTEMS.contains(&name) => (name, vec![name]),
         _ if arg(1).is_empty() => return Err(Failure::new("error: No such logger")),
         name => {
             let known = SUBSYSTEMS.join(", ");
-            return Err(Failure::new(format!("error: No such logger {name:?}; use one of {known}")));
+            return Err(Failure::new(format!(
+                "error: No such logger {name:?}; use one of {known}"
+            )));
         }
     };
     let level = match arg(1) {
@@ -83,6 +95,7 @@ pub(super) async fn tail(_core: Arc<Core>, call: Call) -> Result<Reply, Failure>
         level => level,
     };
     let lines = control()?.follow(SUBSYSTEMS, level);
-    let lines = lines.map_err(|cause| Failure::new(format!("setting log level {level}: {cause}")))?;
+    let lines =
+        lines.map_err(|cause| Failure::new(format!("setting log level {level}: {cause}")))?;
     Ok(Reply::Bytes("text/plain", None, lines.map(Ok).boxed()))
 }

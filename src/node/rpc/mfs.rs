@@ -51,7 +51,11 @@ fn normalize_path(path: &str) -> Result<String, Failure> {
         }
     }
     let is_dir = path.ends_with('/') && path != "/";
-    Ok(format!("/{}{}", names.join("/"), if is_dir { "/" } else { "" }))
+    Ok(format!(
+        "/{}{}",
+        names.join("/"),
+        if is_dir { "/" } else { "" }
+    ))
 }
 
 /// Returns the response of a command that has no output.
@@ -64,7 +68,11 @@ fn cid_format(call: &Call) -> Result<Option<CidFormat>, Failure> {
     if !call.has("cid-version") && !call.has("hash") {
         return Ok(None);
     }
-    let hash = if call.has("hash") { call.text("hash").to_lowercase() } else { "sha2-256".to_owned() };
+    let hash = if call.has("hash") {
+        call.text("hash").to_lowercase()
+    } else {
+        "sha2-256".to_owned()
+    };
     let version = match call.number("cid-version").unwrap_or(0) {
         0 if call.has("hash") => 1,
         version => version,
@@ -73,7 +81,10 @@ fn cid_format(call: &Call) -> Result<Option<CidFormat>, Failure> {
         return Err(Failure::new(format!("unknown CID version: {version}")));
     }
     if names::hash_code(&hash).is_none() {
-        return Err(Failure::new(format!("unrecognized hash function: {:?}", call.text("hash"))));
+        return Err(Failure::new(format!(
+            "unrecognized hash function: {:?}",
+            call.text("hash")
+        )));
     }
     Ok(Some(CidFormat { version, hash }))
 }
@@ -138,25 +149,40 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     if cid.codec() != RAW && cid.codec() != DAG_PB {
         return Err(Failure::new("not unixfs node (proto or raw)"));
     }
-    let (item, entry) = (mfs::item(&source, cid).await?, unixfs::stat(&source, cid).await?);
+    let (item, entry) = (
+        mfs::item(&source, cid).await?,
+        unixfs::stat(&source, cid).await?,
+    );
     let n_blocks = match cid.codec() {
         RAW => 0,
         _ => source.decode(cid, |block| unixfs::measure(&block)).await?.0,
     };
     let is_link = matches!(entry.kind, EntryKind::Symlink(_));
     // The default mode of a symbolic link is Go's `os.ModeSymlink | 0777`.
-    let mode = entry.go_mode().or_else(|| is_link.then_some(0o1_000_000_777));
+    let mode = entry
+        .go_mode()
+        .or_else(|| is_link.then_some(0o1_000_000_777));
     let mut stat = Stat {
         hash: call.encoder()?.text(&cid),
         size: entry.size,
         cumulative: item.tsize,
         n_blocks,
-        kind: if entry.kind == EntryKind::Directory { "directory" } else { "file" },
+        kind: if entry.kind == EntryKind::Directory {
+            "directory"
+        } else {
+            "file"
+        },
         with_locality: call.flag("with-local"),
         local: false,
         size_local: 0,
-        mtime: entry.mtime.map(|(seconds, _)| seconds).filter(|seconds| *seconds != 0),
-        mtime_nanos: entry.mtime.map(|(_, nanos)| nanos).filter(|nanos| *nanos > 0),
+        mtime: entry
+            .mtime
+            .map(|(seconds, _)| seconds)
+            .filter(|seconds| *seconds != 0),
+        mtime_nanos: entry
+            .mtime
+            .map(|(_, nanos)| nanos)
+            .filter(|nanos| *nanos > 0),
         mode: mode.map(|mode| format!("{mode:04o}")),
     };
     if stat.with_locality {
@@ -186,8 +212,9 @@ async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
             // Each block is read once, and their number is limited.
             source.record_progress();
             walk.push(&cid, Some(total))?;
-            let read =
-                walk.descend(cid, move |block| Ok((block.len(), LinkList::of_block(&cid, &block, None)?)));
+            let read = walk.descend(cid, move |block| {
+                Ok((block.len(), LinkList::of_block(&cid, &block, None)?))
+            });
             match read.await {
                 Ok(size) => total = total.saturating_add(size as u64),
                 Err(ipld::read::Error::NotFound(_)) => is_complete = false,
@@ -215,7 +242,11 @@ struct Row {
 pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let text = normalize_path(call.args.first().map_or("/", String::as_str))?;
-    let (cid, is_long, encoder) = (mfs::lookup(&source, &text).await?, call.flag("long"), call.encoder()?);
+    let (cid, is_long, encoder) = (
+        mfs::lookup(&source, &text).await?,
+        call.flag("long"),
+        call.encoder()?,
+    );
     let mut links = match Entries::open(&source, cid).await? {
         Some(entries) => stream::iter(entries.sorted().await?).boxed(),
         None => {
@@ -224,11 +255,22 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
             stream::iter([Ok(link)]).boxed()
         }
     };
-    let Some(first) = links.next().await else { return Ok(Reply::One("{\"Entries\":null}\n".into())) };
-    let rows = with_entries(source, stream::iter([first]).chain(links).boxed(), move |_| is_long);
+    let Some(first) = links.next().await else {
+        return Ok(Reply::One("{\"Entries\":null}\n".into()));
+    };
+    let rows = with_entries(
+        source,
+        stream::iter([first]).chain(links).boxed(),
+        move |_| is_long,
+    );
     let rows = rows.map_ok(move |(link, entry)| {
         let name = lossy(&link.name);
-        let mut row = Row { name, kind: 0, size: 0, hash: String::new() };
+        let mut row = Row {
+            name,
+            kind: 0,
+            size: 0,
+            hash: String::new(),
+        };
         if let Some(entry) = entry {
             row.hash = encoder.link(&link.cid, link.long_cid.as_deref());
             match entry.kind {
@@ -245,7 +287,9 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let text = normalize_path(&call.args[0])?;
-    let cid = mfs::lookup(&source, &text).await.map_err(|cause| Failure::new(format!("{text}: {cause}")))?;
+    let cid = mfs::lookup(&source, &text)
+        .await
+        .map_err(|cause| Failure::new(format!("{text}: {cause}")))?;
     let entry = unixfs::stat(&source, cid).await?;
     if entry.kind != EntryKind::File {
         return Err(Failure::new(format!("{text} was not a file")));
@@ -254,20 +298,27 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
         return Err(Failure::new("cannot specify negative offset"));
     };
     if offset > entry.size {
-        return Err(Failure::new(format!("offset was past end of file ({offset} > {})", entry.size)));
+        return Err(Failure::new(format!(
+            "offset was past end of file ({offset} > {})",
+            entry.size
+        )));
     }
     let Ok(count) = call.number("count").map_or(Ok(u64::MAX), u64::try_from) else {
         return Err(Failure::new("cannot specify negative 'count'"));
     };
     let end = entry.size.min(offset.saturating_add(count));
-    let pieces = unixfs::bytes(source.reader(), cid, offset..end).map(|piece| piece.map_err(Failure::from));
+    let pieces =
+        unixfs::bytes(source.reader(), cid, offset..end).map(|piece| piece.map_err(Failure::from));
     Ok(Reply::Bytes("text/plain", None, pieces.boxed()))
 }
 
 /// Handles the `files/mkdir` endpoint.
 pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let (text, cid_format) = (normalize_path(&call.args[0])?, cid_format(&call)?);
-    let edit = core.files.edit(core.source(call.is_offline()), None).await?;
+    let edit = core
+        .files
+        .edit(core.source(call.is_offline()), None)
+        .await?;
     edit.mkdir(&text, call.flag("parents"), cid_format).await?;
     Ok(no_output())
 }
@@ -283,7 +334,8 @@ pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         to.push_str(from.rsplit('/').next().unwrap_or_default());
     }
     let cid = node_at(&source, from).await;
-    let cid = cid.map_err(|cause| Failure::new(format!("cp: cannot get node from path {from}: {cause}")))?;
+    let cid = cid
+        .map_err(|cause| Failure::new(format!("cp: cannot get node from path {from}: {cause}")))?;
     let invalid = "cp: source must be a valid UnixFS (dag-pb or raw codec)";
     match cid.codec() {
         RAW => {}
@@ -334,10 +386,14 @@ pub(super) async fn put_added(
     if is_dir {
         let existing = mfs::lookup(edit.source(), &to).await;
         let existing = existing.map_err(|cause| {
-            Failure::new(format!("MFS destination directory {to:?} does not exist: {cause}"))
+            Failure::new(format!(
+                "MFS destination directory {to:?} does not exist: {cause}"
+            ))
         })?;
         if !mfs::is_directory(edit.source(), existing).await? {
-            return Err(Failure::new(format!("MFS destination {to:?} is not a directory")));
+            return Err(Failure::new(format!(
+                "MFS destination {to:?} is not a directory"
+            )));
         }
     }
     for (at, (name, cid)) in roots.into_iter().enumerate() {
@@ -349,7 +405,11 @@ pub(super) async fn put_added(
                 "MFS destination is a file: only one entry can be copied to {to:?}"
             )));
         }
-        let to = if is_dir { format!("{to}{name}") } else { to.clone() };
+        let to = if is_dir {
+            format!("{to}{name}")
+        } else {
+            to.clone()
+        };
         if let Err(cause) = mfs::lookup(edit.source(), parent_dir(&to)).await {
             let parent = parent_dir(&to);
             return Err(Failure::new(format!(
@@ -365,8 +425,14 @@ pub(super) async fn put_added(
 
 /// Handles the `files/mv` endpoint.
 pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (from, to) = (normalize_path(&call.args[0])?, normalize_path(&call.args[1])?);
-    let edit = core.files.edit(core.source(call.is_offline()), None).await?;
+    let (from, to) = (
+        normalize_path(&call.args[0])?,
+        normalize_path(&call.args[1])?,
+    );
+    let edit = core
+        .files
+        .edit(core.source(call.is_offline()), None)
+        .await?;
     edit.rename(from.trim_end_matches('/'), &to).await?;
     Ok(no_output())
 }
@@ -374,17 +440,21 @@ pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 /// Handles the `files/rm` endpoint.
 pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     if call.optional_flag("flush") == Some(false) {
-        let message =
-            "files rm always flushes for safety. The --flush flag cannot be set to false for this command";
+        let message = "files rm always flushes for safety. The --flush flag cannot be set to false for this command";
         return Err(Failure::new(message));
     }
-    let edit = core.files.edit(core.source(call.is_offline()), None).await?;
+    let edit = core
+        .files
+        .edit(core.source(call.is_offline()), None)
+        .await?;
     let mut rows = Vec::new();
     for arg in &call.args {
         let path = match normalize_path(arg) {
             Ok(path) => path,
             Err(cause) => {
-                rows.push(Ok(byte_text::printable(&format!("{arg} is not a valid path: {cause}"))));
+                rows.push(Ok(byte_text::printable(&format!(
+                    "{arg} is not a valid path: {cause}"
+                ))));
                 continue;
             }
         };
@@ -410,7 +480,9 @@ async fn remove(edit: &Edit, path: &str, is_recursive: bool, is_forced: bool) ->
         Err(cause) => return Err(cause),
     };
     if !is_forced && !is_recursive && mfs::is_directory(edit.source(), cid).await? {
-        return Err(Error::message("path is a directory, use -r to remove directories"));
+        return Err(Error::message(
+            "path is a directory, use -r to remove directories",
+        ));
     }
     edit.set(path, None).await
 }
@@ -425,7 +497,9 @@ struct Flushed {
 pub(super) async fn flush(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let cid = mfs::lookup(&source, call.args.first().map_or("/", String::as_str)).await?;
-    Ok(Reply::one(&Flushed { cid: call.encoder()?.text(&cid) }))
+    Ok(Reply::one(&Flushed {
+        cid: call.encoder()?.text(&cid),
+    }))
 }
 
 /// Handles the `files/chcid` endpoint.
@@ -437,7 +511,10 @@ pub(super) async fn chcid(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
              Import.HashFunction' instead",
         ));
     }
-    let edit = core.files.edit(core.source(call.is_offline()), None).await?;
+    let edit = core
+        .files
+        .edit(core.source(call.is_offline()), None)
+        .await?;
     mfs::lookup(edit.source(), path).await?;
     if let Some(cid_format) = cid_format(&call)? {
         edit.set_cid_format(path, &cid_format).await?;
@@ -449,26 +526,45 @@ pub(super) async fn chcid(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
 pub(super) async fn chmod(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let path = normalize_path(&call.args[1])?;
     let text = &call.args[0];
-    let mode = u32::from_str_radix(text, 8)
-        .map_err(|_| Failure::new(format!("strconv.ParseInt: parsing {text:?}: invalid syntax")))?;
-    let edit = core.files.edit(core.source(call.is_offline()), None).await?;
-    edit.update_metadata(&path, |old, _| *old = Some(mode).filter(|mode| *mode != 0)).await?;
+    let mode = u32::from_str_radix(text, 8).map_err(|_| {
+        Failure::new(format!(
+            "strconv.ParseInt: parsing {text:?}: invalid syntax"
+        ))
+    })?;
+    let edit = core
+        .files
+        .edit(core.source(call.is_offline()), None)
+        .await?;
+    edit.update_metadata(&path, |old, _| *old = Some(mode).filter(|mode| *mode != 0))
+        .await?;
     Ok(no_output())
 }
 
 /// Handles the `files/touch` endpoint.
 pub(super) async fn touch(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let path = normalize_path(&call.args[0])?;
-    let nanos = call.number("mtime-nsecs").and_then(|nanos| u32::try_from(nanos).ok()).unwrap_or(0);
+    let nanos = call
+        .number("mtime-nsecs")
+        .and_then(|nanos| u32::try_from(nanos).ok())
+        .unwrap_or(0);
     let time = match call.number("mtime").unwrap_or(0) {
         0 => {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            (i64::try_from(now.as_secs()).unwrap_or(i64::MAX), now.subsec_nanos())
+            let now = SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default();
+            (
+                i64::try_from(now.as_secs()).unwrap_or(i64::MAX),
+                now.subsec_nanos(),
+            )
         }
         seconds => (seconds, nanos),
     };
-    let edit = core.files.edit(core.source(call.is_offline()), None).await?;
-    edit.update_metadata(&path, |_, old| *old = Some(time)).await?;
+    let edit = core
+        .files
+        .edit(core.source(call.is_offline()), None)
+        .await?;
+    edit.update_metadata(&path, |_, old| *old = Some(time))
+        .await?;
     Ok(no_output())
 }
 
@@ -491,15 +587,23 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
         raw_leaves: call.optional_flag("raw-leaves"),
         cid_format,
     };
-    let data = stream::once(first_file(call.files()?)).map_ok(|files| content(files, count)).try_flatten();
-    core.files.write(&source, &args, data.boxed(), &|cids| core.stored(cids)).await?;
+    let data = stream::once(first_file(call.files()?))
+        .map_ok(|files| content(files, count))
+        .try_flatten();
+    core.files
+        .write(&source, &args, data.boxed(), &|cids| core.stored(cids))
+        .await?;
     Ok(no_output())
 }
 
 /// Skips the parts of a multipart body that precede its first file.
 async fn first_file(mut files: Files) -> Result<Files, Error> {
     loop {
-        match files.next_entry().await.map_err(|cause| Error::message(cause.message))? {
+        match files
+            .next_entry()
+            .await
+            .map_err(|cause| Error::message(cause.message))?
+        {
             Some(entry) if entry.kind == PartKind::File => return Ok(files),
             Some(_) => {}
             None => return Err(Error::message("file argument 'data' is required")),
@@ -510,7 +614,10 @@ async fn first_file(mut files: Files) -> Result<Files, Error> {
 /// Streams the first `count` bytes of the current file of a multipart body. The rest is read and discarded.
 fn content(files: Files, count: u64) -> impl Stream<Item = Result<Bytes, Error>> {
     stream::try_unfold((files, count), |(mut files, n_left)| async move {
-        let piece = files.read().await.map_err(|cause| Error::message(cause.to_string()))?;
+        let piece = files
+            .read()
+            .await
+            .map_err(|cause| Error::message(cause.to_string()))?;
         Ok(piece.map(|mut piece| {
             piece.truncate(usize::try_from(n_left).unwrap_or(usize::MAX));
             let n_left = n_left - piece.len() as u64;

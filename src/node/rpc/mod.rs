@@ -44,8 +44,8 @@ use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::{self, Failure, Reply, plain};
 use futures::FutureExt as _;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD, HeaderMap,
-    HeaderValue, ORIGIN, REFERER, USER_AGENT,
+    ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD,
+    HeaderMap, HeaderValue, ORIGIN, REFERER, USER_AGENT,
 };
 use http::{Method, StatusCode};
 
@@ -72,7 +72,10 @@ impl Access {
     fn allowed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         let origin = headers.get(ORIGIN)?;
         let text = origin.to_str().ok()?;
-        self.origins.iter().any(|known| known == text || known == "*").then(|| origin.clone())
+        self.origins
+            .iter()
+            .any(|known| known == text || known == "*")
+            .then(|| origin.clone())
     }
 }
 
@@ -90,7 +93,11 @@ pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
         let (core, access) = (Arc::clone(&core), Arc::clone(&access));
         async move { handle(core, &access, request).await }.boxed()
     });
-    guard.layer(handler, rpc_permission, Arc::new(|rejection| rpc_refusal(&rejection)))
+    guard.layer(
+        handler,
+        rpc_permission,
+        Arc::new(|rejection| rpc_refusal(&rejection)),
+    )
 }
 
 async fn handle(core: Arc<Core>, access: &Access, request: Request) -> Response {
@@ -106,7 +113,9 @@ async fn handle(core: Arc<Core>, access: &Access, request: Request) -> Response 
         None => dispatch(core, request).await,
     };
     if is_post && let Some(origin) = origin {
-        response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        response
+            .headers_mut()
+            .insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     }
     response
 }
@@ -129,7 +138,9 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
     {
         return Reply::Failure(refusal).into_response(None).await;
     }
-    let Ok(timeout) = call.timeout() else { return reply::empty() };
+    let Ok(timeout) = call.timeout() else {
+        return reply::empty();
+    };
     let deadline = timeout.map(|timeout| tokio::time::Instant::now() + timeout);
     call.deadline = deadline;
     let run = (endpoint.run)(core, call);
@@ -140,7 +151,10 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
             Err(_) => Err(Failure::deadline()),
         },
     };
-    reply.unwrap_or_else(Reply::Failure).into_response(deadline).await
+    reply
+        .unwrap_or_else(Reply::Failure)
+        .into_response(deadline)
+        .await
 }
 
 /// Returns an early response for an `OPTIONS` request, a method other than `POST`, or a forbidden web origin.
@@ -152,19 +166,35 @@ fn check_access(access: &Access, method: &Method, headers: &HeaderMap) -> Option
         if requested.is_some_and(|method| method == "POST")
             && let Some(origin) = access.allowed_origin(headers)
         {
-            response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+            response
+                .headers_mut()
+                .insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
             let methods = HeaderValue::from_static("POST");
-            response.headers_mut().insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
+            response
+                .headers_mut()
+                .insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
         }
         return Some(response);
     }
     if *method != Method::POST {
         let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "405 - Method Not Allowed");
-        response.headers_mut().insert(http::header::ALLOW, HeaderValue::from_static("OPTIONS, POST"));
+        response.headers_mut().insert(
+            http::header::ALLOW,
+            HeaderValue::from_static("OPTIONS, POST"),
+        );
         return Some(response);
     }
-    let text = |name| headers.get(&name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-    let is_known = |origin: &str| access.origins.iter().any(|known| known == origin || known == "*");
+    let text = |name| {
+        headers
+            .get(&name)
+            .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
+    };
+    let is_known = |origin: &str| {
+        access
+            .origins
+            .iter()
+            .any(|known| known == origin || known == "*")
+    };
     let (origin, referer) = (text(ORIGIN), text(REFERER));
     let is_allowed = match (&origin, &referer) {
         (None, None) => {
@@ -172,8 +202,12 @@ fn check_access(access: &Access, method: &Method, headers: &HeaderMap) -> Option
             agent.contains("Electron") || !agent.starts_with("Mozilla")
         }
         (origin, referer) => {
-            origin.as_ref().is_none_or(|origin| origin.is_empty() || is_known(origin))
-                && referer.as_ref().is_none_or(|referer| referer.is_empty() || is_known(&origin_of(referer)))
+            origin
+                .as_ref()
+                .is_none_or(|origin| origin.is_empty() || is_known(origin))
+                && referer
+                    .as_ref()
+                    .is_none_or(|referer| referer.is_empty() || is_known(&origin_of(referer)))
         }
     };
     (!is_allowed).then(|| plain(StatusCode::FORBIDDEN, "403 - Forbidden"))
@@ -181,7 +215,9 @@ fn check_access(access: &Access, method: &Method, headers: &HeaderMap) -> Option
 
 /// Returns the scheme and host of a URL.
 fn origin_of(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else { return String::new() };
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return String::new();
+    };
     let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
     format!("{scheme}://{host}")
 }
@@ -208,6 +244,8 @@ fn clean_path_redirect(request: &Request) -> Option<Response> {
     let redirect = mux::clean_redirect_of(request)?;
     let location = redirect.headers().get(http::header::LOCATION)?.clone();
     let mut response = cluster_compat::http::respond::empty(StatusCode::TEMPORARY_REDIRECT);
-    response.headers_mut().insert(http::header::LOCATION, location);
+    response
+        .headers_mut()
+        .insert(http::header::LOCATION, location);
     Some(response)
 }

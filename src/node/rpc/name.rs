@@ -53,19 +53,25 @@ pub(super) fn encode_name(encoding: &str, peer: &PeerId) -> Result<String, Failu
         "" => multibase::encode(Base::Base36Lower, cid.to_bytes()),
         "b58mh" | "v0" => peer.to_base58(),
         name => {
-            let base =
-                base(name).ok_or_else(|| Failure::new(format!("unsupported multibase encoding: {name}")))?;
+            let base = base(name)
+                .ok_or_else(|| Failure::new(format!("unsupported multibase encoding: {name}")))?;
             multibase::encode(base, cid.to_bytes())
         }
     })
 }
 
 fn key_row(call: &Call, name: String, key: &Keypair) -> Result<Key, Failure> {
-    Ok(Key { name, id: encode_name(call.text("ipns-base"), &key.public().to_peer_id())? })
+    Ok(Key {
+        name,
+        id: encode_name(call.text("ipns-base"), &key.public().to_peer_id())?,
+    })
 }
 
 fn rows(call: &Call, keys: Vec<(String, Keypair)>) -> Result<Reply, Failure> {
-    let keys = keys.into_iter().map(|(name, key)| key_row(call, name, &key)).collect::<Result<_, _>>()?;
+    let keys = keys
+        .into_iter()
+        .map(|(name, key)| key_row(call, name, &key))
+        .collect::<Result<_, _>>()?;
     Ok(Reply::one(&Keys { keys }))
 }
 
@@ -80,14 +86,22 @@ pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Reply, Failu
     let key = match call.text("type") {
         "ed25519" => Keypair::generate_ed25519(),
         "secp256k1" => Keypair::generate_secp256k1(),
-        "rsa" => return Err(Failure::new("this node makes no RSA keys; use ed25519, or import the key")),
+        "rsa" => {
+            return Err(Failure::new(
+                "this node makes no RSA keys; use ed25519, or import the key",
+            ));
+        }
         other => return Err(Failure::new(format!("unrecognized key type: {other}"))),
     };
     if let Some(size) = call.number("size").filter(|size| !matches!(size, -1 | 256)) {
         let kind = call.text("type");
-        return Err(Failure::new(format!("invalid key size {size}: {kind} keys are always 256 bits")));
+        return Err(Failure::new(format!(
+            "invalid key size {size}: {kind} keys are always 256 bits"
+        )));
     }
-    core.names.store(&name, PrivateKey::of(key.clone())?).await?;
+    core.names
+        .store(&name, PrivateKey::of(key.clone())?)
+        .await?;
     Ok(Reply::one(&key_row(&call, name, &key)?))
 }
 
@@ -101,7 +115,12 @@ pub(super) async fn rename(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let (was, now) = (call.args[0].clone(), call.args[1].clone());
     let (key, overwrite) = core.names.rename(&was, &now, call.flag("force")).await?;
     let id = encode_name(call.text("ipns-base"), &key.public().to_peer_id())?;
-    Ok(Reply::one(&Renamed { was, now, id, overwrite }))
+    Ok(Reply::one(&Renamed {
+        was,
+        now,
+        id,
+        overwrite,
+    }))
 }
 
 /// Handles the `key/rm` endpoint.
@@ -120,11 +139,19 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let format = KeyFormat::parse(format)
         .ok_or_else(|| Failure::new(format!("unrecognized import format: {format}")))?;
     encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
-    let (bases, allows_any) = (call.text("ipns-base").to_owned(), call.flag("allow-any-key-type"));
+    let (bases, allows_any) = (
+        call.text("ipns-base").to_owned(),
+        call.flag("allow-any-key-type"),
+    );
     let bytes = call.file("a key", MAX_KEY_BYTES).await?;
     let private = PrivateKey::decode(&bytes, format)?;
     let key = private.keypair.clone();
-    if !allows_any && !matches!(key.key_type(), KeyType::RSA | KeyType::Ed25519 | KeyType::Secp256k1) {
+    if !allows_any
+        && !matches!(
+            key.key_type(),
+            KeyType::RSA | KeyType::Ed25519 | KeyType::Secp256k1
+        )
+    {
         return Err(Failure::new(format!(
             "key type {} is not allowed to be imported, only RSA, Ed25519, or Secp256k1; use flag \
              --allow-any-key-type if you are sure of what you're doing",
@@ -154,8 +181,16 @@ fn validity(call: &Call) -> Result<(Duration, Duration), Failure> {
         "" => names::LIFETIME,
         text => match GoDuration::parse(text) {
             Ok(lifetime) if lifetime.0 > 0 => lifetime.to_std(),
-            Ok(_) => return Err(Failure::new(format!("lifetime must be greater than zero, got {text}"))),
-            Err(cause) => return Err(Failure::new(format!("error parsing lifetime option: {cause}"))),
+            Ok(_) => {
+                return Err(Failure::new(format!(
+                    "lifetime must be greater than zero, got {text}"
+                )));
+            }
+            Err(cause) => {
+                return Err(Failure::new(format!(
+                    "error parsing lifetime option: {cause}"
+                )));
+            }
         },
     };
     let text = call.text("ttl");
@@ -164,11 +199,15 @@ fn validity(call: &Call) -> Result<(Duration, Duration), Failure> {
     }
     let ttl = GoDuration::parse(text).map_err(Failure::new)?;
     if ttl.0 < 0 {
-        return Err(Failure::new(format!("ttl must not be negative, got {text}")));
+        return Err(Failure::new(format!(
+            "ttl must not be negative, got {text}"
+        )));
     }
     if ttl.to_std() > lifetime {
         let lifetime = GoDuration(i64::try_from(lifetime.as_nanos()).unwrap_or(i64::MAX));
-        return Err(Failure::new(format!("ttl ({ttl}) must not be greater than lifetime ({lifetime})")));
+        return Err(Failure::new(format!(
+            "ttl ({ttl}) must not be greater than lifetime ({lifetime})"
+        )));
     }
     Ok((lifetime, ttl.to_std()))
 }
@@ -177,22 +216,45 @@ fn validity(call: &Call) -> Result<(Duration, Duration), Failure> {
 pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let (lifetime, ttl) = validity(&call)?;
     let sequence = call.number("sequence").map(u64::try_from).transpose();
-    let sequence = sequence
-        .map_err(|_| Failure::new(format!("sequence must be >= 0, but is {}", call.text("sequence"))))?;
+    let sequence = sequence.map_err(|_| {
+        Failure::new(format!(
+            "sequence must be >= 0, but is {}",
+            call.text("sequence")
+        ))
+    })?;
     let (source, checks) = (core.source(call.is_offline()), call.flag("resolve"));
     let (key, allow_offline) = (call.text("key").to_owned(), call.flag("allow-offline"));
-    let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
+    let arg = call
+        .take_args()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
     let parsed = path::parse_arg(&arg)?;
     if checks {
         let resolved = source.resolve(&parsed).await?;
         source.block(resolved.cid).await?;
     }
     let value = String::from_utf8(cluster_compat::byte_text::to_bytes(&parsed.to_string()))
-        .map_err(|_| Failure::new(format!("the path {arg} is not UTF-8; publish its CID instead")))?;
-    let key = core.names.key_of(if key.is_empty() { SELF } else { &key }).await?;
+        .map_err(|_| {
+            Failure::new(format!(
+                "the path {arg} is not UTF-8; publish its CID instead"
+            ))
+        })?;
+    let key = core
+        .names
+        .key_of(if key.is_empty() { SELF } else { &key })
+        .await?;
     let name = encode_name(call.text("ipns-base"), &key.public().to_peer_id())?;
     let is_offline = call.is_offline();
-    let args = PublishArgs { value: value.clone(), lifetime, ttl, sequence, allow_offline, is_offline };
+    let args = PublishArgs {
+        value: value.clone(),
+        lifetime,
+        ttl,
+        sequence,
+        allow_offline,
+        is_offline,
+    };
     core.names.publish(&key, args).await?;
     Ok(Reply::one(&Published { name, value }))
 }
@@ -212,12 +274,20 @@ pub(super) async fn resolve(core: Arc<Core>, call: Call) -> Result<Reply, Failur
         return Err(Failure::new(format!("{arg:?} is not an IPNS name")));
     }
     let arg = path.strip_prefix("/ipns/").unwrap_or(&path);
-    let found = resolve_name(&resolver(&core, &call)?, arg, call.flag("recursive"), call.is_offline()).await;
+    let found = resolve_name(
+        &resolver(&core, &call)?,
+        arg,
+        call.flag("recursive"),
+        call.is_offline(),
+    )
+    .await;
     if !call.flag("stream") {
         return Ok(Reply::one(&Path { path: found? }));
     }
     // In streaming mode, a failed resolution yields an empty stream instead of an error.
-    Ok(Reply::many(stream::iter(found.ok().map(|path| Ok(Path { path })))))
+    Ok(Reply::many(stream::iter(
+        found.ok().map(|path| Ok(Path { path })),
+    )))
 }
 
 /// Resolves the name at the start of `NAME/PATH`, and returns the result with the rest of the path appended.

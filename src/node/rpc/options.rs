@@ -13,7 +13,9 @@ use crate::names::{Names, Search};
 /// Refuses the `offline` option for a command that cannot work without the network.
 pub(super) fn require_online(call: &Call) -> Result<(), Failure> {
     match call.is_offline() {
-        true => Err(Failure::new("this action must be run in online mode; leave out the option \"offline\"")),
+        true => Err(Failure::new(
+            "this action must be run in online mode; leave out the option \"offline\"",
+        )),
         false => Ok(()),
     }
 }
@@ -22,7 +24,9 @@ pub(super) fn require_online(call: &Call) -> Result<(), Failure> {
 pub(super) fn time_limit(call: &Call, name: &str) -> Result<Duration, Failure> {
     const UNLIMITED: Duration = Duration::from_secs(u32::MAX as u64);
     let text = call.text(name);
-    match GoDuration::parse(text).map_err(|cause| Failure::new(format!("invalid {name}: {cause}")))? {
+    match GoDuration::parse(text)
+        .map_err(|cause| Failure::new(format!("invalid {name}: {cause}")))?
+    {
         GoDuration(..0) => Err(Failure::new(format!("{name} must be >= 0, but is {text}"))),
         GoDuration(0) => Ok(UNLIMITED),
         limit => Ok(limit.to_std()),
@@ -32,7 +36,10 @@ pub(super) fn time_limit(call: &Call, name: &str) -> Result<Duration, Failure> {
 /// Returns a name resolver that searches as the call's options ask.
 pub(super) fn resolver(core: &Core, call: &Call) -> Result<Names, Failure> {
     let skips_cache = call.flag("nocache") || call.is_offline();
-    let mut search = Search { skips_cache, ..Search::default() };
+    let mut search = Search {
+        skips_cache,
+        ..Search::default()
+    };
     if call.has("dht-timeout") {
         search.timeout = time_limit(call, "dht-timeout")?;
     }
@@ -57,7 +64,9 @@ impl Announcement {
                 "option \"fast-provide-wait\" is not supported together with \"fast-provide-dag\"; leave out one of them",
             ));
         }
-        Ok(Self { waits: waits && !call.is_offline() })
+        Ok(Self {
+            waits: waits && !call.is_offline(),
+        })
     }
 
     /// Queues a root for announcement to the DHTs, and waits for the announcement if the call asks for that.
@@ -69,9 +78,9 @@ impl Announcement {
         match core.swarm.provide_now(&root).await {
             // As in Kubo, a node without a DHT has nothing to wait for.
             Ok(()) | Err(net::Error::NoDhtPeers) => Ok(()),
-            Err(cause) => {
-                Err(Failure::new(format!("fast-provide: {root} is stored, but not announced: {cause}")))
-            }
+            Err(cause) => Err(Failure::new(format!(
+                "fast-provide: {root} is stored, but not announced: {cause}"
+            ))),
         }
     }
 }

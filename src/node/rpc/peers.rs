@@ -28,7 +28,10 @@ pub(super) struct AddrInfo {
 
 impl From<Contact> for AddrInfo {
     fn from(contact: Contact) -> Self {
-        Self { id: contact.peer.to_base58(), addrs: Some(texts(&contact.addrs)) }
+        Self {
+            id: contact.peer.to_base58(),
+            addrs: Some(texts(&contact.addrs)),
+        }
     }
 }
 
@@ -41,14 +44,22 @@ pub(super) async fn edit<R: Send + 'static>(
     core: Arc<Core>,
     change: impl FnOnce(&mut Lists) -> Result<R, Error> + Send + 'static,
 ) -> Result<R, Failure> {
-    Ok(blocking(move || core.peer_lists.edit(&core.swarm, &core.fetcher.searcher, change)).await?)
+    Ok(blocking(move || {
+        core.peer_lists
+            .edit(&core.swarm, &core.fetcher.searcher, change)
+    })
+    .await?)
 }
 
 /// Parses addresses that must end in a peer ID.
 fn peer_addrs(args: &[String]) -> Result<Vec<Multiaddr>, Failure> {
     let parse = |text: &String| {
         let addr = parse_multiaddr(text).map_err(Failure::new)?;
-        if split_peer(&addr).is_some() { Ok(addr) } else { Err(Failure::new("invalid p2p multiaddr")) }
+        if split_peer(&addr).is_some() {
+            Ok(addr)
+        } else {
+            Err(Failure::new("invalid p2p multiaddr"))
+        }
     };
     args.iter().map(parse).collect()
 }
@@ -59,7 +70,10 @@ fn peers_reply(addrs: &[Multiaddr]) -> Reply {
 
 fn without_duplicates(addrs: impl IntoIterator<Item = Multiaddr>) -> Vec<Multiaddr> {
     let mut seen = HashSet::new();
-    addrs.into_iter().filter(|addr| seen.insert(addr.clone())).collect()
+    addrs
+        .into_iter()
+        .filter(|addr| seen.insert(addr.clone()))
+        .collect()
 }
 
 /// Handles the `bootstrap` and `bootstrap/list` endpoints.
@@ -79,7 +93,9 @@ pub(super) async fn bootstrap_add(core: Arc<Core>, mut call: Call) -> Result<Rep
         match split_peer(&addr) {
             None => return Err(Failure::new(format!("invalid bootstrap address: {text}"))),
             Some((_, transport)) if transport.is_empty() => {
-                return Err(Failure::new(format!("bootstrap address without a transport: {text}")));
+                return Err(Failure::new(format!(
+                    "bootstrap address without a transport: {text}"
+                )));
             }
             Some(_) => given.push(addr),
         }
@@ -101,13 +117,16 @@ pub(super) async fn bootstrap_rm(core: Arc<Core>, mut call: Call) -> Result<Repl
     }
     let given = contacts(&peer_addrs(&call.take_args().await?)?);
     let is_given = move |addr: &Multiaddr| {
-        let Some((peer, transport)) = split_peer(addr) else { return false };
+        let Some((peer, transport)) = split_peer(addr) else {
+            return false;
+        };
         given.iter().any(|contact| {
             contact.peer == peer && (contact.addrs.is_empty() || contact.addrs.contains(&transport))
         })
     };
     let removed = edit(core, move |lists| {
-        let (removed, kept): (Vec<Multiaddr>, Vec<Multiaddr>) = lists.bootstrap.drain(..).partition(is_given);
+        let (removed, kept): (Vec<Multiaddr>, Vec<Multiaddr>) =
+            lists.bootstrap.drain(..).partition(is_given);
         lists.bootstrap = kept;
         Ok(removed)
     });
@@ -127,21 +146,35 @@ pub(super) async fn peering_ls(core: Arc<Core>, _call: Call) -> Result<Reply, Fa
         #[serde(rename = "Peers")]
         peers: Vec<AddrInfo>,
     }
-    Ok(Reply::one(&Peers { peers: core.peering.list().into_iter().map(AddrInfo::from).collect() }))
+    Ok(Reply::one(&Peers {
+        peers: core
+            .peering
+            .list()
+            .into_iter()
+            .map(AddrInfo::from)
+            .collect(),
+    }))
 }
 
 /// Handles `swarm/peering/add`. As in Kubo, the change lasts until the node stops.
 pub(super) async fn peering_add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let add = |contact: Contact| {
         let peer = contact.peer;
-        core.peering.add(contact).map(|()| peer).map_err(Failure::from)
+        core.peering
+            .add(contact)
+            .map(|()| peer)
+            .map_err(Failure::from)
     };
-    Ok(statuses(contacts(&peer_addrs(&call.args)?).into_iter().map(add)))
+    Ok(statuses(
+        contacts(&peer_addrs(&call.args)?).into_iter().map(add),
+    ))
 }
 
 /// Handles the `swarm/peering/rm` endpoint.
 pub(super) async fn peering_rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    Ok(statuses(call.args.iter().map(|text| peer_id(text).inspect(|peer| core.peering.remove(peer)))))
+    Ok(statuses(call.args.iter().map(|text| {
+        peer_id(text).inspect(|peer| core.peering.remove(peer))
+    })))
 }
 
 /// Runs changes up to the first failure, and reports each as one row.

@@ -57,7 +57,10 @@ pub(super) async fn root_of(source: &Source, text: &str) -> Result<Cid, Error> {
 
 fn check_name(name: &str) -> Result<(), Failure> {
     if name.len() > MAX_NAME_BYTES {
-        let message = format!("pin name is {} bytes (max {MAX_NAME_BYTES} bytes)", name.len());
+        let message = format!(
+            "pin name is {} bytes (max {MAX_NAME_BYTES} bytes)",
+            name.len()
+        );
         return Err(Failure::new(message));
     }
     Ok(())
@@ -68,8 +71,15 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     check_name(call.text("name"))?;
     let args = call.take_args().await?;
     let source = core.source(call.is_offline());
-    let kind = if call.flag("recursive") { PinKind::Recursive } else { PinKind::Direct };
-    let pin = Pin { kind, name: call.text("name").to_owned() };
+    let kind = if call.flag("recursive") {
+        PinKind::Recursive
+    } else {
+        PinKind::Direct
+    };
+    let pin = Pin {
+        kind,
+        name: call.text("name").to_owned(),
+    };
     let (encoder, announcement) = (call.encoder()?, Announcement::of(&call)?);
     let progress = Arc::new(Progress::default());
     let shown = Arc::clone(&progress);
@@ -84,7 +94,10 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         Ok::<_, Failure>(pins)
     };
     if !call.flag("progress") {
-        return Ok(Reply::one(&Added { pins: work.await?, ..Added::default() }));
+        return Ok(Reply::one(&Added {
+            pins: work.await?,
+            ..Added::default()
+        }));
     }
     let work: futures::future::BoxFuture<'static, _> = Box::pin(work);
     let lines = stream::unfold(Some(work), move |work| {
@@ -93,7 +106,11 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
             let mut work = work?;
             let line = |pins| {
                 let (progress, bytes) = shown.get();
-                Added { pins, progress, bytes }
+                Added {
+                    pins,
+                    progress,
+                    bytes,
+                }
             };
             match tokio::time::timeout(PROGRESS_EVERY, &mut work).await {
                 Err(_) => Some((vec![Ok(line(Vec::new()))], Some(work))),
@@ -103,7 +120,10 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
                     if shown.get().0 > 0 {
                         lines.push(Ok(line(Vec::new())));
                     }
-                    lines.push(Ok(Added { pins, ..Added::default() }));
+                    lines.push(Ok(Added {
+                        pins,
+                        ..Added::default()
+                    }));
                     Some((lines, None))
                 }
             }
@@ -134,7 +154,9 @@ pub(super) async fn update(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let to = root_of(&source, &call.args[1]).await?;
     pins::update(&source, from, to, call.flag("unpin")).await?;
     announcement.announce(&core, to).await?;
-    Ok(Reply::one(&Pins { pins: vec![encoder.text(&from), encoder.text(&to)] }))
+    Ok(Reply::one(&Pins {
+        pins: vec![encoder.text(&from), encoder.text(&to)],
+    }))
 }
 
 /// The pin types that `pin/ls` lists, from its `type` option.
@@ -197,7 +219,8 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let shows_names = call.flag("names") || !filter.is_empty();
     let rows = if call.args.is_empty() {
         // Indirect pins have no names.
-        let lists_indirect = matches!(wanted, PinFilter::Indirect | PinFilter::All) && filter.is_empty();
+        let lists_indirect =
+            matches!(wanted, PinFilter::Indirect | PinFilter::All) && filter.is_empty();
         let indirect = lists_indirect.then(|| list_indirect(source.clone(), encoder));
         list(source.repo().clone(), wanted, shows_names, filter, encoder)
             .chain(stream::iter(indirect).flatten())
@@ -209,21 +232,43 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     if call.flag("stream") {
         return Ok(Reply::many(rows));
     }
-    let members = rows.chunks(MAX_SORTED_KEYS).flat_map(|rows| match sorted_members(rows) {
-        Ok(members) => stream::iter(members).map(Ok).boxed(),
-        Err(failure) => stream::iter([Err(failure)]).boxed(),
-    });
+    let members = rows
+        .chunks(MAX_SORTED_KEYS)
+        .flat_map(|rows| match sorted_members(rows) {
+            Ok(members) => stream::iter(members).map(Ok).boxed(),
+            Err(failure) => stream::iter([Err(failure)]).boxed(),
+        });
     let mut members = members.boxed();
-    let Some(first) = members.next().await else { return Ok(Reply::One("{}\n".into())) };
-    Reply::document(enclosed(r#"{"Keys":{"#, stream::iter([first]).chain(members), "}}\n")).await
+    let Some(first) = members.next().await else {
+        return Ok(Reply::One("{}\n".into()));
+    };
+    Reply::document(enclosed(
+        r#"{"Keys":{"#,
+        stream::iter([first]).chain(members),
+        "}}\n",
+    ))
+    .await
 }
 
 /// Encodes `pin/ls` rows as members of a JSON object, sorted by CID.
-fn sorted_members(rows: Vec<Result<Row, Failure>>) -> Result<impl Iterator<Item = Vec<u8>>, Failure> {
-    let keyed =
-        rows.into_iter().map(|row| row.map(|row| (row.cid, Typed { kind: row.kind, name: row.name })));
+fn sorted_members(
+    rows: Vec<Result<Row, Failure>>,
+) -> Result<impl Iterator<Item = Vec<u8>>, Failure> {
+    let keyed = rows.into_iter().map(|row| {
+        row.map(|row| {
+            (
+                row.cid,
+                Typed {
+                    kind: row.kind,
+                    name: row.name,
+                },
+            )
+        })
+    });
     let keyed: BTreeMap<String, Typed> = keyed.collect::<Result<_, _>>()?;
-    Ok(keyed.into_iter().map(|(cid, typed)| [json::to_vec(&cid), json::to_vec(&typed)].join(&b':')))
+    Ok(keyed
+        .into_iter()
+        .map(|(cid, typed)| [json::to_vec(&cid), json::to_vec(&typed)].join(&b':')))
 }
 
 /// Returns the `pin/ls` rows for the given paths. Fails if a path has no pin of the requested type.
@@ -243,7 +288,10 @@ async fn of_args(
     let found = blocking(move || {
         let mut found: Vec<Option<(String, String)>> = Vec::with_capacity(requested.len());
         for cid in &requested {
-            let pin = repo.pins().get(cid)?.filter(|pin| wanted.includes(pin.kind));
+            let pin = repo
+                .pins()
+                .get(cid)?
+                .filter(|pin| wanted.includes(pin.kind));
             found.push(pin.map(|pin| (kind_word(pin.kind).to_owned(), pin.name)));
         }
         Ok(found)
@@ -255,15 +303,23 @@ async fn of_args(
         let roots = IndirectPins::new(source).find(&missing).await?;
         for (cid, found) in cids.iter().zip(&mut found) {
             if let Some(root) = roots.get(cid) {
-                *found = Some((format!("indirect through {}", encoder.text(root)), String::new()));
+                *found = Some((
+                    format!("indirect through {}", encoder.text(root)),
+                    String::new(),
+                ));
             }
         }
     }
     let mut rows = Vec::with_capacity(cids.len());
     for ((cid, found), arg) in cids.iter().zip(found).zip(args) {
-        let (kind, name) = found.ok_or_else(|| Failure::new(format!("path '{arg}' is not pinned")))?;
+        let (kind, name) =
+            found.ok_or_else(|| Failure::new(format!("path '{arg}' is not pinned")))?;
         let name = if shows_names { name } else { String::new() };
-        rows.push(Row { cid: encoder.text(cid), name, kind });
+        rows.push(Row {
+            cid: encoder.text(cid),
+            name,
+            kind,
+        });
     }
     Ok(rows)
 }
@@ -290,8 +346,17 @@ fn list(
             if !filter.is_empty() && !name.contains(&filter) {
                 return true;
             }
-            let name = if shows_names { name.to_owned() } else { String::new() };
-            rows.blocking_send(Ok(Row { cid, name, kind: kind.to_owned() })).is_ok()
+            let name = if shows_names {
+                name.to_owned()
+            } else {
+                String::new()
+            };
+            rows.blocking_send(Ok(Row {
+                cid,
+                name,
+                kind: kind.to_owned(),
+            }))
+            .is_ok()
         };
         if let Err(cause) = visit(&repo, wanted, encoder, &send) {
             let _ = rows.blocking_send(Err(Failure::from(cause)));
@@ -299,7 +364,9 @@ fn list(
     });
     // The listing task is detached. It stops when the receiver is dropped.
     drop(work);
-    stream::unfold(received, |mut received| async move { received.recv().await.map(|row| (row, received)) })
+    stream::unfold(received, |mut received| async move {
+        received.recv().await.map(|row| (row, received))
+    })
 }
 
 /// Passes the recursive and then the direct pins of the requested type to `send`, until it returns false.
@@ -310,7 +377,10 @@ fn visit(
     send: &dyn Fn(String, &Pin) -> bool,
 ) -> Result<(), Error> {
     // Kubo lists recursive pins first.
-    for kind in [PinKind::Recursive, PinKind::Direct].into_iter().filter(|kind| wanted.includes(*kind)) {
+    for kind in [PinKind::Recursive, PinKind::Direct]
+        .into_iter()
+        .filter(|kind| wanted.includes(*kind))
+    {
         for pin in repo.pins().all() {
             let (cid, pin) = pin?;
             if pin.kind == kind && !send(encoder.text(&cid), &pin) {
@@ -329,7 +399,11 @@ fn list_indirect(
         let mut indirect = IndirectPins::without_own_pins(&source).await?;
         while let Some((link, _)) = indirect.next().await? {
             let cid = encoder.link(&link.cid, link.long_cid.as_deref());
-            let row = Row { cid, name: String::new(), kind: "indirect".to_owned() };
+            let row = Row {
+                cid,
+                name: String::new(),
+                kind: "indirect".to_owned(),
+            };
             rows.send(Ok(row)).await.map_err(|_| Error::Stopped)?;
         }
         Ok(())
@@ -360,7 +434,9 @@ struct BadNode {
 pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let (is_verbose, is_quiet) = (call.flag("verbose"), call.flag("quiet"));
     if is_verbose && is_quiet {
-        return Err(Failure::new("the --verbose and --quiet options can not be used at the same time"));
+        return Err(Failure::new(
+            "the --verbose and --quiet options can not be used at the same time",
+        ));
     }
     let encoder = call.encoder()?;
     let source = core.source(true);
@@ -373,9 +449,15 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             let checked = pins::verify(&source, root).await;
             let bad_nodes: Vec<BadNode> = match &checked {
                 Err(Error::NotFound(cid)) => {
-                    vec![BadNode { cid: encoder.text(cid), err: format!("ipld: could not find {cid}") }]
+                    vec![BadNode {
+                        cid: encoder.text(cid),
+                        err: format!("ipld: could not find {cid}"),
+                    }]
                 }
-                Err(cause) => vec![BadNode { cid: encoder.text(&root), err: cause.to_string() }],
+                Err(cause) => vec![BadNode {
+                    cid: encoder.text(&root),
+                    err: cause.to_string(),
+                }],
                 Ok(()) => Vec::new(),
             };
             let ok = bad_nodes.is_empty();
@@ -383,7 +465,12 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
                 continue;
             }
             let bad_nodes = if is_quiet { Vec::new() } else { bad_nodes };
-            let row = Verified { cid: encoder.text(&root), err: String::new(), ok, bad_nodes };
+            let row = Verified {
+                cid: encoder.text(&root),
+                err: String::new(),
+                ok,
+                bad_nodes,
+            };
             rows.send(Ok(row)).await.map_err(|_| Error::Stopped)?;
         }
         Ok(())

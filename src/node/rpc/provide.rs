@@ -18,7 +18,11 @@ use crate::network::providers::{INTERVAL, Progress, REPLICATION, WORKERS};
 /// Handles the `provide/stat` endpoint and its aliases.
 pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     require_online(&call)?;
-    let scope = if call.flag("lan") { Scope::Lan } else { Scope::Wan };
+    let scope = if call.flag("lan") {
+        Scope::Lan
+    } else {
+        Scope::Wan
+    };
     Ok(Reply::one(&report(&core.swarm.provide_progress(scope))))
 }
 

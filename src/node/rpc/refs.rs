@@ -36,7 +36,10 @@ struct Ref {
 }
 
 fn row(text: String) -> Ref {
-    Ref { text, err: String::new() }
+    Ref {
+        text,
+        err: String::new(),
+    }
 }
 
 /// State of the DAG traversal that produces the output of `refs`.
@@ -62,17 +65,25 @@ struct Parent {
 
 impl Writer {
     /// Sends a row for each link below `root`. Stops early if the client disconnects.
-    async fn write(&mut self, root: Cid, rows: &mpsc::Sender<Result<Ref, Failure>>) -> Result<(), Error> {
+    async fn write(
+        &mut self,
+        root: Cid,
+        rows: &mpsc::Sender<Result<Ref, Failure>>,
+    ) -> Result<(), Error> {
         let mut walk = Walk::new(self.source.reader());
-        self.open(&mut walk, &PbLink::unnamed(root, None), 1, true).await?;
+        self.open(&mut walk, &PbLink::unnamed(root, None), 1, true)
+            .await?;
         while let Some((link, parent)) = walk.next().await? {
             let (goes_deeper, writes) = self.visit(&link.cid, parent.depth)?;
             if goes_deeper || writes {
                 // The target block is loaded first, so that only available blocks are listed.
-                self.open(&mut walk, &link, parent.depth + 1, goes_deeper).await?;
+                self.open(&mut walk, &link, parent.depth + 1, goes_deeper)
+                    .await?;
             }
             if writes {
-                rows.send(Ok(self.edge(&parent, &link)?)).await.map_err(|_| Error::Stopped)?;
+                rows.send(Ok(self.edge(&parent, &link)?))
+                    .await
+                    .map_err(|_| Error::Stopped)?;
             }
         }
         Ok(())
@@ -88,17 +99,30 @@ impl Writer {
     ) -> Result<(), Error> {
         // A block either gives a row, or has been reached at a smaller depth than before.
         self.source.record_progress();
-        let text = self.format.contains("<src>").then(|| self.text(node).into());
+        let text = self
+            .format
+            .contains("<src>")
+            .then(|| self.text(node).into());
         let (cid, parent) = (node.cid, Parent { text, depth });
         let links = walk.descend(cid, move |block| {
             let mut links = LinkList::new();
-            let mut add = |link: PbLink| if goes_deeper { links.push(&link, parent.clone()) } else { Ok(()) };
+            let mut add = |link: PbLink| {
+                if goes_deeper {
+                    links.push(&link, parent.clone())
+                } else {
+                    Ok(())
+                }
+            };
             ipld::each_link(&cid, &block, &mut add).map_err(ipld::read::Error::Message)?;
             Ok(((), links))
         });
-        let Some(deadline) = self.deadline else { return Ok(links.await?) };
+        let Some(deadline) = self.deadline else {
+            return Ok(links.await?);
+        };
         let late = |_| Error::message(Failure::deadline().to_string());
-        Ok(tokio::time::timeout_at(deadline, links).await.map_err(late)??)
+        Ok(tokio::time::timeout_at(deadline, links)
+            .await
+            .map_err(late)??)
     }
 
     /// Returns whether to descend into a CID, and whether to list it. Go: Kubo `commands/refs.go`, `visit`.
@@ -112,7 +136,11 @@ impl Writer {
             return Ok((goes_deeper, true));
         }
         let fingerprint = Fingerprint::of(cid);
-        if self.seen.get(fingerprint).is_some_and(|before| !is_bounded || before <= depth) {
+        if self
+            .seen
+            .get(fingerprint)
+            .is_some_and(|before| !is_bounded || before <= depth)
+        {
             return Ok((false, false));
         }
         Ok((goes_deeper, self.seen.insert(fingerprint, depth)?))
@@ -130,7 +158,9 @@ impl Writer {
                 "the names in the row of {cid} have {n_bytes} bytes, the limit is {MAX_NAME_BYTES}"
             )));
         }
-        let text = self.format.replace("<src>", parent.text.as_deref().unwrap_or_default());
+        let text = self
+            .format
+            .replace("<src>", parent.text.as_deref().unwrap_or_default());
         let text = text.replace("<dst>", &self.text(link));
         Ok(row(text.replace("<linkname>", &lossy(&link.name))))
     }
@@ -151,7 +181,9 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
     }
     if call.flag("edges") {
         if format != "<dst>" {
-            return Err(Failure::new("using format argument with edges is not allowed"));
+            return Err(Failure::new(
+                "using format argument with edges is not allowed",
+            ));
         }
         format = "<src> -> <dst>".to_owned();
     }
@@ -173,7 +205,13 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
         for root in roots {
             // A traversal error is sent as a row, and the call itself succeeds. Go: Kubo `WriteRefs`.
             if let Err(cause) = writer.write(root, &rows).await
-                && rows.send(Ok(Ref { text: String::new(), err: cause.to_string() })).await.is_err()
+                && rows
+                    .send(Ok(Ref {
+                        text: String::new(),
+                        err: cause.to_string(),
+                    }))
+                    .await
+                    .is_err()
             {
                 break;
             }
@@ -185,7 +223,9 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
 
 /// Turns a future that sends rows into a stream. Polling the stream drives the future, and dropping it cancels the
 /// future.
-pub(super) fn async_rows<T, F, W>(work: W) -> impl futures::Stream<Item = Result<T, Failure>> + Send + 'static
+pub(super) fn async_rows<T, F, W>(
+    work: W,
+) -> impl futures::Stream<Item = Result<T, Failure>> + Send + 'static
 where
     T: Send + 'static,
     W: FnOnce(mpsc::Sender<Result<T, Failure>>) -> F,
@@ -193,26 +233,29 @@ where
 {
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let work: futures::future::BoxFuture<'static, Result<(), Failure>> = Box::pin(work(rows));
-    stream::unfold((Some(work), received, None), |(mut work, mut received, mut failure)| async move {
-        loop {
-            let Some(running) = &mut work else {
-                // The producer has finished, so its buffered rows are drained before its failure is reported.
-                if let Some(row) = received.recv().await {
-                    return Some((row, (work, received, failure)));
-                }
-                let failure = failure.take()?;
-                return Some((Err(failure), (work, received, None)));
-            };
-            tokio::select! {
-                biased;
-                Some(row) = received.recv() => return Some((row, (work, received, failure))),
-                done = running => {
-                    failure = done.err();
-                    work = None;
+    stream::unfold(
+        (Some(work), received, None),
+        |(mut work, mut received, mut failure)| async move {
+            loop {
+                let Some(running) = &mut work else {
+                    // The producer has finished, so its buffered rows are drained before its failure is reported.
+                    if let Some(row) = received.recv().await {
+                        return Some((row, (work, received, failure)));
+                    }
+                    let failure = failure.take()?;
+                    return Some((Err(failure), (work, received, None)));
+                };
+                tokio::select! {
+                    biased;
+                    Some(row) = received.recv() => return Some((row, (work, received, failure))),
+                    done = running => {
+                        failure = done.err();
+                        work = None;
+                    }
                 }
             }
-        }
-    })
+        },
+    )
 }
 
 /// Handles the `refs/local` endpoint.
@@ -224,7 +267,9 @@ pub(super) async fn local(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
         loop {
             let (repo, from) = (repo.clone(), after.take());
             let page = blocking(move || Ok(repo.blocks_after(from.as_deref())?)).await?;
-            let Some((last, _)) = page.last() else { return Ok(()) };
+            let Some((last, _)) = page.last() else {
+                return Ok(());
+            };
             after = Some(last.clone());
             for cid in page.iter().filter_map(|(key, _)| gc::raw_cid(key)) {
                 if rows.send(Ok(row(encoder.text(&cid)))).await.is_err() {

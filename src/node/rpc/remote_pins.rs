@@ -28,5 +28,9 @@ pub(super) async fn remove_service(_core: Arc<Core>, _call: Call) -> Result<Repl
 
 /// Handles `pin/remote/add`, `pin/remote/ls` and `pin/remote/rm`, which need a service.
 pub(super) async fn use_service(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    Err(Failure::new(if call.has("service") { "service not known" } else { "a service name must be passed" }))
+    Err(Failure::new(if call.has("service") {
+        "service not known"
+    } else {
+        "a service name must be passed"
+    }))
 }

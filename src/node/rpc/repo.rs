@@ -22,7 +22,8 @@ const MISMATCH: &str = "block in storage has different hash than requested";
 /// Handles `repo/stat` from counters, without a scan.
 pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let repo = core.repo.clone();
-    let (stat, storage_max) = blocking(move || Ok((repo.stat(), gc::reported_limit(&repo)))).await?;
+    let (stat, storage_max) =
+        blocking(move || Ok((repo.stat(), gc::reported_limit(&repo)))).await?;
     let is_short = call.flag("size-only");
     let details = match is_short {
         true => RepoDetails::default(),
@@ -32,7 +33,11 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
             version: format!("fs-repo@{REPO_VERSION}"),
         },
     };
-    Ok(Reply::one(&RepoStat { repo_size: stat.n_bytes, storage_max, details }))
+    Ok(Reply::one(&RepoStat {
+        repo_size: stat.n_bytes,
+        storage_max,
+        details,
+    }))
 }
 
 /// Handles `repo/gc`. The collection continues even if the client disconnects.
@@ -45,14 +50,22 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let work = tokio::task::spawn_blocking(move || {
             let collected = gc::collect(&repo, |cid| {
                 if streams_errors || !is_silent {
-                    let row = RemovedBlock { key: Some(Link { cid: cid.to_string() }), error: String::new() };
+                    let row = RemovedBlock {
+                        key: Some(Link {
+                            cid: cid.to_string(),
+                        }),
+                        error: String::new(),
+                    };
                     let _ = rows.blocking_send(Ok(row));
                 }
             });
             if let Err(cause) = collected {
                 let cause = cause.to_string();
                 if streams_errors {
-                    let _ = rows.blocking_send(Ok(RemovedBlock { key: None, error: cause }));
+                    let _ = rows.blocking_send(Ok(RemovedBlock {
+                        key: None,
+                        error: cause,
+                    }));
                     let message = "encountered errors during gc run";
                     let _ = rows.blocking_send(Err(Failure::new(message)));
                 } else {
@@ -62,9 +75,10 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         });
         let _ = work.await;
     });
-    Ok(Reply::many(stream::unfold(received, |mut received| async move {
-        received.recv().await.map(|row| (row, received))
-    })))
+    Ok(Reply::many(stream::unfold(
+        received,
+        |mut received| async move { received.recv().await.map(|row| (row, received)) },
+    )))
 }
 
 #[derive(Serialize)]
@@ -75,7 +89,9 @@ struct Version {
 
 /// Handles the `repo/version` endpoint.
 pub(super) async fn version(_core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
-    Ok(Reply::one(&Version { version: REPO_VERSION }))
+    Ok(Reply::one(&Version {
+        version: REPO_VERSION,
+    }))
 }
 
 #[derive(Serialize)]
@@ -110,7 +126,9 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             after = Some(last.clone());
             for (key, _) in page {
                 n += 1;
-                let Some(cid) = gc::raw_cid(&key) else { continue };
+                let Some(cid) = gc::raw_cid(&key) else {
+                    continue;
+                };
                 let mut msg = String::new();
                 if let Some(why) = check(&repo, &key) {
                     n_bad += 1;
@@ -121,8 +139,11 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
                     if heals {
                         source.record_progress();
                         let fetched = async {
-                            let fetched = tokio::time::timeout(heal_timeout, source.block(cid)).await;
-                            fetched.map_err(|_| Failure::deadline())?.map_err(Failure::from)
+                            let fetched =
+                                tokio::time::timeout(heal_timeout, source.block(cid)).await;
+                            fetched
+                                .map_err(|_| Failure::deadline())?
+                                .map_err(Failure::from)
                         };
                         match runtime.block_on(fetched) {
                             Ok(_) => msg.push_str(", healed"),
@@ -130,7 +151,10 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
                         }
                     }
                 }
-                if rows.blocking_send(Ok(Verified { msg, progress: n })).is_err() {
+                if rows
+                    .blocking_send(Ok(Verified { msg, progress: n }))
+                    .is_err()
+                {
                     return;
                 }
             }
@@ -144,9 +168,10 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         }
     });
     drop(work);
-    Ok(Reply::many(stream::unfold(received, |mut received| async move {
-        received.recv().await.map(|row| (row, received))
-    })))
+    Ok(Reply::many(stream::unfold(
+        received,
+        |mut received| async move { received.recv().await.map(|row| (row, received)) },
+    )))
 }
 
 /// Reads a listed block, and returns what is wrong with it.
@@ -156,5 +181,8 @@ fn check(repo: &Repo, key: &[u8]) -> Option<String> {
         // A block that a collection has removed meanwhile is absent.
         None => Ok(matches!(repo.blocks().lookup(key)?, Lookup::Lost(_))),
     });
-    read.map_or_else(|cause| Some(cause.to_string()), |is_lost| is_lost.then(|| MISMATCH.to_owned()))
+    read.map_or_else(
+        |cause| Some(cause.to_string()),
+        |is_lost| is_lost.then(|| MISMATCH.to_owned()),
+    )
 }

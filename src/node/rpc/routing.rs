@@ -50,7 +50,15 @@ struct Event {
 impl Event {
     fn new(kind: u8, peer: PeerId, addrs: &[Multiaddr]) -> Self {
         let addrs = addrs.iter().map(ToString::to_string).collect();
-        Self { extra: "", id: "", responses: vec![Response { id: peer.to_base58(), addrs }], kind }
+        Self {
+            extra: "",
+            id: "",
+            responses: vec![Response {
+                id: peer.to_base58(),
+                addrs,
+            }],
+            kind,
+        }
     }
 }
 
@@ -73,11 +81,15 @@ fn parse(text: &str) -> Result<Cid, Failure> {
     if text.contains(['/', ':']) && parse_cid(text).is_err() {
         return match path::parse_arg(text)? {
             Path::Immutable { root, segments, .. } if segments.is_empty() => Ok(root),
-            _ => Err(Failure::new(format!("{text:?} is not a single CID; resolve it first"))),
+            _ => Err(Failure::new(format!(
+                "{text:?} is not a single CID; resolve it first"
+            ))),
         };
     }
-    cluster_compat::types::check_id_length(text).map_err(|e| Failure::new(format!("invalid cid: {e}")))?;
-    text.parse().map_err(|e| Failure::new(format!("invalid cid: {e}")))
+    cluster_compat::types::check_id_length(text)
+        .map_err(|e| Failure::new(format!("invalid cid: {e}")))?;
+    text.parse()
+        .map_err(|e| Failure::new(format!("invalid cid: {e}")))
 }
 
 /// Handles the `routing/findprovs` endpoint.
@@ -87,14 +99,26 @@ pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Re
     if n_providers < 1 {
         return Err(Failure::new("number of providers must be greater than 0"));
     }
-    let cid = parse(&call.take_args().await?.into_iter().next().unwrap_or_default())?;
+    let cid = parse(
+        &call
+            .take_args()
+            .await?
+            .into_iter()
+            .next()
+            .unwrap_or_default(),
+    )?;
     let local = (core.swarm.local_peer(), core.swarm.addrs());
     let mut seen = HashSet::new();
     let events = core.fetcher.searcher.find(cid).map(|found| found.contact);
     let events = events.filter(move |contact| std::future::ready(seen.insert(contact.peer)));
-    let events =
-        events.take(usize::try_from(n_providers).unwrap_or(usize::MAX)).map(move |contact: Contact| {
-            let addrs = if contact.peer == local.0 { &local.1 } else { &contact.addrs };
+    let events = events
+        .take(usize::try_from(n_providers).unwrap_or(usize::MAX))
+        .map(move |contact: Contact| {
+            let addrs = if contact.peer == local.0 {
+                &local.1
+            } else {
+                &contact.addrs
+            };
             Ok(Event::new(PROVIDER, contact.peer, addrs))
         });
     Ok(Reply::many(events))
@@ -103,17 +127,35 @@ pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Re
 /// Handles the `routing/findpeer` endpoint.
 pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     require_online(&call)?;
-    let peer = peer_id(&call.take_args().await?.into_iter().next().unwrap_or_default())?;
+    let peer = peer_id(
+        &call
+            .take_args()
+            .await?
+            .into_iter()
+            .next()
+            .unwrap_or_default(),
+    )?;
     let known = |core: &Core| {
-        let known = core.swarm.known_peers().into_iter().find(|known| known.peer == peer);
-        known.map(|known| known.addrs).filter(|addrs| !addrs.is_empty())
+        let known = core
+            .swarm
+            .known_peers()
+            .into_iter()
+            .find(|known| known.peer == peer);
+        known
+            .map(|known| known.addrs)
+            .filter(|addrs| !addrs.is_empty())
     };
     if !core.swarm.is_connected(&peer) {
         // A failed dial is ignored, because the DHT lookup may have found the peer's addresses anyway.
-        let _ = core.swarm.connect(&Multiaddr::empty().with(Protocol::P2p(peer))).await;
+        let _ = core
+            .swarm
+            .connect(&Multiaddr::empty().with(Protocol::P2p(peer)))
+            .await;
     }
     let addrs = known(&core).ok_or_else(|| Failure::new("routing: not found"))?;
-    Ok(Reply::many(stream::iter([Ok(Event::new(FINAL_PEER, peer, &addrs))])))
+    Ok(Reply::many(stream::iter([Ok(Event::new(
+        FINAL_PEER, peer, &addrs,
+    ))])))
 }
 
 /// Handles the `routing/provide` endpoint.
@@ -122,11 +164,18 @@ pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     if core.swarm.connections().is_empty() {
         return Err(Failure::new("cannot provide, no connected peers"));
     }
-    let cids: Vec<Cid> = call.take_args().await?.iter().map(|text| parse(text)).collect::<Result<_, _>>()?;
+    let cids: Vec<Cid> = call
+        .take_args()
+        .await?
+        .iter()
+        .map(|text| parse(text))
+        .collect::<Result<_, _>>()?;
     for cid in &cids {
         let (repo, wanted) = (core.repo.clone(), *cid);
         if blocking(move || Ok(repo.size(&wanted)?)).await?.is_none() {
-            return Err(Failure::new(format!("block {cid} not found locally, cannot provide")));
+            return Err(Failure::new(format!(
+                "block {cid} not found locally, cannot provide"
+            )));
         }
     }
     for cid in &cids {
@@ -146,16 +195,29 @@ pub(super) async fn reprovide(core: Arc<Core>, call: Call) -> Result<Reply, Fail
 /// Parses a DHT key of the form `/ipns/NAME`, the only kind of record that the node supports.
 fn name_of(key: &str) -> Result<PeerId, Failure> {
     let name = key.strip_prefix("/ipns/").unwrap_or(key);
-    let none = || Failure::new(format!("{key:?} is no name with a record: /ipns/KEY is expected"));
+    let none = || {
+        Failure::new(format!(
+            "{key:?} is no name with a record: /ipns/KEY is expected"
+        ))
+    };
     parse_ipns_name(name).ok_or_else(none)
 }
 
 /// Handles the `routing/get` endpoint.
 pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let names = core.names.with_search(Search { skips_cache: true, ..Search::default() });
-    let found = names.record(&name_of(&call.args[0])?, call.is_offline()).await?;
-    let value =
-        Value { id: String::new(), kind: VALUE, responses: None, extra: STANDARD.encode(found.bytes) };
+    let names = core.names.with_search(Search {
+        skips_cache: true,
+        ..Search::default()
+    });
+    let found = names
+        .record(&name_of(&call.args[0])?, call.is_offline())
+        .await?;
+    let value = Value {
+        id: String::new(),
+        kind: VALUE,
+        responses: None,
+        extra: STANDARD.encode(found.bytes),
+    };
     Ok(Reply::many(stream::iter([Ok(value)])))
 }
 
@@ -164,7 +226,14 @@ pub(super) async fn put_value(core: Arc<Core>, call: Call) -> Result<Reply, Fail
     let (name, allow_offline) = (name_of(&call.args[0])?, call.flag("allow-offline"));
     let is_offline = call.is_offline();
     let bytes = call.file("a record", ipns::MAX_BYTES).await?;
-    core.names.put_record(&name, bytes.into(), allow_offline, is_offline).await?;
-    let value = Value { id: name.to_base58(), kind: VALUE, responses: None, extra: String::new() };
+    core.names
+        .put_record(&name, bytes.into(), allow_offline, is_offline)
+        .await?;
+    let value = Value {
+        id: name.to_base58(),
+        kind: VALUE,
+        responses: None,
+        extra: String::new(),
+    };
     Ok(Reply::many(stream::iter([Ok(value)])))
 }

@@ -53,7 +53,10 @@ impl PeerInfo {
         agent: &str,
         protocols: Vec<String>,
     ) -> Self {
-        let mut addresses: Vec<String> = addrs.iter().map(|addr| format!("{addr}/p2p/{peer}")).collect();
+        let mut addresses: Vec<String> = addrs
+            .iter()
+            .map(|addr| format!("{addr}/p2p/{peer}"))
+            .collect();
         addresses.sort();
         addresses.dedup();
         Self {
@@ -73,9 +76,13 @@ impl PeerInfo {
     /// Describes a remote peer. `identity` is `None` if the peer has not completed the identify exchange.
     fn of(peer: PeerId, identity: Option<&Identity>, addrs: &[Multiaddr]) -> Self {
         match identity {
-            Some(identity) => {
-                Self::new(peer, addrs, &identity.public_key, &identity.agent, identity.protocols.clone())
-            }
+            Some(identity) => Self::new(
+                peer,
+                addrs,
+                &identity.public_key,
+                &identity.agent,
+                identity.protocols.clone(),
+            ),
             None => Self::new(peer, addrs, &[], "", Vec::new()),
         }
     }
@@ -116,7 +123,9 @@ struct Strings {
 impl Strings {
     fn sorted(mut strings: Vec<String>) -> Self {
         strings.sort();
-        Self { strings: (!strings.is_empty()).then_some(strings) }
+        Self {
+            strings: (!strings.is_empty()).then_some(strings),
+        }
     }
 }
 
@@ -125,7 +134,11 @@ pub(super) async fn peers(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     let is_verbose = call.flag("verbose");
     let wants = |name| is_verbose || call.flag(name);
     let known: BTreeMap<PeerId, Vec<Multiaddr>> = if wants("identify") {
-        core.swarm.known_peers().into_iter().map(|known| (known.peer, known.addrs)).collect()
+        core.swarm
+            .known_peers()
+            .into_iter()
+            .map(|known| (known.peer, known.addrs))
+            .collect()
     } else {
         BTreeMap::new()
     };
@@ -136,7 +149,11 @@ pub(super) async fn peers(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
             addr: connection.addr.to_string(),
             peer: peer.to_base58(),
             latency: wants("latency").then(|| latency(connection.latency)),
-            direction: wants("direction").then_some(if connection.is_outbound { OUTBOUND } else { INBOUND }),
+            direction: wants("direction").then_some(if connection.is_outbound {
+                OUTBOUND
+            } else {
+                INBOUND
+            }),
             identify: if wants("identify") {
                 PeerInfo::of(peer, connection.identity.as_deref(), addrs)
             } else {
@@ -145,11 +162,16 @@ pub(super) async fn peers(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
         }
     };
     let peers: Vec<Peer> = core.swarm.connections().into_iter().map(peer).collect();
-    Ok(Reply::one(&Peers { peers: (!peers.is_empty()).then_some(peers) }))
+    Ok(Reply::one(&Peers {
+        peers: (!peers.is_empty()).then_some(peers),
+    }))
 }
 
 fn latency(latency: Option<Duration>) -> String {
-    latency.map_or_else(|| "n/a".to_owned(), |latency| go_duration(latency).to_string())
+    latency.map_or_else(
+        || "n/a".to_owned(),
+        |latency| go_duration(latency).to_string(),
+    )
 }
 
 fn go_duration(span: Duration) -> GoDuration {
@@ -159,23 +181,45 @@ fn go_duration(span: Duration) -> GoDuration {
 /// Handles the `swarm/addrs` endpoint.
 pub(super) async fn addrs(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
     let texts = |addrs: Vec<Multiaddr>| addrs.iter().map(ToString::to_string).collect();
-    let local = (core.swarm.local_peer().to_base58(), texts(core.swarm.addrs()));
-    let known = core.swarm.known_peers().into_iter().filter(|known| !known.addrs.is_empty());
+    let local = (
+        core.swarm.local_peer().to_base58(),
+        texts(core.swarm.addrs()),
+    );
+    let known = core
+        .swarm
+        .known_peers()
+        .into_iter()
+        .filter(|known| !known.addrs.is_empty());
     let known = known.map(|known| (known.peer.to_base58(), texts(known.addrs)));
-    Ok(Reply::one(&Addrs { addrs: known.chain([local]).collect() }))
+    Ok(Reply::one(&Addrs {
+        addrs: known.chain([local]).collect(),
+    }))
 }
 
 /// Handles the `swarm/addrs/local` endpoint.
 pub(super) async fn addrs_local(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let peer = core.swarm.local_peer();
-    let text =
-        |addr: &Multiaddr| if call.flag("id") { format!("{addr}/p2p/{peer}") } else { addr.to_string() };
-    Ok(Reply::one(&Strings::sorted(core.swarm.addrs().iter().map(text).collect())))
+    let text = |addr: &Multiaddr| {
+        if call.flag("id") {
+            format!("{addr}/p2p/{peer}")
+        } else {
+            addr.to_string()
+        }
+    };
+    Ok(Reply::one(&Strings::sorted(
+        core.swarm.addrs().iter().map(text).collect(),
+    )))
 }
 
 /// Handles the `swarm/addrs/listen` endpoint.
 pub(super) async fn addrs_listen(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
-    Ok(Reply::one(&Strings::sorted(core.swarm.sockets().iter().map(ToString::to_string).collect())))
+    Ok(Reply::one(&Strings::sorted(
+        core.swarm
+            .sockets()
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+    )))
 }
 
 /// Maximum length of a multiaddress. The peer IDs in it are in base 58, which takes quadratic time to decode.
@@ -184,11 +228,19 @@ const MAX_ADDR_BYTES: usize = 4096;
 /// Parses a multiaddress that ends in `/p2p/ID`, and returns the peer ID and the full address.
 fn peer_addr(text: &str) -> Result<(PeerId, Multiaddr), Failure> {
     if !text.starts_with('/') {
-        let why = if text.is_empty() { "empty multiaddr" } else { "must begin with /" };
-        return Err(Failure::new(format!("failed to parse multiaddr {}: {why}", quote(text))));
+        let why = if text.is_empty() {
+            "empty multiaddr"
+        } else {
+            "must begin with /"
+        };
+        return Err(Failure::new(format!(
+            "failed to parse multiaddr {}: {why}",
+            quote(text)
+        )));
     }
-    let addr: Multiaddr =
-        text.parse().map_err(|e| Failure::new(format!("failed to parse multiaddr {}: {e}", quote(text))))?;
+    let addr: Multiaddr = text
+        .parse()
+        .map_err(|e| Failure::new(format!("failed to parse multiaddr {}: {e}", quote(text))))?;
     let last = addr.iter().last();
     match last {
         Some(Protocol::P2p(peer)) => Ok((peer, addr)),
@@ -201,14 +253,24 @@ async fn peer_addrs(texts: &[String]) -> Result<Vec<(PeerId, Multiaddr)>, Failur
     let mut found = Vec::new();
     for text in texts {
         if text.len() > MAX_ADDR_BYTES {
-            let why = format!("the text has {} bytes, the limit is {MAX_ADDR_BYTES}", text.len());
+            let why = format!(
+                "the text has {} bytes, the limit is {MAX_ADDR_BYTES}",
+                text.len()
+            );
             return Err(Failure::new(format!("failed to parse multiaddr: {why}")));
         }
         match text.parse::<Multiaddr>() {
-            Ok(addr) if addr.iter().next().is_some_and(|part| matches!(part, Protocol::Dnsaddr(_))) => {
+            Ok(addr)
+                if addr
+                    .iter()
+                    .next()
+                    .is_some_and(|part| matches!(part, Protocol::Dnsaddr(_))) =>
+            {
                 let resolved = net::resolve(&addr).await;
-                let peers: Vec<_> =
-                    resolved.iter().filter_map(|addr| peer_addr(&addr.to_string()).ok()).collect();
+                let peers: Vec<_> = resolved
+                    .iter()
+                    .filter_map(|addr| peer_addr(&addr.to_string()).ok())
+                    .collect();
                 if peers.is_empty() {
                     return Err(Failure::new(format!("found no ipfs peers at {addr}")));
                 }
@@ -245,7 +307,9 @@ pub(super) async fn connect(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
         core.swarm.protect(peer);
         strings.push(format!("connect {peer} success"));
     }
-    Ok(Reply::one(&Strings { strings: Some(strings) }))
+    Ok(Reply::one(&Strings {
+        strings: Some(strings),
+    }))
 }
 
 /// Handles the `swarm/disconnect` endpoint.
@@ -254,21 +318,32 @@ pub(super) async fn disconnect(core: Arc<Core>, mut call: Call) -> Result<Reply,
     for (peer, mut addr) in peer_addrs(&call.take_args().await?).await? {
         addr.pop();
         let addr = (!addr.is_empty()).then_some(addr);
-        let missing = if addr.is_some() { "conn not found" } else { "not connected" };
-        let ended = core.swarm.disconnect(peer, addr).await.map_err(|e| Failure::new(e.to_string()))?;
+        let missing = if addr.is_some() {
+            "conn not found"
+        } else {
+            "not connected"
+        };
+        let ended = core
+            .swarm
+            .disconnect(peer, addr)
+            .await
+            .map_err(|e| Failure::new(e.to_string()))?;
         strings.push(if ended > 0 {
             format!("disconnect {peer} success")
         } else {
             format!("disconnect {peer} failure: {missing}")
         });
     }
-    Ok(Reply::one(&Strings { strings: Some(strings) }))
+    Ok(Reply::one(&Strings {
+        strings: Some(strings),
+    }))
 }
 
 /// Parses a peer ID in base 58 or in CID form.
 pub(super) fn peer_id(text: &str) -> Result<PeerId, Failure> {
-    let failed =
-        |e: &dyn std::fmt::Display| Failure::new(format!("failed to parse peer ID: invalid cid: {e}"));
+    let failed = |e: &dyn std::fmt::Display| {
+        Failure::new(format!("failed to parse peer ID: invalid cid: {e}"))
+    };
     cluster_compat::types::check_id_length(text).map_err(|e| failed(&e))?;
     match text.parse::<PeerId>() {
         Ok(peer) => Ok(peer),
@@ -292,16 +367,28 @@ struct Pinged {
 
 impl Pinged {
     fn note(text: String) -> Self {
-        Self { is_success: true, nanoseconds: 0, text }
+        Self {
+            is_success: true,
+            nanoseconds: 0,
+            text,
+        }
     }
 
     fn took(time: Duration) -> Self {
         let nanoseconds = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        Self { is_success: true, nanoseconds, text: String::new() }
+        Self {
+            is_success: true,
+            nanoseconds,
+            text: String::new(),
+        }
     }
 
     fn failed(reason: &str) -> Self {
-        Self { is_success: false, nanoseconds: 0, text: format!("Ping error: {reason}") }
+        Self {
+            is_success: false,
+            nanoseconds: 0,
+            text: format!("Ping error: {reason}"),
+        }
     }
 }
 
@@ -368,7 +455,9 @@ impl Pinging {
                 }
             }
         }
-        let Some(pinger) = &mut self.pinger else { return Pinged::failed("stopped") };
+        let Some(pinger) = &mut self.pinger else {
+            return Pinged::failed("stopped");
+        };
         match pinger.ping().await {
             Ok(time) => {
                 self.times.push(time);
@@ -385,10 +474,17 @@ impl Pinging {
 /// Handles the `ping` endpoint.
 pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     require_online(&call)?;
-    let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
+    let arg = call
+        .take_args()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
     let failed = |e: &Failure| Failure::new(format!("failed to parse peer address '{arg}': {e}"));
     let (peer, addr) = if arg.starts_with('/') {
-        peer_addr(&arg).map(|(peer, addr)| (peer, Some(addr))).map_err(|e| failed(&e))?
+        peer_addr(&arg)
+            .map(|(peer, addr)| (peer, Some(addr)))
+            .map_err(|e| failed(&e))?
     } else {
         (peer_id(&arg).map_err(|e| failed(&e))?, None)
     };
@@ -397,17 +493,29 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
     }
     let n_pings = call.number("count").unwrap_or(10);
     if n_pings <= 0 {
-        return Err(Failure::new(format!("ping count must be greater than 0, was {n_pings}")));
+        return Err(Failure::new(format!(
+            "ping count must be greater than 0, was {n_pings}"
+        )));
     }
     let is_known = core.swarm.is_connected(&peer)
-        || core.swarm.known_peers().iter().any(|known| known.peer == peer && !known.addrs.is_empty());
+        || core
+            .swarm
+            .known_peers()
+            .iter()
+            .any(|known| known.peer == peer && !known.addrs.is_empty());
     let mut step = if is_known { Step::Begin } else { Step::LookUp };
     if let Some(mut addr) = addr
         && addr.pop().is_some()
         && !addr.is_empty()
     {
         // A dial error is ignored here, because the first ping reports it.
-        let _ = core.swarm.dial(&Contact { peer, addrs: vec![addr] }).await;
+        let _ = core
+            .swarm
+            .dial(&Contact {
+                peer,
+                addrs: vec![addr],
+            })
+            .await;
         step = Step::Begin;
     }
     let pinging = Pinging {
@@ -427,14 +535,27 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
 }
 
 /// Describes a remote peer for `id`. Unless `is_offline` is set, connects to the peer if necessary.
-pub(super) async fn id_of(core: &Core, peer: PeerId, is_offline: bool) -> Result<PeerInfo, Failure> {
-    let known = |core: &Core| core.swarm.connections().into_iter().find(|known| known.peer == peer);
+pub(super) async fn id_of(
+    core: &Core,
+    peer: PeerId,
+    is_offline: bool,
+) -> Result<PeerInfo, Failure> {
+    let known = |core: &Core| {
+        core.swarm
+            .connections()
+            .into_iter()
+            .find(|known| known.peer == peer)
+    };
     if !is_offline && known(core).is_none() {
         let addr = Multiaddr::empty().with(Protocol::P2p(peer));
         let dialled = core.swarm.connect(&addr).await;
         dialled.map_err(|e| Failure::new(dial_failure(&core.swarm, peer, &e)))?;
     }
-    let addrs = core.swarm.known_peers().into_iter().find(|known| known.peer == peer);
+    let addrs = core
+        .swarm
+        .known_peers()
+        .into_iter()
+        .find(|known| known.peer == peer);
     let addrs = addrs.map(|known| known.addrs).unwrap_or_default();
     let identity = known(core).and_then(|connection| connection.identity);
     Ok(PeerInfo::of(peer, identity.as_deref(), &addrs))

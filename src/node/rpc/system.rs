@@ -91,7 +91,13 @@ pub(super) async fn id(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let mut protocols = core.protocols();
         protocols.sort();
         let public_key = core.keypair.public().encode_protobuf();
-        PeerInfo::new(peer, &core.addrs(), &public_key, &format!("kubo/{KUBO_VERSION}"), protocols)
+        PeerInfo::new(
+            peer,
+            &core.addrs(),
+            &public_key,
+            &format!("kubo/{KUBO_VERSION}"),
+            protocols,
+        )
     } else {
         id_of(&core, peer, call.is_offline()).await?
     };
@@ -107,23 +113,40 @@ struct Path {
 /// Handles the `resolve` endpoint.
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
+    let arg = call
+        .take_args()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
     let arg = from_uri(&arg).into_owned();
     let (mut parsed, mut encoder) = (path::parse(&arg)?, call.encoder()?);
     if let Some(name) = arg.strip_prefix("/ipns/") {
         let is_recursive = call.flag("recursive");
-        let path = resolve_name(&resolver(&core, &call)?, name, is_recursive, call.is_offline()).await?;
+        let path = resolve_name(
+            &resolver(&core, &call)?,
+            name,
+            is_recursive,
+            call.is_offline(),
+        )
+        .await?;
         if !is_recursive {
             return Ok(Reply::one(&Path { path }));
         }
         parsed = path::parse(&path)?;
     } else if call.text("cid-base").is_empty() {
         // As in Kubo, the result has the encoding of the CID in the argument.
-        let root = if arg.starts_with('/') { arg.split('/').nth(2) } else { Some(arg.as_str()) };
+        let root = if arg.starts_with('/') {
+            arg.split('/').nth(2)
+        } else {
+            Some(arg.as_str())
+        };
         encoder = Encoder::like(root.unwrap_or_default());
     }
     let resolved = source.resolve(&parsed).await?;
-    Ok(Reply::one(&Path { path: resolved.to_path(encoder) }))
+    Ok(Reply::one(&Path {
+        path: resolved.to_path(encoder),
+    }))
 }
 
 /// Handles the `shutdown` endpoint.
@@ -145,9 +168,17 @@ struct Command {
 impl Command {
     /// Returns the subcommand with the given name, which is added if it is missing.
     fn subcommand(&mut self, name: &'static str) -> &mut Self {
-        let found = self.subcommands.binary_search_by_key(&name, |command| command.name);
+        let found = self
+            .subcommands
+            .binary_search_by_key(&name, |command| command.name);
         let at = found.unwrap_or_else(|at| {
-            self.subcommands.insert(at, Self { name, ..Self::default() });
+            self.subcommands.insert(
+                at,
+                Self {
+                    name,
+                    ..Self::default()
+                },
+            );
             at
         });
         &mut self.subcommands[at]
@@ -163,11 +194,24 @@ struct CommandOption {
 /// Handles `commands`, which lists the endpoint table as a tree.
 pub(super) async fn commands(_core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
     let options = |options: &[Opt]| -> Vec<CommandOption> {
-        options.iter().map(|option| CommandOption { names: option.names }).collect()
+        options
+            .iter()
+            .map(|option| CommandOption {
+                names: option.names,
+            })
+            .collect()
     };
-    let mut root = Command { name: "ipfs", subcommands: Vec::new(), options: options(GLOBAL) };
+    let mut root = Command {
+        name: "ipfs",
+        subcommands: Vec::new(),
+        options: options(GLOBAL),
+    };
     for endpoint in ENDPOINTS {
-        let command = endpoint.signature.path.split('/').fold(&mut root, Command::subcommand);
+        let command = endpoint
+            .signature
+            .path
+            .split('/')
+            .fold(&mut root, Command::subcommand);
         command.options = options(endpoint.signature.options);
     }
     Ok(Reply::one(&root))

@@ -6,14 +6,15 @@ use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::commands;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::rpc::signature::{
-    Kind, Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg, text, uint,
+    Kind, Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg,
+    text, uint,
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::{
-    add, bitswap, block, car, config, dag, files, log, mfs, name, peers, pin, provide, refs, remote_pins,
-    repo, routing, swarm, system,
+    add, bitswap, block, car, config, dag, files, log, mfs, name, peers, pin, provide, refs,
+    remote_pins, repo, routing, swarm, system,
 };
 use crate::Core;
 
@@ -32,8 +33,8 @@ impl Endpoint {
     pub(super) fn is_json_only(&self) -> bool {
         match self.signature.path {
             "files/flush" | "files/ls" | "files/rm" | "files/stat" => true,
-            "block/get" | "cat" | "log/tail" | "dag/export" | "dag/get" | "get" | "routing/reprovide"
-            | "shutdown" | "version" => false,
+            "block/get" | "cat" | "log/tail" | "dag/export" | "dag/get" | "get"
+            | "routing/reprovide" | "shutdown" | "version" => false,
             path => !path.starts_with("files/"),
         }
     }
@@ -88,43 +89,105 @@ macro_rules! endpoint {
 /// All RPC endpoints that the node implements.
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(commands::ADD, add::add),
-    endpoint!("bitswap/stat", [], [VERBOSE, bool(&["human"]).client_side()], bitswap::stat),
-    endpoint!("bitswap/wantlist", [], [text(&["peer", "p"], "")], bitswap::wantlist),
+    endpoint!(
+        "bitswap/stat",
+        [],
+        [VERBOSE, bool(&["human"]).client_side()],
+        bitswap::stat
+    ),
+    endpoint!(
+        "bitswap/wantlist",
+        [],
+        [text(&["peer", "p"], "")],
+        bitswap::wantlist
+    ),
     endpoint!("block/get", [arg_or_body("cid")], [], block::get),
     endpoint!(commands::BLOCK_PUT, block::put),
-    endpoint!("block/rm", [arg("cid")], [bool(&["force", "f"]), bool(&["quiet", "q"])], block::rm),
+    endpoint!(
+        "block/rm",
+        [arg("cid")],
+        [bool(&["force", "f"]), bool(&["quiet", "q"])],
+        block::rm
+    ),
     endpoint!("block/stat", [arg_or_body("cid")], [], block::stat),
     endpoint!("bootstrap", [], [], peers::bootstrap_list),
-    endpoint!("bootstrap/add", [optional_arg("peer")], [], peers::bootstrap_add),
+    endpoint!(
+        "bootstrap/add",
+        [optional_arg("peer")],
+        [],
+        peers::bootstrap_add
+    ),
     endpoint!("bootstrap/list", [], [EXPAND_AUTO], peers::bootstrap_list),
-    endpoint!("bootstrap/rm", [optional_arg("peer")], [bool(&["all"])], peers::bootstrap_rm),
-    endpoint!("bootstrap/rm/all", [], [bool(&["all"]).satisfied()], peers::bootstrap_rm_all),
+    endpoint!(
+        "bootstrap/rm",
+        [optional_arg("peer")],
+        [bool(&["all"])],
+        peers::bootstrap_rm
+    ),
+    endpoint!(
+        "bootstrap/rm/all",
+        [],
+        [bool(&["all"]).satisfied()],
+        peers::bootstrap_rm_all
+    ),
     endpoint!(
         "cat",
         [arg_or_body("ipfs-path")],
-        [int64(&["offset", "o"]), int64(&["length", "l"]), bool(&["progress", "p"]).client_side(),],
+        [
+            int64(&["offset", "o"]),
+            int64(&["length", "l"]),
+            bool(&["progress", "p"]).client_side(),
+        ],
         files::cat
     ),
-    endpoint!("commands", [], [bool(&["flags", "f"]).client_side()], system::commands),
-    endpoint!("config", [arg("key"), optional_arg("value")], [AS_BOOL, AS_JSON, EXPAND_AUTO], config::config),
+    endpoint!(
+        "commands",
+        [],
+        [bool(&["flags", "f"]).client_side()],
+        system::commands
+    ),
+    endpoint!(
+        "config",
+        [arg("key"), optional_arg("value")],
+        [AS_BOOL, AS_JSON, EXPAND_AUTO],
+        config::config
+    ),
     endpoint!(
         "config/replace",
         [file("file")],
         [AS_BOOL.satisfied(), AS_JSON.satisfied(), EXPAND_AUTO],
         config::replace
     ),
-    endpoint!("config/show", [], [AS_BOOL.satisfied(), AS_JSON.satisfied(), EXPAND_AUTO], config::show),
+    endpoint!(
+        "config/show",
+        [],
+        [AS_BOOL.satisfied(), AS_JSON.satisfied(), EXPAND_AUTO],
+        config::show
+    ),
     endpoint!(
         "dag/export",
         [arg("root")],
-        [bool(&["progress", "p"]).client_side(), bool(&["local-only"])],
+        [
+            bool(&["progress", "p"]).client_side(),
+            bool(&["local-only"])
+        ],
         car::export
     ),
-    endpoint!("dag/get", [arg_or_body("ref")], [text(&["output-codec"], "dag-json")], dag::get),
+    endpoint!(
+        "dag/get",
+        [arg_or_body("ref")],
+        [text(&["output-codec"], "dag-json")],
+        dag::get
+    ),
     endpoint!(commands::DAG_IMPORT, car::import),
     endpoint!(commands::DAG_PUT, dag::put),
     endpoint!("dag/resolve", [arg_or_body("ref")], [], dag::resolve),
-    endpoint!("dag/stat", [arg_or_body("root")], [default_true(&["progress", "p"])], dag::stat),
+    endpoint!(
+        "dag/stat",
+        [arg_or_body("root")],
+        [default_true(&["progress", "p"])],
+        dag::stat
+    ),
     endpoint!(
         "get",
         [arg_or_body("ipfs-path")],
@@ -137,8 +200,18 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         ],
         files::get
     ),
-    endpoint!("files/chcid", [arg("path")], [CID_VERSION, HASH, FLUSH], mfs::chcid),
-    endpoint!("files/chmod", [arg("mode"), arg("path")], [FLUSH], mfs::chmod),
+    endpoint!(
+        "files/chcid",
+        [arg("path")],
+        [CID_VERSION, HASH, FLUSH],
+        mfs::chcid
+    ),
+    endpoint!(
+        "files/chmod",
+        [arg("mode"), arg("path")],
+        [FLUSH],
+        mfs::chmod
+    ),
     endpoint!(
         "files/cp",
         [arg("source"), arg("dest")],
@@ -152,7 +225,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [bool(&["long", "l"]), bool(&["U"]).client_side(), FLUSH],
         mfs::ls
     ),
-    endpoint!("files/mkdir", [arg("path")], [PARENTS, CID_VERSION, HASH, FLUSH], mfs::mkdir),
+    endpoint!(
+        "files/mkdir",
+        [arg("path")],
+        [PARENTS, CID_VERSION, HASH, FLUSH],
+        mfs::mkdir
+    ),
     endpoint!("files/mv", [arg("source"), arg("dest")], [FLUSH], mfs::mv),
     endpoint!(
         "files/read",
@@ -163,16 +241,31 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "files/rm",
         [arg("path")],
-        [bool(&["recursive", "r"]), bool(&["force"]), default_true(&["flush", "f"])],
+        [
+            bool(&["recursive", "r"]),
+            bool(&["force"]),
+            default_true(&["flush", "f"])
+        ],
         mfs::rm
     ),
     endpoint!(
         "files/stat",
         [arg("path")],
-        [text(&["format"], ""), bool(&["hash"]), bool(&["size"]), bool(&["with-local"]), FLUSH],
+        [
+            text(&["format"], ""),
+            bool(&["hash"]),
+            bool(&["size"]),
+            bool(&["with-local"]),
+            FLUSH
+        ],
         mfs::stat
     ),
-    endpoint!("files/touch", [arg("path")], [int64(&["mtime"]), uint(&["mtime-nsecs"]), FLUSH], mfs::touch),
+    endpoint!(
+        "files/touch",
+        [arg("path")],
+        [int64(&["mtime"]), uint(&["mtime-nsecs"]), FLUSH],
+        mfs::touch
+    ),
     endpoint!(
         "files/write",
         [arg("path"), file("data")],
@@ -192,26 +285,62 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "id",
         [optional_arg("peerid")],
-        [text(&["format", "f"], "").client_side(), text(&["peerid-base"], "")],
+        [
+            text(&["format", "f"], "").client_side(),
+            text(&["peerid-base"], "")
+        ],
         system::id
     ),
     endpoint!(
         "key/gen",
         [arg("name")],
-        [text(&["type", "t"], "ed25519"), int(&["size", "s"], ""), IPNS_BASE],
+        [
+            text(&["type", "t"], "ed25519"),
+            int(&["size", "s"], ""),
+            IPNS_BASE
+        ],
         name::generate
     ),
     endpoint!(
         "key/import",
         [arg("name"), file("key")],
-        [text(&["format", "f"], "libp2p-protobuf-cleartext"), bool(&["allow-any-key-type"]), IPNS_BASE],
+        [
+            text(&["format", "f"], "libp2p-protobuf-cleartext"),
+            bool(&["allow-any-key-type"]),
+            IPNS_BASE
+        ],
         name::import
     ),
-    endpoint!("key/list", [], [bool(&["l"]).client_side(), IPNS_BASE], name::list),
-    endpoint!("key/ls", [], [bool(&["l"]).client_side(), IPNS_BASE], name::list),
-    endpoint!("key/rename", [arg("name"), arg("newName")], [bool(&["force", "f"]), IPNS_BASE], name::rename),
-    endpoint!("key/rm", [arg("name")], [bool(&["l"]).client_side(), IPNS_BASE], name::remove),
-    endpoint!("log/level", [optional_arg("subsystem"), optional_arg("level")], [], log::level),
+    endpoint!(
+        "key/list",
+        [],
+        [bool(&["l"]).client_side(), IPNS_BASE],
+        name::list
+    ),
+    endpoint!(
+        "key/ls",
+        [],
+        [bool(&["l"]).client_side(), IPNS_BASE],
+        name::list
+    ),
+    endpoint!(
+        "key/rename",
+        [arg("name"), arg("newName")],
+        [bool(&["force", "f"]), IPNS_BASE],
+        name::rename
+    ),
+    endpoint!(
+        "key/rm",
+        [arg("name")],
+        [bool(&["l"]).client_side(), IPNS_BASE],
+        name::remove
+    ),
+    endpoint!(
+        "log/level",
+        [optional_arg("subsystem"), optional_arg("level")],
+        [],
+        log::level
+    ),
     endpoint!("log/ls", [], [], log::ls),
     endpoint!("log/tail", [], [text(&["log-level"], "")], log::tail),
     endpoint!(
@@ -273,7 +402,13 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "pin/remote/rm",
         [],
-        [SERVICE, REMOTE_NAME, REMOTE_CID, REMOTE_STATUS, bool(&["force"]).satisfied()],
+        [
+            SERVICE,
+            REMOTE_NAME,
+            REMOTE_CID,
+            REMOTE_STATUS,
+            bool(&["force"]).satisfied()
+        ],
         remote_pins::use_service
     ),
     endpoint!(
@@ -282,14 +417,36 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [],
         remote_pins::add_service
     ),
-    endpoint!("pin/remote/service/ls", [], [bool(&["stat"]).satisfied()], remote_pins::list_services),
-    endpoint!("pin/remote/service/rm", [arg("service")], [], remote_pins::remove_service),
+    endpoint!(
+        "pin/remote/service/ls",
+        [],
+        [bool(&["stat"]).satisfied()],
+        remote_pins::list_services
+    ),
+    endpoint!(
+        "pin/remote/service/rm",
+        [arg("service")],
+        [],
+        remote_pins::remove_service
+    ),
     endpoint!(commands::PIN_RM, pin::rm),
     endpoint!(commands::PIN_UPDATE, pin::update),
     endpoint!(commands::PIN_VERIFY, pin::verify),
-    endpoint!("ping", [arg_or_body("peer ID")], [int(&["count", "n"], "10")], swarm::ping),
+    endpoint!(
+        "ping",
+        [arg_or_body("peer ID")],
+        [int(&["count", "n"], "10")],
+        swarm::ping
+    ),
     endpoint!("provide/clear", [], [bool(&["quiet", "q"])], provide::clear),
-    endpoint!(Signature { path: "provide/stat", args: &[], options: PROVIDE_STAT }, provide::stat),
+    endpoint!(
+        Signature {
+            path: "provide/stat",
+            args: &[],
+            options: PROVIDE_STAT
+        },
+        provide::stat
+    ),
     endpoint!(
         "refs",
         [arg_or_body("ipfs-path")],
@@ -320,17 +477,35 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "repo/verify",
         [],
-        [bool(&["drop"]), bool(&["heal"]), text(&["heal-timeout"], "30s")],
+        [
+            bool(&["drop"]),
+            bool(&["heal"]),
+            text(&["heal-timeout"], "30s")
+        ],
         repo::verify
     ),
-    endpoint!("repo/version", [], [bool(&["quiet", "q"]).client_side()], repo::version),
+    endpoint!(
+        "repo/version",
+        [],
+        [bool(&["quiet", "q"]).client_side()],
+        repo::version
+    ),
     endpoint!(
         "resolve",
         [arg_or_body("name")],
-        [default_true(&["recursive", "r"]), DHT_RECORD_COUNT, DHT_TIMEOUT],
+        [
+            default_true(&["recursive", "r"]),
+            DHT_RECORD_COUNT,
+            DHT_TIMEOUT
+        ],
         system::resolve
     ),
-    endpoint!("routing/findpeer", [arg("peerID")], [VERBOSE], routing::find_peer),
+    endpoint!(
+        "routing/findpeer",
+        [arg("peerID")],
+        [VERBOSE],
+        routing::find_peer
+    ),
     endpoint!(
         "routing/findprovs",
         [arg("key")],
@@ -352,7 +527,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
     endpoint!("routing/reprovide", [], [], routing::reprovide),
     endpoint!("shutdown", [], [], system::shutdown),
-    endpoint!("stats/bitswap", [], [VERBOSE, bool(&["human"]).client_side()], bitswap::stat),
+    endpoint!(
+        "stats/bitswap",
+        [],
+        [VERBOSE, bool(&["human"]).client_side()],
+        bitswap::stat
+    ),
     endpoint!(
         "stats/bw",
         [],
@@ -364,15 +544,50 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         ],
         bitswap::bandwidth
     ),
-    endpoint!(Signature { path: "stats/repo", ..commands::REPO_STAT }, repo::stat),
-    endpoint!(Signature { path: "stats/provide", args: &[], options: PROVIDE_STAT }, provide::stat),
-    endpoint!(Signature { path: "stats/reprovide", args: &[], options: PROVIDE_STAT }, provide::stat),
+    endpoint!(
+        Signature {
+            path: "stats/repo",
+            ..commands::REPO_STAT
+        },
+        repo::stat
+    ),
+    endpoint!(
+        Signature {
+            path: "stats/provide",
+            args: &[],
+            options: PROVIDE_STAT
+        },
+        provide::stat
+    ),
+    endpoint!(
+        Signature {
+            path: "stats/reprovide",
+            args: &[],
+            options: PROVIDE_STAT
+        },
+        provide::stat
+    ),
     endpoint!("swarm/addrs", [], [], swarm::addrs),
     endpoint!("swarm/addrs/listen", [], [], swarm::addrs_listen),
     endpoint!("swarm/addrs/local", [], [bool(&["id"])], swarm::addrs_local),
-    endpoint!("swarm/connect", [arg_or_body("address")], [], swarm::connect),
-    endpoint!("swarm/disconnect", [arg_or_body("address")], [], swarm::disconnect),
-    endpoint!("swarm/peering/add", [arg("address")], [], peers::peering_add),
+    endpoint!(
+        "swarm/connect",
+        [arg_or_body("address")],
+        [],
+        swarm::connect
+    ),
+    endpoint!(
+        "swarm/disconnect",
+        [arg_or_body("address")],
+        [],
+        swarm::disconnect
+    ),
+    endpoint!(
+        "swarm/peering/add",
+        [arg("address")],
+        [],
+        peers::peering_add
+    ),
     endpoint!("swarm/peering/ls", [], [], peers::peering_ls),
     endpoint!("swarm/peering/rm", [arg("ID")], [], peers::peering_rm),
     endpoint!(
@@ -391,7 +606,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "version",
         [],
         // The node has no commit to add to its version.
-        [bool(&["number", "n"]), bool(&["commit"]).satisfied(), bool(&["repo"]), bool(&["all"]),],
+        [
+            bool(&["number", "n"]),
+            bool(&["commit"]).satisfied(),
+            bool(&["repo"]),
+            bool(&["all"]),
+        ],
         system::version
     ),
 ];
@@ -403,7 +623,11 @@ pub fn rpc_signatures() -> impl Iterator<Item = &'static Signature> {
 
 /// Finds the endpoint for a URL path. An extra last segment is returned as the endpoint's first argument.
 pub(super) fn find(path: &str) -> Option<(&'static Endpoint, Option<&str>)> {
-    let exact = |path: &str| ENDPOINTS.iter().find(|endpoint| endpoint.signature.path == path);
+    let exact = |path: &str| {
+        ENDPOINTS
+            .iter()
+            .find(|endpoint| endpoint.signature.path == path)
+    };
     if let Some(endpoint) = exact(path) {
         return Some((endpoint, None));
     }

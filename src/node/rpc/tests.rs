@@ -11,9 +11,17 @@ fn every_option_of_kubo_is_declared_with_all_its_names() {
     let commands = kubo_commands();
     let mut missing = Vec::new();
     for Endpoint { signature, .. } in ENDPOINTS {
-        let command = commands.iter().find(|command| command.path == signature.path).expect(signature.path);
+        let command = commands
+            .iter()
+            .find(|command| command.path == signature.path)
+            .expect(signature.path);
         for names in &command.options {
-            if !signature.options.iter().chain(GLOBAL).any(|option| option.names == names) {
+            if !signature
+                .options
+                .iter()
+                .chain(GLOBAL)
+                .any(|option| option.names == names)
+            {
                 missing.push(format!("{} {names:?}", signature.path));
             }
         }
@@ -24,7 +32,11 @@ fn every_option_of_kubo_is_declared_with_all_its_names() {
 #[test]
 fn every_endpoint_declares_a_permission() {
     let paths = ENDPOINTS.iter().map(|endpoint| endpoint.signature.path);
-    let undeclared: Vec<&str> =
-        paths.filter(|path| cluster_compat::access::command_scope(path).is_none()).collect();
-    assert!(undeclared.is_empty(), "add these to compat/src/http/access/commands.rs: {undeclared:?}");
+    let undeclared: Vec<&str> = paths
+        .filter(|path| cluster_compat::access::command_scope(path).is_none())
+        .collect();
+    assert!(
+        undeclared.is_empty(),
+        "add these to compat/src/http/access/commands.rs: {undeclared:?}"
+    );
 }

@@ -21,16 +21,24 @@ pub(super) fn is_requested(request: &Request) -> bool {
 /// Returns whether a URL path is inside the WebUI. Escapes and dot segments could lead out of it, and are refused.
 fn is_file(path: &str) -> bool {
     path.strip_prefix(ROOT).is_some_and(|rest| {
-        (rest.is_empty() || rest.starts_with('/')) && !rest.contains("..") && !rest.contains(['%', '\\'])
+        (rest.is_empty() || rest.starts_with('/'))
+            && !rest.contains("..")
+            && !rest.contains(['%', '\\'])
     })
 }
 
 /// Responds to a request for which [`is_requested`] is true.
-pub(super) fn serve(gateway: &Handler, mut request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
+pub(super) fn serve(
+    gateway: &Handler,
+    mut request: Request,
+    peer: PeerAddr,
+) -> BoxFuture<'static, Response> {
     let path = request.uri().path();
     let Some(uri) = path.parse::<Uri>().ok().filter(|_| is_file(path)) else {
         let mut response = respond::empty(StatusCode::FOUND);
-        response.headers_mut().insert(LOCATION, HeaderValue::from_static(ROOT));
+        response
+            .headers_mut()
+            .insert(LOCATION, HeaderValue::from_static(ROOT));
         return Box::pin(std::future::ready(response));
     };
     // The gateway sees neither the query nor the client's host name, which can select other content.
@@ -55,7 +63,13 @@ mod tests {
         for rest in ["", "/", "/static/js/main.js"] {
             assert!(is_file(&format!("{ROOT}{rest}")), "{rest}");
         }
-        for rest in ["x", "/../bafkqaaa", "/%2e%2e/bafkqaaa", "/a/../../bafkqaaa", "%2f..%2fbafkqaaa"] {
+        for rest in [
+            "x",
+            "/../bafkqaaa",
+            "/%2e%2e/bafkqaaa",
+            "/a/../../bafkqaaa",
+            "%2f..%2fbafkqaaa",
+        ] {
             assert!(!is_file(&format!("{ROOT}{rest}")), "{rest}");
         }
         assert!(!is_file("/ipfs/bafkqaaa"));

@@ -4,18 +4,19 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_compat::api::{
-    ClusterApi, DaemonResponse, Error, EventFeed, FetchLimits, FetchProgress, Items, LocalBlocks, MfsWrite,
-    PinRequest, Requester, Result, Session, Upload,
+    ClusterApi, DaemonResponse, Error, EventFeed, FetchLimits, FetchProgress, Items, LocalBlocks,
+    MfsWrite, PinRequest, Requester, Result, Session, Upload,
 };
 use cluster_compat::go::time::Duration;
 use cluster_compat::http::admission::Admission;
 use cluster_compat::types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, ContentEntry,
-    ContentFormat, ContentPath, CreatedToken, Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc,
-    HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken, Maintenance, Metric,
-    MissingPeer, MoveProgress, Multiaddr, Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove,
-    PinOptions, PinQuery, PinTypes, Purpose, RaftHealth, RemovedPin, ReplicaCount, RestoredPin, Revocation,
-    Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph,
+    ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, Event, Fetching, GlobalPinInfo,
+    GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken,
+    Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Page, Party, PeerId, Pin,
+    PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, Purpose, RaftHealth, RemovedPin,
+    ReplicaCount, RestoredPin, Revocation, Scope, Summary, Token, TokenRequest, TrackerStatus,
+    Version, Why,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -38,13 +39,18 @@ impl Cluster {
     /// Returns the party of a request. An upper cluster that has not identified itself is named after this peer.
     fn party_of(&self, requester: Requester) -> Party {
         match requester {
-            Requester::UpperCluster if self.party == Party::users() => Party::upper_cluster(self.peer()),
+            Requester::UpperCluster if self.party == Party::users() => {
+                Party::upper_cluster(self.peer())
+            }
             _ => self.party.clone(),
         }
     }
 
     pub(super) fn author(&self) -> String {
-        self.caller.as_ref().map(|token| token.name.clone()).unwrap_or_default()
+        self.caller
+            .as_ref()
+            .map(|token| token.name.clone())
+            .unwrap_or_default()
     }
 
     async fn write(&self, request: Request) -> Result<Pin> {
@@ -60,7 +66,9 @@ impl Cluster {
     async fn end_claims(&self, cid: Cid, requester: Requester, change: Change) -> Result<Pin> {
         let has_successor = matches!(change, Change::Supersede { .. });
         Box::pin(self.inner.mfs.before_unpin()).await;
-        let pin = self.write(Request::new(cid, self.party_of(requester), change)).await?;
+        let pin = self
+            .write(Request::new(cid, self.party_of(requester), change))
+            .await?;
         self.inner.mfs.on_unpinned(&pin);
         if has_successor {
             self.inner.successors.on_replaced(cid);
@@ -80,7 +88,10 @@ impl Cluster {
     }
 
     /// Builds a list response once [`LIST_BYTES`] of memory are available for it.
-    fn list<T: Send + 'static>(&self, make: impl FnOnce(&Self) -> Items<T> + Send + 'static) -> Items<T> {
+    fn list<T: Send + 'static>(
+        &self,
+        make: impl FnOnce(&Self) -> Items<T> + Send + 'static,
+    ) -> Items<T> {
         self.list_of_size(LIST_BYTES, make)
     }
 
@@ -91,7 +102,9 @@ impl Cluster {
         make: impl FnOnce(&Self) -> Items<T> + Send + 'static,
     ) -> Items<T> {
         let (cluster, transfers) = (self.clone(), Arc::clone(&self.inner.transfers));
-        with_memory(&self.inner.list_memory, n_bytes, move || transfers.list(move || make(&cluster)))
+        with_memory(&self.inner.list_memory, n_bytes, move || {
+            transfers.list(move || make(&cluster))
+        })
     }
 }
 
@@ -102,7 +115,9 @@ impl ClusterApi for Cluster {
     }
 
     async fn version(&self) -> Result<Version> {
-        Ok(Version { version: VERSION.into() })
+        Ok(Version {
+            version: VERSION.into(),
+        })
     }
 
     fn peers(&self) -> Items<Id> {
@@ -120,7 +135,8 @@ impl ClusterApi for Cluster {
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
-        self.write(Request::claim(self.party.clone(), pin, Options::Replace)).await
+        self.write(Request::claim(self.party.clone(), pin, Options::Replace))
+            .await
     }
 
     async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
@@ -136,33 +152,75 @@ impl ClusterApi for Cluster {
     }
 
     async fn merge_pin(&self, request: PinRequest) -> Result<Pin> {
-        let source = if request.is_stored { Source::LocalBlock } else { Source::Network };
+        let source = if request.is_stored {
+            Source::LocalBlock
+        } else {
+            Source::Network
+        };
         self.write(Request {
             source,
-            ..Request::claim(self.party_of(request.requester), request.pin, Options::Merge)
+            ..Request::claim(
+                self.party_of(request.requester),
+                request.pin,
+                Options::Merge,
+            )
         })
         .await
     }
 
     fn fetch_and_pin(&self, request: PinRequest, limits: FetchLimits) -> Items<FetchProgress> {
-        let request = FetchRequest { pin: request.pin, party: self.party_of(request.requester), limits };
+        let request = FetchRequest {
+            pin: request.pin,
+            party: self.party_of(request.requester),
+            limits,
+        };
         Arc::clone(&self.inner.fetcher).fetch_and_pin(request, Origin::Client(self.author()))
     }
 
     async fn release_pin(&self, cid: Cid, requester: Requester) -> Result<()> {
-        self.end_claims(cid, requester, Change::Release).await.map(drop)
+        self.end_claims(cid, requester, Change::Release)
+            .await
+            .map(drop)
     }
 
     async fn release_pin_for(&self, cid: Cid, successor: Cid, requester: Requester) -> Result<()> {
-        self.end_claims(cid, requester, Change::Supersede { successor, keeps_claims: false }).await.map(drop)
+        self.end_claims(
+            cid,
+            requester,
+            Change::Supersede {
+                successor,
+                keeps_claims: false,
+            },
+        )
+        .await
+        .map(drop)
     }
 
-    async fn release_pin_after(&self, cid: Cid, successor: Cid, requester: Requester) -> Result<()> {
-        self.end_claims(cid, requester, Change::Supersede { successor, keeps_claims: true }).await.map(drop)
+    async fn release_pin_after(
+        &self,
+        cid: Cid,
+        successor: Cid,
+        requester: Requester,
+    ) -> Result<()> {
+        self.end_claims(
+            cid,
+            requester,
+            Change::Supersede {
+                successor,
+                keeps_claims: true,
+            },
+        )
+        .await
+        .map(drop)
     }
 
     fn acting_for(&self, party: Party) -> Option<Arc<dyn ClusterApi>> {
-        (!self.party.is_restricted()).then(|| Arc::new(Self { party, ..self.clone() }) as Arc<dyn ClusterApi>)
+        (!self.party.is_restricted()).then(|| {
+            Arc::new(Self {
+                party,
+                ..self.clone()
+            }) as Arc<dyn ClusterApi>
+        })
     }
 
     fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
@@ -184,8 +242,19 @@ impl ClusterApi for Cluster {
         refuse_follower(&self.inner.config)?;
         // Otherwise the pin could replace claims that this peer has not heard of.
         self.inner.sync.require()?;
-        self.inner.names.directory.keep_surplus_version(&mut pin).await?;
-        self.inner.uploads.restore(pin, self.client(Options::Keep, LocalBlocks::IfAllocated), car).await
+        self.inner
+            .names
+            .directory
+            .keep_surplus_version(&mut pin)
+            .await?;
+        self.inner
+            .uploads
+            .restore(
+                pin,
+                self.client(Options::Keep, LocalBlocks::IfAllocated),
+                car,
+            )
+            .await
     }
 
     fn archive(&self) -> Option<Arc<dyn cluster_compat::api::ArchiveApi>> {
@@ -215,12 +284,22 @@ impl ClusterApi for Cluster {
         self.inner.content.list(self.caller.as_deref(), path).await
     }
 
-    async fn content_read(&self, path: &ContentPath, format: ContentFormat) -> Result<Items<bytes::Bytes>> {
-        self.inner.content.read(self.caller.as_deref(), path, format).await
+    async fn content_read(
+        &self,
+        path: &ContentPath,
+        format: ContentFormat,
+    ) -> Result<Items<bytes::Bytes>> {
+        self.inner
+            .content
+            .read(self.caller.as_deref(), path, format)
+            .await
     }
 
     async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<bytes::Bytes>> {
-        self.inner.content.tree(self.caller.as_deref(), path, from).await
+        self.inner
+            .content
+            .tree(self.caller.as_deref(), path, from)
+            .await
     }
 
     fn on_read(&self) {
@@ -241,7 +320,8 @@ impl ClusterApi for Cluster {
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
-        self.pin(Pin::with_options(self.resolve(path).await?, options)).await
+        self.pin(Pin::with_options(self.resolve(path).await?, options))
+            .await
     }
 
     async fn unpin_path(&self, path: &str) -> Result<Pin> {
@@ -268,15 +348,26 @@ impl ClusterApi for Cluster {
     }
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
-        self.inner.reader.get_local(&cid)?.ok_or_else(Error::not_found)
+        self.inner
+            .reader
+            .get_local(&cid)?
+            .ok_or_else(Error::not_found)
     }
 
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
-        self.inner.reader.get_fresh(&cid).await?.ok_or_else(Error::not_found)
+        self.inner
+            .reader
+            .get_fresh(&cid)
+            .await?
+            .ok_or_else(Error::not_found)
     }
 
     async fn submitted_allocation(&self, cid: Cid) -> Result<Pin> {
-        self.inner.reader.get_submitted(&cid).await?.ok_or_else(Error::not_found)
+        self.inner
+            .reader
+            .get_submitted(&cid)
+            .await?
+            .ok_or_else(Error::not_found)
     }
 
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
@@ -300,7 +391,9 @@ impl ClusterApi for Cluster {
         // reaches it.
         let n_pins = self.inner.consensus.pinset().len().unwrap_or(0);
         let n_bytes = LIST_BYTES + n_pins * LISTED_PIN_BYTES;
-        self.list_of_size(n_bytes, move |cluster| cluster.inner.statuses.status_all(filter, local))
+        self.list_of_size(n_bytes, move |cluster| {
+            cluster.inner.statuses.status_all(filter, local)
+        })
     }
 
     fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
@@ -353,7 +446,12 @@ impl ClusterApi for Cluster {
     }
 
     async fn raft_health(&self) -> Result<RaftHealth> {
-        let mut health = self.inner.consensus.health(true).await.ok_or_else(Error::not_raft)?;
+        let mut health = self
+            .inner
+            .consensus
+            .health(true)
+            .await
+            .ok_or_else(Error::not_raft)?;
         for member in &mut health.members {
             member.peername = match member.peer == self.peer() {
                 true => self.inner.config.peername.clone(),
@@ -385,7 +483,8 @@ impl ClusterApi for Cluster {
 
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
         self.refuse_edit_of_own_claim(cid, &edit).await?;
-        self.write(Request::new(cid, self.party.clone(), Change::Edit(edit))).await
+        self.write(Request::new(cid, self.party.clone(), Change::Edit(edit)))
+            .await
     }
 
     fn activity(&self, peer: String) -> Items<Activity> {
@@ -399,11 +498,18 @@ impl ClusterApi for Cluster {
             );
             return futures::stream::iter([Err(refusal)]).boxed();
         }
-        self.list(move |cluster| cluster.inner.orphans.orphans_of_members(Wanted::default(), local))
+        self.list(move |cluster| {
+            cluster
+                .inner
+                .orphans
+                .orphans_of_members(Wanted::default(), local)
+        })
     }
 
     fn remove_orphans(&self, cid: Option<Cid>, local: bool) -> Items<Orphan> {
-        self.inner.orphans.orphans_of_members(Wanted { removes: true, cid }, local)
+        self.inner
+            .orphans
+            .orphans_of_members(Wanted { removes: true, cid }, local)
     }
 
     fn audit(&self, includes_healthy: bool) -> Items<AuditRow> {
@@ -426,7 +532,11 @@ impl ClusterApi for Cluster {
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
         refuse_follower(&self.inner.config)?;
-        self.inner.placement.moves().move_pin(self.inner.reader.get_existing(&cid).await?, to, from).await
+        self.inner
+            .placement
+            .moves()
+            .move_pin(self.inner.reader.get_existing(&cid).await?, to, from)
+            .await
     }
 
     fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
@@ -436,30 +546,50 @@ impl ClusterApi for Cluster {
             if !is_dry_run {
                 cluster.inner.reader.read_barrier().await?;
             }
-            Ok::<_, Error>(cluster.inner.placement.moves().rebalance(is_dry_run, max_bytes))
+            Ok::<_, Error>(
+                cluster
+                    .inner
+                    .placement
+                    .moves()
+                    .rebalance(is_dry_run, max_bytes),
+            )
         };
         futures::stream::once(moves).try_flatten().boxed()
     }
 
     async fn moves(&self) -> Result<Vec<MoveProgress>> {
-        self.inner.placement.moves().all_moves(MovesRequest::default()).await
+        self.inner
+            .placement
+            .moves()
+            .all_moves(MovesRequest::default())
+            .await
     }
 
     async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
         refuse_follower(&self.inner.config)?;
-        let mut members = self.inner.placement.moves().all_moves(MovesRequest { cancels: true, cid }).await?;
+        let mut members = self
+            .inner
+            .placement
+            .moves()
+            .all_moves(MovesRequest { cancels: true, cid })
+            .await?;
         members.retain(|member| member.cancelled > 0);
         match cid {
-            Some(cid) if members.is_empty() => {
-                Err(Error { message: format!("{cid} is not being moved"), ..Error::not_found() })
-            }
+            Some(cid) if members.is_empty() => Err(Error {
+                message: format!("{cid} is not being moved"),
+                ..Error::not_found()
+            }),
             _ => Ok(members),
         }
     }
 
     async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
         refuse_follower(&self.inner.config)?;
-        self.inner.placement.peers().set_maintenance(peer, is_on).await
+        self.inner
+            .placement
+            .peers()
+            .set_maintenance(peer, is_on)
+            .await
     }
 
     async fn maintenance(&self) -> Result<Vec<Maintenance>> {
@@ -493,7 +623,12 @@ impl ClusterApi for Cluster {
     }
 
     async fn tokens(&self) -> Result<Vec<Token>> {
-        Ok(self.token_registry()?.list().into_iter().map(|token| token.details).collect())
+        Ok(self
+            .token_registry()?
+            .list()
+            .into_iter()
+            .map(|token| token.details)
+            .collect())
     }
 
     async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
@@ -519,8 +654,11 @@ impl ClusterApi for Cluster {
             publishable: crate::tokens::publishable_names(secret),
             is_own_only: crate::tokens::is_own_only(secret),
         };
-        let api: Arc<dyn ClusterApi> =
-            if cluster.is_own_only { Arc::new(OwnView(cluster)) } else { Arc::new(cluster) };
+        let api: Arc<dyn ClusterApi> = if cluster.is_own_only {
+            Arc::new(OwnView(cluster))
+        } else {
+            Arc::new(cluster)
+        };
         Ok(Session { token, api })
     }
 
@@ -555,12 +693,20 @@ impl ClusterApi for Cluster {
         Ok(About {
             peername: inner.config.peername.clone(),
             read_only: inner.config.follower_mode,
-            gateways: inner.gateways.get().into_iter().flatten().map(Multiaddr::to_string).collect(),
+            gateways: inner
+                .gateways
+                .get()
+                .into_iter()
+                .flatten()
+                .map(Multiaddr::to_string)
+                .collect(),
         })
     }
 
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
-        self.import(params, ImportOptions::default(), upload).map_ok(|event| event.output).boxed()
+        self.import(params, ImportOptions::default(), upload)
+            .map_ok(|event| event.output)
+            .boxed()
     }
 
     fn import(
@@ -584,7 +730,9 @@ impl ClusterApi for Cluster {
         local: LocalBlocks,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        self.inner.uploads.add(params, options, self.client(Options::Merge, local), upload)
+        self.inner
+            .uploads
+            .add(params, options, self.client(Options::Merge, local), upload)
     }
 
     fn import_keeping_options(
@@ -593,6 +741,11 @@ impl ClusterApi for Cluster {
         options: ImportOptions,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        self.inner.uploads.add(params, options, self.client(Options::Keep, LocalBlocks::IfAllocated), upload)
+        self.inner.uploads.add(
+            params,
+            options,
+            self.client(Options::Keep, LocalBlocks::IfAllocated),
+            upload,
+        )
     }
 }

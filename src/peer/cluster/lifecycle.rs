@@ -106,7 +106,8 @@ impl Lifecycle {
     /// Starts the task that waits for the consensus and the IPFS daemon and then starts the periodic jobs.
     pub(super) fn spawn_ready(self: &Arc<Self>) {
         let this = Arc::clone(self);
-        self.tasks.spawn_until_stopped("ready", async move { this.become_ready().await });
+        self.tasks
+            .spawn_until_stopped("ready", async move { this.become_ready().await });
     }
 
     async fn become_ready(self: &Arc<Self>) {
@@ -121,7 +122,8 @@ impl Lifecycle {
             return;
         }
         let sync = Arc::clone(&self.sync);
-        self.tasks.spawn_until_stopped("first synchronisation", async move { sync.run().await });
+        self.tasks
+            .spawn_until_stopped("first synchronisation", async move { sync.run().await });
         let members = self.consensus.peers().await.unwrap_or_default();
         info!(target: "cluster", "Cluster Peers (without including ourselves):");
         let others: Vec<&PeerId> = members.iter().filter(|peer| **peer != self.peer).collect();
@@ -194,9 +196,14 @@ impl Lifecycle {
         self.temp_pins.spawn_releases();
         self.daemon_connector.spawn_connect_swarms();
         let this = Arc::clone(self);
-        self.tasks.every("reconnects", RECONNECT_EVERY, true, move || {
-            let this = Arc::clone(&this);
-            async move { this.connector.connect_to_known_peers(this.connector.low_water()).await }
-        });
+        self.tasks
+            .every("reconnects", RECONNECT_EVERY, true, move || {
+                let this = Arc::clone(&this);
+                async move {
+                    this.connector
+                        .connect_to_known_peers(this.connector.low_water())
+                        .await
+                }
+            });
     }
 }

@@ -83,7 +83,8 @@ use crate::tokens::Tokens;
 pub const VERSION: &str = "1.1.6";
 
 /// The error that a follower returns for every write. Go: `cluster.go`.
-const FOLLOWER: &str = "this peer is configured to be in follower mode. Write operations are disabled";
+const FOLLOWER: &str =
+    "this peer is configured to be in follower mode. Write operations are disabled";
 
 /// Memory reserved for one streamed list response, regardless of its length.
 const LIST_BYTES: u64 = 8 << 20;
@@ -297,7 +298,10 @@ impl Cluster {
 
     /// Sets the function that describes the embedded IPFS node's block store for the health summary. It must not block.
     /// Only the first call has an effect.
-    pub fn set_store_report(&self, report: impl Fn() -> wire::health::StoreReport + Send + Sync + 'static) {
+    pub fn set_store_report(
+        &self,
+        report: impl Fn() -> wire::health::StoreReport + Send + Sync + 'static,
+    ) {
         self.inner.health.set_store(Box::new(report));
     }
 
@@ -316,14 +320,26 @@ impl Cluster {
     /// not keep the peer alive.
     pub fn holders(&self) -> impl Fn(&Cid) -> Vec<PeerId> + Send + Sync + use<> {
         let members = Arc::downgrade(&self.inner.members);
-        move |cid| members.upgrade().map(|members| members.daemons_holding(cid)).unwrap_or_default()
+        move |cid| {
+            members
+                .upgrade()
+                .map(|members| members.daemons_holding(cid))
+                .unwrap_or_default()
+        }
     }
 
     /// Returns a function that lists each other online member with its daemon, and whether it is trusted. It does not
     /// keep the peer alive.
-    pub fn daemons_by_member(&self) -> impl Fn() -> Vec<(PeerId, net::Contact, bool)> + Send + Sync + use<> {
+    pub fn daemons_by_member(
+        &self,
+    ) -> impl Fn() -> Vec<(PeerId, net::Contact, bool)> + Send + Sync + use<> {
         let members = Arc::downgrade(&self.inner.members);
-        move || members.upgrade().map(|members| members.daemons_by_member()).unwrap_or_default()
+        move || {
+            members
+                .upgrade()
+                .map(|members| members.daemons_by_member())
+                .unwrap_or_default()
+        }
     }
 
     /// Returns a function that looks a CID up in the local pinset. It does not keep the peer alive.
@@ -331,7 +347,10 @@ impl Cluster {
         let consensus = Arc::downgrade(&self.inner.consensus);
         move |cid| {
             let consensus = consensus.upgrade().ok_or("the cluster peer has stopped")?;
-            consensus.pinset().get(cid).map_err(|cause| cause.to_string())
+            consensus
+                .pinset()
+                .get(cid)
+                .map_err(|cause| cause.to_string())
         }
     }
 
@@ -341,12 +360,19 @@ impl Cluster {
     }
 
     fn token_registry(&self) -> Result<&Tokens, Error> {
-        self.inner.tokens.get().ok_or_else(|| Error::internal("scoped tokens are not offered by this peer"))
+        self.inner
+            .tokens
+            .get()
+            .ok_or_else(|| Error::internal("scoped tokens are not offered by this peer"))
     }
 
     /// Switches to the proxy's `kubo` mode, in which the root of the daemon's MFS is kept pinned in the cluster.
     pub fn replicate_mfs(&self) {
-        self.inner.writer.protector.is_kubo_mode.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.inner
+            .writer
+            .protector
+            .is_kubo_mode
+            .store(true, std::sync::atomic::Ordering::Relaxed);
         let cluster = self.clone();
         self.inner.mfs.start(async move { cluster.ready().await });
     }
@@ -354,7 +380,9 @@ impl Cluster {
     /// Keeps the IPNS records of the configured keys pointing at the current versions of their names.
     pub fn publish_ipns(&self, config: &config::Names) {
         if !config.ipns_keys.is_empty() {
-            self.inner.ipns.start(config, &self.published_names().subscribe());
+            self.inner
+                .ipns
+                .start(config, &self.published_names().subscribe());
         }
     }
 
@@ -366,7 +394,11 @@ impl Cluster {
 
 /// Returns an error if this peer is a follower, which must not write.
 fn refuse_follower(config: &config::Cluster) -> Result<(), Error> {
-    if config.follower_mode { Err(Error::internal(FOLLOWER)) } else { Ok(()) }
+    if config.follower_mode {
+        Err(Error::internal(FOLLOWER))
+    } else {
+        Ok(())
+    }
 }
 
 /// Builds a stream once `n_bytes` of `memory` are available, and keeps them reserved until the stream ends.

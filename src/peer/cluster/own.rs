@@ -6,12 +6,14 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::api::{ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload};
+use cluster_compat::api::{
+    ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload,
+};
 use cluster_compat::types::{
-    About, AddParams, AddedOutput, Alert, Bandwidths, Capacity, Cid, ConnectGraph, FetchPercentage, FilePin,
-    FileQuery, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat, MAX_COUNTED_PINS,
-    Metric, Page, Party, PeerId, Pin, PinEdit, PinInfoShort, PinOptions, PinTypes, Purpose, ReplicaCount,
-    Shortlist, TrackerStatus, Version,
+    About, AddParams, AddedOutput, Alert, Bandwidths, Capacity, Cid, ConnectGraph, FetchPercentage,
+    FilePin, FileQuery, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat,
+    MAX_COUNTED_PINS, Metric, Page, Party, PeerId, Pin, PinEdit, PinInfoShort, PinOptions,
+    PinTypes, Purpose, ReplicaCount, Shortlist, TrackerStatus, Version,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -24,7 +26,9 @@ use super::pins::allocate::PING;
 pub(super) struct OwnView(pub(super) Cluster);
 
 fn refused<T>() -> Result<T> {
-    Err(Error::forbidden("a token with the scope own can only add, list and remove its own pins"))
+    Err(Error::forbidden(
+        "a token with the scope own can only add, list and remove its own pins",
+    ))
 }
 
 fn refused_items<T: Send + 'static>() -> Items<T> {
@@ -45,8 +49,13 @@ impl Cluster {
             return Ok(());
         }
         let claims = self.allocation_for_write(cid).await?.claims();
-        let Some(lead) = claims.first() else { return Ok(()) };
-        if tokens.iter().all(|token| Party::of_token(&token.details) != lead.party) {
+        let Some(lead) = claims.first() else {
+            return Ok(());
+        };
+        if tokens
+            .iter()
+            .all(|token| Party::of_token(&token.details) != lead.party)
+        {
             return Ok(());
         }
         Err(Error::bad_request(format!(
@@ -62,8 +71,16 @@ impl OwnView {
     fn view(&self, pin: Pin) -> Option<Pin> {
         let mut claims = pin.options.has_marks().then(|| pin.claims())?.into_iter();
         let claim = claims.find(|claim| claim.party == self.0.party)?;
-        let options = PinOptions { mode: pin.options.mode, pin_update: None, ..claim.options };
-        Some(Pin { options, timestamp: claim.since.unwrap_or(pin.timestamp), ..pin })
+        let options = PinOptions {
+            mode: pin.options.mode,
+            pin_update: None,
+            ..claim.options
+        };
+        Some(Pin {
+            options,
+            timestamp: claim.since.unwrap_or(pin.timestamp),
+            ..pin
+        })
     }
 
     fn own(&self, read: Result<Pin>) -> Result<Pin> {
@@ -71,7 +88,13 @@ impl OwnView {
     }
 
     fn is_own(&self, cid: &Cid) -> Result<bool> {
-        Ok(self.0.inner.reader.get_local(cid)?.and_then(|pin| self.view(pin)).is_some())
+        Ok(self
+            .0
+            .inner
+            .reader
+            .get_local(cid)?
+            .and_then(|pin| self.view(pin))
+            .is_some())
     }
 
     /// Replaces the names of a file, which any party may have given, with that of the token's claim.
@@ -92,11 +115,21 @@ impl OwnView {
     }
 }
 
-fn with_options(mut info: GlobalPinInfo, Pin { options, timestamp, .. }: Pin) -> GlobalPinInfo {
+fn with_options(
+    mut info: GlobalPinInfo,
+    Pin {
+        options, timestamp, ..
+    }: Pin,
+) -> GlobalPinInfo {
     for (peer, row) in std::mem::take(&mut info.peer_map).iter() {
         // An earlier time would tell when another party has pinned the content.
-        info.peer_map
-            .insert(peer.clone(), PinInfoShort { timestamp: row.timestamp.max(timestamp), ..row.clone() });
+        info.peer_map.insert(
+            peer.clone(),
+            PinInfoShort {
+                timestamp: row.timestamp.max(timestamp),
+                ..row.clone()
+            },
+        );
     }
     GlobalPinInfo {
         name: options.name,
@@ -131,7 +164,11 @@ impl ClusterApi for OwnView {
 
     /// The pinning service reads the addresses of its delegates from the pings.
     async fn metrics(&self, name: &str) -> Result<Vec<Metric>> {
-        if name == PING { self.0.metrics(name).await } else { refused() }
+        if name == PING {
+            self.0.metrics(name).await
+        } else {
+            refused()
+        }
     }
 
     async fn resolve(&self, path: &str) -> Result<Cid> {
@@ -144,7 +181,8 @@ impl ClusterApi for OwnView {
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
-        self.pin(Pin::with_options(self.resolve(path).await?, options)).await
+        self.pin(Pin::with_options(self.resolve(path).await?, options))
+            .await
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
@@ -163,12 +201,17 @@ impl ClusterApi for OwnView {
 
     async fn release_pin_for(&self, cid: Cid, successor: Cid, _: Requester) -> Result<()> {
         self.allocation_for_write(cid).await?;
-        self.0.release_pin_for(cid, successor, Requester::User).await
+        self.0
+            .release_pin_for(cid, successor, Requester::User)
+            .await
     }
 
     fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let this = self.clone();
-        self.0.allocations(types).try_filter_map(move |pin| future::ok(this.view(pin))).boxed()
+        self.0
+            .allocations(types)
+            .try_filter_map(move |pin| future::ok(this.view(pin)))
+            .boxed()
     }
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
@@ -191,10 +234,19 @@ impl ClusterApi for OwnView {
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
         let this = self.clone();
         let view = move |info: GlobalPinInfo| {
-            let pin = info.cid.map(|cid| this.0.inner.reader.get_local(&cid)).transpose()?.flatten();
-            Ok(pin.and_then(|pin| this.view(pin)).map(|pin| with_options(info, pin)))
+            let pin = info
+                .cid
+                .map(|cid| this.0.inner.reader.get_local(&cid))
+                .transpose()?
+                .flatten();
+            Ok(pin
+                .and_then(|pin| this.view(pin))
+                .map(|pin| with_options(info, pin)))
         };
-        self.0.status_all(filter, local).try_filter_map(move |info| future::ready(view(info))).boxed()
+        self.0
+            .status_all(filter, local)
+            .try_filter_map(move |info| future::ready(view(info)))
+            .boxed()
     }
 
     async fn replica_counts(&self, cids: &[Cid], purpose: Purpose) -> Result<Vec<ReplicaCount>> {
@@ -208,7 +260,10 @@ impl ClusterApi for OwnView {
     async fn listed_replica_count(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
         // The replicas are those of the whole pin, but the minimum is the token's own.
         let whole = self.0.inner.reader.get_local(&pin.cid).ok().flatten();
-        let mut count = self.0.listed_replica_count(whole.as_ref().unwrap_or(pin), info).await;
+        let mut count = self
+            .0
+            .listed_replica_count(whole.as_ref().unwrap_or(pin), info)
+            .await;
         if let Ok(min @ 1..) = u64::try_from(pin.options.replication_factor_min) {
             count.minimum = min;
         }
@@ -309,7 +364,10 @@ impl FileInfoApi for OwnView {
             ));
         }
         let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;
-        let mut pins = self.allocations(query.pins.types).map_ok(|pin| pin.cid).try_chunks(MAX_COUNTED_PINS);
+        let mut pins = self
+            .allocations(query.pins.types)
+            .map_ok(|pin| pin.cid)
+            .try_chunks(MAX_COUNTED_PINS);
         while let Some(cids) = pins.try_next().await.map_err(|failed| failed.1)? {
             let files = self.files_of(cids).await?.into_iter();
             files
@@ -318,19 +376,25 @@ impl FileInfoApi for OwnView {
         }
         let page = shortlist.finish();
         Ok(Page {
-            items: self.files_of(page.items.iter().map(|pin| pin.cid).collect()).await?,
+            items: self
+                .files_of(page.items.iter().map(|pin| pin.cid).collect())
+                .await?,
             next: page.next,
         })
     }
 
     async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>> {
         let files = self.0.inner.files.files_of(cids).await?;
-        Ok(files.into_iter().filter_map(|file| self.view_file(file)).collect())
+        Ok(files
+            .into_iter()
+            .filter_map(|file| self.view_file(file))
+            .collect())
     }
 
     async fn file(&self, cid: Cid) -> Result<FilePin> {
         self.allocation(cid).await?;
-        self.view_file(self.0.inner.files.file(cid).await?).ok_or_else(Error::not_found)
+        self.view_file(self.0.inner.files.file(cid).await?)
+            .ok_or_else(Error::not_found)
     }
 
     async fn set_file_names(&self, _: Cid, _: &[&str]) -> Result<FilePin> {

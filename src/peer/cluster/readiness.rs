@@ -106,7 +106,10 @@ impl Readiness {
         self.check_startup()?;
         let mut verdict = self.current_check();
         let finished = verdict.wait_for(Option::is_some).await;
-        finished.ok().and_then(|verdict| *verdict).unwrap_or(Err(STOPPING))
+        finished
+            .ok()
+            .and_then(|verdict| *verdict)
+            .unwrap_or(Err(STOPPING))
     }
 
     /// Returns the reason why the peer has not finished starting or is stopping, if there is one.
@@ -135,19 +138,31 @@ impl Readiness {
             return check.verdict.clone();
         }
         let (sender, verdict) = watch::channel(None);
-        *latest = Some(Check { started_at: Instant::now(), verdict: verdict.clone() });
-        let this = Arc::clone(self);
-        self.tasks.spawn_until_stopped("readiness check", async move {
-            let (database, consensus, daemon) =
-                tokio::join!(this.check_database(), this.check_consensus(), this.check_daemon());
-            sender.send_replace(Some(database.and(consensus).and(daemon)));
+        *latest = Some(Check {
+            started_at: Instant::now(),
+            verdict: verdict.clone(),
         });
+        let this = Arc::clone(self);
+        self.tasks
+            .spawn_until_stopped("readiness check", async move {
+                let (database, consensus, daemon) = tokio::join!(
+                    this.check_database(),
+                    this.check_consensus(),
+                    this.check_daemon()
+                );
+                sender.send_replace(Some(database.and(consensus).and(daemon)));
+            });
         verdict
     }
 
     async fn check_database(&self) -> Verdict {
         let db = self.db.clone();
-        match timeout(CHECK_TIMEOUT, base::task::spawn_blocking(move || db.is_full())).await {
+        match timeout(
+            CHECK_TIMEOUT,
+            base::task::spawn_blocking(move || db.is_full()),
+        )
+        .await
+        {
             Ok(Ok(Ok(false))) => Ok(()),
             Ok(Ok(Ok(true))) => Err(DATABASE_FULL),
             _ => Err(NO_DATABASE),
@@ -155,10 +170,17 @@ impl Readiness {
     }
 
     async fn check_consensus(&self) -> Verdict {
-        if timeout(CHECK_TIMEOUT, self.consensus.is_keeping_up()).await.unwrap_or(false) {
+        if timeout(CHECK_TIMEOUT, self.consensus.is_keeping_up())
+            .await
+            .unwrap_or(false)
+        {
             return Ok(());
         }
-        let lacks_leader = self.consensus.health(false).await.is_some_and(|raft| raft.leader.is_none());
+        let lacks_leader = self
+            .consensus
+            .health(false)
+            .await
+            .is_some_and(|raft| raft.leader.is_none());
         Err(if lacks_leader { NO_LEADER } else { CATCHING_UP })
     }
 

@@ -80,35 +80,58 @@ impl Handler for RpcHandler {
             }
             Call::Version => {
                 no_argument(&argument)?;
-                Ok(wire::id::encode_version(&Version { version: VERSION.into() }))
+                Ok(wire::id::encode_version(&Version {
+                    version: VERSION.into(),
+                }))
             }
             Call::PeerAdd => {
-                let added = self.directory.peer_add(peer(&argument)?).await.map_err(method)?;
+                let added = self
+                    .directory
+                    .peer_add(peer(&argument)?)
+                    .await
+                    .map_err(method)?;
                 Ok(wire::id::encode(&added))
             }
             Call::PeerRemove => {
-                self.removal.peer_rm(peer(&argument)?).await.map_err(method)?;
+                self.removal
+                    .peer_rm(peer(&argument)?)
+                    .await
+                    .map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::RecoverLocal => {
-                let row = self.statuses.recover_local(&cid(&argument)?).await.map_err(method)?;
+                let row = self
+                    .statuses
+                    .recover_local(&cid(&argument)?)
+                    .await
+                    .map_err(method)?;
                 Ok(wire::status::encode(&row))
             }
             Call::RepoGcLocal => {
                 no_argument(&argument)?;
-                Ok(wire::gc::encode(&self.repos.gc_local().await.map_err(method)?))
+                Ok(wire::gc::encode(
+                    &self.repos.gc_local().await.map_err(method)?,
+                ))
             }
-            Call::Status => Ok(wire::status::encode(&self.tracker.status(&cid(&argument)?).await)),
+            Call::Status => Ok(wire::status::encode(
+                &self.tracker.status(&cid(&argument)?).await,
+            )),
             Call::Why => {
                 let mut report = self.diagnostics.local_report(&cid(&argument)?).await;
                 // A follower does not reveal whether its IPFS daemon has content that the cluster did not allocate to
                 // it.
                 if self.config.follower_mode
-                    && matches!(report.row.short.status, TrackerStatus::REMOTE | TrackerStatus::UNPINNED)
+                    && matches!(
+                        report.row.short.status,
+                        TrackerStatus::REMOTE | TrackerStatus::UNPINNED
+                    )
                 {
                     report.held = None;
                 }
-                Ok(wire::why::encode_with_bytes(&report, self.ipfs.fetched_bytes(&report.row.cid)))
+                Ok(wire::why::encode_with_bytes(
+                    &report,
+                    self.ipfs.fetched_bytes(&report.row.cid),
+                ))
             }
             Call::Activity => {
                 no_argument(&argument)?;
@@ -116,7 +139,9 @@ impl Handler for RpcHandler {
             }
             Call::Health => {
                 let heads = wire::replicas::decode_position(&argument)?.heads;
-                Ok(wire::health::encode(&self.health.report_after(&heads).await))
+                Ok(wire::health::encode(
+                    &self.health.report_after(&heads).await,
+                ))
             }
             Call::Replicas => {
                 let cids = wire::replicas::decode_request(&argument)?;
@@ -127,12 +152,18 @@ impl Handler for RpcHandler {
                 Ok(wire::replicas::encode_position(&self.sync.position()))
             }
             Call::Recover => {
-                let row = self.tracker.recover(&cid(&argument)?).await.map_err(method)?;
+                let row = self
+                    .tracker
+                    .recover(&cid(&argument)?)
+                    .await
+                    .map_err(method)?;
                 Ok(wire::status::encode(&row))
             }
             Call::RepoStat => {
                 no_argument(&argument)?;
-                Ok(wire::gc::encode_stat(&self.ipfs.repo_stat().await.map_err(method)?))
+                Ok(wire::gc::encode_stat(
+                    &self.ipfs.repo_stat().await.map_err(method)?,
+                ))
             }
             Call::SwarmPeers => {
                 no_argument(&argument)?;
@@ -161,41 +192,63 @@ impl Handler for RpcHandler {
                 Ok(DONE.to_vec())
             }
             Call::Directives => {
-                let own =
-                    self.placement.peers().on_directives(wire::directives::decode_exchange(&argument)?).await;
+                let own = self
+                    .placement
+                    .peers()
+                    .on_directives(wire::directives::decode_exchange(&argument)?)
+                    .await;
                 Ok(wire::directives::encode_exchange(&own.map_err(method)?))
             }
             Call::Moves => {
-                let progress =
-                    self.placement.moves().own_moves(wire::moves::decode_request(&argument)?).await;
+                let progress = self
+                    .placement
+                    .moves()
+                    .own_moves(wire::moves::decode_request(&argument)?)
+                    .await;
                 Ok(wire::moves::encode_progress(&progress.map_err(method)?))
             }
             Call::Edit => {
                 let EditRequest { cid, edit, version } = wire::edit::decode_request(&argument)?;
                 let edited = self
                     .writer
-                    .coordinate(Request::new(cid, Party::users(), Change::Edit(edit)), version)
+                    .coordinate(
+                        Request::new(cid, Party::users(), Change::Edit(edit)),
+                        version,
+                    )
                     .await;
-                Ok(wire::edit::encode_response(edited.map_err(method)?.as_ref()))
+                Ok(wire::edit::encode_response(
+                    edited.map_err(method)?.as_ref(),
+                ))
             }
             Call::PinForUpper => {
-                let UpperRequest { pin, through, is_release, version } = wire::edit::decode_upper(&argument)?;
+                let UpperRequest {
+                    pin,
+                    through,
+                    is_release,
+                    version,
+                } = wire::edit::decode_upper(&argument)?;
                 let request = match is_release {
                     true => Request::new(pin.cid, Party::upper_cluster(through), Change::Release),
                     false => Request::claim(Party::upper_cluster(through), pin, Options::Merge),
                 };
                 let written = self.writer.coordinate(request, version).await;
-                Ok(wire::edit::encode_response(written.map_err(method)?.as_ref()))
+                Ok(wire::edit::encode_response(
+                    written.map_err(method)?.as_ref(),
+                ))
             }
             Call::Forget => {
                 let cids = wire::replicas::decode_request(&argument)?;
-                let (cid, heads) =
-                    cids.split_first().ok_or_else(|| Failure::Argument("a CID is missing".into()))?;
+                let (cid, heads) = cids
+                    .split_first()
+                    .ok_or_else(|| Failure::Argument("a CID is missing".into()))?;
                 self.undo.forget_local(*cid, heads).await.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::Files => {
-                let known = self.file_exchange.merge(wire::files::decode(&argument)?).await;
+                let known = self
+                    .file_exchange
+                    .merge(wire::files::decode(&argument)?)
+                    .await;
                 Ok(wire::files::encode(&known.map_err(method)?))
             }
             Call::Archive => self.archives.serve(&argument).await.map_err(method),
@@ -204,11 +257,17 @@ impl Handler for RpcHandler {
                 Ok(Writer::one(|out| out.bool(holds)))
             }
             Call::AddPeer => {
-                self.consensus.add_peer(peer(&argument)?).await.map_err(method)?;
+                self.consensus
+                    .add_peer(peer(&argument)?)
+                    .await
+                    .map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::RmPeer => {
-                self.removal.remove_local(peer(&argument)?).await.map_err(method)?;
+                self.removal
+                    .remove_local(peer(&argument)?)
+                    .await
+                    .map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::IdStream
@@ -218,7 +277,10 @@ impl Handler for RpcHandler {
             | Call::BlockStream
             | Call::Query
             | Call::FetchAndPin
-            | Call::Orphans => Err(Failure::Method(format!("{} is a stream", call.method().name))),
+            | Call::Orphans => Err(Failure::Method(format!(
+                "{} is a stream",
+                call.method().name
+            ))),
         }
     }
 
@@ -250,7 +312,9 @@ impl Handler for RpcHandler {
                         Ok(wanted) => {
                             let orphans = this.orphans.own_orphans(wanted);
                             orphans
-                                .map(|row| row.map(|row| wire::orphan::encode(&row)).map_err(method))
+                                .map(|row| {
+                                    row.map(|row| wire::orphan::encode(&row)).map_err(method)
+                                })
                                 .boxed()
                         }
                         Err(failure) => stream::iter([Err(failure)]).boxed(),
@@ -260,23 +324,34 @@ impl Handler for RpcHandler {
             }
             Call::Query => {
                 let command = first_argument(arguments, wire::daemon::decode_bytes);
-                let output = command
-                    .map_ok(|command| this.daemons.serve(String::from_utf8_lossy(&command).into_owned()));
+                let output = command.map_ok(|command| {
+                    this.daemons
+                        .serve(String::from_utf8_lossy(&command).into_owned())
+                });
                 output.try_flatten_stream().boxed()
             }
             Call::FetchAndPin => {
-                let progress = async move {
-                    let request =
-                        first_argument(arguments, |data| wire::daemon::decode_fetch(data).map(Some)).await?;
-                    let request = request.ok_or_else(|| Failure::Argument("the pin is missing".into()))?;
-                    let progress = this.fetcher.fetch_and_pin(request, Origin::Peer);
-                    Ok(progress.map(|item| item.map(wire::daemon::encode_progress).map_err(method)))
-                };
+                let progress =
+                    async move {
+                        let request = first_argument(arguments, |data| {
+                            wire::daemon::decode_fetch(data).map(Some)
+                        })
+                        .await?;
+                        let request = request
+                            .ok_or_else(|| Failure::Argument("the pin is missing".into()))?;
+                        let progress = this.fetcher.fetch_and_pin(request, Origin::Peer);
+                        Ok(progress
+                            .map(|item| item.map(wire::daemon::encode_progress).map_err(method)))
+                    };
                 progress.try_flatten_stream().boxed()
             }
             Call::BlockStream => {
-                let stored =
-                    async move { store_blocks(&this.ipfs, &this.tasks, arguments).await.err().map(Err) };
+                let stored = async move {
+                    store_blocks(&this.ipfs, &this.tasks, arguments)
+                        .await
+                        .err()
+                        .map(Err)
+                };
                 stored.into_stream().filter_map(std::future::ready).boxed()
             }
             other => {
@@ -292,7 +367,9 @@ fn method(cause: impl std::fmt::Display) -> Failure {
 }
 
 fn rows(items: BoxStream<'static, Result<PinInfo, tracker::Error>>) -> Outcomes {
-    items.map(|item| item.map(|row| wire::status::encode(&row)).map_err(method)).boxed()
+    items
+        .map(|item| item.map(|row| wire::status::encode(&row)).map_err(method))
+        .boxed()
 }
 
 /// Decodes the first argument of a streaming call, or returns the default value if there is no argument.

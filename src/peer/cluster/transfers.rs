@@ -47,12 +47,20 @@ pub(crate) struct Transfers {
 
 impl Transfers {
     pub(crate) fn new() -> Self {
-        Self { lists: Pool::new("lists", MAX_LISTS), pools: Mutex::default() }
+        Self {
+            lists: Pool::new("lists", MAX_LISTS),
+            pools: Mutex::default(),
+        }
     }
 
     /// Waits until a stream to `peer` may be opened.
     pub(crate) async fn take(&self, peer: PeerId, transfer: Transfer) -> Share {
-        let pool = self.pools.lock().entry((peer, transfer)).or_insert_with(|| transfer.new_pool()).clone();
+        let pool = self
+            .pools
+            .lock()
+            .entry((peer, transfer))
+            .or_insert_with(|| transfer.new_pool())
+            .clone();
         pool.take(1).await
     }
 
@@ -71,7 +79,10 @@ pub(crate) fn with_share<T: Send + 'static>(
     share: impl Future<Output = Share> + Send + 'static,
     make: impl FnOnce() -> Items<T> + Send + 'static,
 ) -> Items<T> {
-    share.map(move |share| holding(share, make())).flatten_stream().boxed()
+    share
+        .map(move |share| holding(share, make()))
+        .flatten_stream()
+        .boxed()
 }
 
 /// Makes `items` hold `share` until they are dropped.

@@ -180,15 +180,31 @@ impl Components {
         let successors = Successors::start(&handles, &writer);
         let name_directory = NameDirectory::start(&handles);
         let names = Publisher::start(&handles, &name_directory, &writer);
-        let undo = Undo::start(&handles, undo, args.db.clone(), &members, &daemons, &writer, &name_directory);
-        let (records, file_exchange, learner) = files::start(&handles, args.db.clone(), &members, &daemons);
+        let undo = Undo::start(
+            &handles,
+            undo,
+            args.db.clone(),
+            &members,
+            &daemons,
+            &writer,
+            &name_directory,
+        );
+        let (records, file_exchange, learner) =
+            files::start(&handles, args.db.clone(), &members, &daemons);
         let block_sender = BlockSender::new(&handles, &members);
         let uploads = Uploads::new(&handles, &allocator, &writer, &block_sender, &records);
         let shard_keeper = ShardKeeper::start(&handles, args.db.clone(), &writer, &uploads.running);
         GoRecovery::start(&handles, &members);
         let statuses = StatusQueries::new(&handles, &members, &reader, &shards);
         let orphans = Orphans::new(&handles, &members, &reader);
-        let auditor = Auditor::new(&handles, &members, &reader, &writer.replicas, &statuses, &orphans);
+        let auditor = Auditor::new(
+            &handles,
+            &members,
+            &reader,
+            &writer.replicas,
+            &statuses,
+            &orphans,
+        );
         let repos = Repos::new(&handles, &members);
         let directory = PeerDirectory::new(&handles, &members);
         let removal = PeerRemoval::new(&handles, &members, &auditor);
@@ -197,8 +213,14 @@ impl Components {
         let diagnostics = Diagnostics::new(&handles, &members, &reader, &allocator, &pinset_watch);
         let connector = Connector::new(&handles, &members);
         let daemon_connector = DaemonConnector::new(&handles, &members, &directory);
-        let joiner =
-            Joiner::new(&handles, &members, &publisher, &pinset_watch, &connector, &daemon_connector);
+        let joiner = Joiner::new(
+            &handles,
+            &members,
+            &publisher,
+            &pinset_watch,
+            &connector,
+            &daemon_connector,
+        );
         let temp_pins = TempPinReleaser::new(&handles, &reader);
         let lifecycle = Lifecycle::new(
             &handles,
@@ -257,7 +279,9 @@ impl Components {
             health: Arc::clone(&health),
         };
 
-        handles.feed.record_tracker_events(&handles.tracker, peer, handles.config.peername.clone());
+        handles
+            .feed
+            .record_tracker_events(&handles.tracker, peer, handles.config.peername.clone());
         dispatcher.spawn_events(args.events);
         alerts.spawn_alerts(args.alerts);
         if !handles.config.follower_mode {
@@ -266,7 +290,10 @@ impl Components {
         lifecycle.spawn_ready();
         readiness.spawn_initial_sync();
         let server = rpc::Server::new(Arc::new(rpc_handler));
-        handles.tasks.spawn("calls of peers", server.run_on(args.calls, handles.tasks.token()));
+        handles.tasks.spawn(
+            "calls of peers",
+            server.run_on(args.calls, handles.tasks.token()),
+        );
 
         Self {
             peer,

@@ -17,7 +17,11 @@ pub struct Disk {
 impl Disk {
     /// Creates the disk informer from its configuration section.
     pub fn new(config: &config::Disk, ipfs: kubo::Client) -> Self {
-        Self { metric_ttl: config.metric_ttl, kind: config.metric_type, ipfs }
+        Self {
+            metric_ttl: config.metric_ttl,
+            kind: config.metric_type,
+            ipfs,
+        }
     }
 
     pub(super) fn metric_ttl(&self) -> Duration {
@@ -29,7 +33,10 @@ impl Disk {
             Ok(stat) => measured(self.kind, stat),
             Err(failure) => {
                 error!(target: "diskinfo", "{failure}");
-                Metric { name: self.kind.name().into(), ..Metric::default() }
+                Metric {
+                    name: self.kind.name().into(),
+                    ..Metric::default()
+                }
             }
         };
         if metric.valid {
@@ -54,7 +61,13 @@ fn measured(kind: DiskMetric, stat: IpfsRepoStat) -> Metric {
         // The cast and the negation wrap around for sizes that do not fit in an `i64`.
         DiskMetric::Reposize => (stat.repo_size, (stat.repo_size as i64).wrapping_neg(), true),
     };
-    Metric { name: kind.name().into(), value: value.to_string(), weight, valid, ..Metric::default() }
+    Metric {
+        name: kind.name().into(),
+        value: value.to_string(),
+        weight,
+        valid,
+        ..Metric::default()
+    }
 }
 
 #[cfg(test)]
@@ -63,20 +76,68 @@ mod tests {
 
     #[test]
     fn disk_metrics_match_go() {
-        let stat = |repo_size, storage_max| IpfsRepoStat { repo_size, storage_max };
+        let stat = |repo_size, storage_max| IpfsRepoStat {
+            repo_size,
+            storage_max,
+        };
         let reported = |kind, stat| {
             let metric = measured(kind, stat);
-            (metric.name, metric.value, metric.weight, metric.valid, metric.partitionable)
+            (
+                metric.name,
+                metric.value,
+                metric.weight,
+                metric.valid,
+                metric.partitionable,
+            )
         };
         for (kind, stat, name, value, weight, valid) in [
-            (DiskMetric::Freespace, stat(10, 100), "freespace", "90", 90, true),
-            (DiskMetric::Freespace, stat(100, 100), "freespace", "0", 0, false),
-            (DiskMetric::Freespace, stat(200, 100), "freespace", "0", 0, false),
-            (DiskMetric::Freespace, stat(0, u64::MAX), "freespace", "18446744073709551615", i64::MAX, true),
-            (DiskMetric::Reposize, stat(10, 100), "reposize", "10", -10, true),
+            (
+                DiskMetric::Freespace,
+                stat(10, 100),
+                "freespace",
+                "90",
+                90,
+                true,
+            ),
+            (
+                DiskMetric::Freespace,
+                stat(100, 100),
+                "freespace",
+                "0",
+                0,
+                false,
+            ),
+            (
+                DiskMetric::Freespace,
+                stat(200, 100),
+                "freespace",
+                "0",
+                0,
+                false,
+            ),
+            (
+                DiskMetric::Freespace,
+                stat(0, u64::MAX),
+                "freespace",
+                "18446744073709551615",
+                i64::MAX,
+                true,
+            ),
+            (
+                DiskMetric::Reposize,
+                stat(10, 100),
+                "reposize",
+                "10",
+                -10,
+                true,
+            ),
             (DiskMetric::Reposize, stat(0, 0), "reposize", "0", 0, true),
         ] {
-            assert_eq!(reported(kind, stat), (name.into(), value.into(), weight, valid, false), "{stat:?}");
+            assert_eq!(
+                reported(kind, stat),
+                (name.into(), value.into(), weight, valid, false),
+                "{stat:?}"
+            );
         }
     }
 }

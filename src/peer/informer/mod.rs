@@ -41,7 +41,10 @@ impl Informer {
             informers.push(Self::Tags(Tags::new(&config.tags)));
         }
         if config.pinqueue.present {
-            informers.push(Self::PinQueue(PinQueue::new(&config.pinqueue, queue_size.clone())));
+            informers.push(Self::PinQueue(PinQueue::new(
+                &config.pinqueue,
+                queue_size.clone(),
+            )));
         }
         informers
     }

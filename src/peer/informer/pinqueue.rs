@@ -29,7 +29,11 @@ impl fmt::Debug for PinQueue {
 impl PinQueue {
     /// Creates the pin queue informer from its configuration section.
     pub fn new(config: &config::PinQueue, queue_size: QueueSize) -> Self {
-        Self { metric_ttl: config.metric_ttl, weight_bucket_size: config.weight_bucket_size, queue_size }
+        Self {
+            metric_ttl: config.metric_ttl,
+            weight_bucket_size: config.weight_bucket_size,
+            queue_size,
+        }
     }
 
     pub(super) fn metric_ttl(&self) -> Duration {
@@ -38,9 +42,19 @@ impl PinQueue {
 
     pub(super) fn metric(&self, now: Time) -> Metric {
         let queued = i64::try_from((self.queue_size)()).unwrap_or(i64::MAX);
-        let weight = if self.weight_bucket_size > 0 { -queued / self.weight_bucket_size } else { -queued };
+        let weight = if self.weight_bucket_size > 0 {
+            -queued / self.weight_bucket_size
+        } else {
+            -queued
+        };
         let (name, value) = ("pinqueue".into(), queued.to_string());
-        let mut metric = Metric { name, value, weight, valid: true, ..Metric::default() };
+        let mut metric = Metric {
+            name,
+            value,
+            weight,
+            valid: true,
+            ..Metric::default()
+        };
         metric.set_ttl(now, self.metric_ttl);
         metric
     }
@@ -52,13 +66,27 @@ mod tests {
 
     #[test]
     fn weight_falls_with_queue_length_in_buckets() {
-        for (queued, bucket, weight) in [(0, 0, 0), (7, 0, -7), (99, 100, 0), (100, 100, -1), (250, 100, -2)]
-        {
+        for (queued, bucket, weight) in [
+            (0, 0, 0),
+            (7, 0, -7),
+            (99, 100, 0),
+            (100, 100, -1),
+            (250, 100, -2),
+        ] {
             let queue_size: QueueSize = Arc::new(move || queued);
-            let config = config::PinQueue { weight_bucket_size: bucket, ..config::PinQueue::default() };
+            let config = config::PinQueue {
+                weight_bucket_size: bucket,
+                ..config::PinQueue::default()
+            };
             let metric = PinQueue::new(&config, queue_size).metric(Time::from_unix(100, 0));
-            assert_eq!((metric.value, metric.weight, metric.valid), (queued.to_string(), weight, true));
-            assert_eq!((metric.name.as_str(), metric.expire), ("pinqueue", 130_000_000_000));
+            assert_eq!(
+                (metric.value, metric.weight, metric.valid),
+                (queued.to_string(), weight, true)
+            );
+            assert_eq!(
+                (metric.name.as_str(), metric.expire),
+                ("pinqueue", 130_000_000_000)
+            );
         }
     }
 }

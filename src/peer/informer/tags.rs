@@ -17,7 +17,10 @@ pub struct Tags {
 impl Tags {
     /// Creates the tags informer from its configuration section.
     pub fn new(config: &config::Tags) -> Self {
-        Self { metric_ttl: config.metric_ttl, tags: config.tags.clone() }
+        Self {
+            metric_ttl: config.metric_ttl,
+            tags: config.tags.clone(),
+        }
     }
 
     pub(super) fn metric_ttl(&self) -> Duration {
@@ -28,7 +31,13 @@ impl Tags {
     pub(super) fn metrics(&self, now: Time) -> Vec<Metric> {
         let metric = |name: &str, value: &str, valid: bool| {
             let (name, value) = (format!("tag:{name}"), value.to_owned());
-            let mut metric = Metric { name, value, valid, partitionable: true, ..Metric::default() };
+            let mut metric = Metric {
+                name,
+                value,
+                valid,
+                partitionable: true,
+                ..Metric::default()
+            };
             metric.set_ttl(now, self.metric_ttl);
             metric
         };
@@ -36,7 +45,10 @@ impl Tags {
             debug!(target: "tags", "no tags defined in tags informer");
             return vec![metric("none", "", false)];
         }
-        self.tags.iter().map(|(name, value)| metric(name, value, true)).collect()
+        self.tags
+            .iter()
+            .map(|(name, value)| metric(name, value, true))
+            .collect()
     }
 }
 
@@ -50,10 +62,24 @@ mod tests {
         let metric_ttl = Duration::from_secs(30);
         let tags = BTreeMap::from([("group".into(), "a".into()), ("region".into(), "b".into())]);
         let metrics = Tags { metric_ttl, tags }.metrics(now);
-        let sent: Vec<_> = metrics.iter().map(|m| (m.name.as_str(), m.value.as_str(), m.valid)).collect();
+        let sent: Vec<_> = metrics
+            .iter()
+            .map(|m| (m.name.as_str(), m.value.as_str(), m.valid))
+            .collect();
         assert_eq!(sent, [("tag:group", "a", true), ("tag:region", "b", true)]);
-        assert!(metrics.iter().all(|m| m.partitionable && m.weight == 0 && m.expire == 130_000_000_000));
-        let metrics = Tags { metric_ttl, tags: BTreeMap::new() }.metrics(now);
-        assert_eq!((metrics[0].name.as_str(), metrics[0].valid, metrics.len()), ("tag:none", false, 1));
+        assert!(
+            metrics
+                .iter()
+                .all(|m| m.partitionable && m.weight == 0 && m.expire == 130_000_000_000)
+        );
+        let metrics = Tags {
+            metric_ttl,
+            tags: BTreeMap::new(),
+        }
+        .metrics(now);
+        assert_eq!(
+            (metrics[0].name.as_str(), metrics[0].valid, metrics.len()),
+            ("tag:none", false, 1)
+        );
     }
 }

@@ -14,11 +14,17 @@ pub fn n_closer(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
     let target = hash(&cid.to_bytes());
     let distance = |peer: &PeerId| {
         let mut distance = hash(&peer.to_bytes());
-        distance.iter_mut().zip(target).for_each(|(byte, target)| *byte ^= target);
+        distance
+            .iter_mut()
+            .zip(target)
+            .for_each(|(byte, target)| *byte ^= target);
         distance
     };
     let own_distance = distance(own);
-    let closer = peers.iter().filter(|peer| *peer != own && distance(peer) < own_distance).count();
+    let closer = peers
+        .iter()
+        .filter(|peer| *peer != own && distance(peer) < own_distance)
+        .count();
     u32::try_from(closer).unwrap_or(u32::MAX)
 }
 
@@ -28,12 +34,20 @@ pub(super) fn rank(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
     let seed = fnv(FNV_OFFSET, cid.hash().digest());
     let weight = |peer: &PeerId| (mix(fnv(seed, peer.as_ref().digest())), *peer);
     let own_weight = weight(own);
-    u32::try_from(peers.iter().filter(|peer| weight(peer) > own_weight).count()).unwrap_or(u32::MAX)
+    u32::try_from(
+        peers
+            .iter()
+            .filter(|peer| weight(peer) > own_weight)
+            .count(),
+    )
+    .unwrap_or(u32::MAX)
 }
 
 /// The FNV-1a hash, continued from `state`.
 fn fnv(state: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(state, |state, byte| (state ^ u64::from(*byte)).wrapping_mul(FNV_PRIME))
+    bytes.iter().fold(state, |state, byte| {
+        (state ^ u64::from(*byte)).wrapping_mul(FNV_PRIME)
+    })
 }
 
 /// The finaliser of SplitMix64, which spreads every input bit over the result.
@@ -58,11 +72,22 @@ mod tests {
     #[test]
     fn peers_come_first_for_equal_shares_of_the_pins() {
         let peers: Vec<PeerId> = (0..5).map(|_| PeerId::random()).collect();
-        let cids: Vec<Cid> = (0..5000_u32).map(|n| wire::crdt_pb::node_cid(&n.to_be_bytes())).collect();
-        let shares: Vec<usize> =
-            peers.iter().map(|own| cids.iter().filter(|cid| rank(cid, own, &peers) == 0).count()).collect();
+        let cids: Vec<Cid> = (0..5000_u32)
+            .map(|n| wire::crdt_pb::node_cid(&n.to_be_bytes()))
+            .collect();
+        let shares: Vec<usize> = peers
+            .iter()
+            .map(|own| {
+                cids.iter()
+                    .filter(|cid| rank(cid, own, &peers) == 0)
+                    .count()
+            })
+            .collect();
         assert_eq!(shares.iter().sum::<usize>(), cids.len());
-        assert!(shares.iter().all(|share| (800..1200).contains(share)), "{shares:?}");
+        assert!(
+            shares.iter().all(|share| (800..1200).contains(share)),
+            "{shares:?}"
+        );
     }
 
     #[test]
@@ -71,9 +96,15 @@ mod tests {
         for n in 0..50_u8 {
             let hash = multihash::Multihash::wrap(0x12, &[n; 32]).unwrap();
             let cid = Cid::new_v1(0x70, hash);
-            let closest = peers.iter().filter(|own| is_closest(&cid, own, &peers)).count();
+            let closest = peers
+                .iter()
+                .filter(|own| is_closest(&cid, own, &peers))
+                .count();
             assert_eq!(closest, 1, "{cid}");
-            let mut turns: Vec<_> = peers.iter().map(|own| n_closer(&cid, own, &peers)).collect();
+            let mut turns: Vec<_> = peers
+                .iter()
+                .map(|own| n_closer(&cid, own, &peers))
+                .collect();
             turns.sort_unstable();
             assert_eq!(turns, [0, 1, 2, 3, 4, 5, 6]);
             assert!(is_closest(&cid, &peers[0], &[]));

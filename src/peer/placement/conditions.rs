@@ -47,12 +47,19 @@ impl Conditions {
         let repair = match &view.mass_failure {
             _ if config.follower_mode => RepairState::Active,
             _ if config.disable_repinning || config.repair.dry_run => RepairState::Disabled,
-            Some(failure) => {
-                RepairState::Suspended { n_failed: failure.peers.len(), n_members: failure.n_members }
-            }
+            Some(failure) => RepairState::Suspended {
+                n_failed: failure.peers.len(),
+                n_members: failure.n_members,
+            },
             None => RepairState::Active,
         };
-        let has_several_zones = view.peers.values().map(|peer| &peer.zone).collect::<HashSet<_>>().len() > 1;
+        let has_several_zones = view
+            .peers
+            .values()
+            .map(|peer| &peer.zone)
+            .collect::<HashSet<_>>()
+            .len()
+            > 1;
         let peers = context.membership.detector().peers().copied().collect();
         Self {
             has_several_zones,
@@ -60,7 +67,11 @@ impl Conditions {
             has_waited_for_pings: !view.unknown_peer.is_online(),
             repair,
             counts_untrusted: counts_untrusted(config),
-            n_moves: context.moves.counts().left.saturating_add(context.reports.n_moves()),
+            n_moves: context
+                .moves
+                .counts()
+                .left
+                .saturating_add(context.reports.n_moves()),
             view,
         }
     }
@@ -73,8 +84,9 @@ impl Conditions {
     /// Returns whether replicas on `peers` share a failure domain although a peer in another domain could hold one.
     pub fn could_spread(&self, peers: &[PeerId]) -> bool {
         let domain = |peer: &PeerId| self.view.peer(peer).zone.first();
-        let is_shared =
-            |(n, peer): (usize, &PeerId)| peers[..n].iter().any(|other| domain(other) == domain(peer));
+        let is_shared = |(n, peer): (usize, &PeerId)| {
+            peers[..n].iter().any(|other| domain(other) == domain(peer))
+        };
         // The CID only breaks ties between equally good destinations, so any CID gives the same result.
         self.has_several_zones
             && peers.iter().enumerate().any(is_shared)

@@ -73,7 +73,9 @@ pub(super) struct Context {
 /// Returns whether replicas on untrusted peers may replace replicas on trusted ones.
 pub(super) fn counts_untrusted(config: &config::Cluster) -> bool {
     // A peer in follower mode is itself untrusted, so replicas on other untrusted peers may replace its own.
-    config.repair.count_untrusted_replicas || config.pin_only_on_untrusted_peers || config.follower_mode
+    config.repair.count_untrusted_replicas
+        || config.pin_only_on_untrusted_peers
+        || config.follower_mode
 }
 
 impl Context {
@@ -93,19 +95,36 @@ impl Context {
     pub(super) fn view(&self) -> Arc<ClusterView> {
         let now = self.membership.uptime();
         let last = self.last_view.lock().clone();
-        last.filter(|view| now < view.now + VIEW_LIFETIME).unwrap_or_else(|| self.fresh_view())
+        last.filter(|view| now < view.now + VIEW_LIFETIME)
+            .unwrap_or_else(|| self.fresh_view())
     }
 
     pub(super) fn fresh_view(&self) -> Arc<ClusterView> {
         self.reports.read(&*self.consensus);
-        let drains = self.directives.active(DirectiveKind::Drain).into_iter().map(|d| (d.peer, d.successor));
-        let mut leaving: HashMap<PeerId, Option<PeerId>> =
-            self.leaving.lock().iter().map(|peer| (*peer, None)).collect();
+        let drains = self
+            .directives
+            .active(DirectiveKind::Drain)
+            .into_iter()
+            .map(|d| (d.peer, d.successor));
+        let mut leaving: HashMap<PeerId, Option<PeerId>> = self
+            .leaving
+            .lock()
+            .iter()
+            .map(|peer| (*peer, None))
+            .collect();
         leaving.extend(
-            self.reports.foreign_drains().into_iter().map(|drain| (drain.id, drain.to)).chain(drains),
+            self.reports
+                .foreign_drains()
+                .into_iter()
+                .map(|drain| (drain.id, drain.to))
+                .chain(drains),
         );
-        let maintained: Vec<PeerId> =
-            self.directives.active(DirectiveKind::Maintenance).into_iter().map(|d| d.peer).collect();
+        let maintained: Vec<PeerId> = self
+            .directives
+            .active(DirectiveKind::Maintenance)
+            .into_iter()
+            .map(|d| d.peer)
+            .collect();
         let mut view = ClusterView {
             now: self.membership.uptime(),
             metrics: self
@@ -119,8 +138,8 @@ impl Context {
         let due: Vec<_> = {
             let detector = self.membership.detector();
             view.refill_at = detector.refill_at();
-            view.mass_failure =
-                detector.mass_failure(|peer| leaving.contains_key(peer) || maintained.contains(peer));
+            view.mass_failure = detector
+                .mass_failure(|peer| leaving.contains_key(peer) || maintained.contains(peer));
             view.unknown_peer.repair_at = detector.unknown_due();
             let peers = detector.peers().chain(leaving.keys()).chain(&maintained);
             peers.map(|peer| (*peer, detector.due(peer))).collect()
@@ -128,12 +147,18 @@ impl Context {
         // An unknown peer is assumed to be trusted, so that only a trusted peer can replace its replica.
         view.unknown_peer.is_trusted = true;
         for (peer, repair_at) in due {
-            let (is_leaving, successor) =
-                (leaving.contains_key(&peer), leaving.get(&peer).copied().flatten());
+            let (is_leaving, successor) = (
+                leaving.contains_key(&peer),
+                leaving.get(&peer).copied().flatten(),
+            );
             let latest = |name: &str| self.monitor.latest_of(name, &peer);
-            let zone =
-                self.allocate_by.iter().filter_map(|name| latest(name)).filter(|metric| metric.partitionable);
-            let lacks_space = latest(FREE_SPACE).is_some_and(|metric| metric.is_discarded_at(Time::now()));
+            let zone = self
+                .allocate_by
+                .iter()
+                .filter_map(|name| latest(name))
+                .filter(|metric| metric.partitionable);
+            let lacks_space =
+                latest(FREE_SPACE).is_some_and(|metric| metric.is_discarded_at(Time::now()));
             let peer_view = PeerView {
                 repair_at,
                 is_leaving,
@@ -152,7 +177,11 @@ impl Context {
     }
 
     /// Asks one peer about its replicas of a few dozen CIDs at most. The result has one entry per CID.
-    pub(super) fn replicas_on<'a>(&'a self, peer: PeerId, cids: &'a [Cid]) -> BoxFuture<'a, Vec<Evidence>> {
+    pub(super) fn replicas_on<'a>(
+        &'a self,
+        peer: PeerId,
+        cids: &'a [Cid],
+    ) -> BoxFuture<'a, Vec<Evidence>> {
         Box::pin(self.ask_about_replicas(peer, cids))
     }
 
@@ -164,23 +193,38 @@ impl Context {
         if peer != self.peer {
             return self.probe.replicas(peer, cids).await;
         }
-        let limit = if cids.len() > 1 { BATCH_TIMEOUT } else { STATUS_TIMEOUT };
+        let limit = if cids.len() > 1 {
+            BATCH_TIMEOUT
+        } else {
+            STATUS_TIMEOUT
+        };
         let own = tokio::time::timeout(limit, self.tracker.replicas(cids)).await;
         own.unwrap_or_else(|_| unknown("the IPFS daemon does not respond"))
     }
 
     /// Asks each of `peers` about its replica of a CID.
     pub(super) async fn replicas_of(&self, cid: &Cid, peers: &[PeerId]) -> Vec<Evidence> {
-        let replicas = peers.iter().map(|peer| self.replicas_on(*peer, std::slice::from_ref(cid)));
-        join_all(replicas.collect::<Vec<_>>()).await.into_iter().flatten().collect()
+        let replicas = peers
+            .iter()
+            .map(|peer| self.replicas_on(*peer, std::slice::from_ref(cid)));
+        join_all(replicas.collect::<Vec<_>>())
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Asks the given peers of each of a few dozen CIDs at most, with one request to each peer. A peer that is given twice
     /// still has one replica.
-    pub(super) async fn replicas_among(&self, wanted: &[(Cid, Vec<PeerId>)]) -> Vec<Vec<(PeerId, Evidence)>> {
+    pub(super) async fn replicas_among(
+        &self,
+        wanted: &[(Cid, Vec<PeerId>)],
+    ) -> Vec<Vec<(PeerId, Evidence)>> {
         let mut asked = BTreeMap::<PeerId, BTreeSet<usize>>::new();
         for (index, (_, peers)) in wanted.iter().enumerate() {
-            peers.iter().for_each(|peer| _ = asked.entry(*peer).or_default().insert(index));
+            peers
+                .iter()
+                .for_each(|peer| _ = asked.entry(*peer).or_default().insert(index));
         }
         let questions = asked.iter().map(|(peer, indexes)| {
             let cids: Vec<Cid> = indexes.iter().map(|index| wanted[*index].0).collect();
@@ -206,18 +250,30 @@ impl Context {
 
     /// Returns the time on the slowest clock among the members. Only a pin that has expired by then may be neglected.
     pub(super) fn slowest_clock(&self) -> Time {
-        let skews = self.membership.members().into_iter().filter_map(|peer| self.monitor.clock_skew(&peer));
+        let skews = self
+            .membership
+            .members()
+            .into_iter()
+            .filter_map(|peer| self.monitor.clock_skew(&peer));
         Time::now().add(skews.min().unwrap_or_default().min(Default::default()))
     }
 
     /// Returns how many replicas a member still keeps although their pins are allocated to other peers.
     pub(super) fn n_retained_by(&self, peer: &PeerId) -> u64 {
-        if *peer == self.peer { self.tracker.n_retained() } else { self.reports.n_retained(peer) }
+        if *peer == self.peer {
+            self.tracker.n_retained()
+        } else {
+            self.reports.n_retained(peer)
+        }
     }
 
     /// Returns one of the replicas that [`Context::n_retained_by`] counts.
     pub(super) fn any_retained_by(&self, peer: &PeerId) -> Option<Cid> {
-        if *peer == self.peer { self.tracker.any_retained() } else { self.reports.any_retained(peer) }
+        if *peer == self.peer {
+            self.tracker.any_retained()
+        } else {
+            self.reports.any_retained(peer)
+        }
     }
 
     /// Returns whether an online member retains a replica of a CID that is no longer allocated to it.
@@ -228,7 +284,9 @@ impl Context {
         peers.retain(|peer| counts_untrusted(&self.config) || self.consensus.is_trusted(peer));
         let replicas = self.replicas_of(cid, &peers).await;
         self.tracker.retained(cid).is_some()
-            || replicas.iter().any(|evidence| evidence.replica == Replica::Retained)
+            || replicas
+                .iter()
+                .any(|evidence| evidence.replica == Replica::Retained)
     }
 
     /// Queries the size and the storage limit of a peer's IPFS repository.
@@ -238,7 +296,15 @@ impl Context {
             let stat = stat.map_err(|_| rpc::Error::Deadline(STAT_TIMEOUT))?;
             return stat.map_err(|cause| rpc::Error::Method(cause.to_string()));
         }
-        let reply = self.rpc.call(peer, Call::RepoStat, rpc::NOTHING.to_vec(), Some(STAT_TIMEOUT)).await?;
+        let reply = self
+            .rpc
+            .call(
+                peer,
+                Call::RepoStat,
+                rpc::NOTHING.to_vec(),
+                Some(STAT_TIMEOUT),
+            )
+            .await?;
         Ok(wire::gc::decode_stat(&reply)?)
     }
 
@@ -256,15 +322,25 @@ impl Context {
         let now = Time::now();
         let live: Vec<PeerId> = {
             let detector = self.membership.detector();
-            detector.peers().filter(|peer| detector.is_alive(peer)).copied().collect()
+            detector
+                .peers()
+                .filter(|peer| detector.is_alive(peer))
+                .copied()
+                .collect()
         };
         let polls = live.into_iter().map(|peer| async move {
-            let is_silent =
-                |name: &String| self.monitor.latest_of(name, &peer).is_some_and(|m| m.is_discarded_at(now));
+            let is_silent = |name: &String| {
+                self.monitor
+                    .latest_of(name, &peer)
+                    .is_some_and(|m| m.is_discarded_at(now))
+            };
             // Only an error from the IPFS daemon or a timeout counts as a daemon failure. Other RPC errors say nothing
             // about the daemon.
             let has_failed = self.allocate_by.iter().any(is_silent)
-                && matches!(self.repo_stat(peer).await, Err(rpc::Error::Method(_) | rpc::Error::Deadline(_)));
+                && matches!(
+                    self.repo_stat(peer).await,
+                    Err(rpc::Error::Method(_) | rpc::Error::Deadline(_))
+                );
             self.membership.note_daemon(&peer, !has_failed);
         });
         join_all(polls).await;

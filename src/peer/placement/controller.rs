@@ -126,7 +126,13 @@ impl Attempt {
 
     /// Decides what to expect of an allocated peer's replica. Failures of a peer that was just allocated are ignored for a
     /// grace period.
-    fn health(&self, peer: &PeerId, evidence: &Evidence, view: &PeerView, grace: Duration) -> Health {
+    fn health(
+        &self,
+        peer: &PeerId,
+        evidence: &Evidence,
+        view: &PeerView,
+        grace: Duration,
+    ) -> Health {
         let is_late = self.since.elapsed() >= grace * GRACES_UNTIL_LATE;
         let is_new = self.added.contains(peer) && self.since.elapsed() < grace;
         match (evidence.status, evidence.n_attempts) {
@@ -138,7 +144,9 @@ impl Attempt {
             _ if view.is_leaving && evidence.is_stalled => Health::Failed,
             // The attempt count includes the running attempt, which has not failed yet.
             (TrackerStatus::PINNING, n) if n > MAX_ATTEMPTS => Health::Failed,
-            (TrackerStatus::PIN_QUEUED | TrackerStatus::PIN_ERROR, MAX_ATTEMPTS..) => Health::Failed,
+            (TrackerStatus::PIN_QUEUED | TrackerStatus::PIN_ERROR, MAX_ATTEMPTS..) => {
+                Health::Failed
+            }
             (TrackerStatus::PINNING | TrackerStatus::PIN_QUEUED, _) => Health::Fetching,
             _ if view.is_online() && !is_late => Health::Fetching,
             (TrackerStatus::PIN_ERROR, _) => Health::Failed,
@@ -147,7 +155,10 @@ impl Attempt {
     }
 
     fn explain(&self, obstacle: Obstacle) -> String {
-        self.failure.as_ref().map_or_else(|| obstacle.to_string(), |failure| format!("{obstacle}; {failure}"))
+        self.failure.as_ref().map_or_else(
+            || obstacle.to_string(),
+            |failure| format!("{obstacle}; {failure}"),
+        )
     }
 
     async fn pause(&self) {
@@ -174,10 +185,24 @@ impl Controller {
 
     /// Reconciles a pin in the background. Waits first if the concurrency limit of `lane` is reached (backpressure). The
     /// receiver gets the reason if the pin is blocked, and is closed if the pin is done or waits for a download.
-    pub(super) async fn submit(self: &Arc<Self>, cid: Cid, lane: Lane) -> oneshot::Receiver<String> {
-        let permit = Arc::clone(&self.windows[lane as usize]).acquire_owned().await.ok();
+    pub(super) async fn submit(
+        self: &Arc<Self>,
+        cid: Cid,
+        lane: Lane,
+    ) -> oneshot::Receiver<String> {
+        let permit = Arc::clone(&self.windows[lane as usize])
+            .acquire_owned()
+            .await
+            .ok();
         let (blocked, reason) = oneshot::channel();
-        self.spawn(cid, Slot { permit, has_source: None, blocked: Some(blocked) });
+        self.spawn(
+            cid,
+            Slot {
+                permit,
+                has_source: None,
+                blocked: Some(blocked),
+            },
+        );
         reason
     }
 
@@ -190,7 +215,13 @@ impl Controller {
     /// pinset finds the pin.
     pub(super) fn try_submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
         match Arc::clone(&self.windows[lane as usize]).try_acquire_owned() {
-            Ok(permit) => self.spawn(cid, Slot { permit: Some(permit), ..Slot::default() }),
+            Ok(permit) => self.spawn(
+                cid,
+                Slot {
+                    permit: Some(permit),
+                    ..Slot::default()
+                },
+            ),
             Err(_) => self.has_blocked_pins.store(true, Ordering::Relaxed),
         }
     }
@@ -248,22 +279,37 @@ impl Controller {
         let mut attempt = Attempt::new();
         loop {
             let move_request = context.moves.of(&cid).map_err(|cause| cause.to_string())?;
-            let read = context.consensus.pinset().stored(&cid).map_err(|cause| cause.to_string())?;
+            let read = context
+                .consensus
+                .pinset()
+                .stored(&cid)
+                .map_err(|cause| cause.to_string())?;
             let step = match &read {
                 // The step is boxed, so that a waiting pin does not keep its memory.
                 Some(read) => {
-                    Box::pin(self.next_step(&read.pin, move_request.as_ref(), repairs, &mut attempt)).await
+                    Box::pin(self.next_step(
+                        &read.pin,
+                        move_request.as_ref(),
+                        repairs,
+                        &mut attempt,
+                    ))
+                    .await
                 }
                 None => Step::Done,
             };
             if let Some(move_request) = move_request.clone()
                 && let Some(result) = self.result_of_move(&step, &attempt)
             {
-                context.moves.finish(move_request, result.err()).await.map_err(|cause| cause.to_string())?;
+                context
+                    .moves
+                    .finish(move_request, result.err())
+                    .await
+                    .map_err(|cause| cause.to_string())?;
                 attempt = Attempt::new();
                 continue;
             }
-            let (Some(read), Step::Add(peers) | Step::Release(peers) | Step::Abandon(peers)) = (read, &step)
+            let (Some(read), Step::Add(peers) | Step::Release(peers) | Step::Abandon(peers)) =
+                (read, &step)
             else {
                 match step {
                     Step::Done => return Ok(()),
@@ -273,7 +319,9 @@ impl Controller {
                     _ => {}
                 }
                 let has_source = attempt.has_source || move_request.is_some();
-                self.begin_waiting(slot, has_source).await.map_err(|obstacle| attempt.explain(obstacle))?;
+                self.begin_waiting(slot, has_source)
+                    .await
+                    .map_err(|obstacle| attempt.explain(obstacle))?;
                 attempt.pause().await;
                 continue;
             };
@@ -286,7 +334,10 @@ impl Controller {
                 }
             }
             let before = read.pin.allocations.clone().unwrap_or_default();
-            let pin = Pin { allocations: Some(peers.clone()), ..read.pin.clone() };
+            let pin = Pin {
+                allocations: Some(peers.clone()),
+                ..read.pin.clone()
+            };
             wire::crdt_pb::check_value_size(wire::pin_pb::encode(&pin).len())?;
             if !self.writer.replace(Replacement { read, pin }).await {
                 attempt.pause().await;
@@ -295,14 +346,20 @@ impl Controller {
             self.on_written(&cid, &before, peers, move_request.is_some(), &mut attempt);
             if let Some(move_request) = move_request.filter(|_| matches!(step, Step::Abandon(_))) {
                 let reason = attempt.failure.take().unwrap_or_default();
-                context.moves.finish(move_request, Some(reason)).await.map_err(|cause| cause.to_string())?;
+                context
+                    .moves
+                    .finish(move_request, Some(reason))
+                    .await
+                    .map_err(|cause| cause.to_string())?;
             }
         }
     }
 
     /// Logs what repair would do with a pin.
     pub(super) async fn log_dry_run(&self, cid: Cid) {
-        let Ok(Some(pin)) = self.context.consensus.pinset().get(&cid) else { return };
+        let Ok(Some(pin)) = self.context.consensus.pinset().get(&cid) else {
+            return;
+        };
         if let Step::Add(peers) = self.next_step(&pin, None, true, &mut Attempt::new()).await {
             let added = without(&peers, pin.allocations.as_deref().unwrap_or_default());
             info!(target: "cluster", "dry run: {cid} would move to {}", listed(&added));
@@ -317,7 +374,9 @@ impl Controller {
         repairs: bool,
         attempt: &mut Attempt,
     ) -> Step {
-        let Some(Replication { peers, .. }) = Replication::of(pin) else { return Step::Done };
+        let Some(Replication { peers, .. }) = Replication::of(pin) else {
+            return Step::Done;
+        };
         let replicas = {
             let _probe = self.probes.acquire().await;
             self.context.replicas_of(&pin.cid, peers).await
@@ -325,13 +384,22 @@ impl Controller {
         let (view, grace) = (self.context.view(), self.grace());
         // If a peer that this controller added to the pin is no longer allocated, another member has given up on that
         // peer. Record the peer as having failed to fetch the pin.
-        without(&attempt.added, peers).into_iter().for_each(|peer| self.failed_targets.insert(pin.cid, peer));
+        without(&attempt.added, peers)
+            .into_iter()
+            .for_each(|peer| self.failed_targets.insert(pin.cid, peer));
         let (mut healths, mut lost, mut is_lost_below) = (HashMap::new(), Vec::new(), false);
         for (peer, evidence) in peers.iter().zip(replicas) {
             let health = attempt.health(peer, &evidence, view.peer(peer), grace);
             healths.insert(*peer, health);
-            lost.extend(matches!(evidence.replica, Replica::Lost | Replica::Missing).then_some(*peer));
-            let Evidence { replica, status, error, .. } = evidence;
+            lost.extend(
+                matches!(evidence.replica, Replica::Lost | Replica::Missing).then_some(*peer),
+            );
+            let Evidence {
+                replica,
+                status,
+                error,
+                ..
+            } = evidence;
             is_lost_below |= error.contains(tracker::LOST_BELOW);
             if replica != Replica::Unknown && !error.is_empty() {
                 attempt.last_error = format!("; {peer} reported: {error}");
@@ -341,7 +409,11 @@ impl Controller {
                 if replica == Replica::Lost {
                     attempt.failure = Some(format!("{peer} has lost the content"));
                 } else if !error.is_empty() || attempt.failure.is_none() {
-                    let cause = if error.is_empty() { status.to_string() } else { error };
+                    let cause = if error.is_empty() {
+                        status.to_string()
+                    } else {
+                        error
+                    };
                     attempt.failure = Some(format!("{peer} cannot fetch the content ({cause})"));
                 }
             }
@@ -364,9 +436,10 @@ impl Controller {
                     && !(pin.awaits_removal_at(Time::now())
                         && pin.awaits_removal_at(self.context.slowest_clock())),
             };
-            match move_request
-                .map_or_else(|| situation.plan(), |move_request| situation.plan_move(move_request))
-            {
+            match move_request.map_or_else(
+                || situation.plan(),
+                |move_request| situation.plan_move(move_request),
+            ) {
                 Step::Blocked(Obstacle::NoCandidate) | Step::Done
                     if move_request.is_none() && attempt.has_source =>
                 {
@@ -382,10 +455,13 @@ impl Controller {
         // The handover rule verifies a remaining replica only for an online Rust peer, and a drain must hold for any.
         if let Step::Release(staying) = &step
             && has(Health::Pinned)
-            && without(peers, staying).iter().any(|peer| view.peer(peer).is_leaving)
+            && without(peers, staying)
+                .iter()
+                .any(|peer| view.peer(peer).is_leaving)
         {
             for peer in staying {
-                if healths.get(peer) == Some(&Health::Pinned) && self.context.verifies(*peer, &pin.cid).await
+                if healths.get(peer) == Some(&Health::Pinned)
+                    && self.context.verifies(*peer, &pin.cid).await
                 {
                     return step;
                 }
@@ -403,9 +479,10 @@ impl Controller {
             Step::Blocked(obstacle) if attempt.since.elapsed() >= self.grace() => {
                 Some(Err(obstacle.to_string()))
             }
-            Step::Add(_) if attempt.n_adds >= MAX_MOVE_ADDS => {
-                Some(Err(format!("other writes keep removing the target{}", attempt.last_error)))
-            }
+            Step::Add(_) if attempt.n_adds >= MAX_MOVE_ADDS => Some(Err(format!(
+                "other writes keep removing the target{}",
+                attempt.last_error
+            ))),
             _ => None,
         }
     }
@@ -454,7 +531,13 @@ impl Controller {
         info!(target: "cluster", "repinned {cid} to {}", listed(&added));
         let (n_adds, failure) = (attempt.n_adds + 1, attempt.failure.take());
         let last_error = std::mem::take(&mut attempt.last_error);
-        *attempt = Attempt { added, n_adds, failure, last_error, ..Attempt::new() };
+        *attempt = Attempt {
+            added,
+            n_adds,
+            failure,
+            last_error,
+            ..Attempt::new()
+        };
     }
 
     fn grace(&self) -> Duration {
@@ -463,5 +546,9 @@ impl Controller {
 }
 
 fn listed(peers: &[PeerId]) -> String {
-    peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+    peers
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(" ")
 }

@@ -61,8 +61,13 @@ pub(super) fn pins_at_risk(context: Arc<Context>, peer: PeerId) -> Items<PinAtRi
         Ok::<_, Error>(stream::iter(root.map(Ok)).chain(pins).map_err(failed))
     };
     let at_risk = |Coverage { pin, others }| {
-        let remaining = others.iter().filter(|(_, evidence)| evidence.replica.counts()).count() as u64;
-        let min = u64::try_from(pin.options.replication_factor_min).unwrap_or(1).max(1);
+        let remaining = others
+            .iter()
+            .filter(|(_, evidence)| evidence.replica.counts())
+            .count() as u64;
+        let min = u64::try_from(pin.options.replication_factor_min)
+            .unwrap_or(1)
+            .max(1);
         future::ok((remaining < min).then_some(PinAtRisk {
             cid: pin.cid,
             name: pin.options.name,
@@ -70,7 +75,10 @@ pub(super) fn pins_at_risk(context: Arc<Context>, peer: PeerId) -> Items<PinAtRi
             remaining,
         }))
     };
-    stream::once(pages).try_flatten().try_filter_map(at_risk).boxed()
+    stream::once(pages)
+        .try_flatten()
+        .try_filter_map(at_risk)
+        .boxed()
 }
 
 /// Returns the current root of the MFS of `peer`, if no other member has it. The root may not be in the pinset yet, or be
@@ -79,30 +87,60 @@ pub(super) async fn unreplicated_mfs_root(
     context: &Context,
     peer: PeerId,
 ) -> Result<Option<Coverage>, Error> {
-    let Some(root) = mfs_root::of(context, peer).await? else { return Ok(None) };
-    let is_root = |pin: &Pin| pin.claims().iter().any(|claim| claim.party.kind() == PartyKind::Mfs);
-    let Some(pin) = context.consensus.pinset().get(&root).map_err(failed)?.filter(is_root) else {
+    let Some(root) = mfs_root::of(context, peer).await? else {
+        return Ok(None);
+    };
+    let is_root = |pin: &Pin| {
+        pin.claims()
+            .iter()
+            .any(|claim| claim.party.kind() == PartyKind::Mfs)
+    };
+    let Some(pin) = context
+        .consensus
+        .pinset()
+        .get(&root)
+        .map_err(failed)?
+        .filter(is_root)
+    else {
         let options = PinOptions {
             name: format!("mfs/{}", context.membership.name_of(&peer)),
             ..PinOptions::default()
         };
-        return Ok(Some(Coverage { pin: Pin::with_options(root, options), others: Vec::new() }));
+        return Ok(Some(Coverage {
+            pin: Pin::with_options(root, options),
+            others: Vec::new(),
+        }));
     };
     let coverage = without_peer(context, peer, vec![pin]).await.pop();
-    Ok(coverage.filter(|coverage| !coverage.others.iter().any(|(_, evidence)| evidence.replica.counts())))
+    Ok(coverage.filter(|coverage| {
+        !coverage
+            .others
+            .iter()
+            .any(|(_, evidence)| evidence.replica.counts())
+    }))
 }
 
 /// Counts the pins for every peer that the drained `peer` may have and that a remaining member lacks. A member that is
 /// offline is not waited for, as long as another one remains.
-pub(super) async fn stranded(context: &Arc<Context>, peer: PeerId) -> Result<Stranded, state::Error> {
-    let mut stranded = Stranded { n_everywhere: count_everywhere(context).await?, ..Stranded::default() };
+pub(super) async fn stranded(
+    context: &Arc<Context>,
+    peer: PeerId,
+) -> Result<Stranded, state::Error> {
+    let mut stranded = Stranded {
+        n_everywhere: count_everywhere(context).await?,
+        ..Stranded::default()
+    };
     if stranded.n_everywhere == 0 {
         return Ok(stranded);
     }
     let mut pins = survey(Arc::clone(context), peer, everywhere(context));
     while let Some(Coverage { mut others, .. }) = pins.try_next().await? {
         others.retain(|(other, _)| context.membership.is_online(other));
-        let lacking = || others.iter().filter(|(_, evidence)| !evidence.replica.counts());
+        let lacking = || {
+            others
+                .iter()
+                .filter(|(_, evidence)| !evidence.replica.counts())
+        };
         let is_stuck = |evidence: &Evidence| {
             evidence.status == TrackerStatus::PIN_ERROR || evidence.error == kubo::UNOBSERVED
         };
@@ -113,7 +151,10 @@ pub(super) async fn stranded(context: &Arc<Context>, peer: PeerId) -> Result<Str
             Some((other, evidence)) if evidence.replica == Replica::Unknown => {
                 Some(format!("{other} reported: {}", evidence.error))
             }
-            Some((other, evidence)) => Some(format!("{other} cannot fetch the content: {}", evidence.error)),
+            Some((other, evidence)) => Some(format!(
+                "{other} cannot fetch the content: {}",
+                evidence.error
+            )),
             None if lacking().next().is_some() => None,
             None => continue,
         };
@@ -134,11 +175,17 @@ pub(super) async fn verify_everywhere(
     only: Option<Vec<Pin>>,
     on_checked: impl Fn(bool) + Send,
 ) -> Result<Option<Vec<Pin>>, state::Error> {
-    let pages = only.map_or_else(|| everywhere(context), |pins| stream::iter([Ok(pins)]).boxed());
+    let pages = only.map_or_else(
+        || everywhere(context),
+        |pins| stream::iter([Ok(pins)]).boxed(),
+    );
     let verify = |Coverage { pin, others }| async move {
         let deadline = Instant::now() + MAX_VERIFY_WAIT;
         let mut is_verified = false;
-        for (other, _) in others.iter().filter(|(_, evidence)| evidence.replica.counts()) {
+        for (other, _) in others
+            .iter()
+            .filter(|(_, evidence)| evidence.replica.counts())
+        {
             // A peer that is still reading responds slowly, and any other promptly.
             while !is_verified && Instant::now() < deadline {
                 let asked_at = Instant::now();
@@ -148,28 +195,44 @@ pub(super) async fn verify_everywhere(
                 }
             }
         }
-        let is_pinned = context.consensus.pinset().get(&pin.cid)?.is_some_and(|pin| pin.is_pin_everywhere());
+        let is_pinned = context
+            .consensus
+            .pinset()
+            .get(&pin.cid)?
+            .is_some_and(|pin| pin.is_pin_everywhere());
         Ok((is_pinned && !is_verified).then_some(pin))
     };
-    let mut checks =
-        survey(Arc::clone(context), peer, pages).map_ok(verify).try_buffered(MAX_VERIFYING).boxed();
+    let mut checks = survey(Arc::clone(context), peer, pages)
+        .map_ok(verify)
+        .try_buffered(MAX_VERIFYING)
+        .boxed();
     let mut left = Some(Vec::new());
     while let Some(unverified) = checks.try_next().await? {
         on_checked(unverified.is_none());
         left = left.filter(|left| left.len() < MAX_UNVERIFIED);
-        left.iter_mut().for_each(|left| left.extend(unverified.clone()));
+        left.iter_mut()
+            .for_each(|left| left.extend(unverified.clone()));
     }
     Ok(left)
 }
 
 /// Counts the pins that are allocated to every peer (replication factor -1).
 pub(super) async fn count_everywhere(context: &Context) -> Result<u64, state::Error> {
-    let count = |page: Vec<Pin>| page.iter().filter(|pin| pin.pin_type != PinType::Meta).count() as u64;
-    everywhere(context).try_fold(0, |n, page| future::ok(n + count(page))).await
+    let count = |page: Vec<Pin>| {
+        page.iter()
+            .filter(|pin| pin.pin_type != PinType::Meta)
+            .count() as u64
+    };
+    everywhere(context)
+        .try_fold(0, |n, page| future::ok(n + count(page)))
+        .await
 }
 
 fn everywhere(context: &Context) -> BoxStream<'static, Result<Vec<Pin>, state::Error>> {
-    context.consensus.pinset().pages_of(PinQuery { is_everywhere: true, ..PinQuery::default() })
+    context.consensus.pinset().pages_of(PinQuery {
+        is_everywhere: true,
+        ..PinQuery::default()
+    })
 }
 
 /// Streams the pins of `pages` whose content `peer` may have.
@@ -182,13 +245,21 @@ fn survey(
         // An expired pin counts until it is removed, because the clock of this peer may be wrong. The root of a sharded
         // pin is on no daemon, and its parts are pins of their own.
         pins.retain(|pin| pin.pin_type != PinType::Meta);
-        stream::iter(pins).chunks(MAX_ASKED).map(Ok::<_, state::Error>)
+        stream::iter(pins)
+            .chunks(MAX_ASKED)
+            .map(Ok::<_, state::Error>)
     };
     let ask = move |pins: Vec<Pin>| {
         let context = Arc::clone(&context);
         async move { Ok(stream::iter(cover(&context, peer, pins).await).map(Ok)) }
     };
-    pages.map_ok(split).try_flatten().map_ok(ask).try_buffered(MAX_CONCURRENT_PAGES).try_flatten().boxed()
+    pages
+        .map_ok(split)
+        .try_flatten()
+        .map_ok(ask)
+        .try_buffered(MAX_CONCURRENT_PAGES)
+        .try_flatten()
+        .boxed()
 }
 
 async fn cover(context: &Context, peer: PeerId, pins: Vec<Pin>) -> Vec<Coverage> {
@@ -200,7 +271,12 @@ async fn cover(context: &Context, peer: PeerId, pins: Vec<Pin>) -> Vec<Coverage>
         Replica::Unknown if retains_any => true,
         replica => !replica.is_lacking() && !pin.is_remote(&peer),
     };
-    let held: Vec<Pin> = pins.into_iter().zip(own).filter(may_hold).map(|(pin, _)| pin).collect();
+    let held: Vec<Pin> = pins
+        .into_iter()
+        .zip(own)
+        .filter(may_hold)
+        .map(|(pin, _)| pin)
+        .collect();
     without_peer(context, peer, held).await
 }
 
@@ -217,10 +293,18 @@ async fn without_peer(context: &Context, peer: PeerId, held: Vec<Pin>) -> Vec<Co
     };
     let members: Vec<PeerId> = view.peers.keys().copied().filter(vouches).collect();
     let others_of = |pin: &Pin| {
-        let allocated =
-            if pin.is_pin_everywhere() { &members } else { pin.allocations.as_deref().unwrap_or_default() };
+        let allocated = if pin.is_pin_everywhere() {
+            &members
+        } else {
+            pin.allocations.as_deref().unwrap_or_default()
+        };
         (pin.cid, allocated.iter().copied().filter(vouches).collect())
     };
-    let others = context.replicas_among(&held.iter().map(others_of).collect::<Vec<_>>()).await;
-    held.into_iter().zip(others).map(|(pin, others)| Coverage { pin, others }).collect()
+    let others = context
+        .replicas_among(&held.iter().map(others_of).collect::<Vec<_>>())
+        .await;
+    held.into_iter()
+        .zip(others)
+        .map(|(pin, others)| Coverage { pin, others })
+        .collect()
 }

@@ -49,7 +49,12 @@ impl Directives {
             Vec::new()
         });
         let registers = Mutex::new(merged(Registers::new(), stored));
-        Self { db, registers, writing: Semaphore::new(1), changes: watch::Sender::new(()) }
+        Self {
+            db,
+            registers,
+            writing: Semaphore::new(1),
+            changes: watch::Sender::new(()),
+        }
     }
 
     /// Returns a receiver that is notified whenever a drain or maintenance record changes.
@@ -59,7 +64,11 @@ impl Directives {
 
     /// Returns a peer's drain or maintenance record, depending on `kind`, unless it has been revoked.
     pub(super) fn get(&self, peer: &PeerId, kind: DirectiveKind) -> Option<Directive> {
-        self.registers.lock().get(&(*peer, kind)).filter(|directive| directive.is_active).cloned()
+        self.registers
+            .lock()
+            .get(&(*peer, kind))
+            .filter(|directive| directive.is_active)
+            .cloned()
     }
 
     /// Returns all drain records or all maintenance records that have not been revoked, sorted by peer.
@@ -79,14 +88,23 @@ impl Directives {
 
     /// Returns a Lamport timestamp that is later than that of every known drain or maintenance record.
     pub(super) fn next_version(&self) -> u64 {
-        self.registers.lock().values().map(|directive| directive.version).max().unwrap_or(0).saturating_add(1)
+        self.registers
+            .lock()
+            .values()
+            .map(|directive| directive.version)
+            .max()
+            .unwrap_or(0)
+            .saturating_add(1)
     }
 
     /// Returns a hash of all drain and maintenance records. Peers compare these hashes to detect that their records
     /// differ.
     pub(super) fn digest(&self) -> String {
         let mut hash = Blake2b::<U8>::new();
-        self.registers.lock().values().for_each(|directive| hash.update(messages::encode(directive)));
+        self.registers
+            .lock()
+            .values()
+            .for_each(|directive| hash.update(messages::encode(directive)));
         hex::encode(hash.finalize())
     }
 
@@ -98,10 +116,17 @@ impl Directives {
         if after == before {
             return Ok(());
         }
-        let key = |directive: &Directive| [vec![directive.kind as u8], directive.peer.to_bytes()].concat();
-        let rows: Vec<_> =
-            after.values().map(|directive| (key(directive), messages::encode(directive))).collect();
-        write_store(&self.db, move |t| move_requests::replace_directives(t, &rows)).await?;
+        let key = |directive: &Directive| {
+            [vec![directive.kind as u8], directive.peer.to_bytes()].concat()
+        };
+        let rows: Vec<_> = after
+            .values()
+            .map(|directive| (key(directive), messages::encode(directive)))
+            .collect();
+        write_store(&self.db, move |t| {
+            move_requests::replace_directives(t, &rows)
+        })
+        .await?;
         *self.registers.lock() = after;
         self.changes.send_replace(());
         Ok(())
@@ -110,10 +135,19 @@ impl Directives {
     /// Sends all drain and maintenance records to a member and, if the member is trusted, merges the records in its
     /// response. Returns whether the member can move pins.
     pub(super) async fn exchange(&self, rpc: &rpc::Client, peer: PeerId, is_trusted: bool) -> bool {
-        let argument = messages::encode_exchange(&Exchange { directives: self.all(), can_write: false });
-        let reply = rpc.call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT)).await;
-        let theirs = reply.ok().and_then(|reply| messages::decode_exchange(&reply).ok());
-        let Some(theirs) = theirs.filter(|_| is_trusted) else { return false };
+        let argument = messages::encode_exchange(&Exchange {
+            directives: self.all(),
+            can_write: false,
+        });
+        let reply = rpc
+            .call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT))
+            .await;
+        let theirs = reply
+            .ok()
+            .and_then(|reply| messages::decode_exchange(&reply).ok());
+        let Some(theirs) = theirs.filter(|_| is_trusted) else {
+            return false;
+        };
         if let Err(cause) = self.merge(theirs.directives).await {
             error!(target: "cluster", "storing the directives of {peer}: {cause}");
         }
@@ -123,15 +157,30 @@ impl Directives {
 
 /// Merges drain and maintenance records; the last writer wins. If two records have the same version, a revocation wins.
 fn merged(mut registers: Registers, directives: Vec<Directive>) -> Registers {
-    let order = |d: &Directive| (d.version, !d.is_active, d.author, d.mover, d.successor, d.since);
+    let order = |d: &Directive| {
+        (
+            d.version,
+            !d.is_active,
+            d.author,
+            d.mover,
+            d.successor,
+            d.since,
+        )
+    };
     for directive in directives {
         let key = (directive.peer, directive.kind);
-        if registers.get(&key).is_none_or(|existing| order(existing) < order(&directive)) {
+        if registers
+            .get(&key)
+            .is_none_or(|existing| order(existing) < order(&directive))
+        {
             registers.insert(key, directive);
         }
     }
     if registers.len() > MAX_DIRECTIVES {
-        let mut by_age: Vec<_> = registers.iter().map(|(key, d)| (d.is_active, d.version, *key)).collect();
+        let mut by_age: Vec<_> = registers
+            .iter()
+            .map(|(key, d)| (d.is_active, d.version, *key))
+            .collect();
         by_age.sort_unstable();
         for (.., key) in &by_age[..by_age.len() - MAX_DIRECTIVES] {
             registers.remove(key);
@@ -159,10 +208,15 @@ fn read(view: &dyn KvRead, own: PeerId) -> Result<Vec<Directive>, store::Error> 
         };
         directives.push(messages::decode(&row).map_err(damaged)?);
     }
-    directives
-        .extend(move_requests::drains(view)?.into_iter().map(|d| converted(d.peer, true, d.to, d.since)));
     directives.extend(
-        move_requests::drain_ends(view)?.into_iter().map(|end| converted(end.peer, false, None, end.at)),
+        move_requests::drains(view)?
+            .into_iter()
+            .map(|d| converted(d.peer, true, d.to, d.since)),
+    );
+    directives.extend(
+        move_requests::drain_ends(view)?
+            .into_iter()
+            .map(|end| converted(end.peer, false, None, end.at)),
     );
     Ok(directives)
 }
@@ -188,8 +242,14 @@ mod tests {
     fn later_directive_wins_regardless_of_merge_order_and_wall_clock() {
         let peer = PeerId::random();
         let (drained, undrained) = (drain(peer, 1, true, i64::MAX), drain(peer, 2, false, 0));
-        for directives in [vec![drained.clone(), undrained.clone()], vec![undrained.clone(), drained]] {
-            assert_eq!(merged(Registers::new(), directives).into_values().next(), Some(undrained.clone()));
+        for directives in [
+            vec![drained.clone(), undrained.clone()],
+            vec![undrained.clone(), drained],
+        ] {
+            assert_eq!(
+                merged(Registers::new(), directives).into_values().next(),
+                Some(undrained.clone())
+            );
         }
     }
 
@@ -200,21 +260,38 @@ mod tests {
         kv::write(&*db, |t| {
             move_requests::put_drain(
                 t,
-                &move_requests::Drain { peer: drained, to: Some(successor), since: 7 },
+                &move_requests::Drain {
+                    peer: drained,
+                    to: Some(successor),
+                    since: 7,
+                },
             )?;
             move_requests::put_drain_end(
                 t,
-                &move_requests::DrainEnd { peer: undrained, at: 8, unaware: vec![undrained] },
+                &move_requests::DrainEnd {
+                    peer: undrained,
+                    at: 8,
+                    unaware: vec![undrained],
+                },
             )
         })
         .unwrap();
         let directives = Directives::load(db.clone(), own);
         let found = directives.get(&drained, DirectiveKind::Drain).unwrap();
-        assert_eq!((found.successor, found.mover, found.since), (Some(successor), own, 7));
+        assert_eq!(
+            (found.successor, found.mover, found.since),
+            (Some(successor), own, 7)
+        );
 
         // A peer that was offline when the drain was ended still has the old drain record, and sends it.
-        directives.merge(vec![drain(undrained, 1, true, 5)]).await.unwrap();
-        directives.merge(vec![drain(drained, directives.next_version(), false, 0)]).await.unwrap();
+        directives
+            .merge(vec![drain(undrained, 1, true, 5)])
+            .await
+            .unwrap();
+        directives
+            .merge(vec![drain(drained, directives.next_version(), false, 0)])
+            .await
+            .unwrap();
         let reopened = Directives::load(db, own);
         assert_eq!(reopened.active(DirectiveKind::Drain), []);
         assert_eq!(reopened.digest(), directives.digest());

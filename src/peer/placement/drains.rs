@@ -21,7 +21,9 @@ use wire::replicas::MAX_ASKED;
 use super::closest::rank;
 use super::context::Context;
 use super::controller::{Controller, Lane, NO_SOURCE_DELAY, WINDOW};
-use super::coverage::{Stranded, count_everywhere, stranded, unreplicated_mfs_root, verify_everywhere};
+use super::coverage::{
+    Stranded, count_everywhere, stranded, unreplicated_mfs_root, verify_everywhere,
+};
 use super::plan::{Replication, without};
 use super::reports::Share;
 
@@ -78,41 +80,60 @@ pub(super) struct Drains {
 
 impl Drains {
     pub(super) fn new(context: Arc<Context>, controller: Arc<Controller>, tasks: Tasks) -> Self {
-        Self { context, controller, tasks, active: Mutex::default() }
+        Self {
+            context,
+            controller,
+            tasks,
+            active: Mutex::default(),
+        }
     }
 
     /// Returns the coordinator of a drain: the member named in the drain record if it is online,
     /// else the one that received the drain command, else the Rust peer with the lowest id.
     fn mover(&self, directive: &Directive) -> PeerId {
         let context = &self.context;
-        let is_alive = |peer: &PeerId| *peer == context.peer || context.membership.detector().is_alive(peer);
+        let is_alive =
+            |peer: &PeerId| *peer == context.peer || context.membership.detector().is_alive(peer);
         let own = (!context.config.follower_mode).then_some(context.peer);
-        let others = context.reports.senders(|report| report.can_write).into_iter().filter(is_alive);
-        let designated = [directive.mover, directive.author].into_iter().find(is_alive);
-        designated.or_else(|| others.chain(own).min()).unwrap_or(directive.mover)
+        let others = context
+            .reports
+            .senders(|report| report.can_write)
+            .into_iter()
+            .filter(is_alive);
+        let designated = [directive.mover, directive.author]
+            .into_iter()
+            .find(is_alive);
+        designated
+            .or_else(|| others.chain(own).min())
+            .unwrap_or(directive.mover)
     }
 
     /// Starts and stops this peer's drain tasks to match the replicated drain records and the set of online members.
     pub(super) fn sync(self: &Arc<Self>) {
         let context = &self.context;
         let mut directives = context.directives.active(DirectiveKind::Drain);
-        directives.retain(|directive| !context.config.follower_mode || self.mover(directive) == context.peer);
+        directives.retain(|directive| {
+            !context.config.follower_mode || self.mover(directive) == context.peer
+        });
         let mut active = self.active.lock();
-        for (_, ended) in active.extract_if(.., |peer, _| !directives.iter().any(|d| d.peer == *peer)) {
+        for (_, ended) in
+            active.extract_if(.., |peer, _| !directives.iter().any(|d| d.peer == *peer))
+        {
             ended.stop.cancel();
         }
         for Directive { peer, .. } in directives {
             let drain = active.entry(peer).or_insert_with(|| {
                 let (drains, drain) = (Arc::clone(self), Arc::<ActiveDrain>::default());
                 let running = Arc::clone(&drain);
-                self.tasks.spawn_until_stopped("draining a peer", async move {
-                    let work = future::join3(
-                        drains.move_share(peer, &running),
-                        drains.coordinate(peer, &running),
-                        drains.verify(peer, &running),
-                    );
-                    running.stop.run_until_cancelled(work).await;
-                });
+                self.tasks
+                    .spawn_until_stopped("draining a peer", async move {
+                        let work = future::join3(
+                            drains.move_share(peer, &running),
+                            drains.coordinate(peer, &running),
+                            drains.verify(peer, &running),
+                        );
+                        running.stop.run_until_cancelled(work).await;
+                    });
                 drain
             });
             let helpers = self.helpers(&peer);
@@ -124,15 +145,26 @@ impl Drains {
 
     /// Returns the other live members that have announced a share of a drain.
     fn helpers(&self, peer: &PeerId) -> Vec<PeerId> {
-        let senders = self.context.reports.shares(peer).into_iter().map(|(sender, _)| sender);
-        senders.filter(|sender| self.context.membership.detector().is_alive(sender)).collect()
+        let senders = self
+            .context
+            .reports
+            .shares(peer)
+            .into_iter()
+            .map(|(sender, _)| sender);
+        senders
+            .filter(|sender| self.context.membership.detector().is_alive(sender))
+            .collect()
     }
 
     /// Returns this peer's shares of the drains, for its report.
     pub(super) fn shares(&self) -> Vec<Share> {
         let share = |(peer, drain): (&PeerId, &Arc<ActiveDrain>)| {
             let (stuck, reason) = drain.stuck.lock().clone();
-            Share { id: peer.to_string(), stuck, reason: reason.chars().take(MAX_REASON_CHARS).collect() }
+            Share {
+                id: peer.to_string(),
+                stuck,
+                reason: reason.chars().take(MAX_REASON_CHARS).collect(),
+            }
         };
         self.active.lock().iter().map(share).collect()
     }
@@ -151,7 +183,10 @@ impl Drains {
 
     /// Returns the progress of every peer that is being drained, sorted by peer id.
     pub(super) fn list(&self) -> Vec<Drain> {
-        self.allocations_left().into_iter().map(|drain| self.with_retained(drain)).collect()
+        self.allocations_left()
+            .into_iter()
+            .map(|drain| self.with_retained(drain))
+            .collect()
     }
 
     /// Adds the drained peer's retained replicas to the drain's count of remaining pins. A replica is retained until
@@ -173,7 +208,10 @@ impl Drains {
     /// Returns all drains, sorted by peer. The count of remaining pins excludes retained replicas.
     pub(super) fn allocations_left(&self) -> Vec<Drain> {
         let directives = self.context.directives.active(DirectiveKind::Drain);
-        let mut drains: Vec<Drain> = directives.iter().map(|directive| self.describe(directive)).collect();
+        let mut drains: Vec<Drain> = directives
+            .iter()
+            .map(|directive| self.describe(directive))
+            .collect();
         drains.extend(self.context.reports.foreign_drains());
         drains.sort_by_key(|drain| drain.id);
         drains.dedup_by_key(|drain| drain.id);
@@ -190,13 +228,41 @@ impl Drains {
             .filter(|_| moved_by == self.context.peer)
             .map(|drain| drain.progress.lock().clone());
         let reported = || {
-            let Drain { left, stuck, everywhere, reason, .. } = self.context.reports.drain(&moved_by, &id)?;
-            Some(Progress { left, stuck, everywhere, reason })
+            let Drain {
+                left,
+                stuck,
+                everywhere,
+                reason,
+                ..
+            } = self.context.reports.drain(&moved_by, &id)?;
+            Some(Progress {
+                left,
+                stuck,
+                everywhere,
+                reason,
+            })
         };
-        let Progress { left, stuck, everywhere, reason } = own.or_else(reported).unwrap_or_default();
-        let (peername, since) =
-            (self.context.membership.name_of(&id), Time::from_unix_nanos(directive.since));
-        Drain { id, peername, to: directive.successor, moved_by, since, left, stuck, everywhere, reason }
+        let Progress {
+            left,
+            stuck,
+            everywhere,
+            reason,
+        } = own.or_else(reported).unwrap_or_default();
+        let (peername, since) = (
+            self.context.membership.name_of(&id),
+            Time::from_unix_nanos(directive.since),
+        );
+        Drain {
+            id,
+            peername,
+            to: directive.successor,
+            moved_by,
+            since,
+            left,
+            stuck,
+            everywhere,
+            reason,
+        }
     }
 
     /// Moves this peer's share of the pins, again and again.
@@ -212,7 +278,11 @@ impl Drains {
             // next pass.
             sleep((started.elapsed() * 4).clamp(SHARING_DELAY, MAX_PASS_PAUSE)).await;
             let grace = self.context.membership.detector().base_grace();
-            let _ = timeout(if has_pins { grace } else { PASS_EVERY }, drain.pass_due.notified()).await;
+            let _ = timeout(
+                if has_pins { grace } else { PASS_EVERY },
+                drain.pass_due.notified(),
+            )
+            .await;
         }
     }
 
@@ -236,15 +306,23 @@ impl Drains {
             let select = |page: Vec<Pin>| {
                 has_pins |= !page.is_empty();
                 let (view, helpers) = (context.fresh_view(), self.helpers(&peer));
-                let has_source = |pin: &Pin| Replication::of(pin).is_some_and(|r| r.n_sources(&view) > 0);
+                let has_source =
+                    |pin: &Pin| Replication::of(pin).is_some_and(|r| r.n_sources(&view) > 0);
                 lacks_sources |= !page.iter().all(has_source);
                 let own = page.iter().filter(|pin| {
                     has_source(pin) == with_source && rank(&pin.cid, &context.peer, &helpers) == 0
                 });
-                stream::iter(own.map(|pin| Ok::<_, state::Error>(pin.cid)).collect::<Vec<_>>())
+                stream::iter(
+                    own.map(|pin| Ok::<_, state::Error>(pin.cid))
+                        .collect::<Vec<_>>(),
+                )
             };
-            let results =
-                self.pins_on(peer).map_ok(select).try_flatten().map_ok(submit).try_buffer_unordered(WINDOW);
+            let results = self
+                .pins_on(peer)
+                .map_ok(select)
+                .try_flatten()
+                .map_ok(submit)
+                .try_buffer_unordered(WINDOW);
             let mut results = std::pin::pin!(results);
             while let Some(result) = results.try_next().await? {
                 if let Some(reason) = result {
@@ -264,7 +342,10 @@ impl Drains {
     /// interval, because the remaining peers can lose content.
     async fn coordinate(&self, peer: PeerId, drain: &ActiveDrain) {
         let context = &self.context;
-        let (max_pause, mut pause) = (context.config.monitor_ping_interval.to_std(), MIN_COUNT_PAUSE);
+        let (max_pause, mut pause) = (
+            context.config.monitor_ping_interval.to_std(),
+            MIN_COUNT_PAUSE,
+        );
         loop {
             let (started, before) = (Instant::now(), drain.progress.lock().clone());
             let directive = context.directives.get(&peer, DirectiveKind::Drain);
@@ -272,10 +353,17 @@ impl Drains {
             if directive.is_some_and(|directive| self.mover(&directive) == context.peer) {
                 progress = self.count(peer, before.left != Some(0)).await;
             }
-            if let Some(n_pins) = progress.left.filter(|left| before.left.unwrap_or(0) == 0 && *left > 0) {
+            if let Some(n_pins) = progress
+                .left
+                .filter(|left| before.left.unwrap_or(0) == 0 && *left > 0)
+            {
                 info!(target: "cluster", "{n_pins} pins are to move out of {peer}");
             }
-            pause = if progress == before { max_pause.min(pause * 2) } else { MIN_COUNT_PAUSE };
+            pause = if progress == before {
+                max_pause.min(pause * 2)
+            } else {
+                MIN_COUNT_PAUSE
+            };
             *drain.progress.lock() = progress;
             sleep((started.elapsed() * COUNT_IDLE_FACTOR).max(MIN_COUNT_PAUSE)).await;
             if timeout(pause, drain.count_due.notified()).await.is_ok() {
@@ -294,14 +382,22 @@ impl Drains {
             if directive.is_some_and(|directive| self.mover(&directive) == context.peer) {
                 let pass = async {
                     if left.is_none() {
-                        context.sync.catch_up().await.map_err(|cause| cause.message)?;
-                        *drain.n_unverified.lock() =
-                            Some(count_everywhere(context).await.map_err(|cause| cause.to_string())?);
+                        context
+                            .sync
+                            .catch_up()
+                            .await
+                            .map_err(|cause| cause.message)?;
+                        *drain.n_unverified.lock() = Some(
+                            count_everywhere(context)
+                                .await
+                                .map_err(|cause| cause.to_string())?,
+                        );
                     }
                     // The count stays above zero until the pass has ended.
                     let on_checked = |is_verified: bool| {
                         let mut n_unverified = drain.n_unverified.lock();
-                        *n_unverified = n_unverified.map(|n| n.saturating_sub(u64::from(is_verified)).max(1));
+                        *n_unverified =
+                            n_unverified.map(|n| n.saturating_sub(u64::from(is_verified)).max(1));
                     };
                     verify_everywhere(context, peer, left.clone(), on_checked)
                         .await
@@ -330,15 +426,27 @@ impl Drains {
     /// of the other members too.
     async fn count(&self, peer: PeerId, is_cautious: bool) -> Progress {
         let counted = async {
-            let progress = self.count_once(peer).await.map_err(|cause| cause.to_string())?;
+            let progress = self
+                .count_once(peer)
+                .await
+                .map_err(|cause| cause.to_string())?;
             if progress.left != Some(0) || !is_cautious {
                 return Ok(progress);
             }
-            self.context.sync.catch_up().await.map_err(|cause| cause.message)?;
+            self.context
+                .sync
+                .catch_up()
+                .await
+                .map_err(|cause| cause.message)?;
             self.context.consensus.refresh().await;
-            self.count_once(peer).await.map_err(|cause| cause.to_string())
+            self.count_once(peer)
+                .await
+                .map_err(|cause| cause.to_string())
         };
-        let progress = counted.await.unwrap_or_else(|reason| Progress { reason, ..Progress::default() });
+        let progress = counted.await.unwrap_or_else(|reason| Progress {
+            reason,
+            ..Progress::default()
+        });
         if progress.left != Some(0) {
             return progress;
         }
@@ -346,27 +454,47 @@ impl Drains {
             Ok(None) => progress,
             Ok(Some(root)) => {
                 let reason = format!("no other peer has its MFS root {} yet", root.pin.cid);
-                Progress { left: Some(1), reason, ..progress }
+                Progress {
+                    left: Some(1),
+                    reason,
+                    ..progress
+                }
             }
-            Err(cause) => Progress { reason: cause.message, ..Progress::default() },
+            Err(cause) => Progress {
+                reason: cause.message,
+                ..Progress::default()
+            },
         }
     }
 
     async fn count_once(&self, peer: PeerId) -> Result<Progress, state::Error> {
         let n_allocated = self.count_allocated(peer).await?;
-        let Stranded { n_everywhere, n_left, n_stuck, mut reason } = stranded(&self.context, peer).await?;
+        let Stranded {
+            n_everywhere,
+            n_left,
+            n_stuck,
+            mut reason,
+        } = stranded(&self.context, peer).await?;
         let drain = self.active.lock().get(&peer).cloned();
         let n_unverified = drain.as_ref().and_then(|drain| *drain.n_unverified.lock());
         let n_unverified = n_unverified.unwrap_or(n_everywhere).min(n_everywhere);
         if n_unverified > n_left && reason.is_empty() {
-            reason =
-                format!("the remaining replicas of {n_unverified} pins for every peer are being verified");
+            reason = format!(
+                "the remaining replicas of {n_unverified} pins for every peer are being verified"
+            );
         }
         let own = drain.map(|drain| drain.stuck.lock().clone());
-        let others =
-            self.context.reports.shares(&peer).into_iter().map(|(_, share)| (share.stuck, share.reason));
+        let others = self
+            .context
+            .reports
+            .shares(&peer)
+            .into_iter()
+            .map(|(_, share)| (share.stuck, share.reason));
         let mut n_blocked: u64 = 0;
-        for (n_pins, cause) in others.chain(own).filter(|(n_pins, _)| *n_pins > 0 && n_allocated > 0) {
+        for (n_pins, cause) in others
+            .chain(own)
+            .filter(|(n_pins, _)| *n_pins > 0 && n_allocated > 0)
+        {
             (n_blocked, reason) = (n_blocked.saturating_add(n_pins), cause);
         }
         let mut stuck = n_blocked.min(n_allocated) + n_stuck;
@@ -386,11 +514,29 @@ impl Drains {
     /// Looks among the first pins of a drained peer for one that waits for a lower Go cluster, and returns the reason. Such
     /// a pin neither arrives nor fails, so nothing else would report it.
     async fn unobserved_target(&self, peer: PeerId) -> Result<Option<String>, state::Error> {
-        let mut pins = self.pins_on(peer).try_filter(|page| future::ready(!page.is_empty()));
-        let targets = |pin: Pin| (pin.cid, without(pin.allocations.as_deref().unwrap_or_default(), &[peer]));
-        let asked: Vec<_> =
-            pins.try_next().await?.into_iter().flatten().take(MAX_ASKED).map(targets).collect();
-        let mut replicas = self.context.replicas_among(&asked).await.into_iter().flatten();
+        let mut pins = self
+            .pins_on(peer)
+            .try_filter(|page| future::ready(!page.is_empty()));
+        let targets = |pin: Pin| {
+            (
+                pin.cid,
+                without(pin.allocations.as_deref().unwrap_or_default(), &[peer]),
+            )
+        };
+        let asked: Vec<_> = pins
+            .try_next()
+            .await?
+            .into_iter()
+            .flatten()
+            .take(MAX_ASKED)
+            .map(targets)
+            .collect();
+        let mut replicas = self
+            .context
+            .replicas_among(&asked)
+            .await
+            .into_iter()
+            .flatten();
         let unobserved = replicas.find(|(_, evidence)| evidence.error == kubo::UNOBSERVED);
         Ok(unobserved.map(|(target, evidence)| format!("{target} reported: {}", evidence.error)))
     }
@@ -403,16 +549,25 @@ impl Drains {
         }
         let everywhere = count_everywhere(&self.context).await?;
         let left = Some(self.count_allocated(peer).await? + everywhere).filter(|left| *left > 0);
-        Ok(Progress { left, everywhere, ..Progress::default() })
+        Ok(Progress {
+            left,
+            everywhere,
+            ..Progress::default()
+        })
     }
 
     async fn count_allocated(&self, peer: PeerId) -> Result<u64, state::Error> {
-        self.pins_on(peer).try_fold(0, |n, page| future::ok(n + page.len() as u64)).await
+        self.pins_on(peer)
+            .try_fold(0, |n, page| future::ok(n + page.len() as u64))
+            .await
     }
 
     /// Reconciles all pins of a peer, and waits until each has moved or is blocked.
     pub(super) async fn move_all(&self, peer: PeerId) -> Result<(), state::Error> {
-        let cids = self.pins_on(peer).map_ok(|page| stream::iter(page).map(|pin| Ok(pin.cid))).try_flatten();
+        let cids = self
+            .pins_on(peer)
+            .map_ok(|page| stream::iter(page).map(|pin| Ok(pin.cid)))
+            .try_flatten();
         cids.try_for_each_concurrent(WINDOW, |cid| async move {
             // The caller checks afterwards what has stayed behind.
             let _ = self.controller.reconcile(cid).await;
@@ -423,8 +578,10 @@ impl Drains {
 
     /// Streams the pins that are explicitly allocated to a peer and can therefore be moved off it.
     fn pins_on(&self, peer: PeerId) -> stream::BoxStream<'static, Result<Vec<Pin>, state::Error>> {
-        let pages =
-            self.context.consensus.pinset().pages_of(PinQuery { peer: Some(peer), ..PinQuery::default() });
+        let pages = self.context.consensus.pinset().pages_of(PinQuery {
+            peer: Some(peer),
+            ..PinQuery::default()
+        });
         pages
             .map_ok(move |mut page| {
                 page.retain(|pin| is_on(pin, &peer));

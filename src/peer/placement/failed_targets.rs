@@ -35,6 +35,9 @@ impl FailedTargets {
     pub(super) fn of(&self, cid: &Cid, max_age: Duration) -> Vec<PeerId> {
         let by_cid = self.0.lock();
         let targets = by_cid.get(cid).into_iter().flatten();
-        targets.filter(|(_, at)| at.elapsed() < max_age).map(|(peer, _)| *peer).collect()
+        targets
+            .filter(|(_, at)| at.elapsed() < max_age)
+            .map(|(peer, _)| *peer)
+            .collect()
     }
 }

@@ -69,7 +69,11 @@ impl FailureDetector {
     /// Creates a failure detector. `grace` is how long a peer may be offline before its pins are repaired; zero selects
     /// four ping intervals.
     pub(super) fn new(ping_every: Duration, grace: Duration, now: Uptime) -> Self {
-        let grace = if grace.is_zero() { ping_every * DEFAULT_GRACE_PINGS } else { grace };
+        let grace = if grace.is_zero() {
+            ping_every * DEFAULT_GRACE_PINGS
+        } else {
+            grace
+        };
         Self {
             ping_every,
             grace,
@@ -90,7 +94,8 @@ impl FailureDetector {
     /// Replaces the set of members. Peers that are not members are still tracked.
     pub(super) fn set_members(&mut self, members: &[PeerId], now: Uptime) {
         let n_before = self.peers.len();
-        self.peers.retain(|peer, liveness| !liveness.is_member || members.contains(peer));
+        self.peers
+            .retain(|peer, liveness| !liveness.is_member || members.contains(peer));
         if self.peers.len() < n_before {
             self.removed_at = Some(now);
         }
@@ -139,7 +144,8 @@ impl FailureDetector {
             liveness.last_seen_at = Some(now);
         }
         // Untrusted peers are tracked only while the monitor has their ping, and the monitor limits their number.
-        self.peers.retain(|peer, liveness| liveness.is_member || pinged.contains(peer));
+        self.peers
+            .retain(|peer, liveness| liveness.is_member || pinged.contains(peer));
         let (awake_since, limit) = (self.awake_since, self.ping_every * PINGS_UNTIL_OFFLINE);
         for (peer, liveness) in &mut self.peers {
             let since = liveness.last_seen_at.unwrap_or_default().max(awake_since);
@@ -148,23 +154,36 @@ impl FailureDetector {
                 changes.went_offline.push(*peer);
             }
         }
-        changes.came_online.iter().chain(&changes.went_offline).for_each(|peer| self.note_change(peer, now));
+        changes
+            .came_online
+            .iter()
+            .chain(&changes.went_offline)
+            .for_each(|peer| self.note_change(peer, now));
         changes
     }
 
     /// Records that a peer failed or came back. Only a trusted member restarts the delay before under-replicated pins
     /// get more peers; otherwise a flapping untrusted peer could delay that forever.
     fn note_change(&mut self, peer: &PeerId, now: Uptime) {
-        if self.peers.get(peer).is_some_and(|liveness| liveness.is_member) {
+        if self
+            .peers
+            .get(peer)
+            .is_some_and(|liveness| liveness.is_member)
+        {
             self.changed_at = now;
-        } else if self.untrusted_changed_at.is_none_or(|at| now > at + self.grace * 2) {
+        } else if self
+            .untrusted_changed_at
+            .is_none_or(|at| now > at + self.grace * 2)
+        {
             self.untrusted_changed_at = Some(now);
         }
     }
 
     /// Records whether a peer's IPFS daemon works, and returns whether that has changed.
     pub(super) fn note_daemon(&mut self, peer: &PeerId, works: bool, now: Uptime) -> bool {
-        let Some(liveness) = self.peers.get_mut(peer) else { return false };
+        let Some(liveness) = self.peers.get_mut(peer) else {
+            return false;
+        };
         let has_changed = works == liveness.daemon_lost_at.is_some();
         if has_changed {
             liveness.daemon_lost_at = (!works).then_some(now);
@@ -175,9 +194,16 @@ impl FailureDetector {
 
     /// Returns since when a peer or its IPFS daemon has been offline, or `None` if both work.
     pub(super) fn missing_since(&self, peer: &PeerId) -> Option<Uptime> {
-        let Some(liveness) = self.peers.get(peer) else { return self.unknown_missing_since() };
+        let Some(liveness) = self.peers.get(peer) else {
+            return self.unknown_missing_since();
+        };
         if liveness.is_missing {
-            return Some(liveness.last_seen_at.unwrap_or_default().max(self.awake_since));
+            return Some(
+                liveness
+                    .last_seen_at
+                    .unwrap_or_default()
+                    .max(self.awake_since),
+            );
         }
         liveness.daemon_lost_at.map(|at| at.max(self.awake_since))
     }
@@ -199,7 +225,8 @@ impl FailureDetector {
 
     /// Like [`Self::due`], for a peer that has pins allocated to it but is otherwise unknown.
     pub(super) fn unknown_due(&self) -> Option<(Uptime, Uptime)> {
-        self.unknown_missing_since().map(|since| (since + self.grace, since + self.grace * 2))
+        self.unknown_missing_since()
+            .map(|since| (since + self.grace, since + self.grace * 2))
     }
 
     /// Returns how long a peer that is not flapping may be offline before its pins are repaired.
@@ -232,11 +259,21 @@ impl FailureDetector {
     /// Returns the first repair deadline after `at`. At such a deadline, the replicas on an offline, removed or unknown
     /// peer are replaced, or under-replicated pins get more peers.
     pub(super) fn next_due(&self, at: Uptime) -> Option<Uptime> {
-        let of_peers = self.peers.keys().filter_map(|peer| self.due(peer)).flat_map(|(a, b)| [a, b]);
+        let of_peers = self
+            .peers
+            .keys()
+            .filter_map(|peer| self.due(peer))
+            .flat_map(|(a, b)| [a, b]);
         let of_untrusted = self.untrusted_changed_at.map(|at| at + self.grace * 2);
         let of_unknown = self.unknown_due().into_iter().flat_map(|(a, b)| [a, b]);
-        let others = [Some(self.refill_at()), of_untrusted, self.removed_at].into_iter().flatten();
-        of_peers.chain(of_unknown).chain(others).filter(|due| *due > at).min()
+        let others = [Some(self.refill_at()), of_untrusted, self.removed_at]
+            .into_iter()
+            .flatten();
+        of_peers
+            .chain(of_unknown)
+            .chain(others)
+            .filter(|due| *due > at)
+            .min()
     }
 
     /// The mass-failure guard: detects that at least half of the members, or their IPFS daemons, failed within one
@@ -244,30 +281,47 @@ impl FailureDetector {
     /// purpose.
     pub(super) fn mass_failure(&self, is_exempt: impl Fn(&PeerId) -> bool) -> Option<MassFailure> {
         let is_counted = |peer: &PeerId| self.missing_since(peer).is_none() || !is_exempt(peer);
-        let members = || self.peers.iter().filter(|(peer, liveness)| liveness.is_member && is_counted(peer));
-        let mut missing: Vec<(Uptime, PeerId)> =
-            members().filter_map(|(peer, _)| Some((self.missing_since(peer)?, *peer))).collect();
+        let members = || {
+            self.peers
+                .iter()
+                .filter(|(peer, liveness)| liveness.is_member && is_counted(peer))
+        };
+        let mut missing: Vec<(Uptime, PeerId)> = members()
+            .filter_map(|(peer, _)| Some((self.missing_since(peer)?, *peer)))
+            .collect();
         missing.sort_unstable();
         let window = self.grace;
         let groups = missing.iter().enumerate().map(|(n_before, (since, _))| {
-            let group = missing.iter().skip(n_before).take_while(|(at, _)| *at <= *since + window);
+            let group = missing
+                .iter()
+                .skip(n_before)
+                .take_while(|(at, _)| *at <= *since + window);
             MassFailure {
                 peers: group.map(|(_, peer)| *peer).collect(),
                 n_members: members().count() - n_before,
             }
         });
-        groups.filter(|group| group.peers.len() * 2 >= group.n_members).max_by_key(|group| group.peers.len())
+        groups
+            .filter(|group| group.peers.len() * 2 >= group.n_members)
+            .max_by_key(|group| group.peers.len())
     }
 
     /// Returns the members that have stopped sending pings, each with the time since when it has been silent.
     pub(super) fn missing(&self) -> Vec<(PeerId, Uptime)> {
-        let missing = self.peers.iter().filter(|(_, liveness)| liveness.is_member && liveness.is_missing);
-        missing.filter_map(|(peer, _)| Some((*peer, self.missing_since(peer)?))).collect()
+        let missing = self
+            .peers
+            .iter()
+            .filter(|(_, liveness)| liveness.is_member && liveness.is_missing);
+        missing
+            .filter_map(|(peer, _)| Some((*peer, self.missing_since(peer)?)))
+            .collect()
     }
 
     /// Returns whether a peer is known and has stopped sending pings.
     pub(super) fn is_missing(&self, peer: &PeerId) -> bool {
-        self.peers.get(peer).is_some_and(|liveness| liveness.is_missing)
+        self.peers
+            .get(peer)
+            .is_some_and(|liveness| liveness.is_missing)
     }
 
     /// Returns the members that are sending pings.
@@ -287,12 +341,15 @@ impl FailureDetector {
     /// Returns the last time at which any peer or its IPFS daemon failed or came back. Changes of untrusted peers are
     /// rate-limited, so some are ignored.
     pub(super) fn changed_at(&self) -> Uptime {
-        self.changed_at.max(self.untrusted_changed_at.unwrap_or_default())
+        self.changed_at
+            .max(self.untrusted_changed_at.unwrap_or_default())
     }
 
     /// Returns whether a peer is known and is sending pings.
     pub(super) fn is_alive(&self, peer: &PeerId) -> bool {
-        self.peers.get(peer).is_some_and(|liveness| !liveness.is_missing)
+        self.peers
+            .get(peer)
+            .is_some_and(|liveness| !liveness.is_missing)
     }
 }
 
@@ -331,7 +388,11 @@ mod tests {
             let peers: Vec<_> = (0..n).map(|_| PeerId::random()).collect();
             let mut detector = FailureDetector::new(PING, Duration::ZERO, at(0));
             peers.iter().for_each(|peer| detector.add_member(*peer));
-            Self { detector, peers, now: 0 }
+            Self {
+                detector,
+                peers,
+                now: 0,
+            }
         }
 
         /// Advances the clock to `seconds`, while the peers with the indexes in `live` send pings.
@@ -345,7 +406,9 @@ mod tests {
         }
 
         fn due(&self, n: usize) -> Option<(u64, u64)> {
-            self.detector.due(&self.peers[n]).map(|(a, b)| (a.as_secs(), b.as_secs()))
+            self.detector
+                .due(&self.peers[n])
+                .map(|(a, b)| (a.as_secs(), b.as_secs()))
         }
     }
 
@@ -435,11 +498,17 @@ mod tests {
         for now in (5..=1040).step_by(5) {
             let stamp = i64::try_from(now).unwrap();
             // The untrusted peer pings once in 50 seconds, and counts as offline in between.
-            detector.tick(at(now), [(member, stamp, true), (untrusted, stamp / 50 + 1, false)]);
+            detector.tick(
+                at(now),
+                [(member, stamp, true), (untrusted, stamp / 50 + 1, false)],
+            );
         }
         assert_eq!(detector.refill_at(), at(5 + 120));
         assert_eq!(detector.due(&untrusted), Some((at(1060), at(1120))));
-        assert!(detector.changed_at() > at(800), "an untrusted peer still triggers scans");
+        assert!(
+            detector.changed_at() > at(800),
+            "an untrusted peer still triggers scans"
+        );
         detector.tick(at(1045), [(member, 1045, true)]);
         assert_eq!(detector.peers().collect::<Vec<_>>(), [&member]);
     }

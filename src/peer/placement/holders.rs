@@ -24,10 +24,15 @@ impl Holders {
     pub fn kept_after(&self, mut chosen: Vec<PeerId>, was_everywhere: bool) -> Vec<PeerId> {
         let others = without(&[&self.pinned[..], &self.unknown].concat(), &chosen);
         let replaces_trusted = others.iter().any(|peer| self.view.is_trusted(peer));
-        let is_confirmed =
-            |peer: &PeerId| self.pinned.contains(peer) && (self.view.is_trusted(peer) || !replaces_trusted);
+        let is_confirmed = |peer: &PeerId| {
+            self.pinned.contains(peer) && (self.view.is_trusted(peer) || !replaces_trusted)
+        };
         if !chosen.iter().all(is_confirmed) {
-            let n_kept = if was_everywhere && !self.pinned.is_empty() { chosen.len() } else { others.len() };
+            let n_kept = if was_everywhere && !self.pinned.is_empty() {
+                chosen.len()
+            } else {
+                others.len()
+            };
             chosen.extend(others.into_iter().take(n_kept));
         }
         chosen

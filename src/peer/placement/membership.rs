@@ -50,15 +50,32 @@ impl Membership {
     ) -> Self {
         let ping_every = config.monitor_ping_interval.to_std();
         let registry = MemberRegistry::new(db);
-        let mut detector =
-            FailureDetector::new(ping_every, config.repair.grace_period.to_std(), Duration::ZERO);
+        let mut detector = FailureDetector::new(
+            ping_every,
+            config.repair.grace_period.to_std(),
+            Duration::ZERO,
+        );
         detector.add_member(peer);
         match registry.load() {
             Ok(members) => members.iter().for_each(|peer| detector.add_member(*peer)),
             Err(cause) => error!(target: "cluster", "reading the known members: {cause}"),
         }
-        let (peername, started, detector) = (config.peername.clone(), Instant::now(), Mutex::new(detector));
-        Self { peer, peername, started, ping_every, consensus, monitor, events, detector, registry }
+        let (peername, started, detector) = (
+            config.peername.clone(),
+            Instant::now(),
+            Mutex::new(detector),
+        );
+        Self {
+            peer,
+            peername,
+            started,
+            ping_every,
+            consensus,
+            monitor,
+            events,
+            detector,
+            registry,
+        }
     }
 
     /// Returns the time since this peer started.
@@ -88,7 +105,9 @@ impl Membership {
     /// Returns how long a peer has been offline, counted from this peer's start at the earliest. `None` if it is
     /// online.
     pub fn offline_for(&self, peer: &PeerId) -> Option<Duration> {
-        self.detector().missing_since(peer).map(|since| self.uptime().saturating_sub(since))
+        self.detector()
+            .missing_since(peer)
+            .map(|since| self.uptime().saturating_sub(since))
     }
 
     /// Returns the trusted members that are sending pings, including this peer.
@@ -111,7 +130,9 @@ impl Membership {
         if *peer == self.peer {
             return self.peername.clone();
         }
-        self.pinged_name(peer).or_else(|| self.registry.name_of(peer)).unwrap_or_default()
+        self.pinged_name(peer)
+            .or_else(|| self.registry.name_of(peer))
+            .unwrap_or_default()
     }
 
     /// Resolves a peer id, or the name of exactly one member. If a trusted member has the name, untrusted peers with
@@ -130,11 +151,17 @@ impl Membership {
         }
         match members[..] {
             [peer] => Ok(peer),
-            [] => Err(Error::bad_request(format!("no member has the name or id {}", excerpt(text)))),
+            [] => Err(Error::bad_request(format!(
+                "no member has the name or id {}",
+                excerpt(text)
+            ))),
             _ => {
                 let ids: Vec<String> = members.iter().map(PeerId::to_string).collect();
-                let text =
-                    format!("{} members have the name {text}, give an id: {}", ids.len(), ids.join(", "));
+                let text = format!(
+                    "{} members have the name {text}, give an id: {}",
+                    ids.len(),
+                    ids.join(", ")
+                );
                 Err(Error::bad_request(text))
             }
         }
@@ -156,8 +183,15 @@ impl Membership {
         let explicit = self.explicit_members().await;
         let mut pings = self.monitor.last_received(PING);
         // The monitor keeps the last ping of a removed member, which must not make it a member again.
-        pings.retain(|(peer, _)| explicit.as_ref().is_none_or(|members| members.contains(peer)));
-        let pings: Vec<_> = pings.into_iter().map(|(peer, at)| (peer, at, is_member(&peer))).collect();
+        pings.retain(|(peer, _)| {
+            explicit
+                .as_ref()
+                .is_none_or(|members| members.contains(peer))
+        });
+        let pings: Vec<_> = pings
+            .into_iter()
+            .map(|(peer, at)| (peer, at, is_member(&peer)))
+            .collect();
         let changes = {
             let mut detector = self.detector();
             let now = self.uptime();
@@ -166,15 +200,32 @@ impl Membership {
             }
             detector.tick(now, pings)
         };
-        let came_online = changes.came_online.iter().map(|peer| (EventKind::PeerUp, peer));
-        let went_offline = changes.went_offline.iter().map(|peer| (EventKind::PeerDown, peer));
-        for (kind, peer) in came_online.chain(went_offline).filter(|(_, peer)| **peer != self.peer) {
+        let came_online = changes
+            .came_online
+            .iter()
+            .map(|peer| (EventKind::PeerUp, peer));
+        let went_offline = changes
+            .went_offline
+            .iter()
+            .map(|peer| (EventKind::PeerDown, peer));
+        for (kind, peer) in came_online
+            .chain(went_offline)
+            .filter(|(_, peer)| **peer != self.peer)
+        {
             (self.events)(Event::new(kind).of(*peer, &self.name_of(peer)));
         }
-        let seen = changes.came_online.iter().chain(&changes.went_offline).filter(|peer| is_member(peer));
+        let seen = changes
+            .came_online
+            .iter()
+            .chain(&changes.went_offline)
+            .filter(|peer| is_member(peer));
         let seen = seen.filter_map(|peer| {
             let seen_at = self.monitor.latest_of(PING, peer)?.received_at;
-            Some(Member { peer: *peer, name: self.name_of(peer), seen_at })
+            Some(Member {
+                peer: *peer,
+                name: self.name_of(peer),
+                seen_at,
+            })
         });
         self.registry.save(seen.collect()).await;
     }
@@ -185,7 +236,12 @@ impl Membership {
         if !self.consensus.can_remove() {
             return None;
         }
-        let mut members = self.consensus.peers().await.ok().filter(|members| !members.is_empty())?;
+        let mut members = self
+            .consensus
+            .peers()
+            .await
+            .ok()
+            .filter(|members| !members.is_empty())?;
         members.push(self.peer);
         Some(members)
     }
@@ -194,8 +250,12 @@ impl Membership {
     pub(super) fn note_daemon(&self, peer: &PeerId, works: bool) {
         let has_changed = self.detector().note_daemon(peer, works, self.uptime());
         match works {
-            true if has_changed => info!(target: "cluster", "the IPFS daemon of {peer} works again"),
-            false if has_changed => warn!(target: "cluster", "the IPFS daemon of {peer} does not answer"),
+            true if has_changed => {
+                info!(target: "cluster", "the IPFS daemon of {peer} works again")
+            }
+            false if has_changed => {
+                warn!(target: "cluster", "the IPFS daemon of {peer} does not answer")
+            }
             _ => {}
         }
     }
@@ -218,7 +278,11 @@ impl Membership {
             let seen_at = member.map(|member| member.seen_at).filter(|at| *at > 0);
             let missing_since = seen_at.unwrap_or(now.unix_nanos().saturating_sub(silent));
             let peername = member.map(|member| member.name.clone()).unwrap_or_default();
-            MissingPeer { id: peer, peername, missing_since: Time::from_unix_nanos(missing_since) }
+            MissingPeer {
+                id: peer,
+                peername,
+                missing_since: Time::from_unix_nanos(missing_since),
+            }
         };
         missing.into_iter().map(row).collect()
     }

@@ -30,7 +30,9 @@ struct Stat {
 /// Returns the root of a daemon's MFS, or `None` if it is empty.
 pub(crate) async fn read_mfs_root(ipfs: &kubo::Client) -> Result<Option<Cid>> {
     let root: Stat = ipfs.call("files/stat?arg=/").await.map_err(failed)?;
-    (root.blocks > 0).then(|| parse_cid(&root.hash).map_err(failed)).transpose()
+    (root.blocks > 0)
+        .then(|| parse_cid(&root.hash).map_err(failed))
+        .transpose()
 }
 
 /// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all. If some entries are
@@ -41,7 +43,10 @@ pub(super) async fn own(context: &Context) -> Result<Option<Cid>> {
     }
     let root = read_mfs_root(&context.ipfs).await?;
     let roots = *context.pruned_mfs_root.lock();
-    Ok(roots.filter(|(whole, _)| Some(*whole) == root).map(|(_, pruned)| pruned).or(root))
+    Ok(roots
+        .filter(|(whole, _)| Some(*whole) == root)
+        .map(|(_, pruned)| pruned)
+        .or(root))
 }
 
 /// Like [`own`], for any member. A member that is offline or does not offer the query has no known root, and an
@@ -53,7 +58,11 @@ pub(super) async fn of(context: &Context, peer: PeerId) -> Result<Option<Cid>> {
     let asked = timeout(ROOT_TIMEOUT, Box::pin(ask(context, peer))).await;
     asked
         .unwrap_or_else(|_| Err(format!("no response within {ROOT_TIMEOUT:?}")))
-        .map_err(|cause| failed(format!("cannot read the MFS root of {peer}: {cause}; try again later")))
+        .map_err(|cause| {
+            failed(format!(
+                "cannot read the MFS root of {peer}: {cause}; try again later"
+            ))
+        })
 }
 
 async fn ask(context: &Context, peer: PeerId) -> Result<Option<Cid>, String> {
@@ -61,7 +70,11 @@ async fn ask(context: &Context, peer: PeerId) -> Result<Option<Cid>, String> {
         return own(context).await.map_err(|cause| cause.message);
     }
     match query_json(context, peer, MFS_ROOT_QUERY).await {
-        Ok(json) => json.get("Hash").and_then(serde_json::Value::as_str).map(parse_cid).transpose(),
+        Ok(json) => json
+            .get("Hash")
+            .and_then(serde_json::Value::as_str)
+            .map(parse_cid)
+            .transpose(),
         Err(Failure::Unsupported | Failure::Unreachable(_)) => Ok(None),
         Err(Failure::Other(cause)) => Err(cause),
     }

@@ -32,7 +32,8 @@ impl MoveCommands {
     pub async fn move_pin(&self, pin: Pin, to: &str, from: Option<&str>) -> Result<PinMove> {
         self.context.membership.refresh().await;
         let (cid, to) = (pin.cid, self.context.membership.member_named(to).await?);
-        let refused = |reason: String| Err(Error::bad_request(format!("{cid} cannot move: {reason}")));
+        let refused =
+            |reason: String| Err(Error::bad_request(format!("{cid} cannot move: {reason}")));
         let name = |peer: &PeerId| {
             Some(self.context.membership.name_of(peer))
                 .filter(|name| !name.is_empty())
@@ -58,13 +59,27 @@ impl MoveCommands {
         let n_peers = u32::try_from(peers.len()).unwrap_or(u32::MAX);
         let move_request = match self.context.moves.of(&cid).map_err(failed)? {
             // A request to move the replica back replaces the unfinished move.
-            Some(existing) if (existing.from, existing.to) == (to, from) => Move { from, to, ..existing },
+            Some(existing) if (existing.from, existing.to) == (to, from) => Move {
+                from,
+                to,
+                ..existing
+            },
             _ if !peers.contains(&from) => return refused(format!("it is not on {}", name(&from))),
             Some(existing) if (existing.from, existing.to) != (from, to) => {
-                return refused(format!("it moves from {} to {}", name(&existing.from), name(&existing.to)));
+                return refused(format!(
+                    "it moves from {} to {}",
+                    name(&existing.from),
+                    name(&existing.to)
+                ));
             }
             _ if peers.contains(&to) => return refused(format!("it is on {} already", name(&to))),
-            _ => Move { cid, from, to, n_peers, max: Some(pin.options.replication_factor_max) },
+            _ => Move {
+                cid,
+                from,
+                to,
+                n_peers,
+                max: Some(pin.options.replication_factor_max),
+            },
         };
         let view = self.context.fresh_view();
         let situation = Situation {
@@ -80,10 +95,20 @@ impl MoveCommands {
             return refused(obstacle.to_string());
         }
         self.context.moves.begin();
-        self.context.moves.add(vec![move_request]).await.map_err(failed)?;
+        self.context
+            .moves
+            .add(vec![move_request])
+            .await
+            .map_err(failed)?;
         self.context.report_due.notify_one();
         self.controller.try_submit(cid, Lane::User);
-        Ok(PinMove { cid, name: pin.options.name, from, to, bytes: None })
+        Ok(PinMove {
+            cid,
+            name: pin.options.name,
+            from,
+            to,
+            bytes: None,
+        })
     }
 
     /// Streams the moves that spread replicas over failure domains and even out disk usage. Unless `is_dry_run` is set,
@@ -93,7 +118,11 @@ impl MoveCommands {
         let started = async move {
             context.membership.refresh().await;
             context.reports.read(&*context.consensus);
-            let n_moves = context.moves.counts().left.saturating_add(context.reports.n_moves());
+            let n_moves = context
+                .moves
+                .counts()
+                .left
+                .saturating_add(context.reports.n_moves());
             if n_moves > 0 && !is_dry_run {
                 return Err(Error::internal(format!(
                     "{n_moves} pins are still moving; wait until they have moved"
@@ -107,37 +136,67 @@ impl MoveCommands {
     /// Lists or cancels the moves of all members that are online. Members that have had no moves are left out.
     pub async fn all_moves(&self, request: MovesRequest) -> Result<Vec<MoveProgress>> {
         let context = &self.context;
-        let requests = self.context.membership.live_members().into_iter().map(|peer| async move {
-            if peer == context.peer {
-                return self.own_moves(request).await.map(Some);
-            }
-            let argument = wire::moves::encode_request(&request);
-            match context.rpc.call(peer, Call::Moves, argument, Some(COMMAND_TIMEOUT)).await {
-                Ok(reply) => wire::moves::decode_progress(&reply, peer).map(Some).map_err(failed),
-                Err(cause) if context.reports.senders(|report| report.moves > 0).contains(&peer) => {
-                    Err(failed(format!("{peer} is moving pins and does not respond: {cause}")))
+        let requests = self
+            .context
+            .membership
+            .live_members()
+            .into_iter()
+            .map(|peer| async move {
+                if peer == context.peer {
+                    return self.own_moves(request).await.map(Some);
                 }
-                // Go peers do not support replica moves.
-                Err(_) => Ok(None),
-            }
-        });
-        let mut members: Vec<MoveProgress> =
-            join_all(requests).await.into_iter().filter_map(Result::transpose).collect::<Result<_>>()?;
-        members.retain(|member| [member.left, member.done, member.failed, member.cancelled] != [0; 4]);
+                let argument = wire::moves::encode_request(&request);
+                match context
+                    .rpc
+                    .call(peer, Call::Moves, argument, Some(COMMAND_TIMEOUT))
+                    .await
+                {
+                    Ok(reply) => wire::moves::decode_progress(&reply, peer)
+                        .map(Some)
+                        .map_err(failed),
+                    Err(cause)
+                        if context
+                            .reports
+                            .senders(|report| report.moves > 0)
+                            .contains(&peer) =>
+                    {
+                        Err(failed(format!(
+                            "{peer} is moving pins and does not respond: {cause}"
+                        )))
+                    }
+                    // Go peers do not support replica moves.
+                    Err(_) => Ok(None),
+                }
+            });
+        let mut members: Vec<MoveProgress> = join_all(requests)
+            .await
+            .into_iter()
+            .filter_map(Result::transpose)
+            .collect::<Result<_>>()?;
+        members
+            .retain(|member| [member.left, member.done, member.failed, member.cancelled] != [0; 4]);
         Ok(members)
     }
 
     /// Lists or cancels this peer's moves. For a cancellation, `cancelled` counts only the moves that this request
     /// cancelled.
     pub async fn own_moves(&self, request: MovesRequest) -> Result<MoveProgress> {
-        let Context { moves, consensus, peer, .. } = &*self.context;
+        let Context {
+            moves,
+            consensus,
+            peer,
+            ..
+        } = &*self.context;
         let mut n_cancelled = None;
         if request.cancels {
             n_cancelled = Some(moves.cancel(request.cid).await.map_err(failed)?);
             self.context.report_due.notify_one();
         }
-        let listed = moves.page(None, MAX_LISTED_MOVES).map_err(failed)?.into_iter().map(
-            |Move { cid, from, to, .. }| {
+        let listed = moves
+            .page(None, MAX_LISTED_MOVES)
+            .map_err(failed)?
+            .into_iter()
+            .map(|Move { cid, from, to, .. }| {
                 let name = consensus
                     .pinset()
                     .get(&cid)
@@ -145,9 +204,14 @@ impl MoveCommands {
                     .flatten()
                     .map(|pin| pin.options.name)
                     .unwrap_or_default();
-                PinMove { cid, name, from, to, bytes: None }
-            },
-        );
+                PinMove {
+                    cid,
+                    name,
+                    from,
+                    to,
+                    bytes: None,
+                }
+            });
         let counts = moves.counts();
         Ok(MoveProgress {
             peer: *peer,

@@ -46,8 +46,16 @@ impl Moves {
             error!(target: "cluster", "reading which pins are to move: {cause}");
             0
         });
-        let counts = Mutex::new(MoveCounts { left, ..MoveCounts::default() });
-        Self { db, counts, planning: Mutex::default(), added: Notify::new() }
+        let counts = Mutex::new(MoveCounts {
+            left,
+            ..MoveCounts::default()
+        });
+        Self {
+            db,
+            counts,
+            planning: Mutex::default(),
+            added: Notify::new(),
+        }
     }
 
     pub(super) fn counts(&self) -> MoveCounts {
@@ -60,7 +68,11 @@ impl Moves {
     }
 
     /// Returns up to `limit` unfinished moves, starting after the move of the CID `after`.
-    pub(super) fn page(&self, after: Option<&Cid>, limit: usize) -> Result<Vec<Move>, store::Error> {
+    pub(super) fn page(
+        &self,
+        after: Option<&Cid>,
+        limit: usize,
+    ) -> Result<Vec<Move>, store::Error> {
         kv::read(&*self.db, |view| move_requests::moves(view, after, limit))
     }
 
@@ -80,9 +92,9 @@ impl Moves {
         let n_moves = moves.len() as u64;
         self.counts.lock().left += n_moves;
         let written = write_store(&self.db, move |t| {
-            moves
-                .iter()
-                .try_fold(0, |n, move_request| Ok(n + u64::from(move_requests::put_move(t, move_request)?)))
+            moves.iter().try_fold(0, |n, move_request| {
+                Ok(n + u64::from(move_requests::put_move(t, move_request)?))
+            })
         });
         let n_new = written.await;
         self.counts.lock().left -= n_moves - n_new.as_ref().map_or(0, |n| *n);
@@ -97,7 +109,11 @@ impl Moves {
         failure: Option<String>,
     ) -> Result<(), store::Error> {
         let Move { cid, from, to, .. } = move_request;
-        if !write_store(&self.db, move |t| move_requests::remove_move(t, &move_request)).await? {
+        if !write_store(&self.db, move |t| {
+            move_requests::remove_move(t, &move_request)
+        })
+        .await?
+        {
             return Ok(());
         }
         let mut counts = self.counts.lock();

@@ -32,8 +32,16 @@ pub struct PeerCommands {
 impl PeerCommands {
     /// Returns whether a peer is drained.
     pub fn is_drained(&self, peer: &PeerId) -> bool {
-        self.context.directives.get(peer, DirectiveKind::Drain).is_some()
-            || self.context.reports.foreign_drains().iter().any(|drain| drain.id == *peer)
+        self.context
+            .directives
+            .get(peer, DirectiveKind::Drain)
+            .is_some()
+            || self
+                .context
+                .reports
+                .foreign_drains()
+                .iter()
+                .any(|drain| drain.id == *peer)
     }
 
     /// Like [`Membership::member_named`](super::Membership::member_named), but a peer id must belong to a known peer.
@@ -42,7 +50,9 @@ impl PeerCommands {
         let peer = self.context.membership.member_named(text).await?;
         match self.context.fresh_view().peers.contains_key(&peer) {
             true => Ok(peer),
-            false => Err(Error::bad_request(format!("no member has the name or id {text}"))),
+            false => Err(Error::bad_request(format!(
+                "no member has the name or id {text}"
+            ))),
         }
     }
 
@@ -55,8 +65,13 @@ impl PeerCommands {
             None => None,
         };
         self.check_drain(peer, successor)?;
-        let Progress { left, everywhere, .. } = self.drains.first_count(peer).await.map_err(failed)?;
-        let mut directive = Directive { successor, ..self.directive(peer, DirectiveKind::Drain, true) };
+        let Progress {
+            left, everywhere, ..
+        } = self.drains.first_count(peer).await.map_err(failed)?;
+        let mut directive = Directive {
+            successor,
+            ..self.directive(peer, DirectiveKind::Drain, true)
+        };
         if movers.contains(&peer) {
             directive.mover = peer;
         }
@@ -65,9 +80,11 @@ impl PeerCommands {
         }
         self.issue(directive.clone()).await?;
         // A peer that has just died still counts as online, but its connection is closed.
-        let is_running = self.context.membership.is_online(&peer) && self.context.rpc.is_connected(&peer);
+        let is_running =
+            self.context.membership.is_online(&peer) && self.context.rpc.is_connected(&peer);
         let reason = match directive.mover != peer && is_running {
-            true => "it cannot drain itself: Go peers may give it new pins, which then move too".to_owned(),
+            true => "it cannot drain itself: Go peers may give it new pins, which then move too"
+                .to_owned(),
             false => String::new(),
         };
         Ok(self.drains.with_retained(Drain {
@@ -87,19 +104,37 @@ impl PeerCommands {
                 _ if to == peer => Some("it is the one that is replaced"),
                 target if target.is_leaving => Some("it is drained itself"),
                 target if target.in_maintenance => Some("it is in maintenance"),
-                target if !target.is_online() => Some("it is offline, or its IPFS daemon does not respond"),
+                target if !target.is_online() => {
+                    Some("it is offline, or its IPFS daemon does not respond")
+                }
                 _ => None,
             };
             if let Some(reason) = reason {
-                return Err(Error::bad_request(format!("{to} cannot take the pins of {peer}: {reason}")));
+                return Err(Error::bad_request(format!(
+                    "{to} cannot take the pins of {peer}: {reason}"
+                )));
             }
         }
-        if let Some(other) = self.drains.list().iter().find(|drain| drain.to == Some(peer)) {
-            let text = format!("{peer} takes the pins of {}, which has to be undrained first", other.id);
+        if let Some(other) = self
+            .drains
+            .list()
+            .iter()
+            .find(|drain| drain.to == Some(peer))
+        {
+            let text = format!(
+                "{peer} takes the pins of {}, which has to be undrained first",
+                other.id
+            );
             return Err(Error::bad_request(text));
         }
-        if !view.peers.iter().any(|(id, other)| *id != peer && other.is_online() && !other.is_leaving) {
-            return Err(Error::bad_request(format!("no member is left that could take the pins of {peer}")));
+        if !view
+            .peers
+            .iter()
+            .any(|(id, other)| *id != peer && other.is_online() && !other.is_leaving)
+        {
+            return Err(Error::bad_request(format!(
+                "no member is left that could take the pins of {peer}"
+            )));
         }
         Ok(())
     }
@@ -111,17 +146,38 @@ impl PeerCommands {
         // Ending a drain that is unknown here is an error only if all members are online, because an offline member may
         // know of a drain that the others have missed.
         if !self.is_drained(&peer) && self.context.membership.missing_peers().is_empty() {
-            return Err(Error { message: format!("{peer} is not drained"), ..Error::not_found() });
+            return Err(Error {
+                message: format!("{peer} is not drained"),
+                ..Error::not_found()
+            });
         }
-        for drain in self.context.reports.foreign_drains().into_iter().filter(|drain| drain.id == peer) {
-            let order = wire::moves::encode_order(&DrainOrder { peer, to: None, is_end: true, since: 0 });
-            let ended =
-                self.context.rpc.call(drain.moved_by, Call::Drain, order, Some(COMMAND_TIMEOUT)).await;
+        for drain in self
+            .context
+            .reports
+            .foreign_drains()
+            .into_iter()
+            .filter(|drain| drain.id == peer)
+        {
+            let order = wire::moves::encode_order(&DrainOrder {
+                peer,
+                to: None,
+                is_end: true,
+                since: 0,
+            });
+            let ended = self
+                .context
+                .rpc
+                .call(drain.moved_by, Call::Drain, order, Some(COMMAND_TIMEOUT))
+                .await;
             ended.map_err(|cause| {
-                failed(format!("{} does not end the drain of {peer}: {cause}", drain.moved_by))
+                failed(format!(
+                    "{} does not end the drain of {peer}: {cause}",
+                    drain.moved_by
+                ))
             })?;
         }
-        self.issue(self.directive(peer, DirectiveKind::Drain, false)).await
+        self.issue(self.directive(peer, DirectiveKind::Drain, false))
+            .await
     }
 
     /// Returns all drains with their progress.
@@ -137,23 +193,35 @@ impl PeerCommands {
         let directive = self.directive(order.peer, DirectiveKind::Drain, !order.is_end);
         self.context
             .directives
-            .merge(vec![Directive { successor: order.to, ..directive }])
+            .merge(vec![Directive {
+                successor: order.to,
+                ..directive
+            }])
             .await
             .map_err(failed)
     }
 
     /// Merges the drain and maintenance records of another member, and responds with this peer's records.
     pub async fn on_directives(&self, theirs: Exchange) -> Result<Exchange> {
-        let Context { directives, config, .. } = &*self.context;
+        let Context {
+            directives, config, ..
+        } = &*self.context;
         directives.merge(theirs.directives).await.map_err(failed)?;
-        Ok(Exchange { directives: directives.all(), can_write: !config.follower_mode })
+        Ok(Exchange {
+            directives: directives.all(),
+            can_write: !config.follower_mode,
+        })
     }
 
     /// Begins or ends the maintenance of a peer.
     pub async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
         self.sync_directives().await;
         let peer = self.known_member(peer).await?;
-        let existing = self.context.directives.get(&peer, DirectiveKind::Maintenance).filter(|_| is_on);
+        let existing = self
+            .context
+            .directives
+            .get(&peer, DirectiveKind::Maintenance)
+            .filter(|_| is_on);
         let mut directive = self.directive(peer, DirectiveKind::Maintenance, is_on);
         directive.since = existing.map_or(directive.since, |existing| existing.since);
         self.issue(directive.clone()).await?;
@@ -164,7 +232,10 @@ impl PeerCommands {
     /// Returns the peers that are in maintenance.
     pub fn maintenance(&self) -> Vec<Maintenance> {
         let directives = self.context.directives.active(DirectiveKind::Maintenance);
-        directives.iter().map(|directive| self.describe_maintenance(directive)).collect()
+        directives
+            .iter()
+            .map(|directive| self.describe_maintenance(directive))
+            .collect()
     }
 
     fn describe_maintenance(&self, directive: &Directive) -> Maintenance {
@@ -222,10 +293,19 @@ impl PeerCommands {
 
     /// Exchanges drain and maintenance records with `peers`. Returns the peers that responded and can move pins.
     async fn exchange_directives(&self, mut peers: Vec<PeerId>) -> Vec<PeerId> {
-        let Context { directives, rpc, consensus, peer: own, .. } = &*self.context;
+        let Context {
+            directives,
+            rpc,
+            consensus,
+            peer: own,
+            ..
+        } = &*self.context;
         peers.retain(|peer| peer != own);
         let exchanges = peers.into_iter().map(|peer| async move {
-            directives.exchange(rpc, peer, consensus.is_trusted(&peer)).await.then_some(peer)
+            directives
+                .exchange(rpc, peer, consensus.is_trusted(&peer))
+                .await
+                .then_some(peer)
         });
         join_all(exchanges).await.into_iter().flatten().collect()
     }
@@ -247,7 +327,11 @@ impl PeerCommands {
 
     /// Stores a drain or maintenance record and sends it to the members that are online.
     async fn issue(&self, directive: Directive) -> Result<()> {
-        self.context.directives.merge(vec![directive]).await.map_err(failed)?;
+        self.context
+            .directives
+            .merge(vec![directive])
+            .await
+            .map_err(failed)?;
         self.sync_directives().await;
         Ok(())
     }

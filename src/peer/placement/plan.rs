@@ -75,20 +75,37 @@ impl<'a> Replication<'a> {
     /// Returns `None` for a pin that is on every peer or has no replicas of its own, such as the root of a sharded pin.
     pub(super) fn of(pin: &'a Pin) -> Option<Self> {
         let factor = |factor: i64| usize::try_from(factor).ok().map(|factor| factor.max(1));
-        let peers = pin.allocations.as_deref().filter(|peers| !peers.is_empty())?;
-        let (min, max) = (pin.options.replication_factor_min, pin.options.replication_factor_max);
+        let peers = pin
+            .allocations
+            .as_deref()
+            .filter(|peers| !peers.is_empty())?;
+        let (min, max) = (
+            pin.options.replication_factor_min,
+            pin.options.replication_factor_max,
+        );
         let has_replicas = pin.pin_type != PinType::Meta;
-        has_replicas.then_some(Self { min: factor(min)?, max: factor(max)?, peers })
+        has_replicas.then_some(Self {
+            min: factor(min)?,
+            max: factor(max)?,
+            peers,
+        })
     }
 
     /// Counts the allocated peers that are online.
     pub(super) fn n_online(&self, view: &ClusterView) -> usize {
-        self.peers.iter().filter(|peer| view.peer(peer).is_online()).count()
+        self.peers
+            .iter()
+            .filter(|peer| view.peer(peer).is_online())
+            .count()
     }
 
     /// Counts the online peers among the established replicas, from which a new replica can be copied.
     pub(super) fn n_sources(&self, view: &ClusterView) -> usize {
-        self.peers.iter().take(self.max).filter(|peer| view.peer(peer).is_online()).count()
+        self.peers
+            .iter()
+            .take(self.max)
+            .filter(|peer| view.peer(peer).is_online())
+            .count()
     }
 
     /// Returns the time at which the replica on an offline peer is due for replacement. Peers in maintenance are never
@@ -96,15 +113,24 @@ impl<'a> Replication<'a> {
     fn lost_at(&self, peer: &PeerId, view: &ClusterView) -> Option<Uptime> {
         let peer = view.peer(peer);
         let (urgent, later) = peer.repair_at.filter(|_| !peer.in_maintenance)?;
-        let is_counted = |peer: &&PeerId| view.peer(peer).is_online() || view.is_in_maintenance(peer);
-        Some(if self.peers.iter().filter(is_counted).count() < self.min { urgent } else { later })
+        let is_counted =
+            |peer: &&PeerId| view.peer(peer).is_online() || view.is_in_maintenance(peer);
+        Some(if self.peers.iter().filter(is_counted).count() < self.min {
+            urgent
+        } else {
+            later
+        })
     }
 
     /// Returns the time at which the pin is due for repair, because a replica is lost or because the pin has fewer
     /// allocations than its maximum.
     pub(super) fn repair_at(&self, view: &ClusterView) -> Option<Uptime> {
-        let lost = self.peers.iter().filter_map(|peer| self.lost_at(peer, view));
-        lost.chain((self.peers.len() < self.max).then_some(view.refill_at)).min()
+        let lost = self
+            .peers
+            .iter()
+            .filter_map(|peer| self.lost_at(peer, view));
+        lost.chain((self.peers.len() < self.max).then_some(view.refill_at))
+            .min()
     }
 }
 
@@ -126,12 +152,16 @@ pub(super) struct Situation<'a> {
 impl Situation<'_> {
     /// Returns the next step of a move that an operator has requested.
     pub(super) fn plan_move(&self, move_request: &Move) -> Step {
-        let Some(Replication { min, max, peers }) = Replication::of(self.pin) else { return Step::Done };
+        let Some(Replication { min, max, peers }) = Replication::of(self.pin) else {
+            return Step::Done;
+        };
         let Move { from, to, .. } = *move_request;
         let n_wanted = match move_request.max {
             // A user has changed the replication factor since the move was requested.
             Some(then) if then != self.pin.options.replication_factor_max => max,
-            _ => usize::try_from(move_request.n_peers).unwrap_or(max).max(min),
+            _ => usize::try_from(move_request.n_peers)
+                .unwrap_or(max)
+                .max(min),
         };
         if !peers.contains(&from) || peers.contains(&to) && peers.len() <= n_wanted {
             return Step::Done;
@@ -140,7 +170,11 @@ impl Situation<'_> {
             return Step::Blocked(Obstacle::Untrusted);
         }
         if !peers.contains(&to) {
-            return match self.view.candidates(&self.pin.cid, peers, &[]).contains(&to) {
+            return match self
+                .view
+                .candidates(&self.pin.cid, peers, &[])
+                .contains(&to)
+            {
                 true => Step::Add([peers, &[to]].concat()),
                 false => Step::Blocked(Obstacle::Unavailable(to)),
             };
@@ -156,18 +190,22 @@ impl Situation<'_> {
     /// Returns the next change of allocations that brings the pin towards `replication_factor_max` replicas, not
     /// counting those on drained, lost or failed peers.
     pub(super) fn plan(&self) -> Step {
-        let Some(replication) = Replication::of(self.pin) else { return Step::Done };
+        let Some(replication) = Replication::of(self.pin) else {
+            return Step::Done;
+        };
         let Replication { max, peers, .. } = replication;
         let outgoing = self.outgoing(&replication);
         let staying = without(peers, &outgoing);
-        let is_refill = self.may_repair() && peers.len() < max && self.view.now >= self.view.refill_at;
+        let is_refill =
+            self.may_repair() && peers.len() < max && self.view.now >= self.view.refill_at;
         if outgoing.is_empty() && peers.len() <= max && !is_refill {
             return Step::Done;
         }
         if staying.len() > max && self.view.are_others_moving {
             return Step::Blocked(Obstacle::OthersMoving);
         }
-        let is_failed_replacement = |peer: &PeerId| outgoing.contains(peer) && self.is(peer, Health::Failed);
+        let is_failed_replacement =
+            |peer: &PeerId| outgoing.contains(peer) && self.is(peer, Health::Failed);
         let abandoned = filtered(peers.get(max..).unwrap_or_default(), is_failed_replacement);
         let remaining = without(peers, &abandoned);
         let step = match self.choose_targets(&replication, &staying, &outgoing) {
@@ -187,13 +225,18 @@ impl Situation<'_> {
     /// content, and it leaves at least the minimum number of confirmed replicas.
     fn preserves_content(&self, replication: &Replication<'_>, step: &Step) -> bool {
         let removes_only_failed = |after: &[PeerId]| {
-            without(replication.peers, after).iter().all(|peer| self.is(peer, Health::Failed))
+            without(replication.peers, after)
+                .iter()
+                .all(|peer| self.is(peer, Health::Failed))
         };
         match step {
             Step::Done | Step::Wait | Step::Blocked(_) => true,
             Step::Add(after) | Step::Abandon(after) => removes_only_failed(after),
             Step::Release(after) => {
-                let n_confirmed = after.iter().filter(|peer| self.is(peer, Health::Pinned)).count();
+                let n_confirmed = after
+                    .iter()
+                    .filter(|peer| self.is(peer, Health::Pinned))
+                    .count();
                 !after.is_empty() && (n_confirmed >= replication.min || removes_only_failed(after))
             }
         }
@@ -216,13 +259,20 @@ impl Situation<'_> {
         let (view, peers) = (self.view, replication.peers);
         // A replica move or drain that has begun is completed even if automatic repair is off, so in that case offline
         // and failed peers are replaced too.
-        let is_changing = peers.len() > replication.max || peers.iter().any(|peer| self.is_drained(peer));
+        let is_changing =
+            peers.len() > replication.max || peers.iter().any(|peer| self.is_drained(peer));
         let has_source = self.is_retained || peers.iter().any(|peer| self.is(peer, Health::Pinned));
         filtered(peers, |peer| {
-            let is_lost = || replication.lost_at(peer, view).is_some_and(|at| at <= view.now);
+            let is_lost = || {
+                replication
+                    .lost_at(peer, view)
+                    .is_some_and(|at| at <= view.now)
+            };
             let is_replaced = match (self.health)(peer) {
                 Health::Pinned | Health::Fetching => false,
-                Health::Unknown => view.mass_failure.is_none() && (is_changing || self.repairs && is_lost()),
+                Health::Unknown => {
+                    view.mass_failure.is_none() && (is_changing || self.repairs && is_lost())
+                }
                 // If no peer has the content, replacing a failed peer would only pass the pin from peer to peer.
                 Health::Failed => {
                     (is_changing || self.may_repair()) && (has_source || view.peer(peer).is_full)
@@ -244,7 +294,10 @@ impl Situation<'_> {
     }
 
     fn n_trusted(&self, peers: &[PeerId]) -> usize {
-        peers.iter().filter(|peer| self.view.is_trusted(peer)).count()
+        peers
+            .iter()
+            .filter(|peer| self.view.is_trusted(peer))
+            .count()
     }
 
     /// Returns the peers to add to the allocations now. Trusted peers are chosen first, as many as are needed to
@@ -257,8 +310,9 @@ impl Situation<'_> {
     ) -> Result<Vec<PeerId>, Obstacle> {
         let (view, peers) = (self.view, replication.peers);
         let n_missing = replication.max.saturating_sub(staying.len());
-        let n_trusted_missing =
-            self.n_trusted_needed(replication, outgoing).saturating_sub(self.n_trusted(staying));
+        let n_trusted_missing = self
+            .n_trusted_needed(replication, outgoing)
+            .saturating_sub(self.n_trusted(staying));
         if n_missing == 0 && n_trusted_missing == 0 {
             return Ok(Vec::new());
         }
@@ -277,21 +331,40 @@ impl Situation<'_> {
         let trusted = filtered(&candidates, |peer| view.is_trusted(peer));
         let mut targets = view.spread(trusted, staying, n_trusted_missing);
         let n_more = n_missing.saturating_sub(targets.len());
-        targets.extend(view.spread(without(&candidates, &targets), &[staying, &targets].concat(), n_more));
-        debug_assert!(targets.iter().all(|peer| !peers.contains(peer)), "a target is already allocated");
+        targets.extend(view.spread(
+            without(&candidates, &targets),
+            &[staying, &targets].concat(),
+            n_more,
+        ));
+        debug_assert!(
+            targets.iter().all(|peer| !peers.contains(peer)),
+            "a target is already allocated"
+        );
         Ok(targets)
     }
 
     /// Plans the removal of replaced and surplus peers from the allocations, once the remaining peers have the content.
-    fn plan_release(&self, replication: &Replication<'_>, staying: Vec<PeerId>, outgoing: &[PeerId]) -> Step {
+    fn plan_release(
+        &self,
+        replication: &Replication<'_>,
+        staying: Vec<PeerId>,
+        outgoing: &[PeerId],
+    ) -> Step {
         let Replication { min, max, peers } = *replication;
         let selected = self.best(staying, max);
         // An offline or failed peer for which there is no replacement stays allocated, because it may recover.
-        let placeholders = outgoing.iter().filter(|peer| !self.is_drained(peer)).take(max - selected.len());
+        let placeholders = outgoing
+            .iter()
+            .filter(|peer| !self.is_drained(peer))
+            .take(max - selected.len());
         let kept: Vec<PeerId> = selected.iter().chain(placeholders).copied().collect();
         let dropped = without(peers, &kept);
         if dropped.is_empty() {
-            return if outgoing.is_empty() { Step::Done } else { Step::Blocked(Obstacle::NoCandidate) };
+            return if outgoing.is_empty() {
+                Step::Done
+            } else {
+                Step::Blocked(Obstacle::NoCandidate)
+            };
         }
         let is_reduced = selected.len() < max && dropped.iter().any(|peer| self.is_drained(peer));
         if is_reduced && (selected.len() < min || self.may_get_candidate(peers)) {
@@ -299,10 +372,14 @@ impl Situation<'_> {
         }
         let release = Step::Release(without(peers, &dropped));
         // A peer that may have lost the content stays allocated, or the pin would look like one that nobody ever had.
-        let has_nothing = |peer: &PeerId| self.is(peer, Health::Failed) && !self.lost.contains(peer);
+        let has_nothing =
+            |peer: &PeerId| self.is(peer, Health::Failed) && !self.lost.contains(peer);
         let may_have_content =
             |peer: &PeerId| matches!((self.health)(peer), Health::Pinned | Health::Unknown);
-        if !selected.is_empty() && dropped.iter().all(has_nothing) && !peers.iter().any(may_have_content) {
+        if !selected.is_empty()
+            && dropped.iter().all(has_nothing)
+            && !peers.iter().any(may_have_content)
+        {
             return release;
         }
         if selected.iter().any(|peer| self.is(peer, Health::Fetching)) {
@@ -312,7 +389,9 @@ impl Situation<'_> {
         if confirmed.len() < min {
             Step::Blocked(Obstacle::Unconfirmed)
         } else if self.n_trusted(&confirmed)
-            < self.n_trusted_needed(replication, &dropped).min(confirmed.len())
+            < self
+                .n_trusted_needed(replication, &dropped)
+                .min(confirmed.len())
         {
             Step::Blocked(Obstacle::Untrusted)
         } else {
@@ -322,7 +401,11 @@ impl Situation<'_> {
 
     /// Returns whether a trusted peer exists that could take a replica later, for example when it comes back online.
     fn may_get_candidate(&self, allocations: &[PeerId]) -> bool {
-        let mut others = self.view.peers.iter().filter(|(peer, _)| !allocations.contains(peer));
+        let mut others = self
+            .view
+            .peers
+            .iter()
+            .filter(|(peer, _)| !allocations.contains(peer));
         others.any(|(_, other)| other.is_trusted && other.is_eligible && !other.is_leaving)
     }
 
@@ -347,7 +430,11 @@ impl Situation<'_> {
 }
 
 fn filtered(peers: &[PeerId], is_wanted: impl Fn(&PeerId) -> bool) -> Vec<PeerId> {
-    peers.iter().copied().filter(|peer| is_wanted(peer)).collect()
+    peers
+        .iter()
+        .copied()
+        .filter(|peer| is_wanted(peer))
+        .collect()
 }
 
 /// Returns `peers` without those in `removed`, preserving their order.

@@ -42,18 +42,40 @@ pub(super) struct Probe {
 
 impl Probe {
     pub(super) fn new(rpc: rpc::Client, membership: Arc<Membership>) -> Self {
-        Self { rpc, membership, timed_out_at: Mutex::default(), rejected_at: Mutex::default() }
+        Self {
+            rpc,
+            membership,
+            timed_out_at: Mutex::default(),
+            rejected_at: Mutex::default(),
+        }
     }
 
     /// Asks another peer about its replicas of a few dozen CIDs at most. The result has one entry per CID.
     pub(super) async fn replicas(&self, peer: PeerId, cids: &[Cid]) -> Vec<Evidence> {
-        if self.rejected_at.lock().get(&peer).is_none_or(|at| at.elapsed() >= FALLBACK_FOR) {
-            let limit = if cids.len() > 1 { BATCH_TIMEOUT } else { STATUS_TIMEOUT };
-            let reply = self.call(peer, Call::Replicas, wire::replicas::encode_request(cids), limit).await;
+        if self
+            .rejected_at
+            .lock()
+            .get(&peer)
+            .is_none_or(|at| at.elapsed() >= FALLBACK_FOR)
+        {
+            let limit = if cids.len() > 1 {
+                BATCH_TIMEOUT
+            } else {
+                STATUS_TIMEOUT
+            };
+            let reply = self
+                .call(
+                    peer,
+                    Call::Replicas,
+                    wire::replicas::encode_request(cids),
+                    limit,
+                )
+                .await;
             match reply {
                 Ok(reply) => {
                     let replicas = wire::replicas::decode(&reply, cids.len());
-                    return replicas.unwrap_or_else(|cause| vec![Evidence::unknown(cause); cids.len()]);
+                    return replicas
+                        .unwrap_or_else(|cause| vec![Evidence::unknown(cause); cids.len()]);
                 }
                 Err(rpc::Error::Server(_)) => {
                     let mut rejected_at = self.rejected_at.lock();
@@ -64,7 +86,9 @@ impl Probe {
             }
         }
         let statuses = stream::iter(cids.to_vec()).map(|cid| async move {
-            self.status(peer, &cid).await.map_or_else(Evidence::unknown, Evidence::from)
+            self.status(peer, &cid)
+                .await
+                .map_or_else(Evidence::unknown, Evidence::from)
         });
         statuses.buffered(MAX_CONCURRENT_STATUSES).collect().await
     }
@@ -74,8 +98,14 @@ impl Probe {
         Ok(wire::status::decode(&reply, peer)?.short)
     }
 
-    async fn call_about(&self, peer: PeerId, call: Call, cid: &Cid) -> Result<bytes::Bytes, rpc::Error> {
-        self.call(peer, call, Writer::one(|out| out.cid(cid)), STATUS_TIMEOUT).await
+    async fn call_about(
+        &self,
+        peer: PeerId,
+        call: Call,
+        cid: &Cid,
+    ) -> Result<bytes::Bytes, rpc::Error> {
+        self.call(peer, call, Writer::one(|out| out.cid(cid)), STATUS_TIMEOUT)
+            .await
     }
 
     /// Calls a peer. Fails immediately if it has stopped sending pings, or if a call to it has just timed out.
@@ -132,9 +162,16 @@ pub(super) struct HandoverCheck {
 #[async_trait]
 impl ReplicaCheck for HandoverCheck {
     async fn confirm(&self, cid: &Cid, peers: &[PeerId]) -> Vec<PeerId> {
-        let counted = peers.iter().filter(|peer| self.counts_untrusted || self.consensus.is_trusted(peer));
-        let confirmed =
-            counted.copied().map(|peer| async move { self.probe.confirms(peer, cid).await.then_some(peer) });
-        join_all(confirmed.collect::<Vec<_>>()).await.into_iter().flatten().collect()
+        let counted = peers
+            .iter()
+            .filter(|peer| self.counts_untrusted || self.consensus.is_trusted(peer));
+        let confirmed = counted
+            .copied()
+            .map(|peer| async move { self.probe.confirms(peer, cid).await.then_some(peer) });
+        join_all(confirmed.collect::<Vec<_>>())
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }

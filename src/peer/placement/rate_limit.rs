@@ -48,11 +48,16 @@ impl RateLimit {
         }
         let now = Instant::now();
         let earliest = now.checked_sub(BURST).unwrap_or(now);
-        *self.paid_at.lock() = Some(paid_at.map_or(earliest, |at| at.max(earliest)) + self.cost(n_bytes));
+        *self.paid_at.lock() =
+            Some(paid_at.map_or(earliest, |at| at.max(earliest)) + self.cost(n_bytes));
     }
 
     fn cost(&self, n_bytes: u64) -> Duration {
-        let for_bytes = if self.limits_bytes() { n_bytes as f64 / self.bytes_per_second as f64 } else { 0.0 };
+        let for_bytes = if self.limits_bytes() {
+            n_bytes as f64 / self.bytes_per_second as f64
+        } else {
+            0.0
+        };
         let seconds = for_bytes.max(1.0 / self.pins_per_second as f64);
         Duration::from_secs_f64(seconds.min(MAX_PAUSE.as_secs_f64()))
     }
@@ -65,7 +70,11 @@ mod tests {
     use super::*;
 
     fn limit(max_pins_per_second: u64, max_bytes_per_second: u64) -> RateLimit {
-        RateLimit::new(&config::Repair { max_pins_per_second, max_bytes_per_second, ..Default::default() })
+        RateLimit::new(&config::Repair {
+            max_pins_per_second,
+            max_bytes_per_second,
+            ..Default::default()
+        })
     }
 
     #[tokio::test(start_paused = true)]
@@ -82,6 +91,9 @@ mod tests {
         limit.admit(5000).await;
         assert_eq!(started.elapsed(), MAX_PAUSE - BURST);
         limit.admit(0).await;
-        assert_eq!(started.elapsed(), MAX_PAUSE - BURST + Duration::from_secs(5));
+        assert_eq!(
+            started.elapsed(),
+            MAX_PAUSE - BURST + Duration::from_secs(5)
+        );
     }
 }

@@ -48,7 +48,11 @@ pub(super) struct Rebalance {
 
 impl Rebalance {
     /// Streams the planned moves. Unless `is_dry_run` is set, each move starts when it is listed.
-    pub(super) fn run(context: Arc<Context>, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
+    pub(super) fn run(
+        context: Arc<Context>,
+        is_dry_run: bool,
+        max_bytes: Option<u64>,
+    ) -> Items<PinMove> {
         let rebalance = Self {
             view: context.fresh_view(),
             cancelled: (!is_dry_run).then(|| context.moves.begin()),
@@ -77,8 +81,14 @@ impl Rebalance {
             if self.plan.is_some() {
                 return Ok(None);
             }
-            if let Some(cause) = self.size_failure.as_ref().filter(|_| self.pinned_bytes.is_empty()) {
-                return Err(Error::internal(format!("cannot determine the size of any pin: {cause}")));
+            if let Some(cause) = self
+                .size_failure
+                .as_ref()
+                .filter(|_| self.pinned_bytes.is_empty())
+            {
+                return Err(Error::internal(format!(
+                    "cannot determine the size of any pin: {cause}"
+                )));
             }
             self.plan = Some(RebalancePlan::new(&self.loads().await, self.max_bytes));
             self.pages = self.context.consensus.pinset().pages();
@@ -100,16 +110,25 @@ impl Rebalance {
                     n_peers,
                     max: Some(pin.options.replication_factor_max),
                 });
-                moves.push(PinMove { cid: pin.cid, name: pin.options.name, from, to, bytes: size });
+                moves.push(PinMove {
+                    cid: pin.cid,
+                    name: pin.options.name,
+                    from,
+                    to,
+                    bytes: size,
+                });
             }
         }
         match &self.cancelled {
             Some(cancelled) if cancelled.is_cancelled() => {
                 return Err(Error::internal("the rebalance was cancelled"));
             }
-            Some(_) if !move_requests.is_empty() => {
-                self.context.moves.add(move_requests).await.map_err(failed)?
-            }
+            Some(_) if !move_requests.is_empty() => self
+                .context
+                .moves
+                .add(move_requests)
+                .await
+                .map_err(failed)?,
             _ => {}
         }
         Ok(Some(moves))
@@ -119,7 +138,9 @@ impl Rebalance {
     /// largest come first, which minimises the number of moves.
     async fn with_sizes(&mut self, mut page: Vec<Pin>) -> Vec<(Pin, Option<u64>)> {
         page.retain(|pin| {
-            let Some(Replication { max, peers, .. }) = Replication::of(pin) else { return false };
+            let Some(Replication { max, peers, .. }) = Replication::of(pin) else {
+                return false;
+            };
             let may_move = |plan: &RebalancePlan| plan.could_move(peers) && peers.len() <= max;
             self.plan.as_ref().is_none_or(may_move) && !self.spread.contains(&pin.cid)
         });
@@ -156,7 +177,8 @@ impl Rebalance {
         size: Option<u64>,
     ) -> Option<(PeerId, PeerId)> {
         let n_bytes = size.unwrap_or_default();
-        let fits = self.spread.len() < MAX_REMEMBERED && self.max_bytes.is_none_or(|max| n_bytes <= max);
+        let fits =
+            self.spread.len() < MAX_REMEMBERED && self.max_bytes.is_none_or(|max| n_bytes <= max);
         let found = self
             .view
             .better_spread(cid, peers)
@@ -167,7 +189,9 @@ impl Rebalance {
             self.max_bytes = self.max_bytes.map(|max| max - n_bytes);
         }
         for peer in peers.iter().filter(|_| size.is_some()) {
-            let holder = found.filter(|(from, _)| from == peer).map_or(*peer, |(_, to)| to);
+            let holder = found
+                .filter(|(from, _)| from == peer)
+                .map_or(*peer, |(_, to)| to);
             let sum = self.pinned_bytes.entry(holder).or_default();
             *sum = sum.saturating_add(n_bytes);
         }
@@ -183,7 +207,9 @@ impl Rebalance {
             .candidates(&Cid::default(), allocations, &[])
             .into_iter()
             .filter(|peer| kind(peer) == kind(&target));
-        equals.min_by_key(|peer| self.pinned_bytes.get(peer)).unwrap_or(target)
+        equals
+            .min_by_key(|peer| self.pinned_bytes.get(peer))
+            .unwrap_or(target)
     }
 
     /// Returns the load of each trusted member that is online and neither drained nor in maintenance.
@@ -194,12 +220,15 @@ impl Rebalance {
             let peer = view.peer(peer);
             peer.is_online() && !peer.is_leaving && !peer.in_maintenance
         });
-        let stats = stream::iter(peers).map(|peer| async move { (peer, context.repo_stat(peer).await) });
+        let stats =
+            stream::iter(peers).map(|peer| async move { (peer, context.repo_stat(peer).await) });
         let stats: Vec<_> = stats.buffer_unordered(MAX_REQUESTS).collect().await;
         let candidates = view.candidates(&Cid::default(), &[], &[]);
         let load = |(peer, stat): (PeerId, Result<IpfsRepoStat, _>)| {
             let stat = stat
-                .inspect_err(|cause| warn!(target: "cluster", "rebalancing without {peer}: {cause}"))
+                .inspect_err(
+                    |cause| warn!(target: "cluster", "rebalancing without {peer}: {cause}"),
+                )
                 .ok()?;
             Some(Load {
                 peer,

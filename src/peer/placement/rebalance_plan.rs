@@ -60,12 +60,21 @@ impl RebalancePlan {
         for loads in zones.values() {
             // Target disk usage is proportional to capacity. If any peer in the failure domain has no storage limit,
             // all get the same target.
-            let has_limits = loads.iter().all(|load| (1..UNLIMITED).contains(&load.capacity));
-            let weight = |load: &Load| if has_limits { u128::from(load.capacity) } else { 1 };
+            let has_limits = loads
+                .iter()
+                .all(|load| (1..UNLIMITED).contains(&load.capacity));
+            let weight = |load: &Load| {
+                if has_limits {
+                    u128::from(load.capacity)
+                } else {
+                    1
+                }
+            };
             let all_used: u128 = loads.iter().map(|load| u128::from(load.used)).sum();
             let all_weight: u128 = loads.iter().map(|load| weight(load)).sum();
             for load in loads {
-                let target = u64::try_from(all_used * weight(load) / all_weight.max(1)).unwrap_or(u64::MAX);
+                let target =
+                    u64::try_from(all_used * weight(load) / all_weight.max(1)).unwrap_or(u64::MAX);
                 let imbalance = Imbalance {
                     zone: load.zone.clone(),
                     can_take: load.can_take,
@@ -76,7 +85,10 @@ impl RebalancePlan {
                 imbalances.insert(load.peer, imbalance);
             }
         }
-        Self { imbalances, left: max_bytes.unwrap_or(u64::MAX) }
+        Self {
+            imbalances,
+            left: max_bytes.unwrap_or(u64::MAX),
+        }
     }
 
     /// Returns whether the rebalance is finished, because no replica of any size can move.
@@ -97,7 +109,11 @@ impl RebalancePlan {
     /// Returns whether a pin with these allocations could move if it had a suitable size.
     pub(super) fn could_move(&self, allocations: &[PeerId]) -> bool {
         self.left > 0
-            && allocations.iter().any(|peer| self.imbalances.get(peer).is_some_and(Imbalance::is_over_target))
+            && allocations.iter().any(|peer| {
+                self.imbalances
+                    .get(peer)
+                    .is_some_and(Imbalance::is_over_target)
+            })
     }
 
     /// Plans to move one replica of a pin from its fullest peer to the emptiest other peer of the same zone, if that
@@ -110,8 +126,10 @@ impl RebalancePlan {
             let imbalance = self.imbalances.get(*peer);
             imbalance.is_some_and(|imbalance| imbalance.is_over_target() && imbalance.over >= size)
         };
-        let from =
-            *allocations.iter().filter(is_source).max_by_key(|peer| (self.imbalances[*peer].over, **peer))?;
+        let from = *allocations
+            .iter()
+            .filter(is_source)
+            .max_by_key(|peer| (self.imbalances[*peer].over, **peer))?;
         let zone = &self.imbalances[&from].zone;
         let is_destination = |(peer, imbalance): &(&PeerId, &Imbalance)| {
             imbalance.can_take
@@ -154,7 +172,13 @@ mod tests {
     use super::*;
 
     fn load(peer: PeerId, used: u64, capacity: u64) -> Load {
-        Load { peer, used, capacity, zone: Vec::new(), can_take: true }
+        Load {
+            peer,
+            used,
+            capacity,
+            zone: Vec::new(),
+            can_take: true,
+        }
     }
 
     #[test]
@@ -177,9 +201,15 @@ mod tests {
         let mut plan = RebalancePlan::new(&loads, Some(25));
         assert_eq!((0..9).filter_map(|_| plan.place(&[a], 10)).count(), 2);
         // Replicas do not move to another zone, nor to a peer that cannot take pins.
-        let elsewhere = Load { zone: vec!["b".into()], ..loads[1].clone() };
+        let elsewhere = Load {
+            zone: vec!["b".into()],
+            ..loads[1].clone()
+        };
         assert!(RebalancePlan::new(&[loads[0].clone(), elsewhere], None).is_balanced());
-        let closed = Load { can_take: false, ..loads[1].clone() };
+        let closed = Load {
+            can_take: false,
+            ..loads[1].clone()
+        };
         assert!(RebalancePlan::new(&[loads[0].clone(), closed], None).is_balanced());
     }
 
@@ -189,13 +219,20 @@ mod tests {
         histories("PLACEMENT", 40, |seed| {
             let mut chance = Chance::new(seed);
             let peers: Vec<PeerId> = (0..2 + chance.below(6)).map(|_| PeerId::random()).collect();
-            let capacities: Vec<u64> = peers.iter().map(|_| 10_000 * (1 + chance.below(4) as u64)).collect();
+            let capacities: Vec<u64> = peers
+                .iter()
+                .map(|_| 10_000 * (1 + chance.below(4) as u64))
+                .collect();
             let mut pins: Vec<(PeerId, u64)> = (0..chance.below(400))
                 .map(|_| (peers[chance.below(peers.len())], chance.below(50) as u64))
                 .collect();
             let loads = |pins: &[(PeerId, u64)]| -> Vec<Load> {
-                let used =
-                    |peer: &PeerId| pins.iter().filter(|(at, _)| at == peer).map(|(_, size)| size).sum();
+                let used = |peer: &PeerId| {
+                    pins.iter()
+                        .filter(|(at, _)| at == peer)
+                        .map(|(_, size)| size)
+                        .sum()
+                };
                 peers
                     .iter()
                     .zip(&capacities)
@@ -220,7 +257,10 @@ mod tests {
                 }
             }
             let mut again = RebalancePlan::new(&loads(&pins), None);
-            let more = pins.iter().filter_map(|(at, size)| again.place(&[*at], *size)).count();
+            let more = pins
+                .iter()
+                .filter_map(|(at, size)| again.place(&[*at], *size))
+                .count();
             assert_eq!(more, 0, "seed {seed}");
         });
     }

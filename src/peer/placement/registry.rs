@@ -21,7 +21,10 @@ pub(super) struct MemberRegistry {
 
 impl MemberRegistry {
     pub(super) fn new(db: Arc<dyn Kv>) -> Self {
-        Self { db, members: Arc::default() }
+        Self {
+            db,
+            members: Arc::default(),
+        }
     }
 
     fn members(&self) -> MutexGuard<'_, BTreeMap<PeerId, Member>> {
@@ -32,7 +35,8 @@ impl MemberRegistry {
     pub(super) fn load(&self) -> Result<Vec<PeerId>, store::Error> {
         let read = kv::read(&*self.db, members::all)?;
         let peers = read.iter().map(|member| member.peer).collect();
-        self.members().extend(read.into_iter().map(|member| (member.peer, member)));
+        self.members()
+            .extend(read.into_iter().map(|member| (member.peer, member)));
         Ok(peers)
     }
 
@@ -55,7 +59,8 @@ impl MemberRegistry {
             accepted
         };
         if !seen.is_empty() {
-            self.write(move |t| seen.iter().try_for_each(|member| members::put(t, member))).await;
+            self.write(move |t| seen.iter().try_for_each(|member| members::put(t, member)))
+                .await;
         }
     }
 
@@ -90,7 +95,11 @@ mod tests {
     #[tokio::test]
     async fn members_are_remembered_until_they_are_forgotten() {
         let db: Arc<dyn Kv> = Arc::new(store::Mem::new());
-        let member = |name: &str| Member { peer: PeerId::random(), name: name.into(), seen_at: 7 };
+        let member = |name: &str| Member {
+            peer: PeerId::random(),
+            name: name.into(),
+            seen_at: 7,
+        };
         let (one, other) = (member("one"), member("zwei ü"));
         let registry = MemberRegistry::new(db.clone());
         registry.save(vec![one.clone(), other.clone()]).await;

@@ -10,19 +10,28 @@ use super::context::{Context, OFFLINE, counts_untrusted};
 
 /// Asks the allocated peers of a few dozen unsharded pins at most. The result has one entry per pin.
 pub(super) async fn count(context: &Context, pins: &[Pin], purpose: Purpose) -> Vec<ReplicaCount> {
-    let asked: Vec<(Cid, Vec<PeerId>)> = pins.iter().map(|pin| (pin.cid, holders(context, pin))).collect();
-    let counts = pins.iter().zip(context.replicas_among(&asked).await).map(|(pin, replicas)| async move {
-        let reports = replicas.into_iter().map(|(peer, evidence)| async move {
-            let mut report = report(context, peer, evidence);
-            let needs_check = purpose == Purpose::Release && report.is_trusted && report.replica.counts();
-            if needs_check && !context.verifies(peer, &pin.cid).await {
-                (report.replica, report.peer.status) = (Replica::Unknown, TrackerStatus::PINNING);
-                "its daemon has not verified the replica yet".clone_into(&mut report.peer.error);
-            }
-            report
-        });
-        ReplicaCount::of(pin, join_all(reports.collect::<Vec<_>>()).await, purpose)
-    });
+    let asked: Vec<(Cid, Vec<PeerId>)> = pins
+        .iter()
+        .map(|pin| (pin.cid, holders(context, pin)))
+        .collect();
+    let counts =
+        pins.iter()
+            .zip(context.replicas_among(&asked).await)
+            .map(|(pin, replicas)| async move {
+                let reports = replicas.into_iter().map(|(peer, evidence)| async move {
+                    let mut report = report(context, peer, evidence);
+                    let needs_check =
+                        purpose == Purpose::Release && report.is_trusted && report.replica.counts();
+                    if needs_check && !context.verifies(peer, &pin.cid).await {
+                        (report.replica, report.peer.status) =
+                            (Replica::Unknown, TrackerStatus::PINNING);
+                        "its daemon has not verified the replica yet"
+                            .clone_into(&mut report.peer.error);
+                    }
+                    report
+                });
+                ReplicaCount::of(pin, join_all(reports.collect::<Vec<_>>()).await, purpose)
+            });
     join_all(counts.collect::<Vec<_>>()).await
 }
 
@@ -37,7 +46,9 @@ pub(super) fn count_listed(context: &Context, pin: &Pin, info: &GlobalPinInfo) -
         }
         None => Evidence::unknown(OFFLINE),
     };
-    let reports = holders(context, pin).into_iter().map(|peer| report(context, peer, listed(peer)));
+    let reports = holders(context, pin)
+        .into_iter()
+        .map(|peer| report(context, peer, listed(peer)));
     ReplicaCount::of(pin, reports.collect(), Purpose::Report)
 }
 
@@ -55,8 +66,9 @@ fn holders(context: &Context, pin: &Pin) -> Vec<PeerId> {
 
 fn report(context: &Context, peer: PeerId, evidence: Evidence) -> ReplicaReport {
     let mut report = ReplicaReport::new(peer, evidence.replica, evidence.status, evidence.error);
-    report.is_trusted =
-        peer == context.peer || counts_untrusted(&context.config) || context.consensus.is_trusted(&peer);
+    report.is_trusted = peer == context.peer
+        || counts_untrusted(&context.config)
+        || context.consensus.is_trusted(&peer);
     if !report.is_trusted || !report.replica.counts() {
         report.peer.peername = context.membership.name_of(&peer);
     }

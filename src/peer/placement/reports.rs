@@ -63,8 +63,16 @@ impl Report {
     /// member and keep that member from being drained.
     fn about_itself(self, sender: PeerId) -> Self {
         let own = self.drains.into_iter().find(|drain| drain.id == sender);
-        let drains = own.map(|drain| Drain { to: None, ..drain }).into_iter().collect();
-        Self { drains, retained: self.retained, retained_cid: self.retained_cid, ..Self::default() }
+        let drains = own
+            .map(|drain| Drain { to: None, ..drain })
+            .into_iter()
+            .collect();
+        Self {
+            drains,
+            retained: self.retained,
+            retained_cid: self.retained_cid,
+            ..Self::default()
+        }
     }
 }
 
@@ -79,7 +87,13 @@ pub(super) struct Reports {
 
 impl Reports {
     pub(super) fn new(peer: PeerId, ping_every: Duration, monitor: Monitor) -> Self {
-        Self { peer, ping_every, monitor, published: Mutex::default(), received: Mutex::default() }
+        Self {
+            peer,
+            ping_every,
+            monitor,
+            published: Mutex::default(),
+            received: Mutex::default(),
+        }
     }
 
     /// Publishes a report if it has changed or is due again. `None` withdraws the last one.
@@ -93,7 +107,10 @@ impl Reports {
         };
         report.drains.truncate(MAX_DRAINS);
         report.shares.truncate(MAX_DRAINS);
-        if published.as_ref().is_some_and(|(last, at)| *last == report && at.elapsed() < self.ping_every) {
+        if published
+            .as_ref()
+            .is_some_and(|(last, at)| *last == report && at.elapsed() < self.ping_every)
+        {
             return;
         }
         let ttl = i64::try_from((self.ping_every * PINGS_PER_TTL).as_nanos()).unwrap_or(i64::MAX);
@@ -112,10 +129,17 @@ impl Reports {
     pub(super) fn read(&self, consensus: &dyn Consensus) {
         let mut received = BTreeMap::new();
         for metric in self.monitor.latest_valid(METRIC) {
-            let Some(sender) = metric.peer.filter(|peer| *peer != self.peer) else { continue };
-            let Ok(mut report) = serde_json::from_str::<Report>(&metric.value) else { continue };
+            let Some(sender) = metric.peer.filter(|peer| *peer != self.peer) else {
+                continue;
+            };
+            let Ok(mut report) = serde_json::from_str::<Report>(&metric.value) else {
+                continue;
+            };
             report.drains.truncate(MAX_DRAINS);
-            report.drains.iter_mut().for_each(|drain| drain.moved_by = sender);
+            report
+                .drains
+                .iter_mut()
+                .for_each(|drain| drain.moved_by = sender);
             if !consensus.is_trusted(&sender) {
                 report = report.about_itself(sender);
             }
@@ -126,34 +150,60 @@ impl Reports {
 
     /// Returns the members whose reports satisfy a condition, sorted by id.
     pub(super) fn senders(&self, is_wanted: impl Fn(&Report) -> bool) -> Vec<PeerId> {
-        self.received.lock().iter().filter(|(_, report)| is_wanted(report)).map(|(peer, _)| *peer).collect()
+        self.received
+            .lock()
+            .iter()
+            .filter(|(_, report)| is_wanted(report))
+            .map(|(peer, _)| *peer)
+            .collect()
     }
 
     /// Returns the other members' shares of the drain of `peer`.
     pub(super) fn shares(&self, peer: &PeerId) -> Vec<(PeerId, Share)> {
         let (received, id) = (self.received.lock(), peer.to_string());
         let share = |report: &Report| report.shares.iter().find(|share| share.id == id).cloned();
-        received.iter().filter_map(|(sender, report)| Some((*sender, share(report)?))).collect()
+        received
+            .iter()
+            .filter_map(|(sender, report)| Some((*sender, share(report)?)))
+            .collect()
     }
 
     /// Returns the number of moves that other members have not finished.
     pub(super) fn n_moves(&self) -> u64 {
-        self.received.lock().values().fold(0, |sum, report| sum.saturating_add(report.moves))
+        self.received
+            .lock()
+            .values()
+            .fold(0, |sum, report| sum.saturating_add(report.moves))
     }
 
     /// Returns the number of replicas that another member still keeps although they are allocated to other peers.
     pub(super) fn n_retained(&self, peer: &PeerId) -> u64 {
-        self.received.lock().get(peer).map_or(0, |report| report.retained)
+        self.received
+            .lock()
+            .get(peer)
+            .map_or(0, |report| report.retained)
     }
 
     /// Returns one of the replicas that [`Reports::n_retained`] counts, if the member has named one.
     pub(super) fn any_retained(&self, peer: &PeerId) -> Option<Cid> {
-        self.received.lock().get(peer)?.retained_cid.as_deref()?.parse().ok()
+        self.received
+            .lock()
+            .get(peer)?
+            .retained_cid
+            .as_deref()?
+            .parse()
+            .ok()
     }
 
     /// Returns the progress of a drain, as reported by the member that moves its pins.
     pub(super) fn drain(&self, mover: &PeerId, peer: &PeerId) -> Option<Drain> {
-        self.received.lock().get(mover)?.drains.iter().find(|drain| drain.id == *peer).cloned()
+        self.received
+            .lock()
+            .get(mover)?
+            .drains
+            .iter()
+            .find(|drain| drain.id == *peer)
+            .cloned()
     }
 
     /// Returns the drains that are known only from the reports of older builds or untrusted peers, and have no
@@ -161,7 +211,9 @@ impl Reports {
     pub(super) fn foreign_drains(&self) -> Vec<Drain> {
         let received = self.received.lock();
         let foreign = received.values().filter(|report| report.digest.is_none());
-        foreign.flat_map(|report| report.drains.iter().cloned()).collect()
+        foreign
+            .flat_map(|report| report.drains.iter().cloned())
+            .collect()
     }
 }
 
@@ -173,10 +225,19 @@ mod tests {
     fn untrusted_peer_can_neither_drain_another_nor_name_a_successor() {
         let (sender, trusted) = (PeerId::random(), PeerId::random());
         let drain = |id, to| format!(r#"{{"id":"{id}","to":"{to}","moved_by":"{sender}"}}"#);
-        let text =
-            format!(r#"{{"drains":[{},{}],"moves":1}}"#, drain(trusted, sender), drain(sender, trusted));
-        let report = serde_json::from_str::<Report>(&text).unwrap().about_itself(sender);
-        let drains: Vec<_> = report.drains.iter().map(|drain| (drain.id, drain.to)).collect();
+        let text = format!(
+            r#"{{"drains":[{},{}],"moves":1}}"#,
+            drain(trusted, sender),
+            drain(sender, trusted)
+        );
+        let report = serde_json::from_str::<Report>(&text)
+            .unwrap()
+            .about_itself(sender);
+        let drains: Vec<_> = report
+            .drains
+            .iter()
+            .map(|drain| (drain.id, drain.to))
+            .collect();
         assert_eq!((drains, report.moves), (vec![(sender, None)], 0));
     }
 }

@@ -115,7 +115,9 @@ impl Scanner {
     /// Schedules a follow-up check if a pin was just allocated to too many peers or to offline peers. The peer that
     /// wrote the pin normally corrects the allocations; otherwise this peer does.
     pub(super) fn on_pinned(&self, pin: &Pin) {
-        let Some(Replication { max, peers, .. }) = Replication::of(pin) else { return };
+        let Some(Replication { max, peers, .. }) = Replication::of(pin) else {
+            return;
+        };
         let membership = &self.context.membership;
         if peers.len() <= max && peers.iter().all(|peer| membership.is_online(peer)) {
             return;
@@ -124,7 +126,9 @@ impl Scanner {
         if watched.len() < MAX_WATCHED {
             watched.insert(pin.cid, membership.uptime());
         } else {
-            self.controller.has_blocked_pins.store(true, Ordering::Relaxed);
+            self.controller
+                .has_blocked_pins
+                .store(true, Ordering::Relaxed);
         }
     }
 
@@ -162,8 +166,15 @@ impl Scanner {
             if !self.is_scan_wanted.swap(false, Ordering::Relaxed) && !is_due && !is_retry {
                 continue;
             }
-            let had_blocked_pins = self.controller.has_blocked_pins.swap(false, Ordering::Relaxed);
-            backoff = if had_blocked_pins { SCAN_EVERY.min(backoff * 2) } else { grace };
+            let had_blocked_pins = self
+                .controller
+                .has_blocked_pins
+                .swap(false, Ordering::Relaxed);
+            backoff = if had_blocked_pins {
+                SCAN_EVERY.min(backoff * 2)
+            } else {
+                grace
+            };
             scanned_at = view.now;
             let scanned = self.scan(view.now).await;
             self.has_backlog.store(false, Ordering::Relaxed);
@@ -186,8 +197,10 @@ impl Scanner {
                     let detector = self.context.membership.detector();
                     (detector.changed_at(), detector.next_due(began))
                 };
-                let has_deadline_passed =
-                    [due_at, next_at].into_iter().flatten().any(|at| at <= crew.view.now);
+                let has_deadline_passed = [due_at, next_at]
+                    .into_iter()
+                    .flatten()
+                    .any(|at| at <= crew.view.now);
                 if crew.view.mass_failure.is_some()
                     || changed_at > began
                     || urgency == Urgency::NoSource && has_deadline_passed
@@ -197,7 +210,9 @@ impl Scanner {
                 for pin in &page {
                     if Replication::of(pin)
                         .is_some_and(|replication| Urgency::of(&replication, &crew.view) == urgency)
-                        && self.turn_at(pin, &crew).is_some_and(|at| at <= crew.view.now)
+                        && self
+                            .turn_at(pin, &crew)
+                            .is_some_and(|at| at <= crew.view.now)
                     {
                         self.submit(pin.cid).await;
                     }
@@ -211,10 +226,13 @@ impl Scanner {
     /// another.
     async fn survey(&self) -> Result<(BTreeSet<Urgency>, Option<Uptime>), state::Error> {
         let (crew, mut pages) = (self.crew(), self.pages());
-        let (mut urgencies, mut next_at, mut n_below_min, mut n_below_max) = (BTreeSet::new(), None, 0, 0);
+        let (mut urgencies, mut next_at, mut n_below_min, mut n_below_max) =
+            (BTreeSet::new(), None, 0, 0);
         while let Some(page) = pages.try_next().await? {
             for pin in &page {
-                let Some(replication) = Replication::of(pin) else { continue };
+                let Some(replication) = Replication::of(pin) else {
+                    continue;
+                };
                 let n_online = replication.n_online(&crew.view);
                 n_below_min += i64::from(n_online < replication.min);
                 n_below_max += i64::from(n_online < replication.max);
@@ -234,8 +252,16 @@ impl Scanner {
 
     /// Streams the pins that have not expired. If repair is off, nothing is urgent, and the stream is throttled.
     fn pages(&self) -> BoxStream<'static, Result<Vec<Pin>, state::Error>> {
-        let (is_throttled, now) = (!self.context.is_repair_enabled(), self.context.slowest_clock());
-        let pages = self.context.consensus.pinset().pages().zip(futures::stream::iter(1_u32..));
+        let (is_throttled, now) = (
+            !self.context.is_repair_enabled(),
+            self.context.slowest_clock(),
+        );
+        let pages = self
+            .context
+            .consensus
+            .pinset()
+            .pages()
+            .zip(futures::stream::iter(1_u32..));
         let pages = pages.then(move |(page, n_pages)| async move {
             if is_throttled && n_pages > PAGES_AT_ONCE {
                 sleep((PAGE_PAUSE * n_pages).min(MAX_PAGE_PAUSE)).await;
@@ -258,11 +284,16 @@ impl Scanner {
     /// a peer that ranks before this one is working. In the second case a later scan checks the result.
     fn turn_at(&self, pin: &Pin, crew: &Crew) -> Option<Uptime> {
         let replication = Replication::of(pin)?;
-        let head_start =
-            if replication.n_sources(&crew.view) == 0 { NO_SOURCE_DELAY } else { Duration::ZERO };
+        let head_start = if replication.n_sources(&crew.view) == 0 {
+            NO_SOURCE_DELAY
+        } else {
+            Duration::ZERO
+        };
         let due_at = self.due_at(&replication, &crew.view)? + head_start;
         if rank(&pin.cid, &self.context.peer, &crew.busy) > 0 {
-            self.controller.has_blocked_pins.store(true, Ordering::Relaxed);
+            self.controller
+                .has_blocked_pins
+                .store(true, Ordering::Relaxed);
             return None;
         }
         Some(due_at + self.delay(&pin.cid, &crew.live))
@@ -278,15 +309,24 @@ impl Scanner {
         if peers.len() > max && !peers.iter().any(|peer| view.peer(peer).is_leaving) {
             return Some(Uptime::ZERO);
         }
-        let due_at = replication.repair_at(view).filter(|_| self.context.is_repair_enabled())?;
+        let due_at = replication
+            .repair_at(view)
+            .filter(|_| self.context.is_repair_enabled())?;
         // A pin is skipped if no peer could take a new replica. A member that joins or returns triggers another scan.
-        let has_target = view.peers.iter().any(|(peer, other)| other.is_target() && !peers.contains(peer));
+        let has_target = view
+            .peers
+            .iter()
+            .any(|(peer, other)| other.is_target() && !peers.contains(peer));
         (has_target || peers.len() > max).then_some(due_at)
     }
 
     /// Returns how long this peer leaves a pin to the peers that rank before it. A Raft leader waits one turn at most.
     fn delay(&self, cid: &Cid, live: &[PeerId]) -> Duration {
-        let max_turns = if self.context.consensus.may_replace() == Some(true) { 1 } else { u32::MAX };
+        let max_turns = if self.context.consensus.may_replace() == Some(true) {
+            1
+        } else {
+            u32::MAX
+        };
         self.context.membership.turn() * rank(cid, &self.context.peer, live).min(max_turns)
     }
 
@@ -313,14 +353,23 @@ impl Scanner {
     async fn check_watched(&self) {
         let (context, crew) = (&self.context, self.crew());
         let turn = context.membership.turn();
-        let is_due = |cid: &Cid, at: &mut Uptime| *at + turn + self.delay(cid, &crew.live) <= crew.view.now;
-        let due: Vec<Cid> = self.watched.lock().extract_if(.., is_due).map(|(cid, _)| cid).collect();
+        let is_due =
+            |cid: &Cid, at: &mut Uptime| *at + turn + self.delay(cid, &crew.live) <= crew.view.now;
+        let due: Vec<Cid> = self
+            .watched
+            .lock()
+            .extract_if(.., is_due)
+            .map(|(cid, _)| cid)
+            .collect();
         for cid in due {
-            let Ok(Some(pin)) = context.consensus.pinset().get(&cid) else { continue };
+            let Ok(Some(pin)) = context.consensus.pinset().get(&cid) else {
+                continue;
+            };
             match self.turn_at(&pin, &crew) {
-                Some(at) if at > crew.view.now => {
-                    self.controller.has_blocked_pins.store(true, Ordering::Relaxed)
-                }
+                Some(at) if at > crew.view.now => self
+                    .controller
+                    .has_blocked_pins
+                    .store(true, Ordering::Relaxed),
                 Some(_) => self.submit(cid).await,
                 None => {}
             }
@@ -331,16 +380,21 @@ impl Scanner {
     /// cluster has lost, and submits them for reallocation. Returns the cursor for the next call.
     async fn check_failures(&self, mut mark: FailureCursor) -> FailureCursor {
         let context = &self.context;
-        let grace = i64::try_from(context.membership.detector().base_grace().as_nanos()).unwrap_or(i64::MAX);
+        let grace = i64::try_from(context.membership.detector().base_grace().as_nanos())
+            .unwrap_or(i64::MAX);
         for failing in context.tracker.failing_after(mark, FAILURES_PER_PING) {
             mark = failing.mark;
-            let failed_for = Time::now().unix_nanos().saturating_sub(failing.since.unix_nanos());
+            let failed_for = Time::now()
+                .unix_nanos()
+                .saturating_sub(failing.since.unix_nanos());
             let is_hopeless = failing.reason.contains(tracker::LOST_BELOW)
                 || failing.n_failures >= MAX_ATTEMPTS && failed_for >= grace;
             if !failing.could_move || !is_hopeless {
                 continue;
             }
-            let Ok(Some(pin)) = context.consensus.pinset().get(&failing.cid) else { continue };
+            let Ok(Some(pin)) = context.consensus.pinset().get(&failing.cid) else {
+                continue;
+            };
             // If this peer was added as a replacement, leave the pin to the member that added it, which knows which
             // peers have already failed.
             if Replication::of(&pin)

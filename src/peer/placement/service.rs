@@ -8,7 +8,9 @@ use base::task::Tasks;
 use cluster_compat::api::Items;
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinAtRisk, Purpose, Replica, ReplicaCount};
+use cluster_compat::types::{
+    Cid, GlobalPinInfo, PeerId, Pin, PinAtRisk, Purpose, Replica, ReplicaCount,
+};
 use futures::future::BoxFuture;
 use net::monitor::Monitor;
 use net::rpc;
@@ -96,8 +98,14 @@ impl Placement {
             events,
             tasks,
         } = args;
-        let membership =
-            Membership::new(&config, peer, db.clone(), Arc::clone(&consensus), monitor.clone(), events);
+        let membership = Membership::new(
+            &config,
+            peer,
+            db.clone(),
+            Arc::clone(&consensus),
+            monitor.clone(),
+            events,
+        );
         let membership = Arc::new(membership);
         let probe = Arc::new(Probe::new(rpc.clone(), Arc::clone(&membership)));
         tracker.confirm_replicas_with(Arc::new(HandoverCheck {
@@ -128,43 +136,63 @@ impl Placement {
         });
         let controller = Controller::start(Arc::clone(&context), tasks.clone());
         let scanner = Arc::new(Scanner::new(Arc::clone(&context), Arc::clone(&controller)));
-        let drains = Arc::new(Drains::new(Arc::clone(&context), Arc::clone(&controller), tasks.clone()));
+        let drains = Arc::new(Drains::new(
+            Arc::clone(&context),
+            Arc::clone(&controller),
+            tasks.clone(),
+        ));
         let peers = PeerCommands {
             context: Arc::clone(&context),
             drains: Arc::clone(&drains),
             scanner: Arc::clone(&scanner),
         };
-        let moves = MoveCommands { context: Arc::clone(&context), controller: Arc::clone(&controller) };
-        let placement = Self { context, controller, scanner, drains, peers, moves, tasks };
+        let moves = MoveCommands {
+            context: Arc::clone(&context),
+            controller: Arc::clone(&controller),
+        };
+        let placement = Self {
+            context,
+            controller,
+            scanner,
+            drains,
+            peers,
+            moves,
+            tasks,
+        };
         placement.every("membership", placement.tick(), |placement| async move {
             placement.context.membership.refresh().await;
-            placement.context.reports.read(&*placement.context.consensus);
+            placement
+                .context
+                .reports
+                .read(&*placement.context.consensus);
         });
         placement
     }
 
     /// Starts repair, drains and moves. Called once the peer is ready.
     pub fn start(&self) {
-        let (tick, ping_every) = (self.tick(), self.context.config.monitor_ping_interval.to_std());
+        let (tick, ping_every) = (
+            self.tick(),
+            self.context.config.monitor_ping_interval.to_std(),
+        );
         self.every("directives", ping_every / 2, |placement| async move {
             placement.peers.repair_directives().await
         });
-        self.every(
-            "daemon checks",
-            ping_every,
-            |placement| async move { placement.context.poll_daemons().await },
-        );
-        let placement = self.clone();
-        self.tasks.spawn_until_stopped("placement policies", async move {
-            let scanner = &placement.scanner;
-            tokio::join!(
-                scanner.run_scans(tick),
-                scanner.run_checks(),
-                scanner.run_moves(),
-                placement.follow_directives(),
-                placement.run_reports(tick)
-            );
+        self.every("daemon checks", ping_every, |placement| async move {
+            placement.context.poll_daemons().await
         });
+        let placement = self.clone();
+        self.tasks
+            .spawn_until_stopped("placement policies", async move {
+                let scanner = &placement.scanner;
+                tokio::join!(
+                    scanner.run_scans(tick),
+                    scanner.run_checks(),
+                    scanner.run_moves(),
+                    placement.follow_directives(),
+                    placement.run_reports(tick)
+                );
+            });
     }
 
     fn tick(&self) -> Duration {
@@ -178,7 +206,8 @@ impl Placement {
         job: fn(Self) -> F,
     ) {
         let placement = self.clone();
-        self.tasks.every(name, every, true, move || job(placement.clone()));
+        self.tasks
+            .every(name, every, true, move || job(placement.clone()));
     }
 
     async fn follow_directives(&self) {
@@ -209,12 +238,21 @@ impl Placement {
             digest: Some(context.directives.digest()),
             can_write: !context.config.follower_mode,
             retained: context.tracker.n_retained(),
-            retained_cid: context.tracker.any_retained().as_ref().map(ToString::to_string),
+            retained_cid: context
+                .tracker
+                .any_retained()
+                .as_ref()
+                .map(ToString::to_string),
             shares: self.drains.shares(),
             repairing: self.scanner.is_repairing(),
         };
-        let has_directives = context.directives.all().iter().any(|directive| directive.is_active);
-        let has_news = has_directives || report.moves > 0 || report.retained > 0 || report.repairing;
+        let has_directives = context
+            .directives
+            .all()
+            .iter()
+            .any(|directive| directive.is_active);
+        let has_news =
+            has_directives || report.moves > 0 || report.retained > 0 || report.repairing;
         context.reports.publish(has_news.then_some(report));
     }
 
@@ -260,7 +298,11 @@ impl Placement {
 
     /// Asks `peers` whether they have the content of a pin.
     pub async fn holders_among(&self, cid: &Cid, peers: &[PeerId]) -> Holders {
-        let mut holders = Holders { pinned: Vec::new(), unknown: Vec::new(), view: self.view() };
+        let mut holders = Holders {
+            pinned: Vec::new(),
+            unknown: Vec::new(),
+            view: self.view(),
+        };
         for (peer, evidence) in peers.iter().zip(self.context.replicas_of(cid, peers).await) {
             match evidence.replica {
                 Replica::Confirmed => holders.pinned.push(*peer),
@@ -319,7 +361,8 @@ impl Placement {
     /// Called after a user has written a pin through this peer. If the allocations still include previous holders, the
     /// controller removes them once the new peers have the content.
     pub fn finish_handover(&self, pin: &Pin) {
-        if Replication::of(pin).is_some_and(|replication| replication.peers.len() > replication.max) {
+        if Replication::of(pin).is_some_and(|replication| replication.peers.len() > replication.max)
+        {
             self.controller.try_submit(pin.cid, Lane::User);
         }
     }

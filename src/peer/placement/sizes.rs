@@ -40,7 +40,11 @@ impl From<rpc::Error> for Failure {
 }
 
 /// Returns the size of a pin's content in bytes. `download_timeout` limits the download of the root block.
-pub(super) async fn size_of(context: &Context, pin: &Pin, download_timeout: Duration) -> Result<u64, String> {
+pub(super) async fn size_of(
+    context: &Context,
+    pin: &Pin,
+    download_timeout: Duration,
+) -> Result<u64, String> {
     if ![ipld::RAW, ipld::DAG_PB].contains(&pin.cid.codec()) {
         return Err(format!("{} is not a UnixFS file or directory", pin.cid));
     }
@@ -58,7 +62,9 @@ pub(super) async fn size_of(context: &Context, pin: &Pin, download_timeout: Dura
             Ok(Err(Failure::Unreachable(cause) | Failure::Other(cause))) => {
                 reason = format!("peer {holder}: {cause}");
             }
-            Err(_) => reason = format!("peer {holder} did not report its size within {HOLDER_TIMEOUT:?}"),
+            Err(_) => {
+                reason = format!("peer {holder} did not report its size within {HOLDER_TIMEOUT:?}")
+            }
         }
     }
     if !needs_download {
@@ -66,32 +72,55 @@ pub(super) async fn size_of(context: &Context, pin: &Pin, download_timeout: Dura
     }
     match timeout(download_timeout, context.ipfs.size_of(&pin.cid)).await {
         Ok(size) => size.map_err(|cause| cause.to_string()),
-        Err(_) => Err(format!("the IPFS daemon did not report its size within {download_timeout:?}")),
+        Err(_) => Err(format!(
+            "the IPFS daemon did not report its size within {download_timeout:?}"
+        )),
     }
 }
 
 async fn ask(context: &Context, holder: PeerId, pin: &Pin) -> Result<u64, Failure> {
     let cid = &pin.cid;
     if holder == context.peer {
-        return context.ipfs.stored_size_of(cid).await.map_err(|cause| Failure::Other(cause.to_string()));
+        return context
+            .ipfs
+            .stored_size_of(cid)
+            .await
+            .map_err(|cause| Failure::Other(cause.to_string()));
     }
     // An untrusted peer could stall all repairs with a false size, if the bytes per second are limited.
     if !context.consensus.is_trusted(&holder) {
         return Err(Failure::Unsupported);
     }
-    match query(context, holder, &wire::daemon::size_query(cid), "CumulativeSize").await {
+    match query(
+        context,
+        holder,
+        &wire::daemon::size_query(cid),
+        "CumulativeSize",
+    )
+    .await
+    {
         // Older Rust peers allow `block/stat`, and a raw block has no children.
         Err(Failure::Unsupported) if cid.codec() == ipld::RAW => {
             let command = format!("block/stat?arg={cid}&offline=true");
-            query(context, holder, &command, "Size").await.map_err(|_| Failure::Unsupported)
+            query(context, holder, &command, "Size")
+                .await
+                .map_err(|_| Failure::Unsupported)
         }
         size => size,
     }
 }
 
 /// Runs a command on the daemon of `holder`, and returns the number under `key` in its response.
-async fn query(context: &Context, holder: PeerId, command: &str, key: &str) -> Result<u64, Failure> {
-    let size = query_json(context, holder, command).await?.get(key).and_then(serde_json::Value::as_u64);
+async fn query(
+    context: &Context,
+    holder: PeerId,
+    command: &str,
+    key: &str,
+) -> Result<u64, Failure> {
+    let size = query_json(context, holder, command)
+        .await?
+        .get(key)
+        .and_then(serde_json::Value::as_u64);
     size.ok_or_else(|| Failure::Other(format!("the response to {command} has no {key}")))
 }
 
@@ -102,9 +131,14 @@ pub(super) async fn query_json(
     command: &str,
 ) -> Result<serde_json::Value, Failure> {
     let argument = wire::daemon::encode_bytes(command.as_bytes());
-    let mut replies = context.rpc.stream(holder, Call::Query, stream::iter([argument.into()]).boxed());
+    let mut replies =
+        context
+            .rpc
+            .stream(holder, Call::Query, stream::iter([argument.into()]).boxed());
     let head = replies.try_next().await?.ok_or(Failure::Unsupported)?;
-    wire::daemon::decode_head(&head).map_err(rpc::Error::from)?.map_err(Failure::Other)?;
+    wire::daemon::decode_head(&head)
+        .map_err(rpc::Error::from)?
+        .map_err(Failure::Other)?;
     let mut body = Vec::new();
     while body.len() <= MAX_RESPONSE_BYTES
         && let Some(reply) = replies.try_next().await?

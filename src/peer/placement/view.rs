@@ -72,7 +72,12 @@ impl ClusterView {
     }
 
     /// Returns the peers that can take a new replica of a CID, in the allocator's order.
-    pub(super) fn candidates(&self, cid: &Cid, allocations: &[PeerId], avoided: &[PeerId]) -> Vec<PeerId> {
+    pub(super) fn candidates(
+        &self,
+        cid: &Cid,
+        allocations: &[PeerId],
+        avoided: &[PeerId],
+    ) -> Vec<PeerId> {
         allocator::candidates(&AllocateArgs {
             cid,
             min: 1,
@@ -87,7 +92,12 @@ impl ClusterView {
     }
 
     /// Chooses up to `n` of the candidates so that they and `staying` share as few failure domains as possible.
-    pub(super) fn spread(&self, candidates: Vec<PeerId>, staying: &[PeerId], n: usize) -> Vec<PeerId> {
+    pub(super) fn spread(
+        &self,
+        candidates: Vec<PeerId>,
+        staying: &[PeerId],
+        n: usize,
+    ) -> Vec<PeerId> {
         allocator::spread(candidates, staying, n, |peer| &self.peer(peer).zone)
     }
 
@@ -95,21 +105,35 @@ impl ClusterView {
     pub fn better_spread(&self, cid: &Cid, allocations: &[PeerId]) -> Option<(PeerId, PeerId)> {
         let crowding = |peer: &PeerId, without: &PeerId| {
             let others = allocations.iter().filter(|other| *other != without);
-            allocator::crowding(&self.peer(peer).zone, others.map(|other| &self.peer(other).zone))
+            allocator::crowding(
+                &self.peer(peer).zone,
+                others.map(|other| &self.peer(other).zone),
+            )
         };
-        let movable = allocations.iter().filter(|peer| self.peer(peer).is_target());
+        let movable = allocations
+            .iter()
+            .filter(|peer| self.peer(peer).is_target());
         let from = movable.max_by_key(|peer| crowding(peer, peer))?;
         let before = crowding(from, from);
         let is_better = |to: &PeerId| {
             let after = crowding(to, from);
-            after.len() == before.len() && after < before && (self.is_trusted(to) || !self.is_trusted(from))
+            after.len() == before.len()
+                && after < before
+                && (self.is_trusted(to) || !self.is_trusted(from))
         };
         // Return early if no peer would improve the spread. That is true for most pins, and it avoids the expensive
         // sorting of candidates.
-        if !self.peers.keys().any(|peer| !allocations.contains(peer) && is_better(peer)) {
+        if !self
+            .peers
+            .keys()
+            .any(|peer| !allocations.contains(peer) && is_better(peer))
+        {
             return None;
         }
-        let candidates = self.candidates(cid, allocations, &[]).into_iter().filter(is_better);
+        let candidates = self
+            .candidates(cid, allocations, &[])
+            .into_iter()
+            .filter(is_better);
         Some((*from, candidates.min_by_key(|to| crowding(to, from))?))
     }
 }

@@ -47,15 +47,18 @@ async fn run(consensus: Arc<dyn Consensus>, mut requests: mpsc::Receiver<Request
         let (replacements, responders): (Vec<_>, Vec<_>) = std::iter::once(first)
             .chain(others)
             .take(MAX_BATCH)
-            .filter(|(replacement, respond_to)| !respond_to.is_closed() && cids.insert(replacement.pin.cid))
+            .filter(|(replacement, respond_to)| {
+                !respond_to.is_closed() && cids.insert(replacement.pin.cid)
+            })
             .unzip();
         if replacements.is_empty() {
             continue;
         }
         match consensus.replace(replacements).await {
-            Ok(written) => {
-                responders.into_iter().zip(written).for_each(|(to, is_written)| _ = to.send(is_written))
-            }
+            Ok(written) => responders
+                .into_iter()
+                .zip(written)
+                .for_each(|(to, is_written)| _ = to.send(is_written)),
             Err(cause) => {
                 warn!(target: "cluster", "changing the allocations of {} pins: {cause}", responders.len());
                 tokio::time::sleep(FAILURE_PAUSE).await;

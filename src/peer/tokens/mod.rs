@@ -71,9 +71,18 @@ pub struct Tokens {
 impl Tokens {
     /// Reads the stored tokens and starts to exchange them with other peers.
     pub fn start(args: TokensArgs<'_>) -> Result<Self, String> {
-        let TokensArgs { kv, network, consensus, cluster, knows_peers, streams, tasks } = args;
+        let TokensArgs {
+            kv,
+            network,
+            consensus,
+            cluster,
+            knows_peers,
+            streams,
+            tasks,
+        } = args;
         let registry = Registry::open(kv)?;
-        let is_current = watch::Sender::new(!knows_peers || registry.snapshot().set.records().len() == 0);
+        let is_current =
+            watch::Sender::new(!knows_peers || registry.snapshot().set.records().len() == 0);
         let syncer = Syncer {
             registry: registry.clone(),
             network,
@@ -84,7 +93,12 @@ impl Tokens {
         };
         let syncer = Arc::new(syncer);
         syncer.start(streams, tasks);
-        Ok(Self { registry, syncer, knows_peers, catch_up_until: Instant::now() + CATCH_UP_TIMEOUT })
+        Ok(Self {
+            registry,
+            syncer,
+            knows_peers,
+            catch_up_until: Instant::now() + CATCH_UP_TIMEOUT,
+        })
     }
 
     /// Creates a token. `creator` is empty if it is unknown.
@@ -93,9 +107,17 @@ impl Tokens {
     }
 
     /// Creates a token with the scope `own`.
-    pub(crate) async fn create_own(&self, request: TokenRequest, creator: &str) -> Result<CreatedToken> {
-        let request = TokenRequest { scope: cluster_compat::types::Scope::Add, ..request };
-        self.create_limited(request, &[set::OWN.to_owned()], creator).await
+    pub(crate) async fn create_own(
+        &self,
+        request: TokenRequest,
+        creator: &str,
+    ) -> Result<CreatedToken> {
+        let request = TokenRequest {
+            scope: cluster_compat::types::Scope::Add,
+            ..request
+        };
+        self.create_limited(request, &[set::OWN.to_owned()], creator)
+            .await
     }
 
     /// Creates a token that can do nothing but publish the names in `publish`, unless there are none.
@@ -105,13 +127,20 @@ impl Tokens {
         publish: &[String],
         creator: &str,
     ) -> Result<CreatedToken> {
-        let (record, secret) =
-            set::issue(&request, publish, creator, std::array::from_fn(|_| rand::random()), Time::now());
+        let (record, secret) = set::issue(
+            &request,
+            publish,
+            creator,
+            std::array::from_fn(|_| rand::random()),
+            Time::now(),
+        );
         let details = record.token.clone();
         let (_, warning) = self
             .change(move |set| {
                 let name = &record.token.name;
-                if set.records().any(|other| other.token.name == *name && other.token.is_active(Time::now()))
+                if set
+                    .records()
+                    .any(|other| other.token.name == *name && other.token.is_active(Time::now()))
                 {
                     return Err(Error::bad_request(format!(
                         "a token named {name} exists already; revoke it or choose another name"
@@ -136,7 +165,11 @@ impl Tokens {
                 info!(target: "cluster", "created the token {} to publish {}", details.name, names.join(", "))
             }
         }
-        Ok(CreatedToken { token: secret, details, warning })
+        Ok(CreatedToken {
+            token: secret,
+            details,
+            warning,
+        })
     }
 
     /// Returns all tokens, oldest first.
@@ -149,7 +182,8 @@ impl Tokens {
             }
             listed
         };
-        let mut tokens: Vec<ListedToken> = self.registry.snapshot().set.records().map(listed).collect();
+        let mut tokens: Vec<ListedToken> =
+            self.registry.snapshot().set.records().map(listed).collect();
         tokens.sort_by_cached_key(|token| (token.details.created_at, token.details.name.clone()));
         tokens
     }
@@ -157,23 +191,41 @@ impl Tokens {
     /// Revokes the token with this id or secret, or else every token with this name.
     pub(crate) async fn revoke(&self, given: &str) -> Result<Revocation> {
         let name_or_id = token_id_of(given).unwrap_or(given);
-        let (wanted, is_id) = (name_or_id.to_owned(), self.registry.snapshot().set.get(name_or_id).is_some());
-        let is_wanted = move |token: &Token| wanted == if is_id { &token.id } else { &token.name }.as_str();
-        let matching: Vec<Token> =
-            self.list().into_iter().map(|token| token.details).filter(&is_wanted).collect();
+        let (wanted, is_id) = (
+            name_or_id.to_owned(),
+            self.registry.snapshot().set.get(name_or_id).is_some(),
+        );
+        let is_wanted =
+            move |token: &Token| wanted == if is_id { &token.id } else { &token.name }.as_str();
+        let matching: Vec<Token> = self
+            .list()
+            .into_iter()
+            .map(|token| token.details)
+            .filter(&is_wanted)
+            .collect();
         if matching.is_empty() {
             let shown: String = name_or_id.chars().take(24).collect();
-            let message = format!("no token has the name or id {}; `token ls` lists them", quote(&shown));
-            return Err(Error { kind: ErrorKind::NotFound, message });
+            let message = format!(
+                "no token has the name or id {}; `token ls` lists them",
+                quote(&shown)
+            );
+            return Err(Error {
+                kind: ErrorKind::NotFound,
+                message,
+            });
         }
         let revoked_at = Some(Time::now().truncate_to_secs());
         let revoke = move |record: &Record| Record {
-            token: Token { revoked_at, ..record.token.clone() },
+            token: Token {
+                revoked_at,
+                ..record.token.clone()
+            },
             ..record.clone()
         };
         let revoked = self.change(move |set| {
-            let wanted =
-                set.records().filter(|record| is_wanted(&record.token) && record.token.revoked_at.is_none());
+            let wanted = set
+                .records()
+                .filter(|record| is_wanted(&record.token) && record.token.revoked_at.is_none());
             Ok(wanted.map(revoke).collect())
         });
         let (revoked, warning) = revoked.await?;
@@ -182,20 +234,40 @@ impl Tokens {
             info!(target: "cluster", "revoked the token {}", token.name);
         }
         // A repeated revocation succeeds, so that a client can retry it.
-        let revoked = if revoked.is_empty() { matching } else { revoked };
-        let warnings = [warning, warn_of_created(&self.registry.snapshot().set, &revoked)];
-        let warnings: Vec<String> = warnings.into_iter().filter(|warning| !warning.is_empty()).collect();
-        Ok(Revocation { revoked, warning: warnings.join("; ") })
+        let revoked = if revoked.is_empty() {
+            matching
+        } else {
+            revoked
+        };
+        let warnings = [
+            warning,
+            warn_of_created(&self.registry.snapshot().set, &revoked),
+        ];
+        let warnings: Vec<String> = warnings
+            .into_iter()
+            .filter(|warning| !warning.is_empty())
+            .collect();
+        Ok(Revocation {
+            revoked,
+            warning: warnings.join("; "),
+        })
     }
 
     /// Returns the token that has this secret. Fails if the token is unknown, revoked or expired.
     pub async fn verify(&self, secret: &str) -> Result<Token> {
         if !*self.syncer.is_current.borrow() {
             let mut is_current = self.syncer.is_current.subscribe();
-            let _ = timeout_at(self.catch_up_until, is_current.wait_for(|is_current| *is_current)).await;
+            let _ = timeout_at(
+                self.catch_up_until,
+                is_current.wait_for(|is_current| *is_current),
+            )
+            .await;
         }
         let verified = active(self.registry.snapshot().set.find(secret), Time::now());
-        verified.map_err(|message| Error { kind: ErrorKind::Unauthorized, message })
+        verified.map_err(|message| Error {
+            kind: ErrorKind::Unauthorized,
+            message,
+        })
     }
 
     /// Waits until the token with this id is revoked or has expired, and returns the message for its client.
@@ -230,19 +302,29 @@ impl Tokens {
             (0, _) => "no other peer has stored this change".to_owned(),
             (_, 0) => return Ok((changed, String::new())),
             (n_stored, n_failed) => {
-                format!("{n_failed} of {} other peers have not stored this change", n_stored + n_failed)
+                format!(
+                    "{n_failed} of {} other peers have not stored this change",
+                    n_stored + n_failed
+                )
             }
         };
-        Ok((changed, format!("{warning}; a Rust peer gets it when it is connected, if it trusts this peer")))
+        Ok((
+            changed,
+            format!("{warning}; a Rust peer gets it when it is connected, if it trusts this peer"),
+        ))
     }
 }
 
 /// Names the active tokens that were created with a revoked one, because whoever stole it may hold them too.
 fn warn_of_created(set: &TokenSet, revoked: &[Token]) -> String {
-    let creators: Vec<String> = revoked.iter().map(|token| format!("token:{}", token.name)).collect();
+    let creators: Vec<String> = revoked
+        .iter()
+        .map(|token| format!("token:{}", token.name))
+        .collect();
     let now = Time::now();
-    let created =
-        set.records().filter(|record| creators.contains(&record.created_by) && record.token.is_active(now));
+    let created = set
+        .records()
+        .filter(|record| creators.contains(&record.created_by) && record.token.is_active(now));
     let mut names: Vec<String> = created.map(|record| quote(&record.token.name)).collect();
     if names.is_empty() {
         return String::new();
@@ -258,7 +340,11 @@ fn warn_of_created(set: &TokenSet, revoked: &[Token]) -> String {
 fn active(token: Option<&Token>, now: Time) -> Result<Token, String> {
     match token {
         Some(token) if token.is_active(now) => Ok(token.clone()),
-        Some(token) => Err(format!("the token {} is {}", quote(&token.name), token.state(now))),
+        Some(token) => Err(format!(
+            "the token {} is {}",
+            quote(&token.name),
+            token.state(now)
+        )),
         None => Err("invalid token".to_owned()),
     }
 }

@@ -28,7 +28,10 @@ pub(super) struct Registry {
 
 impl Snapshot {
     fn of(set: TokenSet) -> Arc<Self> {
-        Arc::new(Self { digest: set.digest(), set })
+        Arc::new(Self {
+            digest: set.digest(),
+            set,
+        })
     }
 }
 
@@ -36,10 +39,18 @@ impl Registry {
     /// Loads the API tokens from the database. Performs blocking I/O.
     pub(super) fn open(kv: Arc<dyn Kv>) -> Result<Self, String> {
         let rows = kv::read(&*kv, store::tokens::all).map_err(|cause| cause.to_string())?;
-        let records: Result<Vec<Record>, _> = rows.iter().map(|row| serde_json::from_slice(row)).collect();
+        let records: Result<Vec<Record>, _> =
+            rows.iter().map(|row| serde_json::from_slice(row)).collect();
         let mut set = TokenSet::default();
-        set.merge(records.map_err(|cause| format!("a stored token is damaged: {cause}"))?, Time::ZERO);
-        Ok(Self { kv, current: watch::Sender::new(Snapshot::of(set)), writer: Arc::default() })
+        set.merge(
+            records.map_err(|cause| format!("a stored token is damaged: {cause}"))?,
+            Time::ZERO,
+        );
+        Ok(Self {
+            kv,
+            current: watch::Sender::new(Snapshot::of(set)),
+            writer: Arc::default(),
+        })
     }
 
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
@@ -63,22 +74,30 @@ impl Registry {
             let pruned = set.prune(now);
             let changed = set.merge(choose(&set)?, now);
             if !changed.is_empty() || !pruned.is_empty() {
-                registry
-                    .save(&changed, &pruned)
-                    .map_err(|cause| api::Error::internal(format!("the tokens cannot be stored: {cause}")))?;
+                registry.save(&changed, &pruned).map_err(|cause| {
+                    api::Error::internal(format!("the tokens cannot be stored: {cause}"))
+                })?;
                 registry.current.send_replace(Snapshot::of(set));
             }
             Ok(changed)
         });
-        updated.await.map_err(|cause| api::Error::internal(cause.to_string()))?
+        updated
+            .await
+            .map_err(|cause| api::Error::internal(cause.to_string()))?
     }
 
     fn save(&self, changed: &[Record], pruned: &[String]) -> Result<(), store::Error> {
         kv::write(&*self.kv, |transaction| {
             for record in changed {
-                store::tokens::put(transaction, &record.token.id, &cluster_compat::go::json::to_vec(record))?;
+                store::tokens::put(
+                    transaction,
+                    &record.token.id,
+                    &cluster_compat::go::json::to_vec(record),
+                )?;
             }
-            pruned.iter().try_for_each(|id| store::tokens::remove(transaction, id))
+            pruned
+                .iter()
+                .try_for_each(|id| store::tokens::remove(transaction, id))
         })
     }
 }

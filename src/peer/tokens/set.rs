@@ -62,7 +62,12 @@ pub(super) fn issue(
         revoked_at: None,
     };
     (
-        Record { token, sha256: hash(&secret), created_by: creator.to_owned(), publish: publish.to_vec() },
+        Record {
+            token,
+            sha256: hash(&secret),
+            created_by: creator.to_owned(),
+            publish: publish.to_vec(),
+        },
         secret,
     )
 }
@@ -75,9 +80,14 @@ pub(crate) fn is_own_only(secret: &str) -> bool {
 /// Returns the names that the token of a verified secret is limited to publishing. The hash covers them, so the holder
 /// can neither change nor drop them.
 pub(crate) fn publishable_names(secret: &str) -> Vec<String> {
-    let Some(encoded) = encoded_names(secret).filter(|_| !is_own_only(secret)) else { return Vec::new() };
+    let Some(encoded) = encoded_names(secret).filter(|_| !is_own_only(secret)) else {
+        return Vec::new();
+    };
     let names = hex::decode(encoded).unwrap_or_default();
-    String::from_utf8_lossy(&names).split(',').map(str::to_owned).collect()
+    String::from_utf8_lossy(&names)
+        .split(',')
+        .map(str::to_owned)
+        .collect()
 }
 
 fn encoded_names(secret: &str) -> Option<&str> {
@@ -87,8 +97,12 @@ fn encoded_names(secret: &str) -> Option<&str> {
 /// Shortens a creator's name, and replaces the characters that JSON or a terminal would need to escape.
 fn plain_creator(creator: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.:@+ ".contains(c);
-    let chars = creator.char_indices().take_while(|(at, c)| at + c.len_utf8() <= MAX_CREATOR_BYTES);
-    chars.map(|(_, c)| if is_plain(c) { c } else { '_' }).collect()
+    let chars = creator
+        .char_indices()
+        .take_while(|(at, c)| at + c.len_utf8() <= MAX_CREATOR_BYTES);
+    chars
+        .map(|(_, c)| if is_plain(c) { c } else { '_' })
+        .collect()
 }
 
 /// Hashes a secret. A secret has 256 random bits, so a fast hash without a salt cannot be reversed.
@@ -100,15 +114,24 @@ fn hash(secret: &str) -> String {
         Some(_) => "publish:",
         None => "",
     };
-    hex::encode(Sha256::new().chain_update(domain).chain_update(secret).finalize())
+    hex::encode(
+        Sha256::new()
+            .chain_update(domain)
+            .chain_update(secret)
+            .finalize(),
+    )
 }
 
 fn is_obsolete(record: &Record, now: Time) -> bool {
-    record.token.expires_at.is_some_and(|at| at.add(RETENTION) < now)
+    record
+        .token
+        .expires_at
+        .is_some_and(|at| at.add(RETENTION) < now)
 }
 
 fn is_well_formed(Record { token, sha256, .. }: &Record) -> bool {
-    let is_hex = |text: &str, n_bytes: usize| hex::decode(text).is_ok_and(|bytes| bytes.len() == n_bytes);
+    let is_hex =
+        |text: &str, n_bytes: usize| hex::decode(text).is_ok_and(|bytes| bytes.len() == n_bytes);
     is_hex(&token.id, ID_BYTES) && is_hex(sha256, 32) && check_token_name(&token.name).is_ok()
 }
 
@@ -144,9 +167,14 @@ impl TokenSet {
             let has_capacity = self.0.len() < MAX_MERGED;
             match self.0.get_mut(&record.token.id) {
                 Some(existing) => {
-                    let revoked_at =
-                        existing.token.revoked_at.into_iter().chain(record.token.revoked_at).min();
-                    let learns_creator = existing.created_by.is_empty() && !record.created_by.is_empty();
+                    let revoked_at = existing
+                        .token
+                        .revoked_at
+                        .into_iter()
+                        .chain(record.token.revoked_at)
+                        .min();
+                    let learns_creator =
+                        existing.created_by.is_empty() && !record.created_by.is_empty();
                     if learns_creator {
                         existing.created_by = record.created_by;
                     }
@@ -171,7 +199,10 @@ impl TokenSet {
 
     /// Removes the records that expired long ago, and returns their ids.
     pub(super) fn prune(&mut self, now: Time) -> Vec<String> {
-        self.0.extract_if(.., |_, record| is_obsolete(record, now)).map(|(id, _)| id).collect()
+        self.0
+            .extract_if(.., |_, record| is_obsolete(record, now))
+            .map(|(id, _)| id)
+            .collect()
     }
 
     /// Returns a hash that is equal for sets with the same tokens and the same revocations.
@@ -217,23 +248,44 @@ mod tests {
         set.merge(vec![record.clone()], NOW);
         assert_eq!(set.find(&secret), Some(&record.token));
         let with_hash = format!("{TOKEN_PREFIX}{}_{}", record.token.id, record.sha256);
-        for wrong in [&secret[..secret.len() - 1], &format!("{secret}0"), &with_hash, TOKEN_PREFIX, ""] {
+        for wrong in [
+            &secret[..secret.len() - 1],
+            &format!("{secret}0"),
+            &with_hash,
+            TOKEN_PREFIX,
+            "",
+        ] {
             assert_eq!(set.find(wrong), None, "{wrong}");
         }
     }
 
     #[test]
     fn limit_of_a_publish_token_cannot_be_changed_and_earlier_releases_reject_the_token() {
-        let (request, names) =
-            (TokenRequest::parse("ci", "read", "").unwrap(), ["docs".into(), "a_b".into()]);
+        let (request, names) = (
+            TokenRequest::parse("ci", "read", "").unwrap(),
+            ["docs".into(), "a_b".into()],
+        );
         let (record, secret) = issue(&request, &names, "", [7; ID_BYTES + SECRET_BYTES], NOW);
         assert_ne!(record.sha256, hex::encode(Sha256::digest(&secret)));
         let mut set = TokenSet::default();
         // An earlier release has passed the record on.
-        set.merge(vec![Record { publish: Vec::new(), ..record.clone() }], NOW);
-        assert_eq!((set.find(&secret), &publishable_names(&secret)[..]), (Some(&record.token), &names[..]));
+        set.merge(
+            vec![Record {
+                publish: Vec::new(),
+                ..record.clone()
+            }],
+            NOW,
+        );
+        assert_eq!(
+            (set.find(&secret), &publishable_names(&secret)[..]),
+            (Some(&record.token), &names[..])
+        );
         let unlimited = secret.rsplit_once('_').unwrap().0;
-        for wrong in [unlimited, &format!("{unlimited}_"), &format!("{unlimited}_{}", hex::encode("blog"))] {
+        for wrong in [
+            unlimited,
+            &format!("{unlimited}_"),
+            &format!("{unlimited}_{}", hex::encode("blog")),
+        ] {
             assert_eq!(set.find(wrong), None, "{wrong}");
         }
         assert_eq!(set.merge(vec![record], NOW)[0].publish, names);
@@ -255,7 +307,10 @@ mod tests {
     #[test]
     fn creator_that_an_earlier_release_dropped_is_filled_in_but_never_replaced() {
         let (record, _) = issued(&mut StdRng::seed_from_u64(4), "");
-        let by = |creator: &str| Record { created_by: creator.to_owned(), ..record.clone() };
+        let by = |creator: &str| Record {
+            created_by: creator.to_owned(),
+            ..record.clone()
+        };
         let mut set = TokenSet::default();
         set.merge(vec![by("")], NOW);
         let learned = set.merge(vec![by(&format!("user:a\n{}", "ü".repeat(100)))], NOW);
@@ -304,10 +359,16 @@ mod tests {
                 sets[to].merge(records, NOW);
             }
             assert!(
-                sets.iter().all(|set| *set == sets[0] && set.digest() == sets[0].digest()),
+                sets.iter()
+                    .all(|set| *set == sets[0] && set.digest() == sets[0].digest()),
                 "seed {seed}"
             );
-            assert!(revoked_ids.iter().all(|id| !sets[0].get(id).unwrap().is_active(NOW)), "seed {seed}");
+            assert!(
+                revoked_ids
+                    .iter()
+                    .all(|id| !sets[0].get(id).unwrap().is_active(NOW)),
+                "seed {seed}"
+            );
         }
     }
 }

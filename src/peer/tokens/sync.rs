@@ -11,7 +11,9 @@ use anyhow::{Context as _, ensure};
 use base::task::Tasks;
 use cluster_compat::types::PeerId;
 use futures::io::BufReader;
-use futures::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, StreamExt as _, stream};
+use futures::{
+    AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, StreamExt as _, stream,
+};
 use net::{Admission, Network, PeerEvent, Quota, Stream};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -42,8 +44,14 @@ const REPEAT_EVERY: Duration = Duration::from_secs(300);
 const MAX_EXCHANGES: usize = 32;
 
 /// Limits on concurrent token exchanges that other peers initiate.
-const TRUSTED_QUOTA: Quota = Quota { per_peer: 2, total: 32 };
-const UNTRUSTED_QUOTA: Quota = Quota { per_peer: 1, total: 4 };
+const TRUSTED_QUOTA: Quota = Quota {
+    per_peer: 2,
+    total: 32,
+};
+const UNTRUSTED_QUOTA: Quota = Quota {
+    per_peer: 1,
+    total: 4,
+};
 
 const MAX_HELLO_BYTES: u64 = 4096;
 /// Maximum size of a message that carries the whole token set. A record takes at most about 400 bytes.
@@ -72,22 +80,34 @@ pub(super) struct NextExchange {
 
 impl Syncer {
     /// Spawns the tasks that respond to incoming exchanges and start outgoing ones.
-    pub(super) fn start(self: &Arc<Self>, mut streams: mpsc::Receiver<(PeerId, Stream)>, tasks: &Tasks) {
+    pub(super) fn start(
+        self: &Arc<Self>,
+        mut streams: mpsc::Receiver<(PeerId, Stream)>,
+        tasks: &Tasks,
+    ) {
         let syncer = Arc::clone(self);
         tasks.spawn_until_stopped("answering token exchanges", async move {
             let admission = Admission::new(TRUSTED_QUOTA, UNTRUSTED_QUOTA);
             let respond = async |(peer, stream)| {
                 let admitted = async {
-                    let _permit = admission.admit(peer, syncer.network.has_trusted_quota(&peer), 1).await;
+                    let _permit = admission
+                        .admit(peer, syncer.network.has_trusted_quota(&peer), 1)
+                        .await;
                     syncer.respond(peer, BufReader::new(stream)).await
                 };
-                if let Err(cause) = timeout(EXCHANGE_TIMEOUT, admitted).await.context("timed out").flatten() {
+                if let Err(cause) = timeout(EXCHANGE_TIMEOUT, admitted)
+                    .await
+                    .context("timed out")
+                    .flatten()
+                {
                     debug!(target: "cluster", "token exchange started by {peer}: {cause:#}");
                 }
             };
             // No concurrency limit is needed here, because the network layer limits the number of incoming streams that
             // can wait.
-            stream::poll_fn(|cx| streams.poll_recv(cx)).for_each_concurrent(None, respond).await;
+            stream::poll_fn(|cx| streams.poll_recv(cx))
+                .for_each_concurrent(None, respond)
+                .await;
         });
         // Exchanges with untrusted peers run in a separate task, so that they cannot delay the spread of a revocation
         // among trusted peers.
@@ -140,10 +160,14 @@ impl Syncer {
     pub(super) async fn publish(&self, limit: Duration) -> (usize, usize) {
         let peers = self.partners(true).await;
         let n_peers = peers.len();
-        let exchanges =
-            stream::iter(peers).map(|peer| self.exchange_with(peer)).buffer_unordered(MAX_EXCHANGES);
+        let exchanges = stream::iter(peers)
+            .map(|peer| self.exchange_with(peer))
+            .buffer_unordered(MAX_EXCHANGES);
         let in_time = exchanges.take_until(tokio::time::sleep(limit));
-        let n_stored = in_time.filter(|has_stored| std::future::ready(*has_stored)).count().await;
+        let n_stored = in_time
+            .filter(|has_stored| std::future::ready(*has_stored))
+            .count()
+            .await;
         (n_stored, n_peers - n_stored)
     }
 
@@ -154,10 +178,17 @@ impl Syncer {
             return Vec::new();
         }
         let connected = self.network.connected_peers();
-        let mut peers =
-            if is_trusted { self.consensus.peers().await.unwrap_or_default() } else { Vec::new() };
+        let mut peers = if is_trusted {
+            self.consensus.peers().await.unwrap_or_default()
+        } else {
+            Vec::new()
+        };
         peers.retain(|peer| *peer != self.network.local_peer() && !connected.contains(peer));
-        peers.extend(connected.into_iter().filter(|peer| self.network.speaks(peer, PROTOCOL)));
+        peers.extend(
+            connected
+                .into_iter()
+                .filter(|peer| self.network.speaks(peer, PROTOCOL)),
+        );
         peers.retain(|peer| self.consensus.is_trusted(peer) == is_trusted);
         peers
     }
@@ -172,19 +203,33 @@ impl Syncer {
             return false;
         }
         let backoff = next.map_or(FIRST_BACKOFF, |next| next.backoff);
-        schedule.insert(*peer, NextExchange { digest, at: now + EXCHANGE_TIMEOUT, backoff });
+        schedule.insert(
+            *peer,
+            NextExchange {
+                digest,
+                at: now + EXCHANGE_TIMEOUT,
+                backoff,
+            },
+        );
         true
     }
 
     /// Runs one exchange and schedules the next. Returns whether the other peer now has this peer's records.
     async fn exchange_with(&self, peer: PeerId) -> bool {
-        let exchanged = timeout(EXCHANGE_TIMEOUT, self.initiate(peer)).await.context("timed out").flatten();
+        let exchanged = timeout(EXCHANGE_TIMEOUT, self.initiate(peer))
+            .await
+            .context("timed out")
+            .flatten();
         let (mut schedule, has_succeeded) = (self.schedule.lock(), exchanged.is_ok());
         match (exchanged, schedule.get_mut(&peer)) {
             (Ok(digest), _) => {
                 schedule.insert(
                     peer,
-                    NextExchange { digest, at: Instant::now() + REPEAT_EVERY, backoff: FIRST_BACKOFF },
+                    NextExchange {
+                        digest,
+                        at: Instant::now() + REPEAT_EVERY,
+                        backoff: FIRST_BACKOFF,
+                    },
                 );
             }
             (Err(cause), next) => {
@@ -202,7 +247,14 @@ impl Syncer {
     async fn initiate(&self, peer: PeerId) -> anyhow::Result<String> {
         let mut stream = BufReader::new(self.network.open(peer, &[PROTOCOL]).await?.0);
         let digest = self.registry.snapshot().digest.clone();
-        send(&mut stream, &Hello { cluster: self.cluster.clone(), digest: digest.clone() }).await?;
+        send(
+            &mut stream,
+            &Hello {
+                cluster: self.cluster.clone(),
+                digest: digest.clone(),
+            },
+        )
+        .await?;
         let offer: Offer = receive(&mut stream, MAX_RECORDS_BYTES).await?;
         let is_equal = offer.records.is_none();
         if self.trusts(&peer).await {
@@ -220,13 +272,27 @@ impl Syncer {
 
     async fn respond(&self, peer: PeerId, mut stream: BufReader<Stream>) -> anyhow::Result<()> {
         let hello: Hello = receive(&mut stream, MAX_HELLO_BYTES).await?;
-        ensure!(hello.cluster == self.cluster, "it belongs to another cluster");
+        ensure!(
+            hello.cluster == self.cluster,
+            "it belongs to another cluster"
+        );
         let (snapshot, is_trusted) = (self.registry.snapshot(), self.trusts(&peer).await);
         let differs = hello.digest != snapshot.digest;
         let records = differs.then(|| snapshot.set.records().cloned().collect());
-        send(&mut stream, &Offer { records, wants_records: differs && is_trusted }).await?;
+        send(
+            &mut stream,
+            &Offer {
+                records,
+                wants_records: differs && is_trusted,
+            },
+        )
+        .await?;
         if is_trusted {
-            let records = if differs { receive(&mut stream, MAX_RECORDS_BYTES).await? } else { Vec::new() };
+            let records = if differs {
+                receive(&mut stream, MAX_RECORDS_BYTES).await?
+            } else {
+                Vec::new()
+            };
             self.merge(peer, records).await?;
             if differs {
                 send(&mut stream, &true).await?;
@@ -238,14 +304,23 @@ impl Syncer {
     /// Returns whether a peer's token records are accepted. Raft trusts every holder of the cluster secret, so in Raft
     /// mode the peer must also be a member.
     async fn trusts(&self, peer: &PeerId) -> bool {
-        let is_member = async || self.consensus.peers().await.is_ok_and(|members| members.contains(peer));
+        let is_member = async || {
+            self.consensus
+                .peers()
+                .await
+                .is_ok_and(|members| members.contains(peer))
+        };
         self.consensus.is_trusted(peer) && (!self.consensus.can_remove() || is_member().await)
     }
 
     async fn merge(&self, peer: PeerId, records: Vec<Record>) -> anyhow::Result<()> {
         if !records.is_empty() {
             for Record { token, .. } in self.registry.update(|_| Ok(records)).await? {
-                let change = if token.revoked_at.is_some() { "revocation of the token" } else { "token" };
+                let change = if token.revoked_at.is_some() {
+                    "revocation of the token"
+                } else {
+                    "token"
+                };
                 info!(target: "cluster", "received the {change} {} (scope {}) from {peer}", token.name, token.scope);
             }
         }
@@ -261,9 +336,15 @@ async fn send(stream: &mut BufReader<Stream>, message: &impl Serialize) -> anyho
     Ok(stream.flush().await?)
 }
 
-async fn receive<T: DeserializeOwned>(stream: &mut BufReader<Stream>, max_bytes: u64) -> anyhow::Result<T> {
+async fn receive<T: DeserializeOwned>(
+    stream: &mut BufReader<Stream>,
+    max_bytes: u64,
+) -> anyhow::Result<T> {
     let mut line = Vec::new();
     stream.take(max_bytes).read_until(b'\n', &mut line).await?;
-    ensure!(line.ends_with(b"\n"), "the message is incomplete, or longer than {max_bytes} bytes");
+    ensure!(
+        line.ends_with(b"\n"),
+        "the message is incomplete, or longer than {max_bytes} bytes"
+    );
     Ok(serde_json::from_slice(&line)?)
 }

@@ -34,7 +34,10 @@ pub fn decode_entry(message: &Bytes) -> Result<Entry, Error> {
             _ => {}
         }
     }
-    Ok(Entry { log_id: log_id.ok_or_else(|| malformed("an entry without a place".into()))?, payload })
+    Ok(Entry {
+        log_id: log_id.ok_or_else(|| malformed("an entry without a place".into()))?,
+        payload,
+    })
 }
 
 /// Encodes a vote.
@@ -48,7 +51,11 @@ pub fn encode_vote(vote: &Vote) -> Vec<u8> {
 /// Decodes a vote.
 pub fn decode_vote(message: &[u8]) -> Result<Vote, Error> {
     let (term, member, is_committed) = decode_leader_and_number(message)?;
-    Ok(if is_committed != 0 { Vote::new_committed(term, member) } else { Vote::new(term, member) })
+    Ok(if is_committed != 0 {
+        Vote::new_committed(term, member)
+    } else {
+        Vote::new(term, member)
+    })
 }
 
 /// Encodes a log id.
@@ -70,10 +77,14 @@ pub fn encode_membership(membership: &Membership) -> Vec<u8> {
     let mut out = Vec::new();
     for config in membership.get_joint_config() {
         let mut voters = Vec::new();
-        config.iter().for_each(|member| put_bytes(&mut voters, 1, &member.0.to_bytes()));
+        config
+            .iter()
+            .for_each(|member| put_bytes(&mut voters, 1, &member.0.to_bytes()));
         put_bytes(&mut out, 1, &voters);
     }
-    membership.nodes().for_each(|(member, _)| put_bytes(&mut out, 2, &member.0.to_bytes()));
+    membership
+        .nodes()
+        .for_each(|(member, _)| put_bytes(&mut out, 2, &member.0.to_bytes()));
     out
 }
 
@@ -104,7 +115,8 @@ pub fn decode_membership(message: &[u8]) -> Result<Membership, Error> {
 
 pub(super) fn decode_member(bytes: &[u8]) -> Result<Member, Error> {
     let peer = PeerId::from_bytes(bytes);
-    peer.map(Member).map_err(|cause| malformed(format!("{} is no peer id: {cause}", hex::encode(bytes))))
+    peer.map(Member)
+        .map_err(|cause| malformed(format!("{} is no peer id: {cause}", hex::encode(bytes))))
 }
 
 fn put_leader(out: &mut Vec<u8>, term: u64, member: &Member) {

@@ -18,7 +18,12 @@ pub fn encode_request(number: u64, request: &Request) -> Vec<u8> {
     put_number_if_any(&mut out, 1, number);
     let mut body = Vec::new();
     let field = match request {
-        Request::Append { vote, previous, committed, entries } => {
+        Request::Append {
+            vote,
+            previous,
+            committed,
+            entries,
+        } => {
             put_vote(&mut body, 1, vote);
             put_log_id(&mut body, 2, previous.as_ref());
             put_log_id(&mut body, 3, committed.as_ref());
@@ -63,7 +68,10 @@ pub fn decode_request(frame: &Bytes) -> Result<(u64, Request), Error> {
     let body_fields = BodyFields::read(&body)?;
     let request = match kind {
         2 => {
-            let entries = body_fields.repeated.iter().map(|bytes| decode_entry(&body.slice_ref(bytes)));
+            let entries = body_fields
+                .repeated
+                .iter()
+                .map(|bytes| decode_entry(&body.slice_ref(bytes)));
             Request::Append {
                 vote: body_fields.vote()?,
                 previous: body_fields.log_id(2)?,
@@ -71,15 +79,32 @@ pub fn decode_request(frame: &Bytes) -> Result<(u64, Request), Error> {
                 entries: entries.collect::<Result<_, _>>()?,
             }
         }
-        3 => Request::Vote { vote: body_fields.vote()?, last: body_fields.log_id(2)? },
-        4 => Request::Probe { last: body_fields.log_id(2)? },
+        3 => Request::Vote {
+            vote: body_fields.vote()?,
+            last: body_fields.log_id(2)?,
+        },
+        4 => Request::Probe {
+            last: body_fields.log_id(2)?,
+        },
         5 => Request::Propose(Batch(body.clone())),
-        6 => Request::Members { peer: body_fields.peer()?, is_removal: body_fields.number(2) != 0 },
+        6 => Request::Members {
+            peer: body_fields.peer()?,
+            is_removal: body_fields.number(2) != 0,
+        },
         7 => Request::ReadIndex,
         8 => Request::Lags,
         9 => Request::Replace {
-            read: body_fields.repeated.iter().map(|bytes| bytes.to_vec()).collect(),
-            pins: Batch(body_fields.bytes(1).map(|pins| body.slice_ref(pins)).unwrap_or_default()),
+            read: body_fields
+                .repeated
+                .iter()
+                .map(|bytes| bytes.to_vec())
+                .collect(),
+            pins: Batch(
+                body_fields
+                    .bytes(1)
+                    .map(|pins| body.slice_ref(pins))
+                    .unwrap_or_default(),
+            ),
         },
         other => return Err(malformed(format!("unknown request {other}"))),
     };
@@ -98,13 +123,21 @@ pub fn encode_reply(number: u64, reply: &Reply) -> Vec<u8> {
             put_vote(&mut body, 1, vote);
             4
         }
-        Reply::Voted { vote, is_granted, last } => {
+        Reply::Voted {
+            vote,
+            is_granted,
+            last,
+        } => {
             put_vote(&mut body, 1, vote);
             put_log_id(&mut body, 2, last.as_ref());
             put_number_if_any(&mut body, 3, u64::from(*is_granted));
             5
         }
-        Reply::Probed { is_welcome, is_member, known_by } => {
+        Reply::Probed {
+            is_welcome,
+            is_member,
+            known_by,
+        } => {
             put_number_if_any(&mut body, 1, u64::from(*is_welcome));
             put_number_if_any(&mut body, 2, u64::from(*is_member));
             put_number_if_any(&mut body, 3, *known_by);
@@ -127,7 +160,11 @@ pub fn encode_reply(number: u64, reply: &Reply) -> Vec<u8> {
         }
         Reply::Lags(lags) => {
             for (peer, lag) in lags {
-                put_bytes(&mut body, 4, &[&lag.to_be_bytes()[..], &peer.to_bytes()].concat());
+                put_bytes(
+                    &mut body,
+                    4,
+                    &[&lag.to_be_bytes()[..], &peer.to_bytes()].concat(),
+                );
             }
             11
         }
@@ -161,19 +198,31 @@ pub fn decode_reply(frame: &Bytes) -> Result<(u64, Reply), Error> {
         },
         7 => Reply::Index(body_fields.number(1)),
         8 => Reply::Done,
-        9 => Reply::NotLeader(if body_fields.bytes(1).is_some() { Some(body_fields.peer()?) } else { None }),
-        10 => Reply::Failed(String::from_utf8_lossy(body_fields.bytes(1).unwrap_or_default()).into_owned()),
+        9 => Reply::NotLeader(if body_fields.bytes(1).is_some() {
+            Some(body_fields.peer()?)
+        } else {
+            None
+        }),
+        10 => Reply::Failed(
+            String::from_utf8_lossy(body_fields.bytes(1).unwrap_or_default()).into_owned(),
+        ),
         11 => {
             let lags = body_fields.repeated.iter().map(|row| {
-                let (lag, peer) =
-                    row.split_first_chunk::<8>().ok_or_else(|| malformed("a cut lag".into()))?;
+                let (lag, peer) = row
+                    .split_first_chunk::<8>()
+                    .ok_or_else(|| malformed("a cut lag".into()))?;
                 Ok((decode_member(peer)?.0, u64::from_be_bytes(*lag)))
             });
             Reply::Lags(lags.collect::<Result<_, Error>>()?)
         }
-        12 => {
-            Reply::Replaced(body_fields.bytes(1).unwrap_or_default().iter().map(|byte| *byte != 0).collect())
-        }
+        12 => Reply::Replaced(
+            body_fields
+                .bytes(1)
+                .unwrap_or_default()
+                .iter()
+                .map(|byte| *byte != 0)
+                .collect(),
+        ),
         other => return Err(malformed(format!("unknown reply {other}"))),
     };
     Ok((number, reply))
@@ -185,7 +234,11 @@ pub fn encode_snapshot_header(header: &SnapshotHeader) -> Vec<u8> {
     put_vote(&mut out, 1, &header.vote);
     put_log_id(&mut out, 2, Some(&header.last));
     put_log_id(&mut out, 3, header.membership.log_id().as_ref());
-    put_bytes(&mut out, 5, &encode_membership(header.membership.membership()));
+    put_bytes(
+        &mut out,
+        5,
+        &encode_membership(header.membership.membership()),
+    );
     let mut recent = Vec::with_capacity(header.recent.len() * 24);
     for (index, id) in &header.recent {
         recent.extend_from_slice(&index.to_be_bytes());
@@ -201,12 +254,18 @@ pub fn encode_snapshot_header(header: &SnapshotHeader) -> Vec<u8> {
 /// Decodes a snapshot header.
 pub fn decode_snapshot_header(message: &[u8]) -> Result<SnapshotHeader, Error> {
     let body_fields = BodyFields::read(message)?;
-    let last = body_fields.log_id(2)?.ok_or_else(|| malformed("a snapshot of nothing".into()))?;
+    let last = body_fields
+        .log_id(2)?
+        .ok_or_else(|| malformed("a snapshot of nothing".into()))?;
     let membership = decode_membership(body_fields.bytes(5).unwrap_or_default())?;
-    let recent = body_fields.bytes(6).unwrap_or_default().chunks_exact(24).filter_map(|row| {
-        let (index, id) = row.split_first_chunk::<8>()?;
-        Some((u64::from_be_bytes(*index), id.try_into().ok()?))
-    });
+    let recent = body_fields
+        .bytes(6)
+        .unwrap_or_default()
+        .chunks_exact(24)
+        .filter_map(|row| {
+            let (index, id) = row.split_first_chunk::<8>()?;
+            Some((u64::from_be_bytes(*index), id.try_into().ok()?))
+        });
     Ok(SnapshotHeader {
         vote: body_fields.vote()?,
         last,
@@ -265,7 +324,10 @@ struct BodyFields<'a> {
 
 impl<'a> BodyFields<'a> {
     fn read(body: &'a [u8]) -> Result<Self, Error> {
-        let mut body_fields = Self { values: [None; MAX_FIELD + 1], repeated: Vec::new() };
+        let mut body_fields = Self {
+            values: [None; MAX_FIELD + 1],
+            repeated: Vec::new(),
+        };
         let mut fields = Fields::new(body);
         while let Some((field, value)) = fields.next()? {
             match value {
@@ -295,7 +357,10 @@ impl<'a> BodyFields<'a> {
     }
 
     fn vote(&self) -> Result<Vote, Error> {
-        decode_vote(self.bytes(1).ok_or_else(|| malformed("a message without a vote".into()))?)
+        decode_vote(
+            self.bytes(1)
+                .ok_or_else(|| malformed("a message without a vote".into()))?,
+        )
     }
 
     fn log_id(&self, field: usize) -> Result<Option<LogId>, Error> {

@@ -30,7 +30,9 @@ pub use self::messages::{
     decode_reply, decode_request, decode_row, decode_snapshot_header, encode_reply, encode_request,
     encode_row, encode_snapshot_header,
 };
-pub use self::status::{ClusterIdentity, ClusterView, Offer, Origin, STARTING, STATUS_PROTOCOL, Status};
+pub use self::status::{
+    ClusterIdentity, ClusterView, Offer, Origin, STARTING, STATUS_PROTOCOL, Status,
+};
 
 /// Protocol id of the stream that carries Raft requests and replies.
 pub const PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.0.0";
@@ -200,7 +202,11 @@ pub struct Condition(Vec<u8>);
 impl Condition {
     /// Returns the condition that a pin is stored with these bytes, or is absent.
     pub fn of(stored: Option<&[u8]>) -> Self {
-        Self(stored.map(|bytes| wire::crdt_pb::node_cid(bytes).hash().digest().to_vec()).unwrap_or_default())
+        Self(
+            stored
+                .map(|bytes| wire::crdt_pb::node_cid(bytes).hash().digest().to_vec())
+                .unwrap_or_default(),
+        )
     }
 }
 
@@ -237,12 +243,17 @@ impl Batch {
         while let Some(field) = fields.next()? {
             match field {
                 (1, Value::Bytes(bytes)) => {
-                    id = bytes.try_into().map_err(|_| malformed("a batch with an odd id".into()))?;
+                    id = bytes
+                        .try_into()
+                        .map_err(|_| malformed("a batch with an odd id".into()))?;
                 }
                 (2, Value::Varint(number)) => base = number,
-                (3, Value::Bytes(bytes)) => changes.push(Change::Pin(Box::new(wire::pin::decode(bytes)?))),
+                (3, Value::Bytes(bytes)) => {
+                    changes.push(Change::Pin(Box::new(wire::pin::decode(bytes)?)))
+                }
                 (4, Value::Bytes(bytes)) => {
-                    let cid = parse_cid(bytes).ok_or_else(|| malformed("an unpin of no CID".into()))?;
+                    let cid =
+                        parse_cid(bytes).ok_or_else(|| malformed("an unpin of no CID".into()))?;
                     changes.push(Change::Unpin(cid));
                 }
                 (5, Value::Bytes(bytes)) => changes.push(Change::Forget(decode_member(bytes)?.0)),

@@ -40,15 +40,23 @@ impl ClusterIdentity {
 
     /// Encodes the identity as the digest of the cluster's initial state, followed by the cluster id if there is one.
     pub fn encode(&self) -> Vec<u8> {
-        self.origin.into_iter().chain(self.id.into_iter().flatten()).collect()
+        self.origin
+            .into_iter()
+            .chain(self.id.into_iter().flatten())
+            .collect()
     }
 
     /// Decodes the output of [`ClusterIdentity::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let invalid = || malformed(format!("a cluster identity of {} bytes", bytes.len()));
         let (origin, id) = bytes.split_first_chunk().ok_or_else(invalid)?;
-        let id = (!id.is_empty()).then(|| id.try_into().map_err(|_| invalid())).transpose()?;
-        Ok(Self { origin: *origin, id })
+        let id = (!id.is_empty())
+            .then(|| id.try_into().map_err(|_| invalid()))
+            .transpose()?;
+        Ok(Self {
+            origin: *origin,
+            id,
+        })
     }
 }
 
@@ -56,7 +64,11 @@ impl fmt::Display for ClusterIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.id {
             Some(id) => write!(f, "cluster {}", hex::encode(id)),
-            None => write!(f, "the new cluster with origin {}", hex::encode(self.origin)),
+            None => write!(
+                f,
+                "the new cluster with origin {}",
+                hex::encode(self.origin)
+            ),
         }
     }
 }
@@ -148,29 +160,48 @@ impl Status {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
-            Self::Empty { former_members, would_found } => {
-                former_members.iter().for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
-                would_found.iter().for_each(|origin| put_bytes(&mut out, 10, origin));
+            Self::Empty {
+                former_members,
+                would_found,
+            } => {
+                former_members
+                    .iter()
+                    .for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
+                would_found
+                    .iter()
+                    .for_each(|origin| put_bytes(&mut out, 10, origin));
             }
             Self::Member(view) => {
                 put_bytes(&mut out, 1, &view.cluster.encode());
-                view.members.iter().for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
+                view.members
+                    .iter()
+                    .for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
                 put_log_id(&mut out, 3, Some(&view.members_at));
                 put_log_id(&mut out, 4, Some(&view.last));
                 put_number_if_any(&mut out, 5, view.n_pins);
-                view.leader.iter().for_each(|peer| put_bytes(&mut out, 6, &peer.to_bytes()));
-                view.requester_incarnation.iter().for_each(|id| put_bytes(&mut out, 7, id));
+                view.leader
+                    .iter()
+                    .for_each(|peer| put_bytes(&mut out, 6, &peer.to_bytes()));
+                view.requester_incarnation
+                    .iter()
+                    .for_each(|id| put_bytes(&mut out, 7, id));
                 put_log_id(&mut out, 8, Some(&view.requester_seen_at));
                 put_number_if_any(&mut out, 9, view.is_requester_running.into());
                 put_number_if_any(&mut out, 11, view.invites_requester.into());
                 put_number_if_any(&mut out, 12, view.is_imported.into());
             }
             Self::Offer(offer) => {
-                offer.members.iter().for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
+                offer
+                    .members
+                    .iter()
+                    .for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
                 let mut fields = Vec::new();
                 put_number_if_any(&mut fields, 1, offer.term);
                 put_number_if_any(&mut fields, 2, offer.index);
-                offer.supports.iter().for_each(|peer| put_bytes(&mut fields, 3, &peer.to_bytes()));
+                offer
+                    .supports
+                    .iter()
+                    .for_each(|peer| put_bytes(&mut fields, 3, &peer.to_bytes()));
                 put_number_if_any(&mut fields, 4, offer.is_founding.into());
                 put_bytes(&mut out, 13, &fields);
             }
@@ -193,7 +224,9 @@ impl Status {
                 (7, Value::Bytes(bytes)) => view.requester_incarnation = Some(bytes.to_vec()),
                 (8, Value::Bytes(bytes)) => view.requester_seen_at = decode_log_id(bytes)?,
                 (9, Value::Varint(number)) => view.is_requester_running = number != 0,
-                (10, Value::Bytes(bytes)) => would_found = Some(ClusterIdentity::decode(bytes)?.origin),
+                (10, Value::Bytes(bytes)) => {
+                    would_found = Some(ClusterIdentity::decode(bytes)?.origin)
+                }
                 (11, Value::Varint(number)) => view.invites_requester = number != 0,
                 (12, Value::Varint(number)) => view.is_imported = number != 0,
                 (13, Value::Bytes(bytes)) => offer = Some(Offer::decode(bytes)?),
@@ -202,8 +235,14 @@ impl Status {
         }
         Ok(match (cluster, offer) {
             (Some(cluster), _) => Self::Member(Box::new(ClusterView { cluster, ..view })),
-            (None, Some(offer)) => Self::Offer(Offer { members: view.members, ..offer }),
-            (None, None) => Self::Empty { former_members: view.members, would_found },
+            (None, Some(offer)) => Self::Offer(Offer {
+                members: view.members,
+                ..offer
+            }),
+            (None, None) => Self::Empty {
+                former_members: view.members,
+                would_found,
+            },
         })
     }
 }
@@ -223,7 +262,9 @@ mod tests {
     }
 
     fn random_status(rng: &mut StdRng) -> Status {
-        let members: Vec<PeerId> = (0..rng.random_range(0..4)).map(|_| random_peer(rng)).collect();
+        let members: Vec<PeerId> = (0..rng.random_range(0..4))
+            .map(|_| random_peer(rng))
+            .collect();
         if rng.random() {
             return Status::Empty {
                 former_members: members,
@@ -231,20 +272,38 @@ mod tests {
             };
         }
         if rng.random() {
-            let (term, index, supports) = (rng.random_range(0..2), rng.random(), members.first().copied());
-            return Status::Offer(Offer { term, index, members, supports, is_founding: rng.random() });
+            let (term, index, supports) = (
+                rng.random_range(0..2),
+                rng.random(),
+                members.first().copied(),
+            );
+            return Status::Offer(Offer {
+                term,
+                index,
+                members,
+                supports,
+                is_founding: rng.random(),
+            });
         }
         let [members_at, last, requester_seen_at] = [(); 3].map(|()| {
-            LogId::new(CommittedLeaderId::new(rng.random(), Member(random_peer(rng))), rng.random())
+            LogId::new(
+                CommittedLeaderId::new(rng.random(), Member(random_peer(rng))),
+                rng.random(),
+            )
         });
         Status::Member(Box::new(ClusterView {
-            cluster: ClusterIdentity { origin: rng.random(), id: rng.random::<bool>().then(|| rng.random()) },
+            cluster: ClusterIdentity {
+                origin: rng.random(),
+                id: rng.random::<bool>().then(|| rng.random()),
+            },
             leader: members.first().copied(),
             members,
             members_at,
             last,
             n_pins: rng.random(),
-            requester_incarnation: rng.random::<bool>().then(|| rng.random::<[u8; 16]>().to_vec()),
+            requester_incarnation: rng
+                .random::<bool>()
+                .then(|| rng.random::<[u8; 16]>().to_vec()),
             requester_seen_at,
             is_requester_running: rng.random(),
             invites_requester: rng.random(),

@@ -21,7 +21,10 @@ fn membership() -> Membership {
 }
 
 fn pin() -> Pin {
-    let options = PinOptions { name: "name".into(), ..PinOptions::default() };
+    let options = PinOptions {
+        name: "name".into(),
+        ..PinOptions::default()
+    };
     Pin::with_options(node_cid(b"pin"), options)
 }
 
@@ -40,31 +43,60 @@ fn batch() -> Batch {
 
 fn entries() -> Vec<Entry> {
     vec![
-        Entry { log_id: LogId::default(), payload: Payload::Membership(membership()) },
-        Entry { log_id: log_id(1, 1, 1), payload: Payload::Blank },
-        Entry { log_id: log_id(300, 2, u64::MAX), payload: Payload::Batch(batch()) },
+        Entry {
+            log_id: LogId::default(),
+            payload: Payload::Membership(membership()),
+        },
+        Entry {
+            log_id: log_id(1, 1, 1),
+            payload: Payload::Blank,
+        },
+        Entry {
+            log_id: log_id(300, 2, u64::MAX),
+            payload: Payload::Batch(batch()),
+        },
     ]
 }
 
 fn requests() -> Vec<Request> {
     let vote = Vote::new_committed(5, member(1));
     vec![
-        Request::Append { vote, previous: None, committed: None, entries: vec![] },
+        Request::Append {
+            vote,
+            previous: None,
+            committed: None,
+            entries: vec![],
+        },
         Request::Append {
             vote,
             previous: Some(log_id(1, 1, 8)),
             committed: Some(log_id(1, 1, 7)),
             entries: entries(),
         },
-        Request::Vote { vote: Vote::new(6, member(2)), last: Some(log_id(5, 1, 9)) },
+        Request::Vote {
+            vote: Vote::new(6, member(2)),
+            last: Some(log_id(5, 1, 9)),
+        },
         Request::Probe { last: None },
         Request::Propose(batch()),
-        Request::Members { peer: member(3).0, is_removal: true },
-        Request::Members { peer: member(3).0, is_removal: false },
+        Request::Members {
+            peer: member(3).0,
+            is_removal: true,
+        },
+        Request::Members {
+            peer: member(3).0,
+            is_removal: false,
+        },
         Request::ReadIndex,
         Request::Lags,
-        Request::Replace { read: vec![], pins: BatchWriter::default().finish(&BatchId::default(), 0) },
-        Request::Replace { read: vec![b"was".to_vec(), vec![]], pins: batch() },
+        Request::Replace {
+            read: vec![],
+            pins: BatchWriter::default().finish(&BatchId::default(), 0),
+        },
+        Request::Replace {
+            read: vec![b"was".to_vec(), vec![]],
+            pins: batch(),
+        },
     ]
 }
 
@@ -74,8 +106,16 @@ fn replies() -> Vec<Reply> {
         Reply::Appended,
         Reply::Conflict,
         Reply::HigherVote(vote),
-        Reply::Voted { vote, is_granted: true, last: Some(log_id(2, 2, 2)) },
-        Reply::Probed { is_welcome: true, is_member: false, known_by: 12 },
+        Reply::Voted {
+            vote,
+            is_granted: true,
+            last: Some(log_id(2, 2, 2)),
+        },
+        Reply::Probed {
+            is_welcome: true,
+            is_member: false,
+            known_by: 12,
+        },
         Reply::Index(77),
         Reply::Done,
         Reply::NotLeader(None),
@@ -103,7 +143,9 @@ fn requests_and_replies_round_trip() {
 fn batch_round_trips() {
     let (id, base, changes) = batch().read().unwrap();
     assert_eq!((id, base, changes.len()), ([7; 16], 300, 3));
-    assert!(matches!(&changes[0], Change::Pin(read) if read.options.name == "name" && read.cid == pin().cid));
+    assert!(
+        matches!(&changes[0], Change::Pin(read) if read.options.name == "name" && read.cid == pin().cid)
+    );
     assert!(matches!(&changes[1], Change::Unpin(cid) if *cid == node_cid(b"gone")));
     assert!(matches!(&changes[2], Change::Forget(peer) if *peer == member(9).0));
 }
@@ -117,7 +159,10 @@ fn snapshot_header_round_trips() {
         recent: vec![(998, [1; 16]), (999, [2; 16])],
         first: Some([3; 16]),
     };
-    assert_eq!(decode_snapshot_header(&encode_snapshot_header(&header)).unwrap(), header);
+    assert_eq!(
+        decode_snapshot_header(&encode_snapshot_header(&header)).unwrap(),
+        header
+    );
 }
 
 /// The expected bytes follow the snapshot row format of the `dsstate` package in ipfs-cluster 1.1.6.
@@ -125,7 +170,10 @@ fn snapshot_header_round_trips() {
 fn snapshot_rows_match_the_go_encoding() {
     let row = encode_row(b"/CIQAAA", &[0x0a, 0x02, 0x01, 0x02]);
     assert_eq!(hex::encode(&row), "82a16ba6434951414141a176a40a020102");
-    assert_eq!(decode_row(&row).unwrap(), (b"/CIQAAA".to_vec(), vec![0x0a, 0x02, 0x01, 0x02]));
+    assert_eq!(
+        decode_row(&row).unwrap(),
+        (b"/CIQAAA".to_vec(), vec![0x0a, 0x02, 0x01, 0x02])
+    );
 }
 
 #[test]

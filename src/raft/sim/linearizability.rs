@@ -46,8 +46,15 @@ pub(super) fn is_linearizable(calls: &[Call]) -> bool {
         }
         let open = |i: &usize| done & (1 << i) == 0;
         // A call can be linearized next only if it started before every remaining call ended.
-        let first_end = (0..calls.len()).filter(open).filter_map(|i| calls[i].end).min().unwrap_or(u64::MAX);
-        for i in (0..calls.len()).filter(open).filter(|i| calls[*i].begin <= first_end) {
+        let first_end = (0..calls.len())
+            .filter(open)
+            .filter_map(|i| calls[i].end)
+            .min()
+            .unwrap_or(u64::MAX);
+        for i in (0..calls.len())
+            .filter(open)
+            .filter(|i| calls[*i].begin <= first_end)
+        {
             match calls[i].action {
                 Action::Write(written) => next.push((done | 1 << i, written)),
                 Action::Read(read) if read == value => next.push((done | 1 << i, value)),
@@ -60,7 +67,9 @@ pub(super) fn is_linearizable(calls: &[Call]) -> bool {
 }
 
 fn bits(calls: &[Call], is_set: impl Fn(&Call) -> bool) -> u128 {
-    (0..calls.len()).filter(|i| is_set(&calls[*i])).fold(0, |bits, i| bits | 1 << i)
+    (0..calls.len())
+        .filter(|i| is_set(&calls[*i]))
+        .fold(0, |bits, i| bits | 1 << i)
 }
 
 #[cfg(test)]
@@ -69,18 +78,37 @@ mod tests {
     use super::*;
 
     fn history(calls: &[(u64, Option<u64>, Action)]) -> Vec<Call> {
-        calls.iter().map(|(begin, end, action)| Call { begin: *begin, end: *end, action: *action }).collect()
+        calls
+            .iter()
+            .map(|(begin, end, action)| Call {
+                begin: *begin,
+                end: *end,
+                action: *action,
+            })
+            .collect()
     }
 
     #[test]
     fn checker_accepts_only_linearizable_histories() {
         let possible = [
             history(&[]),
-            history(&[(0, Some(1), Read(None)), (2, Some(3), Write(Some(1))), (4, Some(5), Read(Some(1)))]),
+            history(&[
+                (0, Some(1), Read(None)),
+                (2, Some(3), Write(Some(1))),
+                (4, Some(5), Read(Some(1))),
+            ]),
             // Reads that are concurrent with a write may see the old or the new value.
-            history(&[(0, Some(9), Write(Some(1))), (1, Some(8), Read(None)), (1, Some(8), Read(Some(1)))]),
+            history(&[
+                (0, Some(9), Write(Some(1))),
+                (1, Some(8), Read(None)),
+                (1, Some(8), Read(Some(1))),
+            ]),
             // A failed write may take effect late, or never.
-            history(&[(0, None, Write(Some(1))), (5, Some(6), Read(None)), (7, Some(8), Read(Some(1)))]),
+            history(&[
+                (0, None, Write(Some(1))),
+                (5, Some(6), Read(None)),
+                (7, Some(8), Read(Some(1))),
+            ]),
             history(&[(0, None, Write(Some(1))), (5, Some(6), Read(None))]),
         ];
         for calls in possible {
@@ -104,8 +132,22 @@ mod tests {
             ]),
             // Two parties both extend the pin that they have read, so one claim is lost.
             history(&[
-                (0, Some(3), Swap { from: None, to: Some(1) }),
-                (1, Some(2), Swap { from: None, to: Some(2) }),
+                (
+                    0,
+                    Some(3),
+                    Swap {
+                        from: None,
+                        to: Some(1),
+                    },
+                ),
+                (
+                    1,
+                    Some(2),
+                    Swap {
+                        from: None,
+                        to: Some(2),
+                    },
+                ),
             ]),
             // A read returns a value that no client wrote.
             history(&[(0, Some(1), Read(Some(7)))]),

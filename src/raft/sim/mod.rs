@@ -87,14 +87,19 @@ impl History {
 }
 
 fn value_of(raft: &Raft, cid: &Cid) -> Value {
-    raft.pinset().get(cid).unwrap().map(|pin| pin.options.name.parse().unwrap())
+    raft.pinset()
+        .get(cid)
+        .unwrap()
+        .map(|pin| pin.options.name.parse().unwrap())
 }
 
 /// Runs one client, which reads, pins, unpins and claims on random members until the time `until`.
 async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Option<Bug>) {
     while Instant::now() < until {
         sleep(Duration::from_millis(20) + random_duration(Duration::from_millis(500))).await;
-        let Some(raft) = handles.lock().unwrap()[random_below(N_NODES)].clone() else { continue };
+        let Some(raft) = handles.lock().unwrap()[random_below(N_NODES)].clone() else {
+            continue;
+        };
         let key = random_below(N_PINS as usize) as u64;
         if history.calls.lock().unwrap()[key as usize].len() + N_NODES + N_CLIENTS >= MAX_CALLS {
             continue;
@@ -104,22 +109,39 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
             let is_confirmed = if bug == Some(Bug::StaleRead) {
                 raft.local.metrics().state.is_leader()
             } else {
-                matches!(timeout(CLIENT_TIMEOUT, raft.read_barrier()).await, Ok(Ok(())))
+                matches!(
+                    timeout(CLIENT_TIMEOUT, raft.read_barrier()).await,
+                    Ok(Ok(()))
+                )
             };
             if is_confirmed {
                 let action = Action::Read(value_of(&raft, &cid(key)));
-                history.add(key, Call { begin, end: Some(history.now()), action });
+                history.add(
+                    key,
+                    Call {
+                        begin,
+                        end: Some(history.now()),
+                        action,
+                    },
+                );
             }
             continue;
         }
         let value = with_probability(0.7).then_some(begin as u32);
         let name = value.map(|value| value.to_string()).unwrap_or_default();
-        let changed = Pin { timestamp: Time::ZERO, ..pin(key, &name) };
+        let changed = Pin {
+            timestamp: Time::ZERO,
+            ..pin(key, &name)
+        };
         // A claim is added to the pin that this member has, which may be stale.
         let is_claim = with_probability(0.5);
         let read = raft.pinset().stored(&cid(key)).unwrap();
         let from = value_of(&raft, &cid(key));
-        let action = if is_claim { Action::Swap { from, to: value } } else { Action::Write(value) };
+        let action = if is_claim {
+            Action::Swap { from, to: value }
+        } else {
+            Action::Write(value)
+        };
         let written = async {
             match value {
                 _ if is_claim => raft.log_if(read.as_ref(), changed, value.is_none()).await,
@@ -128,16 +150,22 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
             }
         };
         // Some clients wait long enough to receive the member's own error instead of timing out first.
-        let end =
-            match timeout(if with_probability(0.2) { CONVERGENCE_TIMEOUT } else { CLIENT_TIMEOUT }, written)
-                .await
-            {
-                Ok(Ok(true)) => Some(history.now()),
-                // A write reported as not applied is left out of the history, so any read of its value is a violation.
-                Ok(Ok(false)) => continue,
-                Ok(Err(error)) if error.to_string().ends_with(NOT_APPLIED) => continue,
-                Ok(Err(_)) | Err(_) => None,
-            };
+        let end = match timeout(
+            if with_probability(0.2) {
+                CONVERGENCE_TIMEOUT
+            } else {
+                CLIENT_TIMEOUT
+            },
+            written,
+        )
+        .await
+        {
+            Ok(Ok(true)) => Some(history.now()),
+            // A write reported as not applied is left out of the history, so any read of its value is a violation.
+            Ok(Ok(false)) => continue,
+            Ok(Err(error)) if error.to_string().ends_with(NOT_APPLIED) => continue,
+            Ok(Err(_)) | Err(_) => None,
+        };
         history.add(key, Call { begin, end, action });
     }
 }
@@ -165,8 +193,14 @@ async fn inject_fault(world: &mut World) {
         7 => world.net.heal(),
         8 => tokio::time::advance(Duration::from_millis(random_below(3000) as u64)).await,
         9 => {
-            world.net.is_lossy.store(with_probability(0.7), Ordering::Relaxed);
-            world.net.is_silent.store(with_probability(0.5), Ordering::Relaxed);
+            world
+                .net
+                .is_lossy
+                .store(with_probability(0.7), Ordering::Relaxed);
+            world
+                .net
+                .is_silent
+                .store(with_probability(0.5), Ordering::Relaxed);
         }
         10 => flip_partition(world, n).await,
         11 => lose_power(world).await,
@@ -198,7 +232,11 @@ async fn flip_partition(world: &mut World, mover: usize) {
     for round in 0..4 {
         world.net.heal();
         let unreachable_half = if round % 2 == 0 { halves.1 } else { halves.0 };
-        for (one, other) in halves.0.iter().flat_map(|one| halves.1.iter().map(move |other| (*one, *other))) {
+        for (one, other) in halves
+            .0
+            .iter()
+            .flat_map(|one| halves.1.iter().map(move |other| (*one, *other)))
+        {
             world.cut(one, other, true);
             world.cut(other, one, true);
         }
@@ -220,12 +258,17 @@ async fn flip_partition(world: &mut World, mover: usize) {
 async fn change_members(world: &mut World, n: usize) {
     let peer = world.nodes[n].peer;
     let other = (n + 1 + random_below(N_NODES - 1)) % N_NODES;
-    let Some(raft) = world.handles.lock().unwrap()[other].clone() else { return };
+    let Some(raft) = world.handles.lock().unwrap()[other].clone() else {
+        return;
+    };
     if world.nodes[n].is_blank {
         world.nodes[n].is_blank = false;
         world.launch(n, true).await;
         let _ = timeout(Duration::from_secs(6), raft.add_peer(peer)).await;
-    } else if matches!(timeout(Duration::from_secs(4), raft.rm_peer(peer)).await, Ok(Ok(()))) {
+    } else if matches!(
+        timeout(Duration::from_secs(4), raft.rm_peer(peer)).await,
+        Ok(Ok(()))
+    ) {
         world.wipe(n).await;
     }
 }
@@ -233,12 +276,17 @@ async fn change_members(world: &mut World, n: usize) {
 /// Runs one history. The error describes the violation.
 async fn run(bug: Option<Bug>) -> Result<(), String> {
     let mut world = World::start(N_NODES, 3 + random_below(3), bug).await;
-    let history =
-        Arc::new(History { clock: AtomicU64::new(1), calls: Mutex::new(vec![Vec::new(); N_PINS as usize]) });
+    let history = Arc::new(History {
+        clock: AtomicU64::new(1),
+        calls: Mutex::new(vec![Vec::new(); N_PINS as usize]),
+    });
     let until = Instant::now() + FAULT_DURATION;
     let clients = base::task::Tasks::new();
     for _ in 0..N_CLIENTS {
-        clients.spawn("client", client(Arc::clone(&world.handles), Arc::clone(&history), until, bug));
+        clients.spawn(
+            "client",
+            client(Arc::clone(&world.handles), Arc::clone(&history), until, bug),
+        );
     }
     while Instant::now() < until {
         sleep(random_duration(Duration::from_millis(900))).await;
@@ -252,7 +300,9 @@ async fn run(bug: Option<Bug>) -> Result<(), String> {
     world.net.lost_entry.get().cloned().map_or(Ok(()), Err)?;
     for (key, calls) in history.calls.lock().unwrap().iter().enumerate() {
         if !is_linearizable(calls) {
-            return Err(format!("pin {key} has a history that is not linearizable: {calls:#?}"));
+            return Err(format!(
+                "pin {key} has a history that is not linearizable: {calls:#?}"
+            ));
         }
     }
     world.stop().await;
@@ -261,34 +311,67 @@ async fn run(bug: Option<Bug>) -> Result<(), String> {
 
 /// Waits until all members have the same pinset, and adds that pinset to the history as a final read.
 async fn await_convergence(world: &World, history: &History) -> Result<(), String> {
-    let rafts: Vec<Arc<Raft>> = world.handles.lock().unwrap().iter().flatten().cloned().collect();
+    let rafts: Vec<Arc<Raft>> = world
+        .handles
+        .lock()
+        .unwrap()
+        .iter()
+        .flatten()
+        .cloned()
+        .collect();
     let agreed = async {
         loop {
             sleep(Duration::from_millis(200)).await;
-            let Some(leader) = rafts.iter().find(|raft| raft.local.leader() == Some(raft.local.peer)) else {
+            let Some(leader) = rafts
+                .iter()
+                .find(|raft| raft.local.leader() == Some(raft.local.peer))
+            else {
                 continue;
             };
             let members = leader.members();
-            let members = rafts.iter().filter(|raft| members.contains(&raft.local.peer));
-            let mut is_agreed =
-                leader.local.metrics().membership_config.membership().get_joint_config().len() == 1;
+            let members = rafts
+                .iter()
+                .filter(|raft| members.contains(&raft.local.peer));
+            let mut is_agreed = leader
+                .local
+                .metrics()
+                .membership_config
+                .membership()
+                .get_joint_config()
+                .len()
+                == 1;
             for raft in members.clone() {
                 is_agreed &= raft.read_barrier().await.is_ok();
             }
             // An abandoned write may still commit and reach the members one by one, so compare until all agree.
             let mut held = members.map(|raft| values_of(raft));
-            if let Some(first) = held.next().filter(|first| is_agreed && held.all(|other| other == *first)) {
+            if let Some(first) = held
+                .next()
+                .filter(|first| is_agreed && held.all(|other| other == *first))
+            {
                 return first;
             }
         }
     };
     let values = timeout(CONVERGENCE_TIMEOUT, agreed).await.map_err(|_| {
-        let states = rafts.iter().map(|raft| format!("\n{:?} {}", values_of(raft), raft.local.metrics()));
-        format!("the members did not converge:{}", states.collect::<String>())
+        let states = rafts
+            .iter()
+            .map(|raft| format!("\n{:?} {}", values_of(raft), raft.local.metrics()));
+        format!(
+            "the members did not converge:{}",
+            states.collect::<String>()
+        )
     })?;
     for (key, value) in (0..).zip(values) {
         let begin = history.now();
-        history.add(key, Call { begin, end: Some(history.now()), action: Action::Read(value) });
+        history.add(
+            key,
+            Call {
+                begin,
+                end: Some(history.now()),
+                action: Action::Read(value),
+            },
+        );
     }
     Ok(())
 }
@@ -312,7 +395,9 @@ fn record_panics() {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             if RUNS_HISTORIES.get() {
-                PANIC.with_borrow_mut(|noted| *noted = noted.take().or_else(|| Some(panic.to_string())));
+                PANIC.with_borrow_mut(|noted| {
+                    *noted = noted.take().or_else(|| Some(panic.to_string()))
+                });
             } else {
                 before(panic);
             }
@@ -328,7 +413,10 @@ fn start_watchdog(seed: u64) -> std::sync::mpsc::Sender<()> {
     let (is_over, over) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         if over.recv_timeout(LIVELOCK_TIMEOUT) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
-            eprintln!("the history did not end within {LIVELOCK_TIMEOUT:?}\n{}", replay_command(seed));
+            eprintln!(
+                "the history did not end within {LIVELOCK_TIMEOUT:?}\n{}",
+                replay_command(seed)
+            );
             std::process::abort();
         }
     });
@@ -340,14 +428,23 @@ fn run_seed(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     record_panics();
     let _log = std::env::var("RAFT_LOG").map(|filter| {
         tracing::subscriber::set_default(
-            tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).without_time().finish(),
+            tracing_subscriber::fmt()
+                .with_env_filter(filter)
+                .with_ansi(false)
+                .without_time()
+                .finish(),
         )
     });
     let _is_over = start_watchdog(seed);
     rng::seed(seed);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build();
     RUNS_HISTORIES.set(true);
-    let outcome = catch_unwind(AssertUnwindSafe(|| runtime.unwrap().block_on(Ordered::new(run(bug)))));
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
+        runtime.unwrap().block_on(Ordered::new(run(bug)))
+    }));
     RUNS_HISTORIES.set(false);
     match PANIC.take() {
         Some(panic) => Err(panic),
@@ -397,7 +494,10 @@ fn assert_detected(bug: Bug, first_seed: u64) {
     let mut seeds = first_seed..first_seed + MAX_HISTORIES_TO_DETECT;
     let detected = seeds.find_map(|seed| Some((seed, run_seed(seed, Some(bug)).err()?)));
     eprintln!("{bug:?} was detected in history {detected:?}");
-    assert!(detected.is_some(), "{bug:?} was not detected in {MAX_HISTORIES_TO_DETECT} histories");
+    assert!(
+        detected.is_some(),
+        "{bug:?} was not detected in {MAX_HISTORIES_TO_DETECT} histories"
+    );
 }
 
 #[test]

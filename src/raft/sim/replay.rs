@@ -29,7 +29,10 @@ thread_local! {
 pub(super) fn record(event: Arguments<'_>) {
     TRACE.with_borrow_mut(|trace| {
         if let Some(Trace { began_at, lines }) = trace {
-            lines.push(format!("{:?} {event}", began_at.get_or_insert_with(Instant::now).elapsed()));
+            lines.push(format!(
+                "{:?} {event}",
+                began_at.get_or_insert_with(Instant::now).elapsed()
+            ));
         }
     });
 }
@@ -42,7 +45,11 @@ fn trace_of(seed: u64) -> String {
 }
 
 fn assert_same(seed: u64, first: &str, second: &str) {
-    let difference = first.lines().zip(second.lines()).enumerate().find(|(_, (one, other))| one != other);
+    let difference = first
+        .lines()
+        .zip(second.lines())
+        .enumerate()
+        .find(|(_, (one, other))| one != other);
     assert!(
         first == second,
         "two runs differ, first at {difference:#?}\nto try again: RAFT_SEED={seed} RAFT_HISTORIES=1 cargo test \
@@ -56,14 +63,17 @@ fn seed_replays_exactly_within_and_across_processes() {
     let seeds = first..first + env_number("RAFT_HISTORIES").unwrap_or(N_REPLAYED);
     if let Some(directory) = std::env::var_os(TRACE_DIRECTORY).map(std::path::PathBuf::from) {
         // Running the seeds in reverse order shows that no history depends on the previous one.
-        seeds
-            .rev()
-            .for_each(|seed| std::fs::write(directory.join(seed.to_string()), trace_of(seed)).unwrap());
+        seeds.rev().for_each(|seed| {
+            std::fs::write(directory.join(seed.to_string()), trace_of(seed)).unwrap()
+        });
         return;
     }
     let directory = tempfile::tempdir().unwrap();
     let other = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "sim::replay::seed_replays_exactly_within_and_across_processes"])
+        .args([
+            "--exact",
+            "sim::replay::seed_replays_exactly_within_and_across_processes",
+        ])
         .env(TRACE_DIRECTORY, directory.path())
         .output()
         .unwrap();
@@ -71,9 +81,16 @@ fn seed_replays_exactly_within_and_across_processes() {
     let (mut previous, mut has_crash) = (String::new(), false);
     for seed in seeds {
         let trace = trace_of(seed);
-        assert!(trace.contains("Append") && trace != previous, "the trace of seed {seed} shows no history");
+        assert!(
+            trace.contains("Append") && trace != previous,
+            "the trace of seed {seed} shows no history"
+        );
         assert_same(seed, &trace, &trace_of(seed));
-        assert_same(seed, &trace, &std::fs::read_to_string(directory.path().join(seed.to_string())).unwrap());
+        assert_same(
+            seed,
+            &trace,
+            &std::fs::read_to_string(directory.path().join(seed.to_string())).unwrap(),
+        );
         has_crash |= trace.contains("crashes");
         previous = trace;
     }

@@ -36,7 +36,10 @@ impl AsyncRuntime for Runtime {
         tokio::time::sleep_until(deadline)
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(limit: Duration, future: F) -> Self::Timeout<R, F> {
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(
+        limit: Duration,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         tokio::time::timeout(limit, future)
     }
 

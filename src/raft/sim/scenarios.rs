@@ -44,7 +44,9 @@ async fn check_rejoin_beside_stale_member(mut world: World) {
     wait_until(async || current.log_pin(pin(0, "1")).await.is_ok()).await;
 
     world.net.heal();
-    [(0, 2), (0, 3), (1, 2), (1, 3)].into_iter().for_each(|(one, other)| partition(&world, one, other));
+    [(0, 2), (0, 3), (1, 2), (1, 3)]
+        .into_iter()
+        .for_each(|(one, other)| partition(&world, one, other));
     world.launch(1, true).await;
     sleep(Duration::from_secs(10)).await;
     assert!(
@@ -70,7 +72,13 @@ async fn wiped_member_does_not_follow_a_leader_that_missed_its_removal() {
     let world = World::start(4, 3, None).await;
     partition(&world, 0, 1);
     // Make node 0 campaign before the election timer of any other node expires.
-    member(&world, 0).local.engine().trigger().elect().await.unwrap();
+    member(&world, 0)
+        .local
+        .engine()
+        .trigger()
+        .elect()
+        .await
+        .unwrap();
     wait_until(async || world.leader() == Some(0)).await;
     check_rejoin_beside_stale_member(world).await;
 }
@@ -102,13 +110,17 @@ pub(super) async fn running_cluster(seed: u64) -> (World, [usize; 3]) {
 async fn leader_with_a_stalled_disk_is_replaced() {
     let (world, [leader, other, _]) = running_cluster(1).await;
     let other = member(&world, other);
-    world.nodes[leader].is_disk_stuck.store(true, Ordering::Relaxed);
+    world.nodes[leader]
+        .is_disk_stuck
+        .store(true, Ordering::Relaxed);
     timeout(Duration::from_secs(20), other.log_pin(pin(1, "2")))
         .await
         .expect("writes must succeed under a new leader")
         .unwrap();
     assert_ne!(other.local.leader(), Some(world.nodes[leader].peer));
-    world.nodes[leader].is_disk_stuck.store(false, Ordering::Relaxed);
+    world.nodes[leader]
+        .is_disk_stuck
+        .store(false, Ordering::Relaxed);
     world.stop().await;
 }
 
@@ -126,7 +138,10 @@ async fn hung_leader_is_replaced_within_two_election_timeouts() {
     }
     waits.sort();
     // The bounds are percentiles, because one simulated fsync in a hundred takes up to 0.7 s.
-    assert!(waits[15] < Duration::from_millis(1400) && waits[23] < Duration::from_secs(2), "{waits:?}");
+    assert!(
+        waits[15] < Duration::from_millis(1400) && waits[23] < Duration::from_secs(2),
+        "{waits:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,7 +149,10 @@ async fn member_restored_from_a_backup_catches_up() {
     // The restored member catches up from the log after 2 missed writes, and from a snapshot after 40.
     for n_missed in [2, 40] {
         let (mut world, [leader, restored, _]) = running_cluster(n_missed).await;
-        let (leader, engine) = (member(&world, leader), member(&world, leader).local.engine());
+        let (leader, engine) = (
+            member(&world, leader),
+            member(&world, leader).local.engine(),
+        );
         world.back_up(restored);
         for n in 1..=n_missed {
             wait_until(async || leader.log_pin(pin(n, "2")).await.is_ok()).await;
@@ -143,7 +161,10 @@ async fn member_restored_from_a_backup_catches_up() {
         world.crash(restored).await;
         world.launch(restored, false).await;
         wait_until(async || value_of(&member(&world, restored), &cid(n_missed)) == Some(2)).await;
-        assert!(engine.with_raft_state(|_| ()).await.is_ok(), "the leader's engine has stopped");
+        assert!(
+            engine.with_raft_state(|_| ()).await.is_ok(),
+            "the leader's engine has stopped"
+        );
         world.stop().await;
     }
 }
@@ -163,9 +184,14 @@ async fn interrupted_removal_is_completed() {
 async fn next_leader_promotes_the_learner_of_a_crashed_leader() {
     let (mut world, [leader, ..]) = running_cluster(1).await;
     let engine = member(&world, leader).local.engine();
-    engine.add_learner(Member(world.nodes[3].peer), EmptyNode::new(), false).await.unwrap();
+    engine
+        .add_learner(Member(world.nodes[3].peer), EmptyNode::new(), false)
+        .await
+        .unwrap();
     world.crash(leader).await;
     world.launch(3, true).await;
-    timeout(CONVERGENCE_TIMEOUT, member(&world, 3).join()).await.unwrap();
+    timeout(CONVERGENCE_TIMEOUT, member(&world, 3).join())
+        .await
+        .unwrap();
     world.stop().await;
 }

@@ -78,25 +78,45 @@ impl Net {
         let locals = self.locals.lock().unwrap();
         let (sender, target) = (locals.get(&from)?, locals.get(&to)?);
         let admits = |one: &RaftNode, other: &RaftNode| {
-            one.gate.admit(&other.peer, &other.gate.handshake(true).unwrap()).is_ok()
+            one.gate
+                .admit(&other.peer, &other.gate.handshake(true).unwrap())
+                .is_ok()
         };
         (admits(target, sender) && admits(sender, target)).then(|| Arc::clone(target))
     }
 
     /// Delivers a request, and checks that the receiver has not lost entries that it acknowledged earlier.
     async fn deliver(&self, from: PeerId, to: &Arc<RaftNode>, request: Request) -> Reply {
-        let Request::Append { vote, previous, ref entries, .. } = request else {
+        let Request::Append {
+            vote,
+            previous,
+            ref entries,
+            ..
+        } = request
+        else {
             return to.handle_request(from, request).await;
         };
-        let (key, last) = ((to.peer, vote.leader_id), entries.last().map(|entry| entry.log_id));
+        let (key, last) = (
+            (to.peer, vote.leader_id),
+            entries.last().map(|entry| entry.log_id),
+        );
         let before = self.confirmed.lock().unwrap().get(&key).copied().flatten();
         let reply = to.handle_request(from, request).await;
-        let is_running = self.locals.lock().unwrap().get(&to.peer).is_some_and(|now| Arc::ptr_eq(now, to));
+        let is_running = self
+            .locals
+            .lock()
+            .unwrap()
+            .get(&to.peer)
+            .is_some_and(|now| Arc::ptr_eq(now, to));
         if reply == Reply::Appended && is_running {
             self.confirmed.lock().unwrap().insert(key, last.max(before));
         } else if reply == Reply::Conflict && previous <= before {
-            self.lost_entry
-                .get_or_init(|| format!("{} acknowledged {before:?} but now lacks {previous:?}", to.peer));
+            self.lost_entry.get_or_init(|| {
+                format!(
+                    "{} acknowledged {before:?} but now lacks {previous:?}",
+                    to.peer
+                )
+            });
         }
         reply
     }
@@ -171,7 +191,11 @@ impl Transport for Link {
         std::fs::copy(file.path(), copy.path()).map_err(|cause| cause.to_string())?;
         record(format_args!("{} sends to {to}: {header:?}", self.peer));
         let reply = local.on_snapshot(header, copy).await;
-        if self.net.pass().await { Ok(reply) } else { Err(lost()) }
+        if self.net.pass().await {
+            Ok(reply)
+        } else {
+            Err(lost())
+        }
     }
 }
 
@@ -198,7 +222,11 @@ impl Disk for SimDisk {
         tasks.spawn("disk", async move {
             while let Some(first) = writes.recv().await {
                 let group = take_group(first, &mut writes);
-                record(format_args!("{:?} commits {} writes", self.directory.file_name(), group.len()));
+                record(format_args!(
+                    "{:?} commits {} writes",
+                    self.directory.file_name(),
+                    group.len()
+                ));
                 let is_slow = with_probability(0.01);
                 let sync = random_duration(Duration::from_millis(if is_slow { 700 } else { 3 }));
                 if self.bug == Some(Bug::NoSync) {
@@ -270,12 +298,16 @@ impl CrashableKv {
 
     /// Simulates a crash by rolling back the unsynced writes.
     fn crash(&self) {
-        let Some(before) = self.undo.lock().unwrap().take() else { return };
+        let Some(before) = self.undo.lock().unwrap().take() else {
+            return;
+        };
         store::kv::write(&self.kv, |t| {
-            store::Table::ALL.into_iter().try_for_each(|table| t.clear(table))?;
-            before
-                .iter()
-                .try_for_each(|(table, key, value)| t.put(*table, key, value.as_deref().unwrap_or_default()))
+            store::Table::ALL
+                .into_iter()
+                .try_for_each(|table| t.clear(table))?;
+            before.iter().try_for_each(|(table, key, value)| {
+                t.put(*table, key, value.as_deref().unwrap_or_default())
+            })
         })
         .unwrap_or_else(|cause: store::Error| panic!("{cause}"));
     }
@@ -336,9 +368,13 @@ impl World {
                 key.public().to_peer_id()
             })
             .collect();
-        let directories: BTreeMap<_, _> =
-            peers.iter().map(|peer| (*peer, directory.path().join(peer.to_string()))).collect();
-        directories.values().for_each(|directory| std::fs::create_dir(directory).unwrap());
+        let directories: BTreeMap<_, _> = peers
+            .iter()
+            .map(|peer| (*peer, directory.path().join(peer.to_string())))
+            .collect();
+        directories
+            .values()
+            .for_each(|directory| std::fs::create_dir(directory).unwrap());
         let millis = cluster_compat::go::time::Duration::from_millis;
         let config = config::Raft {
             init_peerset: peers[..n_members].to_vec(),
@@ -399,7 +435,11 @@ impl World {
             bug: node.bug,
         });
         let writes = WriteQueue::start(&disk, &tasks);
-        let gate = Arc::new(IncarnationGate::open(&disk, &writes, node.peer).await.unwrap());
+        let gate = Arc::new(
+            IncarnationGate::open(&disk, &writes, node.peer)
+                .await
+                .unwrap(),
+        );
         gate.bind(ClusterIdentity::default()).await.unwrap();
         let transport = Link {
             peer: node.peer,
@@ -408,7 +448,9 @@ impl World {
             tasks: tasks.clone(),
         };
         let (events, mut received) = mpsc::channel(1024);
-        tasks.spawn("tracker", async move { while received.recv().await.is_some() {} });
+        tasks.spawn("tracker", async move {
+            while received.recv().await.is_some() {}
+        });
         let raft = Raft::run(RunArgs {
             indexer: Indexer::default(),
             config: self.config.clone(),
@@ -422,16 +464,28 @@ impl World {
             tasks: tasks.clone(),
             pinset: Pinset::new(Arc::clone(&node.kv) as Arc<dyn Reads>),
         });
-        let raft = raft.await.unwrap_or_else(|cause| panic!("{} does not start: {cause}", node.peer));
-        self.net.locals.lock().unwrap().insert(node.peer, Arc::clone(&raft.local));
+        let raft = raft
+            .await
+            .unwrap_or_else(|cause| panic!("{} does not start: {cause}", node.peer));
+        self.net
+            .locals
+            .lock()
+            .unwrap()
+            .insert(node.peer, Arc::clone(&raft.local));
         self.handles.lock().unwrap()[n] = Some(Arc::clone(&raft));
-        node.running = Some(Running { raft, is_alive, tasks });
+        node.running = Some(Running {
+            raft,
+            is_alive,
+            tasks,
+        });
     }
 
     /// Crashes node `n`, which loses its unfinished disk writes.
     pub(super) async fn crash(&mut self, n: usize) {
         let node = &mut self.nodes[n];
-        let Some(running) = node.running.take() else { return };
+        let Some(running) = node.running.take() else {
+            return;
+        };
         debug!(target: "sim", "{} crashes", node.peer);
         record(format_args!("{} crashes", node.peer));
         self.handles.lock().unwrap()[n] = None;
@@ -441,8 +495,10 @@ impl World {
         let _ = running.raft.local.engine().shutdown().await;
         node.kv.crash();
         if node.bug == Some(Bug::ForgottenVote) {
-            store::kv::write(&node.kv.kv, |t| t.delete(store::Table::RaftState, b"vote").map(drop))
-                .unwrap_or_else(|cause: store::Error| panic!("{cause}"));
+            store::kv::write(&node.kv.kv, |t| {
+                t.delete(store::Table::RaftState, b"vote").map(drop)
+            })
+            .unwrap_or_else(|cause: store::Error| panic!("{cause}"));
         }
     }
 
@@ -462,7 +518,11 @@ impl World {
     pub(super) async fn wipe(&mut self, n: usize) {
         self.crash(n).await;
         debug!(target: "sim", "{} loses its data directory", self.nodes[n].peer);
-        self.net.confirmed.lock().unwrap().retain(|(peer, _), _| *peer != self.nodes[n].peer);
+        self.net
+            .confirmed
+            .lock()
+            .unwrap()
+            .retain(|(peer, _), _| *peer != self.nodes[n].peer);
         self.nodes[n].kv = Arc::default();
         self.nodes[n].is_blank = true;
     }
@@ -477,11 +537,15 @@ impl World {
     /// Returns the number of a node that believes itself the leader.
     pub(super) fn leader(&self) -> Option<usize> {
         let leads = |running: &Running| running.raft.local.metrics().state.is_leader();
-        self.nodes.iter().position(|node| node.running.as_ref().is_some_and(leads))
+        self.nodes
+            .iter()
+            .position(|node| node.running.as_ref().is_some_and(leads))
     }
 
     /// Whether node `n` has a Raft log on its disk.
     pub(super) fn has_log(&self, n: usize) -> bool {
-        store::kv::read(&*self.nodes[n].kv, super::super::schema::last).unwrap().is_some()
+        store::kv::read(&*self.nodes[n].kv, super::super::schema::last)
+            .unwrap()
+            .is_some()
     }
 }

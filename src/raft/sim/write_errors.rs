@@ -14,18 +14,29 @@ use super::world::{WAIT_FOR_LEADER, World};
 use super::{CONVERGENCE_TIMEOUT, Raft, value_of};
 
 fn isolate(world: &World, n: usize) {
-    (0..3).filter(|other| *other != n).for_each(|other| partition(world, n, other));
+    (0..3)
+        .filter(|other| *other != n)
+        .for_each(|other| partition(world, n, other));
 }
 
 fn renaming(raft: &Raft, key: u64, name: &str) -> Vec<Replacement> {
-    vec![Replacement { read: raft.pinset().stored(&cid(key)).unwrap().unwrap(), pin: pin(key, name) }]
+    vec![Replacement {
+        read: raft.pinset().stored(&cid(key)).unwrap().unwrap(),
+        pin: pin(key, name),
+    }]
 }
 
 /// Asserts that a call fails with the no-leader error within `wait_for_leader_timeout`, and returns the error.
-async fn expect_no_leader<T: std::fmt::Debug>(call: impl Future<Output = Result<T, Error>>) -> Error {
+async fn expect_no_leader<T: std::fmt::Debug>(
+    call: impl Future<Output = Result<T, Error>>,
+) -> Error {
     let started_at = Instant::now();
     let error = call.await.unwrap_err();
-    assert!(started_at.elapsed() <= WAIT_FOR_LEADER, "{error} after {:?}", started_at.elapsed());
+    assert!(
+        started_at.elapsed() <= WAIT_FOR_LEADER,
+        "{error} after {:?}",
+        started_at.elapsed()
+    );
     assert!(error.to_string().starts_with(NO_LEADER), "{error}");
     error
 }
@@ -48,14 +59,30 @@ async fn writes_without_quorum_fail_in_time_and_report_whether_they_may_apply() 
             expect_no_leader(raft.rm_peer(world.nodes[members[2]].peer)),
             raft.is_caught_up(),
         );
-        assert!(barrier.to_string().ends_with(NOT_APPLIED) && !is_caught_up, "{barrier}");
-        assert!(failures[0].1.may_take_effect() && replaced.may_take_effect() && removed.may_take_effect());
+        assert!(
+            barrier.to_string().ends_with(NOT_APPLIED) && !is_caught_up,
+            "{barrier}"
+        );
+        assert!(
+            failures[0].1.may_take_effect()
+                && replaced.may_take_effect()
+                && removed.may_take_effect()
+        );
         assert!(!failures[1499].1.may_take_effect());
 
-        assert!(timeout(CONVERGENCE_TIMEOUT, raft.wait_for_pending_writes()).await.is_err());
+        assert!(
+            timeout(CONVERGENCE_TIMEOUT, raft.wait_for_pending_writes())
+                .await
+                .is_err()
+        );
         world.net.heal();
-        timeout(CONVERGENCE_TIMEOUT, raft.wait_for_pending_writes()).await.unwrap();
-        for (key, error) in failures.iter().filter(|(_, error)| !error.may_take_effect()) {
+        timeout(CONVERGENCE_TIMEOUT, raft.wait_for_pending_writes())
+            .await
+            .unwrap();
+        for (key, error) in failures
+            .iter()
+            .filter(|(_, error)| !error.may_take_effect())
+        {
             assert!(error.to_string().ends_with(NOT_APPLIED), "{error}");
             assert_eq!(value_of(raft, &cid(*key)), None);
         }
@@ -68,17 +95,23 @@ async fn in_doubt_write_is_visible_after_waiting_for_pending_writes() {
     let (world, [leader, follower, _]) = running_cluster(1).await;
     let raft = member(&world, follower);
     // The leader receives the write, but the follower is partitioned before the response arrives.
-    world.nodes[leader].is_disk_stuck.store(true, Ordering::Relaxed);
+    world.nodes[leader]
+        .is_disk_stuck
+        .store(true, Ordering::Relaxed);
     let unstick = async {
         sleep(Duration::from_millis(30)).await;
         isolate(&world, follower);
-        world.nodes[leader].is_disk_stuck.store(false, Ordering::Relaxed);
+        world.nodes[leader]
+            .is_disk_stuck
+            .store(false, Ordering::Relaxed);
     };
     let (error, ()) = tokio::join!(expect_no_leader(raft.log_pin(pin(1, "2"))), unstick);
     assert!(error.may_take_effect(), "{error}");
     assert_eq!(value_of(&raft, &cid(1)), None);
     world.net.heal();
-    timeout(CONVERGENCE_TIMEOUT, raft.wait_for_pending_writes()).await.unwrap();
+    timeout(CONVERGENCE_TIMEOUT, raft.wait_for_pending_writes())
+        .await
+        .unwrap();
     assert_eq!(value_of(&raft, &cid(1)), Some(2));
     world.stop().await;
 }
@@ -100,7 +133,12 @@ async fn request_steps_share_one_deadline_that_a_quorum_renews() {
         sleep(WAIT_FOR_LEADER / 2).await;
         raft.log_pin(pin(4, "2")).await
     });
-    assert!(expect_no_leader(slow).await.to_string().ends_with(NOT_APPLIED));
+    assert!(
+        expect_no_leader(slow)
+            .await
+            .to_string()
+            .ends_with(NOT_APPLIED)
+    );
     world.stop().await;
 }
 
@@ -128,7 +166,10 @@ async fn member_with_slow_disk_reads_its_write_or_reports_it_as_committed() {
                 assert_eq!(seen.unwrap(), expected);
             } else {
                 let error = seen.unwrap_err().to_string();
-                assert!(error.ends_with("was committed, but is not visible on this peer yet"), "{error}");
+                assert!(
+                    error.ends_with("was committed, but is not visible on this peer yet"),
+                    "{error}"
+                );
             }
             wait_until(async || value_of(&raft, &cid(1)) == expected).await;
         }

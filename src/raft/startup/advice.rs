@@ -19,14 +19,22 @@ pub(super) struct Advisor {
 
 impl Advisor {
     pub(super) fn explain(&self, obstacle: &Obstacle) -> String {
-        let service = format!("ipfs-cluster-service --config {}", quote(&self.config_directory));
+        let service = format!(
+            "ipfs-cluster-service --config {}",
+            quote(&self.config_directory)
+        );
         let bootstrap = |via: &PeerId| {
             // An outdated address of the other peer may now belong to this one.
             let (own, known) = (self.network.listen_addrs(), self.network.addrs_of(&[*via]));
-            let addr =
-                known.iter().find(|addr| !own.iter().any(|own| addr.iter().take(2).eq(own.iter().take(2))));
+            let addr = known.iter().find(|addr| {
+                !own.iter()
+                    .any(|own| addr.iter().take(2).eq(own.iter().take(2)))
+            });
             let addr = addr.map(ToString::to_string);
-            format!("`{service} daemon --bootstrap {}`", addr.unwrap_or_else(|| format!("/p2p/{via}")))
+            format!(
+                "`{service} daemon --bootstrap {}`",
+                addr.unwrap_or_else(|| format!("/p2p/{via}"))
+            )
         };
         let (peerstore, member_file) = (quote(&self.peerstore_file), quote(&self.member_file));
         match obstacle {
@@ -82,7 +90,11 @@ impl Advisor {
                  the loss of their latest pins, run `rm {member_file}` and start this peer again",
                 list(silent)
             ),
-            Obstacle::Succession(Standing { offering, running_go, absent }) => {
+            Obstacle::Succession(Standing {
+                offering,
+                running_go,
+                absent,
+            }) => {
                 let n_members = offering.len() + running_go.len() + absent.len();
                 let (n_offering, n_needed) = (offering.len(), n_members / 2 + 1);
                 if n_offering >= n_needed {
@@ -94,7 +106,10 @@ impl Advisor {
                      logs. This peer reaches {n_offering}, counting itself."
                 );
                 if !running_go.is_empty() {
-                    text += &format!(" Swap the program of those that still run Go: {}.", list(running_go));
+                    text += &format!(
+                        " Swap the program of those that still run Go: {}.",
+                        list(running_go)
+                    );
                 }
                 if !absent.is_empty() {
                     text += &format!(
@@ -106,7 +121,9 @@ impl Advisor {
                 text
             }
             Obstacle::UnreadableGoLog(cause) => {
-                format!("this directory holds the raft log of a Go peer, which cannot be taken over: {cause}")
+                format!(
+                    "this directory holds the raft log of a Go peer, which cannot be taken over: {cause}"
+                )
             }
             Obstacle::MembershipUnconfirmed => format!(
                 "this peer was joining or leaving its cluster when it stopped, and no member of that cluster answers. \
@@ -121,20 +138,31 @@ pub(super) const fn describe(reason: Obsolete) -> &'static str {
     match reason {
         Obsolete::Unusable => "this peer cannot use the state in its Raft directory",
         Obsolete::Removed => "the cluster has removed this peer",
-        Obsolete::Superseded => "the cluster has continued with a later Raft directory of this peer",
-        Obsolete::NeverShared => "this peer belongs in another cluster than the one that it founded",
+        Obsolete::Superseded => {
+            "the cluster has continued with a later Raft directory of this peer"
+        }
+        Obsolete::NeverShared => {
+            "this peer belongs in another cluster than the one that it founded"
+        }
         Obsolete::NeverJoined => "the Go peer that wrote it was not a member of any cluster",
     }
 }
 
 fn list(peers: &[PeerId]) -> String {
-    peers.iter().map(PeerId::to_string).collect::<Vec<_>>().join(", ")
+    peers
+        .iter()
+        .map(PeerId::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Quotes a path as one word of a shell command.
 fn quote(path: &Path) -> String {
     let text = path.display().to_string();
-    if text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
+    if text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/._-".contains(c))
+    {
         return text;
     }
     format!("'{}'", text.replace('\'', r"'\''"))

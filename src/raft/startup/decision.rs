@@ -97,7 +97,10 @@ pub(super) enum Decision {
         join_via: Option<PeerId>,
     },
     /// Start with an empty log and join the cluster that the peer `via` belongs to.
-    Join { cluster: ClusterIdentity, via: PeerId },
+    Join {
+        cluster: ClusterIdentity,
+        via: PeerId,
+    },
     /// Start without a cluster, and decide again when a bootstrap peer has one.
     AwaitBootstrap,
     /// Create a new cluster.
@@ -105,7 +108,10 @@ pub(super) enum Decision {
     /// Create a new cluster from the Go peer's log, and decide again.
     TakeOver,
     /// Move the Go peer's log to a backup, and join the cluster that has succeeded the Go cluster.
-    Succeed { cluster: ClusterIdentity, via: PeerId },
+    Succeed {
+        cluster: ClusterIdentity,
+        via: PeerId,
+    },
     /// Move the state to a backup, and decide again.
     SetAside(Obsolete),
     /// Ask the other peers for their status again. If the responses do not change before the timeout, exit with this
@@ -178,14 +184,20 @@ pub(super) enum Obstacle {
 }
 
 /// The decision for an ordinary restart: continue with the existing state.
-pub(super) const RESUME: Decision = Decision::Resume { min_log_id: None, join_via: None };
+pub(super) const RESUME: Decision = Decision::Resume {
+    min_log_id: None,
+    join_via: None,
+};
 
 /// A peer that responded to the status request, and its view of its cluster.
 type Witness<'a> = (PeerId, &'a ClusterView);
 
 /// Decides how a peer starts.
 pub(super) fn decide(facts: Facts<'_>) -> Decision {
-    if let Some((witness, _)) = facts.witnesses().find(|(_, view)| view.is_requester_running) {
+    if let Some((witness, _)) = facts
+        .witnesses()
+        .find(|(_, view)| view.is_requester_running)
+    {
         return Decision::Refuse(Obstacle::DuplicateIdentity { witness });
     }
     match facts.state {
@@ -200,40 +212,56 @@ pub(super) fn decide(facts: Facts<'_>) -> Decision {
 
 fn decide_without_log(facts: Facts<'_>) -> Decision {
     let intent = facts.intent;
-    let join = |(via, view): Witness<'_>| Decision::Join { cluster: view.cluster, via };
+    let join = |(via, view): Witness<'_>| Decision::Join {
+        cluster: view.cluster,
+        via,
+    };
     let clusters = facts.clusters();
     let bootstrap = facts.bootstrap_cluster();
     if let Some(chosen) = bootstrap.filter(|(_, view)| is_established(view)) {
         return join(chosen);
     }
     let accepts = |view: &ClusterView| facts.is_wanted_by(view) || intent.always_joins;
-    let mut homes = clusters.iter().filter(|(_, view)| is_established(view) && accepts(view));
+    let mut homes = clusters
+        .iter()
+        .filter(|(_, view)| is_established(view) && accepts(view));
     match (homes.next(), homes.next()) {
         (Some(home), None) => return join(*home),
-        (Some(one), Some(other)) => return Decision::Refuse(Obstacle::TwoClusters { via: [one.0, other.0] }),
+        (Some(one), Some(other)) => {
+            return Decision::Refuse(Obstacle::TwoClusters {
+                via: [one.0, other.0],
+            });
+        }
         (None, _) => {}
     }
     if let Some(chosen) = bootstrap {
         return join(chosen);
     }
-    let is_go_peer =
-        |(peer, response): &(&PeerId, &Response)| matches!(response, Response::GoPeer) && facts.knows(peer);
+    let is_go_peer = |(peer, response): &(&PeerId, &Response)| {
+        matches!(response, Response::GoPeer) && facts.knows(peer)
+    };
     if let Some((via, _)) = facts.responses.iter().find(is_go_peer) {
         return Decision::Refuse(Obstacle::GoCluster { via: *via });
     }
     if intent.has_bootstrap {
         return Decision::AwaitBootstrap;
     }
-    let is_own_cluster =
-        |(peer, offer): &(PeerId, &Offer)| facts.knows(peer) || offer.members.contains(&intent.peer);
+    let is_own_cluster = |(peer, offer): &(PeerId, &Offer)| {
+        facts.knows(peer) || offer.members.contains(&intent.peer)
+    };
     if let Some((peer, _)) = facts.offers().find(is_own_cluster)
-        && !clusters.iter().any(|(_, view)| view.is_imported && accepts(view))
+        && !clusters
+            .iter()
+            .any(|(_, view)| view.is_imported && accepts(view))
     {
         return Decision::Wait(Obstacle::OtherFounder { peer });
     }
     // Ignore a new cluster with the same initial members as the one this peer would found. That cluster was started by
     // a cofounder, which wrote the same first log entry as this peer will.
-    match clusters.iter().find(|(_, view)| is_established(view) || view.cluster.origin != intent.origin) {
+    match clusters
+        .iter()
+        .find(|(_, view)| is_established(view) || view.cluster.origin != intent.origin)
+    {
         Some(other) if accepts(other.1) => join(*other),
         Some((via, _)) => Decision::Refuse(Obstacle::NotAMember { via: *via }),
         None => decide_to_found(facts),
@@ -254,7 +282,13 @@ fn decide_to_found(facts: Facts<'_>) -> Decision {
     }
     let mut other_founder = None;
     for (peer, response) in facts.responses.iter().filter(|(peer, _)| facts.knows(peer)) {
-        let Response::Status(Status::Empty { former_members, would_found }) = response else { continue };
+        let Response::Status(Status::Empty {
+            former_members,
+            would_found,
+        }) = response
+        else {
+            continue;
+        };
         required.extend(former_members);
         // If two peers would found different clusters at the same time, the peer with the lower id goes first.
         if *peer < intent.peer && would_found.is_some_and(|origin| origin != intent.origin) {
@@ -269,7 +303,9 @@ fn decide_to_found(facts: Facts<'_>) -> Decision {
 }
 
 fn decide_with_log(facts: Facts<'_>, log: &OwnLog) -> Decision {
-    if let Some(decision) = check_own_cluster(facts, log).or_else(|| check_other_clusters(facts, log)) {
+    if let Some(decision) =
+        check_own_cluster(facts, log).or_else(|| check_other_clusters(facts, log))
+    {
         return decision;
     }
     let own_cluster_views = || facts.own_cluster_views(log);
@@ -285,12 +321,20 @@ fn decide_with_log(facts: Facts<'_>, log: &OwnLog) -> Decision {
     {
         return Decision::Wait(Obstacle::Restored { silent });
     }
-    let min_log_id = own_cluster_views().map(|(_, view)| view.last).max().filter(|_| log.is_restored);
+    let min_log_id = own_cluster_views()
+        .map(|(_, view)| view.last)
+        .max()
+        .filter(|_| log.is_restored);
     let newest = own_cluster_views().max_by_key(|(_, view)| view.members_at);
     let is_unlisted =
         |view: &ClusterView| !facts.is_listed_in(view) || !log.members.contains(&facts.intent.peer);
-    let join_via = newest.filter(|(_, view)| facts.wants_to_join() && is_unlisted(view)).map(|(via, _)| via);
-    Decision::Resume { min_log_id, join_via }
+    let join_via = newest
+        .filter(|(_, view)| facts.wants_to_join() && is_unlisted(view))
+        .map(|(via, _)| via);
+    Decision::Resume {
+        min_log_id,
+        join_via,
+    }
 }
 
 /// Looks for proof that the local log is obsolete in the responses of peers from the same cluster.
@@ -302,14 +346,17 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
         });
     }
     let is_alone = log.members == [facts.intent.peer];
-    let (via, _) =
-        facts.own_cluster_views(log).filter(|(_, view)| view.cluster.id.is_some()).find(|(_, view)| {
-            let knows_other_incarnation =
-                view.requester_incarnation.is_some() && view.requester_incarnation != log.incarnation;
+    let (via, _) = facts
+        .own_cluster_views(log)
+        .filter(|(_, view)| view.cluster.id.is_some())
+        .find(|(_, view)| {
+            let knows_other_incarnation = view.requester_incarnation.is_some()
+                && view.requester_incarnation != log.incarnation;
             let is_replaced = log.cluster.id.is_none() || view.requester_seen_at > log.members_at;
             // A backup from before any other member joined lists only this peer. If it were resumed, the peer would
             // elect itself leader of a second cluster.
-            (knows_other_incarnation && is_replaced) || (is_alone && view.members_at > log.members_at)
+            (knows_other_incarnation && is_replaced)
+                || (is_alone && view.members_at > log.members_at)
         })?;
     let is_import = log.cluster.id.is_none() && log.n_pins > 0;
     Some(match is_import {
@@ -338,11 +385,16 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     if was_always_alone && facts.intent.has_bootstrap {
         return defer_to_bootstrap(facts, log);
     }
-    let is_foreign = |(_, view): &Witness<'_>| !view.cluster.matches(&log.cluster) && is_established(view);
+    let is_foreign =
+        |(_, view): &Witness<'_>| !view.cluster.matches(&log.cluster) && is_established(view);
     let foreign_peers: Vec<Witness<'_>> = facts.witnesses().filter(is_foreign).collect();
-    let mut claimants = foreign_peers.iter().filter(|(_, view)| facts.is_listed_in(view));
+    let mut claimants = foreign_peers
+        .iter()
+        .filter(|(_, view)| facts.is_listed_in(view));
     let is_unused = log.cluster.id.is_none() && log.n_pins == 0;
-    let has_other_bootstrap = foreign_peers.iter().any(|(peer, _)| facts.intent.bootstrap.contains(peer));
+    let has_other_bootstrap = foreign_peers
+        .iter()
+        .any(|(peer, _)| facts.intent.bootstrap.contains(peer));
     if is_unused && (has_other_bootstrap || claimants.clone().next().is_some()) {
         return Some(Decision::SetAside(Obsolete::NeverShared));
     }
@@ -362,10 +414,15 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
             false => Decision::Refuse(Obstacle::OtherCluster { via: *via }),
         });
     }
-    let lost: Vec<PeerId> =
-        foreign_peers.iter().map(|(peer, _)| *peer).filter(|peer| log.members.contains(peer)).collect();
+    let lost: Vec<PeerId> = foreign_peers
+        .iter()
+        .map(|(peer, _)| *peer)
+        .filter(|peer| log.members.contains(peer))
+        .collect();
     let has_no_quorum = lost.len() * 2 >= log.members.len();
-    lost.first().filter(|_| has_no_quorum).map(|via| Decision::Refuse(Obstacle::OtherCluster { via: *via }))
+    lost.first()
+        .filter(|_| has_no_quorum)
+        .map(|via| Decision::Refuse(Obstacle::OtherCluster { via: *via }))
 }
 
 /// Decides how a peer starts if it has only ever run alone and now has `--bootstrap`. Normally it joins the bootstrap
@@ -374,7 +431,10 @@ fn defer_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_empty_founder = |peer: &PeerId| {
         matches!(
             facts.responses.get(peer),
-            Some(Response::Status(Status::Empty { would_found: Some(_), .. }))
+            Some(Response::Status(Status::Empty {
+                would_found: Some(_),
+                ..
+            }))
         )
     };
     match facts.bootstrap_cluster() {
@@ -397,23 +457,28 @@ const fn is_established(view: &ClusterView) -> bool {
 impl<'a> Facts<'a> {
     /// Returns the responding peers that have a log.
     pub(super) fn witnesses(self) -> impl Iterator<Item = Witness<'a>> {
-        self.responses.iter().filter_map(|(peer, response)| match response {
-            Response::Status(Status::Member(view)) => Some((*peer, &**view)),
-            _ => None,
-        })
+        self.responses
+            .iter()
+            .filter_map(|(peer, response)| match response {
+                Response::Status(Status::Member(view)) => Some((*peer, &**view)),
+                _ => None,
+            })
     }
 
     /// Returns the responding peers that have the log of a Go peer.
     pub(super) fn offers(self) -> impl Iterator<Item = (PeerId, &'a Offer)> {
-        self.responses.iter().filter_map(|(peer, response)| match response {
-            Response::Status(Status::Offer(offer)) => Some((*peer, offer)),
-            _ => None,
-        })
+        self.responses
+            .iter()
+            .filter_map(|(peer, response)| match response {
+                Response::Status(Status::Offer(offer)) => Some((*peer, offer)),
+                _ => None,
+            })
     }
 
     /// Returns the responding peers that belong to the same cluster as `log`.
     fn own_cluster_views(self, log: &'a OwnLog) -> impl Iterator<Item = Witness<'a>> {
-        self.witnesses().filter(|(_, view)| view.cluster.matches(&log.cluster))
+        self.witnesses()
+            .filter(|(_, view)| view.cluster.matches(&log.cluster))
     }
 
     /// Returns the most recent status report for each cluster. Ignores a peer that was discovered rather than
@@ -426,7 +491,10 @@ impl<'a> Facts<'a> {
         });
         let mut clusters: Vec<Witness<'_>> = Vec::new();
         for (peer, view) in views {
-            if !clusters.iter().any(|(_, seen)| seen.cluster.matches(&view.cluster)) {
+            if !clusters
+                .iter()
+                .any(|(_, seen)| seen.cluster.matches(&view.cluster))
+            {
                 clusters.push((peer, view));
             }
         }
@@ -435,13 +503,24 @@ impl<'a> Facts<'a> {
 
     /// Returns the view of the first bootstrap peer that belongs to a cluster.
     fn bootstrap_cluster(self) -> Option<Witness<'a>> {
-        self.intent.bootstrap.iter().find_map(|wanted| self.witnesses().find(|(peer, _)| peer == wanted))
+        self.intent
+            .bootstrap
+            .iter()
+            .find_map(|wanted| self.witnesses().find(|(peer, _)| peer == wanted))
     }
 
     /// Whether the command line, the configuration or the peerstore names a peer.
     fn knows(self, peer: &PeerId) -> bool {
-        let Intent { bootstrap, peerstore, configured, cofounders, .. } = self.intent;
-        [bootstrap, peerstore, configured, cofounders].iter().any(|peers| peers.contains(peer))
+        let Intent {
+            bootstrap,
+            peerstore,
+            configured,
+            cofounders,
+            ..
+        } = self.intent;
+        [bootstrap, peerstore, configured, cofounders]
+            .iter()
+            .any(|peers| peers.contains(peer))
     }
 
     fn is_listed_in(self, view: &ClusterView) -> bool {
@@ -457,7 +536,8 @@ impl<'a> Facts<'a> {
     }
 
     fn silent<'p>(self, peers: impl IntoIterator<Item = &'p PeerId>) -> Vec<PeerId> {
-        let is_silent = |peer: &PeerId| *peer != self.intent.peer && !self.responses.contains_key(peer);
+        let is_silent =
+            |peer: &PeerId| *peer != self.intent.peer && !self.responses.contains_key(peer);
         peers.into_iter().copied().filter(is_silent).collect()
     }
 }

@@ -58,12 +58,16 @@ impl MemberRecord {
             ))
         };
         let json: Json = match std::fs::read(path) {
-            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|cause| failed(cause.to_string()))?,
+            Ok(bytes) => {
+                serde_json::from_slice(&bytes).map_err(|cause| failed(cause.to_string()))?
+            }
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(cause) => return Err(failed(cause.to_string())),
         };
-        let members =
-            json.members.iter().map(|id| id.parse().map_err(|_| failed(format!("{id:?} is not a peer id"))));
+        let members = json.members.iter().map(|id| {
+            id.parse()
+                .map_err(|_| failed(format!("{id:?} is not a peer id")))
+        });
         Ok(Some(Self {
             members: members.collect::<Result<_, _>>()?,
             cluster: json.cluster,
@@ -80,7 +84,11 @@ impl MemberRecord {
     /// Replaces the member file atomically and durably. Performs blocking I/O.
     fn write(&self, path: &Path) -> io::Result<()> {
         let members = self.members.iter().map(PeerId::to_string).collect();
-        let json = Json { cluster: self.cluster.clone(), generation: self.generation, members };
+        let json = Json {
+            cluster: self.cluster.clone(),
+            generation: self.generation,
+            members,
+        };
         let mut file = AtomicFile::create(path)?;
         writeln!(file, "{}", serde_json::to_string_pretty(&json)?)?;
         file.commit()
@@ -90,7 +98,10 @@ impl MemberRecord {
 /// Returns the members of the cluster that the peer last belonged to, or `None` if it has no readable member file.
 /// Performs blocking I/O.
 pub fn recorded_members(config_directory: &Path) -> Option<Vec<PeerId>> {
-    MemberRecord::read(&config_directory.join(NAME)).ok().flatten().map(|record| record.members)
+    MemberRecord::read(&config_directory.join(NAME))
+        .ok()
+        .flatten()
+        .map(|record| record.members)
 }
 
 /// Keeps `raft-member.json`, the peer's record of its cluster, up to date.
@@ -104,9 +115,17 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// Increments the generation number in the database and the member file. A copy of the Raft directory from before
     /// this start then has a lower number, and is recognised as outdated.
-    pub(super) async fn start(path: PathBuf, record: Option<MemberRecord>, writes: WriteQueue) -> Self {
-        let mut recorder =
-            Self { path, record: record.clone().unwrap_or_default(), writes, has_failed: false };
+    pub(super) async fn start(
+        path: PathBuf,
+        record: Option<MemberRecord>,
+        writes: WriteQueue,
+    ) -> Self {
+        let mut recorder = Self {
+            path,
+            record: record.clone().unwrap_or_default(),
+            writes,
+            has_failed: false,
+        };
         if let Some(record) = record {
             recorder.save(record).await;
         }
@@ -119,14 +138,22 @@ impl Recorder {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
             let metrics = local.metrics();
-            let members: Vec<PeerId> =
-                metrics.membership_config.nodes().map(|(member, _)| member.0).collect();
+            let members: Vec<PeerId> = metrics
+                .membership_config
+                .nodes()
+                .map(|(member, _)| member.0)
+                .collect();
             // A new member first replays old memberships from before it joined, which must not be recorded.
-            let is_current =
-                members.contains(&local.peer) && local.join_fence.is_reached_by(metrics.last_applied);
-            let Some(id) = local.gate.cluster_id().filter(|_| is_current) else { continue };
-            let record =
-                MemberRecord { cluster: hex::encode(id), generation: self.record.generation, members };
+            let is_current = members.contains(&local.peer)
+                && local.join_fence.is_reached_by(metrics.last_applied);
+            let Some(id) = local.gate.cluster_id().filter(|_| is_current) else {
+                continue;
+            };
+            let record = MemberRecord {
+                cluster: hex::encode(id),
+                generation: self.record.generation,
+                members,
+            };
             let is_due = saved_at.elapsed() >= GENERATION_EVERY;
             let has_changed = record != self.record && (is_due || !self.has_failed);
             if has_changed || (is_due && saved_index != metrics.last_log_index) {
@@ -142,8 +169,13 @@ impl Recorder {
         record.generation = record.generation.saturating_add(1);
         let (path, generation, written) = (self.path.clone(), record.generation, record.clone());
         let saved = async {
-            self.writes.commit(move |t| schema::put_generation(t, generation)).await?;
-            tokio::task::spawn_blocking(move || written.write(&path)).await.map_err(message)?.map_err(message)
+            self.writes
+                .commit(move |t| schema::put_generation(t, generation))
+                .await?;
+            tokio::task::spawn_blocking(move || written.write(&path))
+                .await
+                .map_err(message)?
+                .map_err(message)
         };
         match saved.await {
             Ok(()) => (self.record, self.has_failed) = (record, false),

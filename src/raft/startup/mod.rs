@@ -96,17 +96,35 @@ impl Startup {
     /// Makes the start-up decision before the database is opened. This may move an obsolete state to a backup. An error
     /// tells the operator what to do.
     pub async fn decide(args: StartupArgs) -> Result<Self, Error> {
-        let StartupArgs { config, directory, config_directory, peerstore_file, network, tasks, .. } = args;
+        let StartupArgs {
+            config,
+            directory,
+            config_directory,
+            peerstore_file,
+            network,
+            tasks,
+            ..
+        } = args;
         let peer = network.local_peer();
         let others = |addrs: &[Multiaddr]| {
-            addrs.iter().filter_map(multiaddr_peer).filter(|other| *other != peer).collect()
+            addrs
+                .iter()
+                .filter_map(multiaddr_peer)
+                .filter(|other| *other != peer)
+                .collect()
         };
         let is_own = |addr: &Multiaddr| multiaddr_peer(addr) == Some(peer);
-        let bootstrap: Vec<Multiaddr> = args.bootstrap.iter().filter(|addr| !is_own(addr)).cloned().collect();
+        let bootstrap: Vec<Multiaddr> = args
+            .bootstrap
+            .iter()
+            .filter(|addr| !is_own(addr))
+            .cloned()
+            .collect();
         let intent = Intent {
             has_bootstrap: !bootstrap.is_empty(),
             // If all peers share one command line, `--bootstrap` on the first peer names only that peer itself.
-            always_joins: args.leaves_on_shutdown || (bootstrap.is_empty() && !args.bootstrap.is_empty()),
+            always_joins: args.leaves_on_shutdown
+                || (bootstrap.is_empty() && !args.bootstrap.is_empty()),
             peerstore: others(&args.peerstore),
             configured: others(&args.peer_addresses),
             ..intent_of(peer, &config)
@@ -115,12 +133,29 @@ impl Startup {
         let path = member_file.clone();
         let record = blocking(move || MemberRecord::read(&path)).await?;
         let scratch = config_directory.clone();
-        let advisor = Advisor { config_directory, peerstore_file, member_file, network: network.clone() };
-        let former_members = record.as_ref().map(|record| record.members.clone()).unwrap_or_default();
-        let surveyor = Surveyor { network, intent, bootstrap, former_members };
+        let advisor = Advisor {
+            config_directory,
+            peerstore_file,
+            member_file,
+            network: network.clone(),
+        };
+        let former_members = record
+            .as_ref()
+            .map(|record| record.members.clone())
+            .unwrap_or_default();
+        let surveyor = Surveyor {
+            network,
+            intent,
+            bootstrap,
+            former_members,
+        };
         let mut startup = Self::new(surveyor, Some(advisor), record, &tasks)?;
         startup.decision = startup
-            .repeat_until_decided(&directory, &scratch, config.wait_for_leader_timeout.to_std())
+            .repeat_until_decided(
+                &directory,
+                &scratch,
+                config.wait_for_leader_timeout.to_std(),
+            )
             .await?;
         Ok(startup)
     }
@@ -138,10 +173,21 @@ impl Startup {
             always_joins: true,
             ..intent_of(network.local_peer(), config)
         };
-        let surveyor =
-            Surveyor { network: network.clone(), intent, bootstrap: Vec::new(), former_members: Vec::new() };
-        let decision = if is_staging { Decision::AwaitBootstrap } else { Decision::Found };
-        Ok(Self { decision, ..Self::new(surveyor, None, None, tasks)? })
+        let surveyor = Surveyor {
+            network: network.clone(),
+            intent,
+            bootstrap: Vec::new(),
+            former_members: Vec::new(),
+        };
+        let decision = if is_staging {
+            Decision::AwaitBootstrap
+        } else {
+            Decision::Found
+        };
+        Ok(Self {
+            decision,
+            ..Self::new(surveyor, None, None, tasks)?
+        })
     }
 
     fn new(
@@ -151,11 +197,28 @@ impl Startup {
         tasks: &Tasks,
     ) -> Result<Self, Error> {
         let would_found = (!surveyor.intent.has_bootstrap).then_some(surveyor.intent.origin);
-        let when_empty = Status::Empty { former_members: surveyor.former_members.clone(), would_found };
-        let bootstrap = surveyor.bootstrap.iter().filter_map(multiaddr_peer).collect();
-        let responder = Arc::new(Responder { source: Mutex::new(Source::Unknown), when_empty, bootstrap });
+        let when_empty = Status::Empty {
+            former_members: surveyor.former_members.clone(),
+            would_found,
+        };
+        let bootstrap = surveyor
+            .bootstrap
+            .iter()
+            .filter_map(multiaddr_peer)
+            .collect();
+        let responder = Arc::new(Responder {
+            source: Mutex::new(Source::Unknown),
+            when_empty,
+            bootstrap,
+        });
         responder.serve(&surveyor.network, tasks).map_err(message)?;
-        Ok(Self { surveyor, responder, advisor, record, decision: decision::RESUME })
+        Ok(Self {
+            surveyor,
+            responder,
+            advisor,
+            record,
+            decision: decision::RESUME,
+        })
     }
 
     async fn repeat_until_decided(
@@ -208,7 +271,10 @@ impl Startup {
                     blocking(move || offline::clean(&obsolete)).await?;
                     state = self.examine(directory, scratch).await?;
                     if !matches!(state, State::Empty) {
-                        return Err(message(format!("{} could not be emptied", directory.path.display())));
+                        return Err(message(format!(
+                            "{} could not be emptied",
+                            directory.path.display()
+                        )));
                     }
                     continue;
                 }
@@ -239,9 +305,20 @@ impl Startup {
     /// Examines the data directory, and reports the result in later responses to status requests.
     async fn examine(&self, directory: &RaftDirectory, scratch: &Path) -> Result<State, Error> {
         let scratch = scratch.to_owned();
-        let (directory, peer, record) = (directory.clone(), self.surveyor.intent.peer, self.record.clone());
-        let (state, summary) =
-            blocking(move || Ok(stored::examine(&directory, peer, record.as_ref(), &scratch)?)).await?;
+        let (directory, peer, record) = (
+            directory.clone(),
+            self.surveyor.intent.peer,
+            self.record.clone(),
+        );
+        let (state, summary) = blocking(move || {
+            Ok(stored::examine(
+                &directory,
+                peer,
+                record.as_ref(),
+                &scratch,
+            )?)
+        })
+        .await?;
         *self.responder.source.lock() = match &state {
             State::GoLog(log) => Source::Offer(log.offer.clone()),
             State::Empty | State::Log(_) => Source::Stored(summary.map(Arc::new)),
@@ -269,25 +346,42 @@ impl Startup {
                     !self.surveyor.intent.has_bootstrap,
                     "a peer with --bootstrap must not found a cluster"
                 );
-                let cluster = ClusterIdentity { origin: self.surveyor.intent.origin, id: None };
+                let cluster = ClusterIdentity {
+                    origin: self.surveyor.intent.origin,
+                    id: None,
+                };
                 gate.bind(cluster).await?;
             }
             Decision::Join { cluster, via } => {
                 info!(target: "raft", "joining {cluster} through {via}");
                 gate.bind(cluster).await?;
             }
-            Decision::Resume { min_log_id: Some(min_log_id), .. } => {
+            Decision::Resume {
+                min_log_id: Some(min_log_id),
+                ..
+            } => {
                 warn!(target: "raft", "the Raft directory is an older copy; this peer catches up before it can lead");
                 let raised = writes.commit(move |t| {
-                    let min_log_id = schema::min_log_id(t.as_read())?.unwrap_or(min_log_id).max(min_log_id);
+                    let min_log_id = schema::min_log_id(t.as_read())?
+                        .unwrap_or(min_log_id)
+                        .max(min_log_id);
                     schema::put_min_log_id(t, &min_log_id)
                 });
                 raised.await?;
             }
             _ => {}
         }
-        let Some(advisor) = &self.advisor else { return Ok(None) };
-        Ok(Some(Recorder::start(advisor.member_file.clone(), self.record.clone(), writes.clone()).await))
+        let Some(advisor) = &self.advisor else {
+            return Ok(None);
+        };
+        Ok(Some(
+            Recorder::start(
+                advisor.member_file.clone(),
+                self.record.clone(),
+                writes.clone(),
+            )
+            .await,
+        ))
     }
 
     /// Serves later status requests from the running node instead of from the stored summary.
@@ -297,9 +391,17 @@ impl Startup {
 
     /// Finishes the start-up of a running member and then monitors it. Calls `join` with peer addresses if this peer
     /// has to ask a cluster to add it. Returns only if the peer must stop, with the reason.
-    pub(super) async fn supervise(&self, local: &RaftNode, join: impl Fn(Vec<Multiaddr>)) -> String {
+    pub(super) async fn supervise(
+        &self,
+        local: &RaftNode,
+        join: impl Fn(Vec<Multiaddr>),
+    ) -> String {
         let outcome = match self.decision {
-            Decision::Join { via, .. } | Decision::Resume { join_via: Some(via), .. } => {
+            Decision::Join { via, .. }
+            | Decision::Resume {
+                join_via: Some(via),
+                ..
+            } => {
                 join(self.surveyor.entry_points(via));
                 Ok(())
             }
@@ -315,14 +417,22 @@ impl Startup {
         }
     }
 
-    async fn await_cluster(&self, local: &RaftNode, join: impl Fn(Vec<Multiaddr>)) -> Result<(), String> {
+    async fn await_cluster(
+        &self,
+        local: &RaftNode,
+        join: impl Fn(Vec<Multiaddr>),
+    ) -> Result<(), String> {
         while local.gate.cluster().is_none() {
             sleep(RETRY_PAUSE).await;
             let survey = self.surveyor.survey(&State::Empty, STARTING).await;
             match decide(survey.facts()) {
                 Decision::Join { cluster, via } => {
                     info!(target: "raft", "joining {cluster} through {via}");
-                    local.gate.bind(cluster).await.map_err(|cause| cause.to_string())?;
+                    local
+                        .gate
+                        .bind(cluster)
+                        .await
+                        .map_err(|cause| cause.to_string())?;
                     // Ask to be added again, because this peer refused the leader's connections while it had not chosen
                     // a cluster.
                     join(self.surveyor.entry_points(via));
@@ -341,13 +451,18 @@ impl Startup {
             sleep(RECHECK_PAUSE).await;
             let state = running_state(local);
             let State::Log(log) = &state else { continue };
-            if !log.members.contains(&local.peer) || (log.cluster.id.is_some() && log.members.len() > 1) {
+            if !log.members.contains(&local.peer)
+                || (log.cluster.id.is_some() && log.members.len() > 1)
+            {
                 return Ok(());
             }
             let survey = self.surveyor.survey(&state, b"").await;
             // Read the local state again, because this peer may have added a member while it waited for the status
             // responses.
-            match decide(Facts { state: &running_state(local), ..survey.facts() }) {
+            match decide(Facts {
+                state: &running_state(local),
+                ..survey.facts()
+            }) {
                 Decision::SetAside(reason) => {
                     return Err(format!(
                         "{}. Start it again, and it joins that cluster",
@@ -365,10 +480,16 @@ impl Startup {
         let state = running_state(local);
         let mut survey = self.surveyor.survey(&state, b"").await;
         // Ignore the start-up flags, so that the explanation does not depend on them.
-        survey.intent = Intent { has_bootstrap: false, always_joins: false, ..survey.intent };
+        survey.intent = Intent {
+            has_bootstrap: false,
+            always_joins: false,
+            ..survey.intent
+        };
         match decide(survey.facts()) {
             Decision::Refuse(obstacle) => Some(self.explain(&obstacle)),
-            Decision::SetAside(reason) => Some(format!("{}. Start it again", advice::describe(reason))),
+            Decision::SetAside(reason) => {
+                Some(format!("{}. Start it again", advice::describe(reason)))
+            }
             _ => {
                 let led = survey
                     .facts()
@@ -389,23 +510,31 @@ impl Startup {
         let confirmed = async {
             loop {
                 let state = running_state(local);
-                let State::Log(log) = &state else { return false };
+                let State::Log(log) = &state else {
+                    return false;
+                };
                 let applied = kv::read(local.disk.kv(), schema::members)
                     .ok()
                     .filter(|members| members.log_id() >= &Some(log.members_at));
-                if applied.is_some_and(|members| members.membership().get_node(&Member(local.peer)).is_none())
-                {
+                if applied.is_some_and(|members| {
+                    members.membership().get_node(&Member(local.peer)).is_none()
+                }) {
                     return true;
                 }
-                if decision::witness_of_removal(self.surveyor.survey(&state, b"").await.facts(), log)
-                    .is_some()
+                if decision::witness_of_removal(
+                    self.surveyor.survey(&state, b"").await.facts(),
+                    log,
+                )
+                .is_some()
                 {
                     return true;
                 }
                 sleep(RETRY_PAUSE).await;
             }
         };
-        timeout(CONFIRMATION_TIMEOUT, confirmed).await.unwrap_or(false)
+        timeout(CONFIRMATION_TIMEOUT, confirmed)
+            .await
+            .unwrap_or(false)
     }
 
     fn explain(&self, obstacle: &Obstacle) -> String {
@@ -419,7 +548,13 @@ impl Startup {
 /// Returns the inputs of the start-up decision that follow from the `raft` configuration section alone, without flags
 /// or a peerstore.
 fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
-    let founders: BTreeSet<Member> = config.init_peerset.iter().copied().chain([peer]).map(Member).collect();
+    let founders: BTreeSet<Member> = config
+        .init_peerset
+        .iter()
+        .copied()
+        .chain([peer])
+        .map(Member)
+        .collect();
     Intent {
         peer,
         has_bootstrap: false,
@@ -427,7 +562,11 @@ fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
         always_joins: false,
         peerstore: Vec::new(),
         configured: Vec::new(),
-        cofounders: founders.iter().map(|member| member.0).filter(|other| *other != peer).collect(),
+        cofounders: founders
+            .iter()
+            .map(|member| member.0)
+            .filter(|other| *other != peer)
+            .collect(),
         origin: identity::OriginDigest::new(&founders).finish(),
     }
 }
@@ -435,7 +574,9 @@ fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
 /// Reads the state of a running member. A read error gives `Unusable`; the Raft engine reports the error itself.
 fn running_state(local: &RaftNode) -> State {
     match kv::read(local.disk.kv(), Summary::read) {
-        Ok(Some(summary)) => State::Log(Box::new(summary.own_log(Some(&local.metrics().membership_config)))),
+        Ok(Some(summary)) => State::Log(Box::new(
+            summary.own_log(Some(&local.metrics().membership_config)),
+        )),
         Ok(None) => State::Empty,
         Err(_) => State::Unusable,
     }

@@ -20,7 +20,10 @@ use super::stored::Summary;
 use crate::protocol::{ClusterView, Offer, Request, STARTING, STATUS_PROTOCOL, Status};
 
 /// Limits on the number of status requests that are served concurrently.
-const STREAMS: Quota = Quota { per_peer: 4, total: 64 };
+const STREAMS: Quota = Quota {
+    per_peer: 4,
+    total: 64,
+};
 
 /// How long a client may take to send its request and read the response.
 const SERVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,13 +53,19 @@ pub(super) struct Responder {
 }
 
 impl Responder {
-    pub(super) fn serve(self: &Arc<Self>, network: &Network, tasks: &Tasks) -> Result<(), net::Error> {
+    pub(super) fn serve(
+        self: &Arc<Self>,
+        network: &Network,
+        tasks: &Tasks,
+    ) -> Result<(), net::Error> {
         let streams = network.accept(&[STATUS_PROTOCOL], STREAMS.total)?;
         let responder = Arc::clone(self);
         let serve = move |peer: PeerId, stream: Stream| {
             let responder = Arc::clone(&responder);
             async move {
-                if let Ok(Err(cause)) = timeout(SERVE_TIMEOUT, responder.respond(peer, stream)).await {
+                if let Ok(Err(cause)) =
+                    timeout(SERVE_TIMEOUT, responder.respond(peer, stream)).await
+                {
                     debug!(target: "raft", %peer, "status request: {cause}");
                 }
             }
@@ -64,16 +73,27 @@ impl Responder {
         let admission = (network.clone(), Admission::new(STREAMS, Quota::each(0)));
         tasks.spawn(
             "raft status",
-            answer_each(streams, "raft status".into(), admission, tasks.clone(), serve),
+            answer_each(
+                streams,
+                "raft status".into(),
+                admission,
+                tasks.clone(),
+                serve,
+            ),
         );
         Ok(())
     }
 
     async fn respond(&self, requester: PeerId, mut stream: Stream) -> io::Result<()> {
-        let request = framing::read(&mut stream, STARTING.len()).await?.unwrap_or_default();
+        let request = framing::read(&mut stream, STARTING.len())
+            .await?
+            .unwrap_or_default();
         let source = self.source.lock().clone();
         let from_view = |view: Option<ClusterView>| {
-            view.map_or_else(|| self.when_empty.clone(), |view| Status::Member(Box::new(view)))
+            view.map_or_else(
+                || self.when_empty.clone(),
+                |view| Status::Member(Box::new(view)),
+            )
         };
         let status = match source {
             Source::Unknown => return Ok(()),
@@ -82,7 +102,9 @@ impl Responder {
             }
             Source::Offer(offer) => Status::Offer(offer),
             Source::Running(local) => {
-                let Some(local) = local.upgrade() else { return Ok(()) };
+                let Some(local) = local.upgrade() else {
+                    return Ok(());
+                };
                 from_view(live_view(&local, requester, &self.bootstrap, request == STARTING).await?)
             }
         };
@@ -105,8 +127,12 @@ async fn live_view(
     view.leader = local.leader();
     if is_starting && view.members.contains(&requester) {
         // A starting peer serves no Raft requests, so a reply can only come from another process with the same id.
-        let probe =
-            network::call(&*local.transport, requester, Request::Probe { last: None }, DUPLICATE_TIMEOUT);
+        let probe = network::call(
+            &*local.transport,
+            requester,
+            Request::Probe { last: None },
+            DUPLICATE_TIMEOUT,
+        );
         view.is_requester_running = probe.await.is_ok();
     }
     Ok(Some(view))

@@ -28,7 +28,9 @@ pub(super) struct Summary {
 impl Summary {
     /// Reads the summary from the database without scanning the log. Returns `None` if there is no log.
     pub(super) fn read(tables: &dyn KvRead) -> Result<Option<Self>, store::Error> {
-        let Some(last) = schema::last(tables)? else { return Ok(None) };
+        let Some(last) = schema::last(tables)? else {
+            return Ok(None);
+        };
         let cluster = schema::cluster(tables)?;
         let mut committed = schema::members(tables)?;
         // The first entry is identical on all founders, so its membership counts even before it is committed.
@@ -51,10 +53,23 @@ impl Summary {
         // Founding and joining a cluster both store a minimum log id for candidates, and `state import` does not. So a
         // log without that row was imported.
         let is_imported = schema::min_log_id(tables)?.is_none();
-        let view =
-            ClusterView { cluster, members, members_at, last, n_pins, is_imported, ..ClusterView::default() };
-        let (own_incarnation, is_taken_over) = (schema::incarnation(tables)?, schema::is_taken_over(tables)?);
-        Ok(Some(Self { view, incarnations, own_incarnation, is_taken_over }))
+        let view = ClusterView {
+            cluster,
+            members,
+            members_at,
+            last,
+            n_pins,
+            is_imported,
+            ..ClusterView::default()
+        };
+        let (own_incarnation, is_taken_over) =
+            (schema::incarnation(tables)?, schema::is_taken_over(tables)?);
+        Ok(Some(Self {
+            view,
+            incarnations,
+            own_incarnation,
+            is_taken_over,
+        }))
     }
 
     /// Returns the cluster view to report to `requester`. `bootstrap` lists this peer's own bootstrap peers.
@@ -73,8 +88,10 @@ impl Summary {
     /// uncommitted.
     pub(super) fn own_log(&self, latest: Option<&StoredMembership>) -> OwnLog {
         let committed = (self.view.members.clone(), self.view.members_at);
-        let (members, members_at) =
-            latest.map(unpack).filter(|(_, at)| *at > committed.1).unwrap_or(committed);
+        let (members, members_at) = latest
+            .map(unpack)
+            .filter(|(_, at)| *at > committed.1)
+            .unwrap_or(committed);
         OwnLog {
             cluster: self.view.cluster,
             incarnation: self.own_incarnation.clone(),
@@ -111,17 +128,32 @@ pub(super) fn examine(
     let examined = kv::read(&db, |tables| {
         let is_own = schema::owner(tables)?.is_none_or(|owner| owner == peer.to_bytes());
         let Some(summary) = Summary::read(tables)? else {
-            return Ok((if is_own { State::Empty } else { State::Unusable }, None));
+            return Ok((
+                if is_own {
+                    State::Empty
+                } else {
+                    State::Unusable
+                },
+                None,
+            ));
         };
         let (latest, has_unapplied_writes) = scan_log(tables)?;
         let mut log = summary.own_log(latest.as_ref());
         if !is_own {
             let was_always_alone = log.members.len() == 1 && log.members_at.index == 0;
-            return Ok((if was_always_alone { State::Unusable } else { State::OfAnotherMember }, None));
+            return Ok((
+                if was_always_alone {
+                    State::Unusable
+                } else {
+                    State::OfAnotherMember
+                },
+                None,
+            ));
         }
         let generation = schema::generation(tables)?;
         log.n_pins = log.n_pins.max(has_unapplied_writes.into());
-        log.is_restored = record.is_some_and(|record| record.is_newer_than(&log.cluster, generation));
+        log.is_restored =
+            record.is_some_and(|record| record.is_newer_than(&log.cluster, generation));
         Ok((State::Log(Box::new(log)), Some(summary)))
     });
     match examined {
@@ -145,10 +177,24 @@ fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, St
         ));
     }
     let read = || {
-        let (gostore::raft::Position { term, index, members }, mut pins) =
-            gostore::raft::read(&directory.path, scratch)?;
+        let (
+            gostore::raft::Position {
+                term,
+                index,
+                members,
+            },
+            mut pins,
+        ) = gostore::raft::read(&directory.path, scratch)?;
         let n_pins = pins.try_fold(0, |n_pins, pin| pin.map(|_| n_pins + 1))?;
-        Ok(GoLog { offer: Offer { term, index, members, ..Offer::default() }, n_pins })
+        Ok(GoLog {
+            offer: Offer {
+                term,
+                index,
+                members,
+                ..Offer::default()
+            },
+            n_pins,
+        })
     };
     read().map_err(|cause: gostore::Error| {
         format!(
@@ -165,18 +211,28 @@ fn scan_log(tables: &dyn KvRead) -> Result<(Option<StoredMembership>, bool), sto
     let (mut latest, mut has_unapplied_writes, mut damage) = (None, false, None);
     tables.scan(Table::RaftLog, b"", None, &mut |key, row| {
         match schema::entry(key, row).map(|entry| (Some(entry.log_id), entry.payload)) {
-            Ok((at, Payload::Membership(members))) => latest = Some(StoredMembership::new(at, members)),
+            Ok((at, Payload::Membership(members))) => {
+                latest = Some(StoredMembership::new(at, members))
+            }
             Ok((at, Payload::Batch(batch))) if at > applied => {
-                has_unapplied_writes |= !batch.read().is_ok_and(|(_, _, changes)| changes.is_empty());
+                has_unapplied_writes |=
+                    !batch.read().is_ok_and(|(_, _, changes)| changes.is_empty());
             }
             Ok(_) => {}
             Err(cause) => damage = Some(cause),
         }
-        if damage.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if damage.is_some() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     })?;
     damage.map_or(Ok((latest, has_unapplied_writes)), Err)
 }
 
 fn unpack(membership: &StoredMembership) -> (Vec<PeerId>, LogId) {
-    (membership.nodes().map(|(member, _)| member.0).collect(), membership.log_id().unwrap_or_default())
+    (
+        membership.nodes().map(|(member, _)| member.0).collect(),
+        membership.log_id().unwrap_or_default(),
+    )
 }

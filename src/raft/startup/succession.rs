@@ -69,12 +69,15 @@ pub(super) fn decide_unreadable(facts: Facts<'_>, cause: &str) -> Decision {
 /// Returns the peer that this one supports: another that is founding already, or else the one with the latest log.
 pub(super) fn favourite(facts: Facts<'_>, log: &GoLog) -> Option<PeerId> {
     let peer = facts.intent.peer;
-    let offers = facts
-        .offers()
-        .filter(|(other, offer)| offer.members.contains(&peer) || log.offer.members.contains(other));
-    let candidates =
-        offers.chain([(peer, &log.offer)]).filter(|(other, offer)| offer.members.contains(other));
-    let rank = |(other, offer): &(PeerId, &Offer)| (offer.is_founding && *other != peer, offer.end(), *other);
+    let offers = facts.offers().filter(|(other, offer)| {
+        offer.members.contains(&peer) || log.offer.members.contains(other)
+    });
+    let candidates = offers
+        .chain([(peer, &log.offer)])
+        .filter(|(other, offer)| offer.members.contains(other));
+    let rank = |(other, offer): &(PeerId, &Offer)| {
+        (offer.is_founding && *other != peer, offer.end(), *other)
+    };
     candidates.max_by_key(rank).map(|(other, _)| other)
 }
 
@@ -82,9 +85,11 @@ pub(super) fn favourite(facts: Facts<'_>, log: &GoLog) -> Option<PeerId> {
 fn defer_to_successor(facts: Facts<'_>, members: &[PeerId], n_pins: u64) -> Option<Decision> {
     let peer = facts.intent.peer;
     // A member that has lost its directory may have founded an empty cluster. It joins the real one later.
-    let has_pinset =
-        |view: &ClusterView| view.is_imported || view.n_pins > 0 || n_pins == 0 || members == [peer];
-    let is_relevant = |other: &PeerId| members.contains(other) || facts.intent.bootstrap.contains(other);
+    let has_pinset = |view: &ClusterView| {
+        view.is_imported || view.n_pins > 0 || n_pins == 0 || members == [peer]
+    };
+    let is_relevant =
+        |other: &PeerId| members.contains(other) || facts.intent.bootstrap.contains(other);
     let mut obstacle = None;
     for (via, view) in facts.witnesses().filter(|(_, view)| has_pinset(view)) {
         let is_listed = view.members.contains(&peer);
@@ -93,11 +98,18 @@ fn defer_to_successor(facts: Facts<'_>, members: &[PeerId], n_pins: u64) -> Opti
         let is_live = view.leader.is_some() || view.cluster.id.is_none();
         let is_complete = view.is_imported || view.n_pins >= n_pins || members == [peer];
         if is_live && (is_listed || (is_chosen && is_complete)) {
-            return Some(Decision::Succeed { cluster: view.cluster, via });
+            return Some(Decision::Succeed {
+                cluster: view.cluster,
+                via,
+            });
         }
         if is_relevant(&via) && !is_listed {
             let other = Obstacle::OtherCluster { via };
-            obstacle = Some(if is_live { Decision::Refuse(other) } else { Decision::Wait(other) });
+            obstacle = Some(if is_live {
+                Decision::Refuse(other)
+            } else {
+                Decision::Wait(other)
+            });
         }
     }
     obstacle

@@ -14,7 +14,9 @@ use tracing::debug;
 
 use super::super::{framing, incarnation};
 use super::decision::{Facts, Intent, Response, Responses, State};
-use crate::protocol::{ClusterIdentity, ClusterView, GO_PROTOCOL, PROTOCOL, STATUS_PROTOCOL, Status};
+use crate::protocol::{
+    ClusterIdentity, ClusterView, GO_PROTOCOL, PROTOCOL, STATUS_PROTOCOL, Status,
+};
 
 /// Maximum size of a status response, which is enough for more than a thousand members.
 const MAX_STATUS_BYTES: usize = 64 << 10;
@@ -59,39 +61,79 @@ impl Surveyor {
         }
         for addr in &self.bootstrap {
             // An unusable bootstrap address is ignored here, because the later attempt to join reports it.
-            let resolved = timeout(limit, self.network.import_addr(addr)).await.ok().and_then(Result::ok);
-            intent.bootstrap.extend(resolved.filter(|peer| *peer != intent.peer));
+            let resolved = timeout(limit, self.network.import_addr(addr))
+                .await
+                .ok()
+                .and_then(Result::ok);
+            intent
+                .bootstrap
+                .extend(resolved.filter(|peer| *peer != intent.peer));
         }
         let mut discovered = self.network.connected_peers();
-        discovered.extend(self.network.known_peers().into_iter().map(|contact| contact.peer));
+        discovered.extend(
+            self.network
+                .known_peers()
+                .into_iter()
+                .map(|contact| contact.peer),
+        );
         if intent.always_joins && intent.has_bootstrap && self.bootstrap.is_empty() {
             // When Raft is started as a library, any peer that connects may add this peer to a cluster. So discovered
             // peers are treated as configured.
             intent.configured.clone_from(&discovered);
         }
-        let Intent { bootstrap, cofounders, configured, peerstore, .. } = &intent;
-        let lists: [&[PeerId]; 7] =
-            [bootstrap, members, &self.former_members, cofounders, configured, peerstore, &discovered];
+        let Intent {
+            bootstrap,
+            cofounders,
+            configured,
+            peerstore,
+            ..
+        } = &intent;
+        let lists: [&[PeerId]; 7] = [
+            bootstrap,
+            members,
+            &self.former_members,
+            cofounders,
+            configured,
+            peerstore,
+            &discovered,
+        ];
         let mut seen = BTreeSet::from([intent.peer]);
-        let peers: Vec<PeerId> =
-            lists.into_iter().flatten().copied().filter(|peer| seen.insert(*peer)).take(MAX_ASKED).collect();
+        let peers: Vec<PeerId> = lists
+            .into_iter()
+            .flatten()
+            .copied()
+            .filter(|peer| seen.insert(*peer))
+            .take(MAX_ASKED)
+            .collect();
         // Stop waiting once the leader of a cluster that lists this peer has responded. But still wait for all
         // bootstrap peers, which may belong to another cluster.
         let is_enough = |responses: &Responses| {
             let is_own_leader = |(peer, response): (&PeerId, &Response)| matches!(response, Response::Status(Status::Member(view)) if view.leader == Some(*peer) && view.members.contains(&intent.peer));
-            responses.iter().any(is_own_leader) && bootstrap.iter().all(|peer| responses.contains_key(peer))
+            responses.iter().any(is_own_leader)
+                && bootstrap.iter().all(|peer| responses.contains_key(peer))
         };
         let responses = query_all(&self.network, &peers, request, limit, is_enough).await;
-        Survey { intent, state, former_members: &self.former_members, responses }
+        Survey {
+            intent,
+            state,
+            former_members: &self.former_members,
+            responses,
+        }
     }
 
     /// Returns the addresses through which this peer asks to join the cluster of `via`.
     pub(super) fn entry_points(&self, via: PeerId) -> Vec<Multiaddr> {
-        if self.bootstrap.iter().any(|addr| multiaddr_peer(addr) == Some(via)) {
+        if self
+            .bootstrap
+            .iter()
+            .any(|addr| multiaddr_peer(addr) == Some(via))
+        {
             return self.bootstrap.clone();
         }
         let known = self.network.addrs_of(&[via]).into_iter().next();
-        vec![known.unwrap_or_else(|| Multiaddr::empty().with(libp2p::multiaddr::Protocol::P2p(via)))]
+        vec![
+            known.unwrap_or_else(|| Multiaddr::empty().with(libp2p::multiaddr::Protocol::P2p(via))),
+        ]
     }
 }
 
@@ -116,8 +158,10 @@ async fn query_all(
     is_enough: impl Fn(&Responses) -> bool,
 ) -> Responses {
     let deadline = Instant::now() + limit;
-    let mut pending: FuturesUnordered<_> =
-        peers.iter().map(|peer| async move { (*peer, query(network, *peer, request).await) }).collect();
+    let mut pending: FuturesUnordered<_> = peers
+        .iter()
+        .map(|peer| async move { (*peer, query(network, *peer, request).await) })
+        .collect();
     let mut responses = Responses::new();
     while !is_enough(&responses)
         && let Ok(Some((peer, response))) = timeout_at(deadline, pending.next()).await
@@ -131,7 +175,9 @@ async fn query_all(
 }
 
 async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Response> {
-    let opened = network.open(peer, &[STATUS_PROTOCOL, PROTOCOL, GO_PROTOCOL]).await;
+    let opened = network
+        .open(peer, &[STATUS_PROTOCOL, PROTOCOL, GO_PROTOCOL])
+        .await;
     let (mut stream, protocol) = opened.map_err(io::Error::other)?;
     if protocol == GO_PROTOCOL {
         return Ok(Response::GoPeer);
@@ -141,7 +187,9 @@ async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Re
     let is_current = protocol == STATUS_PROTOCOL;
     framing::write(&mut stream, if is_current { request } else { b"" }).await?;
     stream.flush().await?;
-    let response = framing::read(&mut stream, MAX_STATUS_BYTES).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let response = framing::read(&mut stream, MAX_STATUS_BYTES)
+        .await?
+        .ok_or(io::ErrorKind::UnexpectedEof)?;
     let status = match is_current {
         true => Status::decode(&response).map_err(io::Error::other)?,
         false => status_of_older_peer(network, peer, &response).await?,
@@ -150,18 +198,34 @@ async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Re
 }
 
 /// Derives a status from the handshake and the `Id` RPC of a peer whose release has no status protocol.
-async fn status_of_older_peer(network: &Network, peer: PeerId, handshake: &[u8]) -> io::Result<Status> {
+async fn status_of_older_peer(
+    network: &Network,
+    peer: PeerId,
+    handshake: &[u8],
+) -> io::Result<Status> {
     let client = rpc::Client::new(network.clone());
-    let response =
-        client.call(peer, rpc::Call::Id, rpc::NOTHING.to_vec(), None).await.map_err(io::Error::other)?;
-    let members = wire::id::decode(&response).map_err(io::Error::other)?.cluster_peers.unwrap_or_default();
+    let response = client
+        .call(peer, rpc::Call::Id, rpc::NOTHING.to_vec(), None)
+        .await
+        .map_err(io::Error::other)?;
+    let members = wire::id::decode(&response)
+        .map_err(io::Error::other)?
+        .cluster_peers
+        .unwrap_or_default();
     if members.is_empty() {
-        return Ok(Status::Empty { former_members: Vec::new(), would_found: None });
+        return Ok(Status::Empty {
+            former_members: Vec::new(),
+            would_found: None,
+        });
     }
-    let (id, members_at) =
-        incarnation::parse_handshake(handshake).and_then(|handshake| handshake.membership).unzip();
+    let (id, members_at) = incarnation::parse_handshake(handshake)
+        .and_then(|handshake| handshake.membership)
+        .unzip();
     Ok(Status::Member(Box::new(ClusterView {
-        cluster: ClusterIdentity { id, ..ClusterIdentity::default() },
+        cluster: ClusterIdentity {
+            id,
+            ..ClusterIdentity::default()
+        },
         members,
         members_at: members_at.unwrap_or_default(),
         // An older peer does not report its pin count, and its cluster must not be mistaken for an empty one.

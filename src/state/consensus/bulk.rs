@@ -25,7 +25,12 @@ pub struct Bulk {
 
 impl Bulk {
     pub fn new(indexer: Indexer) -> Self {
-        Self { indexer, suspension: None, n_changed: 0, has_skipped_events: false }
+        Self {
+            indexer,
+            suspension: None,
+            n_changed: 0,
+            has_skipped_events: false,
+        }
     }
 
     /// Returns the number of pins written or removed so far.
@@ -56,13 +61,15 @@ impl Bulk {
     /// Returns a summary event if the bulk load has added pins without sending an event for each. Send it after each
     /// transaction.
     pub fn progress(&self) -> Option<PinsetEvent> {
-        self.has_skipped_events.then_some(PinsetEvent::ManyPinned { is_over: false })
+        self.has_skipped_events
+            .then_some(PinsetEvent::ManyPinned { is_over: false })
     }
 
     /// Ends the bulk load and triggers the index rebuild. Returns a final summary event if pins were added without
     /// individual events. Call this even if the bulk load failed.
     pub fn end(&mut self) -> Option<PinsetEvent> {
         self.suspension = None;
-        self.has_skipped_events.then_some(PinsetEvent::ManyPinned { is_over: true })
+        self.has_skipped_events
+            .then_some(PinsetEvent::ManyPinned { is_over: true })
     }
 }

@@ -53,7 +53,9 @@ pub fn sort_pins<E: std::fmt::Display>(
             n_incomplete += 1;
             example = example.or(Some(pin.cid));
         }
-        sorter.push(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(&pin)).map_err(message)?;
+        sorter
+            .push(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(&pin))
+            .map_err(message)?;
         n_pins += 1;
     }
     if let Some(cid) = example {

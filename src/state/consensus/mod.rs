@@ -69,7 +69,10 @@ impl Replacement {
         let (old, expire_at) = (before.claims(), before.options.expire_at);
         !expire_at.is_zero() && expire_at != now.options.expire_at
             || before.timestamp != now.timestamp
-            || now.claims().iter().any(|claim| old.iter().all(|other| other.party != claim.party))
+            || now
+                .claims()
+                .iter()
+                .any(|claim| old.iter().all(|other| other.party != claim.party))
     }
 }
 
@@ -93,9 +96,19 @@ pub trait Consensus: Send + Sync + 'static {
     async fn log_unpin(&self, pin: Pin) -> Result<(), Error>;
     /// Writes or removes a pin if it is still as in `read`, and returns whether it did. Unlike [`Consensus::edit`], such
     /// writes are batched. The default implementation ignores the condition, for modes that merge concurrent writes.
-    async fn log_if(&self, read: Option<&Stored>, pin: Pin, is_removal: bool) -> Result<bool, Error> {
+    async fn log_if(
+        &self,
+        read: Option<&Stored>,
+        pin: Pin,
+        is_removal: bool,
+    ) -> Result<bool, Error> {
         let _ = read;
-        if is_removal { self.log_unpin(pin).await } else { self.log_pin(pin).await }.map(|()| true)
+        if is_removal {
+            self.log_unpin(pin).await
+        } else {
+            self.log_pin(pin).await
+        }
+        .map(|()| true)
     }
     /// Replaces each pin that is unchanged since it was read, and returns which replacements were applied. A concurrent
     /// write or removal by another peer wins over a replacement. The pins must have distinct CIDs.
@@ -212,7 +225,9 @@ pub trait Consensus: Send + Sync + 'static {
     /// Applies every acknowledged write to the local pinset before a backup reads it. An error explains why the backup
     /// may be incomplete.
     async fn prepare_backup(&self) -> Result<(), Error> {
-        Err(Error::Message("its consensus offers no confirmation".into()))
+        Err(Error::Message(
+            "its consensus offers no confirmation".into(),
+        ))
     }
     /// Flushes buffered writes and stops. All acknowledged writes are on disk afterwards.
     async fn stop(&self) -> Result<(), Error>;

@@ -33,13 +33,21 @@ tokio::task_local! {
 
 /// Runs an API request so that all its consensus calls share one deadline. Otherwise each call has its own timeout.
 pub fn operation<F: Future>(request: F) -> impl Future<Output = F::Output> {
-    OPERATION.scope(Cell::new(Operation { waiting_since: Instant::now(), has_written: false }), request)
+    OPERATION.scope(
+        Cell::new(Operation {
+            waiting_since: Instant::now(),
+            has_written: false,
+        }),
+        request,
+    )
 }
 
 /// Returns the deadline for a consensus step of the current request that starts now.
 pub fn deadline(limit: Duration) -> Instant {
     let now = Instant::now();
-    let since = OPERATION.try_with(|operation| operation.get().waiting_since).unwrap_or(now);
+    let since = OPERATION
+        .try_with(|operation| operation.get().waiting_since)
+        .unwrap_or(now);
     (since + limit).max(now + limit / MIN_STEP_DIVISOR)
 }
 
@@ -47,15 +55,27 @@ pub fn deadline(limit: Duration) -> Instant {
 pub fn note_quorum(is_write: bool) {
     let _ = OPERATION.try_with(|operation| {
         let has_written = is_write || operation.get().has_written;
-        operation.set(Operation { waiting_since: Instant::now(), has_written });
+        operation.set(Operation {
+            waiting_since: Instant::now(),
+            has_written,
+        });
     });
 }
 
 impl Error {
     /// Creates the error for a write that failed before it reached any leader.
     pub fn not_applied(cause: &str) -> Self {
-        let has_written = OPERATION.try_with(|operation| operation.get().has_written).unwrap_or(false);
-        Self::Message(format!("{cause}; {}", if has_written { PARTLY_APPLIED } else { NOT_APPLIED }))
+        let has_written = OPERATION
+            .try_with(|operation| operation.get().has_written)
+            .unwrap_or(false);
+        Self::Message(format!(
+            "{cause}; {}",
+            if has_written {
+                PARTLY_APPLIED
+            } else {
+                NOT_APPLIED
+            }
+        ))
     }
 
     /// Creates the error for a write with an unknown outcome: a leader may have it in its log.

@@ -19,7 +19,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::super::{Error, Sorted, Sorter};
-use super::{LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, schema, set_phase};
+use super::{
+    LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, schema, set_phase,
+};
 
 /// Key in [`Table::IndexState`] that stores the build's progress: the last index row written, or [`ALL`] once all rows
 /// are written.
@@ -66,7 +68,9 @@ impl Build {
             return Ok(true);
         }
         let began = Instant::now();
-        let Some(mut writer) = self.begin()? else { return Ok(false) };
+        let Some(mut writer) = self.begin()? else {
+            return Ok(false);
+        };
         let n_pins = writer.n_pins;
         while !self.stop.is_cancelled() {
             let worked = Instant::now();
@@ -90,17 +94,27 @@ impl Build {
     /// Starts a build or resumes an interrupted one. Returns `None` if cancelled.
     pub(super) fn begin(&self) -> Result<Option<RowWriter>, Error> {
         let written = kv::read(&*self.kv, |view| match phase(view)? {
-            Phase::Building => Ok::<_, Error>(view.get(Table::IndexState, WRITTEN)?.map(<[u8]>::to_vec)),
+            Phase::Building => {
+                Ok::<_, Error>(view.get(Table::IndexState, WRITTEN)?.map(<[u8]>::to_vec))
+            }
             Phase::Absent | Phase::Ready => Ok(None),
         })?;
         let Some(written) = written else {
             let sorted = self.sort()?;
-            return Ok(sorted.map(|(n_pins, rows)| RowWriter { n_pins, rows: Some(rows), pending: None }));
+            return Ok(sorted.map(|(n_pins, rows)| RowWriter {
+                n_pins,
+                rows: Some(rows),
+                pending: None,
+            }));
         };
         info!(target: "dsstate", "index of the pinset: going on where the last build ended");
         if written == ALL {
             let n_pins = kv::read(&*self.kv, |view| view.len(Table::Values))?;
-            return Ok(Some(RowWriter { n_pins, rows: None, pending: None }));
+            return Ok(Some(RowWriter {
+                n_pins,
+                rows: None,
+                pending: None,
+            }));
         }
         let Some((n_pins, mut rows)) = kv::read(&*self.kv, |view| self.read(view, true))? else {
             return Ok(None);
@@ -113,7 +127,11 @@ impl Build {
                 break;
             }
         }
-        Ok(Some(RowWriter { n_pins, rows: Some(rows), pending }))
+        Ok(Some(RowWriter {
+            n_pins,
+            rows: Some(rows),
+            pending,
+        }))
     }
 
     /// Starts to log pin changes and opens a snapshot of the pinset at the same moment. Returns the snapshot's pin
@@ -125,7 +143,9 @@ impl Build {
             let reader = std::thread::Builder::new().name("pinset index".to_owned());
             let reader = reader.spawn_scoped(scope, move || {
                 // The channel closes if the write transaction failed before it could signal this thread.
-                let Ok(()) = may_begin.recv() else { return Ok(None) };
+                let Ok(()) = may_begin.recv() else {
+                    return Ok(None);
+                };
                 kv::read(&*self.kv, |view| {
                     let _ = opened.send(());
                     self.read(view, false)
@@ -137,12 +157,15 @@ impl Build {
                 set_phase(t, Phase::Building)?;
                 // Hold the write lock until the snapshot is open, so that no change falls between the snapshot and the
                 // change log.
-                let reader_failed = || store::Error::Database("the pinset could not be read".into());
+                let reader_failed =
+                    || store::Error::Database("the pinset could not be read".into());
                 begin.send(()).map_err(|_| reader_failed())?;
                 is_open.recv().map_err(|_| reader_failed())
             });
             drop(begin);
-            let read = reader.join().map_err(|_| Error::Aborted("reading the pins panicked".into()))?;
+            let read = reader
+                .join()
+                .map_err(|_| Error::Aborted("reading the pins panicked".into()))?;
             writer?;
             read
         })
@@ -150,7 +173,11 @@ impl Build {
 
     /// Returns the pin count and the sorted index rows of the pinset. With `undo_logged_changes`, the result describes
     /// the pinset as it was when the build first started.
-    fn read(&self, view: &dyn KvRead, undo_logged_changes: bool) -> Result<Option<(u64, Sorted)>, Error> {
+    fn read(
+        &self,
+        view: &dyn KvRead,
+        undo_logged_changes: bool,
+    ) -> Result<Option<(u64, Sorted)>, Error> {
         let mut collector = RowCollector {
             build: self,
             sorter: Sorter::new(&self.scratch),
@@ -196,12 +223,18 @@ impl Build {
     pub(super) fn catch_up(&self, t: &mut dyn KvWrite) -> Result<bool, Error> {
         if t.get(Table::IndexState, PHASE)?.is_none() {
             // The index state was cleared during the build, for example because the pinset was removed.
-            return Err(Error::Aborted("the index was removed while it was built".into()));
+            return Err(Error::Aborted(
+                "the index was removed while it was built".into(),
+            ));
         }
         let mut logged = Vec::new();
         t.scan(Table::IndexState, LOGGED, None, &mut |key, row| {
             logged.push((key.to_vec(), row.to_vec()));
-            if logged.len() < KEYS_PER_WRITE { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if logged.len() < KEYS_PER_WRITE {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })?;
         for (log_key, row) in &logged {
             let key = &log_key[LOGGED.len()..];
@@ -253,7 +286,11 @@ impl RowCollector<'_> {
             self.logged_at = Instant::now();
             info!(target: "dsstate", "index of the pinset: {} of {} pins read", self.n_pins, self.n_all);
         }
-        if self.build.stop.is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if self.build.stop.is_cancelled() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     }
 
     fn fail(&mut self, cause: Error) -> ControlFlow<()> {
@@ -274,8 +311,14 @@ pub(super) struct RowWriter {
 
 impl RowWriter {
     /// Writes up to `n_rows` index rows in one transaction. Returns true once all rows are written.
-    pub(super) fn write_batch(&mut self, n_rows: usize, t: &mut dyn KvWrite) -> Result<bool, Error> {
-        let Some(rows) = &mut self.rows else { return Ok(true) };
+    pub(super) fn write_batch(
+        &mut self,
+        n_rows: usize,
+        t: &mut dyn KvWrite,
+    ) -> Result<bool, Error> {
+        let Some(rows) = &mut self.rows else {
+            return Ok(true);
+        };
         let mut written = None;
         for _ in 0..n_rows {
             let next = rows.next()?.map(|(row, _)| without_hash(row));

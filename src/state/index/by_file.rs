@@ -2,7 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{Cid, FileSort, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, sorted_text};
+use cluster_compat::types::{
+    Cid, FileSort, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, sorted_text,
+};
 use store::{KvRead, Table};
 use wire::key;
 
@@ -20,22 +22,40 @@ pub(super) fn find(criteria: &Criteria<'_>) -> Result<Option<Page<Pin>>, Error> 
         Some(order) => (order, files::prefix(order).to_vec()),
     };
     let position = criteria.position().map_err(Error::Query)?;
-    if position.as_ref().is_some_and(|row| !row.starts_with(&prefix)) {
-        return Err(Error::Query("invalid cursor: it belongs to a list in another order".into()));
+    if position
+        .as_ref()
+        .is_some_and(|row| !row.starts_with(&prefix))
+    {
+        return Err(Error::Query(
+            "invalid cursor: it belongs to a list in another order".into(),
+        ));
     }
     // The sizes in the range have the rows from `lowest` on that sort before `beyond`.
-    let lowest = query.min_size.filter(|_| order == FileSort::Size).map(files::size_prefix);
-    let beyond = query.max_size.filter(|_| order == FileSort::Size).and_then(|max| max.checked_add(1));
+    let lowest = query
+        .min_size
+        .filter(|_| order == FileSort::Size)
+        .map(files::size_prefix);
+    let beyond = query
+        .max_size
+        .filter(|_| order == FileSort::Size)
+        .and_then(|max| max.checked_add(1));
     let beyond = beyond.map(files::size_prefix);
     let limit = criteria.limit.unwrap_or(MAX_PAGE_PINS);
-    let mut page = Page { items: Vec::new(), next: None };
+    let mut page = Page {
+        items: Vec::new(),
+        next: None,
+    };
     let (mut last, mut n_misses, mut n_excess_bytes, mut failure) = (Vec::new(), 0, 0, None);
     let mut visit = |row: &[u8], _: &[u8]| {
-        if lowest.as_deref().is_some_and(|end| row < end) || beyond.as_deref().is_some_and(|end| row >= end) {
+        if lowest.as_deref().is_some_and(|end| row < end)
+            || beyond.as_deref().is_some_and(|end| row >= end)
+        {
             return ControlFlow::Break(());
         }
         let pin = pin_of(view, order, row).map_err(|cause| failure = Some(cause));
-        let Ok(pin) = pin else { return ControlFlow::Break(()) };
+        let Ok(pin) = pin else {
+            return ControlFlow::Break(());
+        };
         // Content with several names is sorted by the one that is shown.
         let is_shown = |pin: &Pin| {
             query.sort != Some(FileSort::FileName)
@@ -59,10 +79,18 @@ pub(super) fn find(criteria: &Criteria<'_>) -> Result<Option<Page<Pin>>, Error> 
         ControlFlow::Continue(())
     };
     match criteria.is_descending {
-        false => view.scan(Table::Meta, &prefix, position.as_deref().or(lowest.as_deref()), &mut visit)?,
-        true => {
-            view.scan_back(Table::Meta, &prefix, position.as_deref().or(beyond.as_deref()), &mut visit)?
-        }
+        false => view.scan(
+            Table::Meta,
+            &prefix,
+            position.as_deref().or(lowest.as_deref()),
+            &mut visit,
+        )?,
+        true => view.scan_back(
+            Table::Meta,
+            &prefix,
+            position.as_deref().or(beyond.as_deref()),
+            &mut visit,
+        )?,
     }
     failure.map_or(Ok(Some(page)), Err)
 }
@@ -70,6 +98,10 @@ pub(super) fn find(criteria: &Criteria<'_>) -> Result<Option<Page<Pin>>, Error> 
 /// Loads the pin that an index row refers to, if it exists.
 pub(super) fn pin_of(view: &dyn KvRead, order: FileSort, row: &[u8]) -> Result<Option<Pin>, Error> {
     let cid = files::split_row(order, row).and_then(|(_, cid)| Cid::try_from(cid).ok());
-    let Some(key) = cid.as_ref().map(key::of_cid) else { return Ok(None) };
-    Ok(view.get(Table::Values, key.as_bytes())?.and_then(|value| read_pin(key.as_bytes(), value)))
+    let Some(key) = cid.as_ref().map(key::of_cid) else {
+        return Ok(None);
+    };
+    Ok(view
+        .get(Table::Values, key.as_bytes())?
+        .and_then(|value| read_pin(key.as_bytes(), value)))
 }

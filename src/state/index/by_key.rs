@@ -25,6 +25,12 @@ pub(crate) fn by_key_prefix(view: &dyn KvRead, prefix: &str) -> Result<Option<Ve
     for reference in &references {
         pins.extend(schema::pins_of(view, reference)?);
     }
-    pins.retain(|pin| pin.options.metadata.iter().flatten().any(|(key, _)| key.starts_with(prefix)));
+    pins.retain(|pin| {
+        pin.options
+            .metadata
+            .iter()
+            .flatten()
+            .any(|(key, _)| key.starts_with(prefix))
+    });
     Ok(Some(pins))
 }

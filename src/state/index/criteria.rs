@@ -37,8 +37,8 @@ impl Criteria<'_> {
     /// Returns what is known about the content of a CID. Like an unreadable pin, a failure is logged.
     pub(super) fn file(&self, cid: &Cid) -> FileInfo {
         let record = files::get(self.view, cid);
-        let record =
-            record.inspect_err(|cause| error!(target: "dsstate", "reading the size of {cid}: {cause}"));
+        let record = record
+            .inspect_err(|cause| error!(target: "dsstate", "reading the size of {cid}: {cause}"));
         record.unwrap_or_default().into_info()
     }
 }

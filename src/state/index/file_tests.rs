@@ -20,7 +20,19 @@ fn pick<T: Clone>(random: &mut StdRng, values: &[T]) -> T {
 }
 
 fn random_name(random: &mut StdRng) -> String {
-    pick(random, &["", "Tax.pdf", "tax.pdf", "old tax", "BÄR\0x", "zoo", &"Ⱥ".repeat(127)]).to_owned()
+    pick(
+        random,
+        &[
+            "",
+            "Tax.pdf",
+            "tax.pdf",
+            "old tax",
+            "BÄR\0x",
+            "zoo",
+            &"Ⱥ".repeat(127),
+        ],
+    )
+    .to_owned()
 }
 
 /// Stores pins and records, some without the other, and returns the pins with what is known about them.
@@ -34,7 +46,11 @@ fn fill(store: &Mem, random: &mut StdRng) -> BTreeMap<Cid, (Pin, FileInfo)> {
             for _ in 0..random.random_range(0..4) {
                 let size = pick(random, &[None, Some(0), Some(n), Some(256), Some(u64::MAX)]);
                 files::update(t, &pin.cid, |record| {
-                    record.merge(&FileRecord::new(size.map(|_| pick(random, &FileKind::ALL)), size, size));
+                    record.merge(&FileRecord::new(
+                        size.map(|_| pick(random, &FileKind::ALL)),
+                        size,
+                        size,
+                    ));
                     if random.random_bool(0.3) {
                         record.clear_names(1);
                     }
@@ -55,9 +71,20 @@ fn fill(store: &Mem, random: &mut StdRng) -> BTreeMap<Cid, (Pin, FileInfo)> {
 }
 
 fn random_query(random: &mut StdRng) -> FileQuery {
-    let sort =
-        pick(random, &[None, None, Some(FileSort::Size), Some(FileSort::Kind), Some(FileSort::FileName)]);
-    let pin_sort = pick(random, &[None, None, Some(PinSort::Cid), Some(PinSort::Created)]);
+    let sort = pick(
+        random,
+        &[
+            None,
+            None,
+            Some(FileSort::Size),
+            Some(FileSort::Kind),
+            Some(FileSort::FileName),
+        ],
+    );
+    let pin_sort = pick(
+        random,
+        &[None, None, Some(PinSort::Cid), Some(PinSort::Created)],
+    );
     let pins = PinQuery {
         text: pick(random, &["", "", "TAX", "bär", "ⱥⱥ", "none"]).to_owned(),
         sort: pin_sort,
@@ -67,7 +94,11 @@ fn random_query(random: &mut StdRng) -> FileQuery {
     };
     FileQuery {
         pins,
-        file_name: if random.random_bool(0.3) { random_name(random) } else { String::new() },
+        file_name: if random.random_bool(0.3) {
+            random_name(random)
+        } else {
+            String::new()
+        },
         kind: pick(random, &[None, None, Some(FileKind::Directory)]),
         min_size: pick(random, &[None, None, Some(0), Some(256)]),
         max_size: pick(random, &[None, None, Some(256), Some(u64::MAX)]),
@@ -99,7 +130,10 @@ fn file_queries_match_a_full_scan() {
                 let Some(next) = page.next else { break };
                 query.pins.cursor = next;
             }
-            let mut values: Vec<_> = found.iter().map(|cid| sorted_value(&query, &pins[cid].1)).collect();
+            let mut values: Vec<_> = found
+                .iter()
+                .map(|cid| sorted_value(&query, &pins[cid].1))
+                .collect();
             if query.pins.is_descending {
                 values.reverse();
             }
@@ -107,7 +141,11 @@ fn file_queries_match_a_full_scan() {
             let matching = pins.values().filter(|(pin, file)| query.matches(pin, file));
             let listed = matching.filter(|(_, file)| sorted_value(&query, file).is_some());
             found.sort();
-            assert_eq!(found, listed.map(|(pin, _)| pin.cid).collect::<Vec<_>>(), "seed {seed}: {query:?}");
+            assert_eq!(
+                found,
+                listed.map(|(pin, _)| pin.cid).collect::<Vec<_>>(),
+                "seed {seed}: {query:?}"
+            );
         }
     }
 }
@@ -123,7 +161,8 @@ fn records_without_pins_are_removed_with_all_their_rows() {
         let mut after = None;
         loop {
             let (cids, next) = files::unneeded(t.as_read(), after, 16, i64::MAX)?;
-            cids.iter().try_for_each(|cid| files::remove_unneeded(t, cid))?;
+            cids.iter()
+                .try_for_each(|cid| files::remove_unneeded(t, cid))?;
             if next.is_none() {
                 return t.len(Table::Meta);
             }

@@ -74,9 +74,15 @@ fn sort_matching_rows(
 ) -> PlanResult {
     let mut references = Vec::new();
     view.scan(Table::Index, prefix, after, &mut |row, _| {
-        let Some(is_wanted) = is_wanted(schema::value(row)) else { return ControlFlow::Break(()) };
+        let Some(is_wanted) = is_wanted(schema::value(row)) else {
+            return ControlFlow::Break(());
+        };
         references.extend(is_wanted.then(|| schema::reference_of(row)));
-        if references.len() < MAX_SORTED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if references.len() < MAX_SORTED_ROWS {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     })?;
     if references.len() == MAX_SORTED_ROWS {
         return Ok(None);
@@ -86,7 +92,8 @@ fn sort_matching_rows(
     let mut shortlist = Shortlist::new(query).map_err(Error::Query)?;
     for reference in references {
         let pins = schema::pins_of(view, &reference)?.into_iter();
-        pins.filter(|pin| query.matches(pin)).for_each(|pin| shortlist.push_matching(pin));
+        pins.filter(|pin| query.matches(pin))
+            .for_each(|pin| shortlist.push_matching(pin));
     }
     Ok(Some(shortlist.finish()))
 }

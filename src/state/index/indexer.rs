@@ -32,7 +32,12 @@ impl Indexer {
     /// Starts the task that builds the index in the background whenever it is missing.
     pub fn start(tasks: &Tasks, db: &Db, value_of: ValueOf) -> Self {
         let (kv, scratch) = (Arc::new(db.clone()), db.folder().to_owned());
-        let build = Arc::new(Build { kv, value_of, scratch, stop: tasks.token() });
+        let build = Arc::new(Build {
+            kv,
+            value_of,
+            scratch,
+            stop: tasks.token(),
+        });
         let indexer = Self::default();
         tasks.spawn("pinset index", indexer.clone().run(build));
         indexer
@@ -56,7 +61,10 @@ impl Indexer {
                 Ok(Err(cause)) => {
                     let meanwhile = "queries read the whole pinset meanwhile";
                     error!(target: "dsstate", "building the index of the pinset: {cause}; {meanwhile}");
-                    build.stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await
+                    build
+                        .stop
+                        .run_until_cancelled(tokio::time::sleep(RETRY_DELAY))
+                        .await
                 }
                 // The runtime is shutting down, or the build panicked.
                 Err(_) => return,

@@ -104,9 +104,17 @@ pub fn clear(t: &mut dyn KvWrite) -> Result<(), Error> {
     t.clear(Table::IndexState)
 }
 
-fn apply(t: &mut dyn KvWrite, key: &[u8], before: Option<&[u8]>, now: Option<&[u8]>) -> Result<(), Error> {
+fn apply(
+    t: &mut dyn KvWrite,
+    key: &[u8],
+    before: Option<&[u8]>,
+    now: Option<&[u8]>,
+) -> Result<(), Error> {
     let rows = |pin: Option<&[u8]>| -> BTreeSet<Vec<u8>> {
-        pin.map(|pin| schema::of(key, pin)).unwrap_or_default().into_iter().collect()
+        pin.map(|pin| schema::of(key, pin))
+            .unwrap_or_default()
+            .into_iter()
+            .collect()
     };
     let (old, new) = (rows(before), rows(now));
     for row in old.difference(&new) {
@@ -124,7 +132,10 @@ fn apply(t: &mut dyn KvWrite, key: &[u8], before: Option<&[u8]>, now: Option<&[u
 
 /// Returns how many pins share an index row. Rows hold only a CID prefix, so in rare cases there is more than one.
 fn count(view: &dyn KvRead, row: &[u8]) -> Result<u32, Error> {
-    let damaged = || Error::Damaged { table: Table::Index.name(), message: "a count is cut short".into() };
+    let damaged = || Error::Damaged {
+        table: Table::Index.name(),
+        message: "a count is cut short".into(),
+    };
     match view.get(Table::Index, row)? {
         None => Ok(0),
         Some([]) => Ok(1),
@@ -135,7 +146,11 @@ fn count(view: &dyn KvRead, row: &[u8]) -> Result<u32, Error> {
 fn put_count(t: &mut dyn KvWrite, row: &[u8], count: u32) -> Result<(), Error> {
     debug_assert!(count > 0, "a row without pins is deleted");
     let count = count.to_be_bytes();
-    t.put(Table::Index, row, if count == [0, 0, 0, 1] { b"" } else { &count })
+    t.put(
+        Table::Index,
+        row,
+        if count == [0, 0, 0, 1] { b"" } else { &count },
+    )
 }
 
 /// Encodes a change log entry: empty if the pin did not exist, and otherwise the byte 1 and the encoded pin.

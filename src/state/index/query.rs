@@ -63,13 +63,17 @@ pub(crate) fn find(view: &dyn KvRead, query: &Criteria<'_>) -> Result<ScanResult
         return scan.through_pinset(view).map(Some);
     }
     let most_selective = most_selective(view, query)?;
-    let is_selective = most_selective.as_ref().is_some_and(|value| value.n_rows < MAX_SORTED_ROWS);
+    let is_selective = most_selective
+        .as_ref()
+        .is_some_and(|value| value.n_rows < MAX_SORTED_ROWS);
     if !is_selective && let Some(page) = in_memory_sort::by_range(view, query)? {
         return Ok(Some(page));
     }
     match (most_selective, schema::tag(order)) {
         (Some(value), None) => scan.through_index(view, &value.prefix).map(Some),
-        (Some(value), Some(_)) if is_selective => in_memory_sort::by_prefix(view, query, &value.prefix),
+        (Some(value), Some(_)) if is_selective => {
+            in_memory_sort::by_prefix(view, query, &value.prefix)
+        }
         (_, Some(tag)) => scan.through_index(view, &[tag]).map(Some),
         (None, None) => scan.through_pinset(view).map(Some),
     }
@@ -87,7 +91,12 @@ fn most_selective(view: &dyn KvRead, query: &Criteria<'_>) -> Result<Option<Equa
     if !query.name.is_empty() && !query.matching.is_partial() {
         prefixes.push(schema::name(&query.name));
     }
-    prefixes.extend(query.metadata.iter().map(|(key, value)| schema::metadata(key, value)));
+    prefixes.extend(
+        query
+            .metadata
+            .iter()
+            .map(|(key, value)| schema::metadata(key, value)),
+    );
     prefixes.extend(query.peer.iter().map(schema::peer));
     prefixes.extend(query.is_everywhere.then(schema::all_peers));
     prefixes.extend((!query.types.matches(PinType::Data)).then(|| vec![schema::SHARDED]));
@@ -96,9 +105,16 @@ fn most_selective(view: &dyn KvRead, query: &Criteria<'_>) -> Result<Option<Equa
         let mut n_rows = 0;
         view.scan(Table::Index, &prefix, None, &mut |_, _| {
             n_rows += 1;
-            if n_rows < MAX_SORTED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if n_rows < MAX_SORTED_ROWS {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })?;
-        if most_selective.as_ref().is_none_or(|known| n_rows < known.n_rows) {
+        if most_selective
+            .as_ref()
+            .is_none_or(|known| n_rows < known.n_rows)
+        {
             most_selective = Some(EqualityRange { prefix, n_rows });
         }
     }
@@ -120,8 +136,20 @@ struct PageScan<'q> {
 impl<'q> PageScan<'q> {
     fn new(query: &'q Criteria<'q>, order: PinSort, position: Option<&'q [u8]>) -> Self {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
-        let page = Page { items: Vec::new(), next: None };
-        Self { query, order, position, limit, page, n_rows: 0, n_misses: 0, n_excess_bytes: 0 }
+        let page = Page {
+            items: Vec::new(),
+            next: None,
+        };
+        Self {
+            query,
+            order,
+            position,
+            limit,
+            page,
+            n_rows: 0,
+            n_misses: 0,
+            n_excess_bytes: 0,
+        }
     }
 
     /// Whether a sort position comes after the query's cursor, in the direction of the scan.
@@ -135,7 +163,10 @@ impl<'q> PageScan<'q> {
 
     /// Adds a pin to the page if it matches the query. Breaks if the page is already full.
     fn take(&mut self, pin: Pin) -> ControlFlow<()> {
-        let place = self.order.place(&pin).filter(|place| self.is_after_cursor(place));
+        let place = self
+            .order
+            .place(&pin)
+            .filter(|place| self.is_after_cursor(place));
         if place.is_none() || !self.query.matches(&pin) {
             self.n_misses += 1;
             return ControlFlow::Continue(());
@@ -147,7 +178,10 @@ impl<'q> PageScan<'q> {
         }
         self.n_excess_bytes += pin.excess_bytes();
         self.page.items.push(pin);
-        debug_assert!(self.page.items.len() <= self.limit, "a page never exceeds its limit");
+        debug_assert!(
+            self.page.items.len() <= self.limit,
+            "a page never exceeds its limit"
+        );
         ControlFlow::Continue(())
     }
 
@@ -167,7 +201,9 @@ impl<'q> PageScan<'q> {
 
     /// Scans the pinset in key order.
     fn through_pinset(mut self, view: &dyn KvRead) -> Result<Page<Pin>, Error> {
-        let start = self.position.map(|position| [b"/", position.get(1..).unwrap_or_default()].concat());
+        let start = self
+            .position
+            .map(|position| [b"/", position.get(1..).unwrap_or_default()].concat());
         let is_descending = self.query.is_descending;
         let mut visit = |key: &[u8], value: &[u8]| {
             if let Some(pin) = read_pin(key, value)
@@ -176,7 +212,11 @@ impl<'q> PageScan<'q> {
                 return ControlFlow::Break(());
             }
             let place = || [&[0], key.strip_prefix(b"/").unwrap_or(key)].concat();
-            if self.is_budget_spent(place) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if self.is_budget_spent(place) {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         };
         match is_descending {
             false => view.scan(Table::Values, b"", start.as_deref(), &mut visit)?,
@@ -190,7 +230,11 @@ impl<'q> PageScan<'q> {
         let is_descending = self.query.is_descending;
         let start = self.start(prefix);
         let is_narrower = self.order == PinSort::Name && self.query.matching.is_prefix();
-        let prefix = if is_narrower { &schema::names_from(&self.query.name) } else { prefix };
+        let prefix = if is_narrower {
+            &schema::names_from(&self.query.name)
+        } else {
+            prefix
+        };
         let end = self.end();
         let needle = self.needle();
         let mut failure = None;
@@ -204,8 +248,9 @@ impl<'q> PageScan<'q> {
                 return ControlFlow::Break(());
             }
             let reference = schema::reference_of(row);
-            let may_match =
-                needle.as_ref().is_none_or(|needle| is_cut(value) || needle.find(value).is_some());
+            let may_match = needle
+                .as_ref()
+                .is_none_or(|needle| is_cut(value) || needle.find(value).is_some());
             if may_match {
                 match pins_of(view, &reference) {
                     Ok(mut pins) => {
@@ -232,7 +277,11 @@ impl<'q> PageScan<'q> {
             }
             let order = self.order;
             let place = || place_of_row(order, row, is_descending);
-            if self.is_budget_spent(place) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if self.is_budget_spent(place) {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         };
         match is_descending {
             false => view.scan(Table::Index, prefix, start.as_deref(), &mut visit)?,
@@ -260,21 +309,34 @@ impl<'q> PageScan<'q> {
             }
             return Some(row);
         }
-        let PinSort::Created = self.order else { return None };
+        let PinSort::Created = self.order else {
+            return None;
+        };
         match self.query.is_descending {
             false if self.query.after.is_zero() => None,
             false => Some([prefix, &sorted_time(self.query.after)].concat()),
             true if self.query.before.is_zero() => None,
             true => Some(
-                [prefix, &sorted_time(self.query.before), &[u8::MAX; size_of::<Reference>() + 1]].concat(),
+                [
+                    prefix,
+                    &sorted_time(self.query.before),
+                    &[u8::MAX; size_of::<Reference>() + 1],
+                ]
+                .concat(),
             ),
         }
     }
 
     /// Returns the last creation time to scan, if the query is sorted and bounded by creation time.
     fn end(&self) -> Option<Vec<u8>> {
-        let PinSort::Created = self.order else { return None };
-        let end = if self.query.is_descending { self.query.after } else { self.query.before };
+        let PinSort::Created = self.order else {
+            return None;
+        };
+        let end = if self.query.is_descending {
+            self.query.after
+        } else {
+            self.query.before
+        };
         (!end.is_zero()).then(|| sorted_time(end).to_vec())
     }
 
@@ -283,13 +345,18 @@ impl<'q> PageScan<'q> {
     fn needle(&self) -> Option<memmem::Finder<'static>> {
         let scans_names = self.order == PinSort::Name && !self.query.name.is_empty();
         let is_partial = self.query.matching.is_partial();
-        (scans_names && is_partial).then(|| memmem::Finder::new(&sorted_text(&self.query.name)).into_owned())
+        (scans_names && is_partial)
+            .then(|| memmem::Finder::new(&sorted_text(&self.query.name)).into_owned())
     }
 }
 
 /// Returns a sort position that follows all pins of an index row, in the direction of the scan.
 fn place_of_row(order: PinSort, row: &[u8], is_descending: bool) -> Vec<u8> {
-    let mut place = if order == PinSort::Cid { Vec::new() } else { schema::value(row).to_vec() };
+    let mut place = if order == PinSort::Cid {
+        Vec::new()
+    } else {
+        schema::value(row).to_vec()
+    };
     place.push(0);
     let reference = schema::reference_of(row);
     match is_descending {

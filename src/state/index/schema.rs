@@ -42,7 +42,8 @@ const PEER_BYTES: usize = 8;
 /// Returns the index keys of a stored pin. A pin that cannot be decoded has none.
 pub(super) fn of(key: &[u8], value: &[u8]) -> Vec<Vec<u8>> {
     let pin = key::to_cid(key).and_then(|cid| pin_pb::decode_as(cid, value).ok());
-    pin.map(|pin| of_pin(&pin, &reference(key))).unwrap_or_default()
+    pin.map(|pin| of_pin(&pin, &reference(key)))
+        .unwrap_or_default()
 }
 
 fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
@@ -55,7 +56,13 @@ fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
     if expires(pin) {
         rows.push([&[EXPIRES], &sorted_time(options.expire_at)[..]].concat());
     }
-    rows.extend(options.metadata.iter().flatten().map(|(key, value)| metadata(key, value)));
+    rows.extend(
+        options
+            .metadata
+            .iter()
+            .flatten()
+            .map(|(key, value)| metadata(key, value)),
+    );
     match pin.allocations.as_deref() {
         None | Some([]) => rows.push(all_peers()),
         Some(peers) => rows.extend(peers.iter().map(peer)),
@@ -63,7 +70,8 @@ fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
     if pin.pin_type != PinType::Data {
         rows.push(vec![SHARDED]);
     }
-    rows.iter_mut().for_each(|row| row.extend_from_slice(reference));
+    rows.iter_mut()
+        .for_each(|row| row.extend_from_slice(reference));
     debug_assert!(
         rows.iter().all(|row| row.len() < 511),
         "the store hashes long keys, which breaks their order"
@@ -122,7 +130,11 @@ pub(super) const fn tag(order: PinSort) -> Option<u8> {
 pub(super) fn value(row: &[u8]) -> &[u8] {
     let end = row.len().saturating_sub(size_of::<Reference>());
     let value = row.get(1..end).unwrap_or_default();
-    if row.first() == Some(&NAME) { value.strip_suffix(&[0]).unwrap_or(value) } else { value }
+    if row.first() == Some(&NAME) {
+        value.strip_suffix(&[0]).unwrap_or(value)
+    } else {
+        value
+    }
 }
 
 /// Returns the pin reference at the end of an index key.
@@ -140,7 +152,11 @@ const fn rank(digit: u8) -> u8 {
 }
 
 const fn digit(rank: u8) -> u8 {
-    if rank < 6 { rank + b'2' } else { rank - 6 + b'A' }
+    if rank < 6 {
+        rank + b'2'
+    } else {
+        rank - 6 + b'A'
+    }
 }
 
 /// Returns the packed reference for a pinset key.
@@ -152,7 +168,9 @@ pub(super) fn reference(key: &[u8]) -> Reference {
 pub(super) fn of_digits(digits: &[u8]) -> Reference {
     let mut reference = Reference::default();
     for (part, bytes) in digits.chunks(8).zip(reference.chunks_mut(5)) {
-        let bits = (0..8).fold(0, |bits, at| bits << 5 | u64::from(part.get(at).map_or(0, |c| rank(*c))));
+        let bits = (0..8).fold(0, |bits, at| {
+            bits << 5 | u64::from(part.get(at).map_or(0, |c| rank(*c)))
+        });
         let [_, _, _, packed @ ..] = bits.to_be_bytes();
         bytes.copy_from_slice(&packed);
     }
@@ -163,7 +181,9 @@ pub(super) fn of_digits(digits: &[u8]) -> Reference {
 pub(super) fn digits(reference: &Reference) -> Vec<u8> {
     let mut digits = Vec::with_capacity(REFERENCE_DIGITS + 2);
     for bytes in reference.chunks(5) {
-        let bits = bytes.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte));
+        let bits = bytes
+            .iter()
+            .fold(0, |bits, byte| bits << 8 | u64::from(*byte));
         digits.extend((0..8).rev().map(|at| digit((bits >> (5 * at) & 31) as u8)));
     }
     digits
@@ -183,12 +203,17 @@ pub(super) fn prefix(reference: &Reference) -> Vec<u8> {
 /// Loads the pins that a reference points to. There is usually exactly one.
 pub(super) fn pins_of(view: &dyn KvRead, reference: &Reference) -> Result<Vec<Pin>, Error> {
     let mut pins = Vec::new();
-    view.scan(Table::Values, &prefix(reference), None, &mut |key, value| {
-        if self::reference(key) == *reference {
-            pins.extend(read_pin(key, value));
-        }
-        ControlFlow::Continue(())
-    })?;
+    view.scan(
+        Table::Values,
+        &prefix(reference),
+        None,
+        &mut |key, value| {
+            if self::reference(key) == *reference {
+                pins.extend(read_pin(key, value));
+            }
+            ControlFlow::Continue(())
+        },
+    )?;
     Ok(pins)
 }
 
@@ -198,8 +223,9 @@ mod tests {
 
     #[test]
     fn references_preserve_key_order_and_resolve_to_their_keys() {
-        let mut keys: Vec<String> =
-            (0..2000u64).map(|n| key::of_cid(&wire::crdt_pb::node_cid(&n.to_be_bytes()))).collect();
+        let mut keys: Vec<String> = (0..2000u64)
+            .map(|n| key::of_cid(&wire::crdt_pb::node_cid(&n.to_be_bytes())))
+            .collect();
         keys.extend(["/AFKQAAA".to_owned(), "/AFKQAAI2".to_owned()]);
         keys.sort();
         let references: Vec<Reference> = keys.iter().map(|key| reference(key.as_bytes())).collect();

@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cluster_compat::go::time::Time;
 use cluster_compat::testing::chance::histories;
-use cluster_compat::types::{NameMatch, PeerId, Pin, PinQuery, PinSort, PinType, PinTypes, Shortlist};
+use cluster_compat::types::{
+    NameMatch, PeerId, Pin, PinQuery, PinSort, PinType, PinTypes, Shortlist,
+};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use store::{Db, kv};
@@ -23,7 +25,15 @@ const MAP: u64 = 1 << 30;
 /// Number of distinct CIDs that the random writes choose from.
 const N_CIDS: u64 = 300;
 
-const NAMES: [&str; 7] = ["", "Backup", "backup", "backup of 2025", "BÄR", "bär\0x", "zoo"];
+const NAMES: [&str; 7] = [
+    "",
+    "Backup",
+    "backup",
+    "backup of 2025",
+    "BÄR",
+    "bär\0x",
+    "zoo",
+];
 
 fn peer(n: u8) -> PeerId {
     let multihash = multihash::Multihash::wrap(0x12, &[n; 32]).unwrap();
@@ -36,7 +46,10 @@ fn random_pin(random: &mut StdRng, n: u64) -> Pin {
         0 => {
             let mut digest = [7; 32];
             digest[24..].copy_from_slice(&n.to_be_bytes());
-            cluster_compat::types::Cid::new_v1(0x55, multihash::Multihash::wrap(0x12, &digest).unwrap())
+            cluster_compat::types::Cid::new_v1(
+                0x55,
+                multihash::Multihash::wrap(0x12, &digest).unwrap(),
+            )
         }
         1 => cluster_compat::types::Cid::new_v1(
             0x55,
@@ -57,17 +70,27 @@ fn random_pin(random: &mut StdRng, n: u64) -> Pin {
         let value = ["a", "b", "B"][random.random_range(0..3)].to_owned();
         pin.options.metadata = Some(BTreeMap::from([("team".to_owned(), value)]));
     }
-    pin.allocations = Some((0..3).filter(|_| random.random_bool(0.4)).map(peer).collect());
+    pin.allocations = Some(
+        (0..3)
+            .filter(|_| random.random_bool(0.4))
+            .map(peer)
+            .collect(),
+    );
     if random.random_bool(0.3) {
-        pin.pin_type = [PinType::Meta, PinType::ClusterDag, PinType::Shard][random.random_range(0..3)];
+        pin.pin_type =
+            [PinType::Meta, PinType::ClusterDag, PinType::Shard][random.random_range(0..3)];
     }
     pin
 }
 
 fn random_query(random: &mut StdRng) -> PinQuery {
-    let mut query = PinQuery { limit: Some(random.random_range(1..40)), ..PinQuery::default() };
+    let mut query = PinQuery {
+        limit: Some(random.random_range(1..40)),
+        ..PinQuery::default()
+    };
     if random.random_bool(0.5) {
-        query.name = ["backup", "Back", "bär", "o", "zoo", "long"][random.random_range(0..6)].to_owned();
+        query.name =
+            ["backup", "Back", "bär", "o", "zoo", "long"][random.random_range(0..6)].to_owned();
         let all = [
             NameMatch::Exact,
             NameMatch::Iexact,
@@ -82,13 +105,19 @@ fn random_query(random: &mut StdRng) -> PinQuery {
         query.types = PinTypes(random.random_range(1..16) * 2);
     }
     if random.random_bool(0.3) {
-        query.metadata.insert("team".to_owned(), ["a", "B"][random.random_range(0..2)].to_owned());
+        query.metadata.insert(
+            "team".to_owned(),
+            ["a", "B"][random.random_range(0..2)].to_owned(),
+        );
     }
-    query.peer = random.random_bool(0.3).then(|| peer(random.random_range(0..4)));
+    query.peer = random
+        .random_bool(0.3)
+        .then(|| peer(random.random_range(0..4)));
     query.is_everywhere = query.peer.is_none() && random.random_bool(0.2);
     if random.random_bool(0.3) {
-        query.text = ["team", "A", "ack", "bafk", "bafy", "bafyrei", "ong", "Qm", "x"]
-            [random.random_range(0..9)]
+        query.text = [
+            "team", "A", "ack", "bafk", "bafy", "bafyrei", "ong", "Qm", "x",
+        ][random.random_range(0..9)]
         .to_owned();
     }
     if random.random_bool(0.3) {
@@ -97,8 +126,15 @@ fn random_query(random: &mut StdRng) -> PinQuery {
     if random.random_bool(0.3) {
         query.before = Time::from_unix(1_700_000_000 + random.random_range(0..20), 500);
     }
-    let all = [PinSort::Cid, PinSort::Name, PinSort::Created, PinSort::Expires];
-    query.sort = random.random_bool(0.7).then(|| all[random.random_range(0..4)]);
+    let all = [
+        PinSort::Cid,
+        PinSort::Name,
+        PinSort::Created,
+        PinSort::Expires,
+    ];
+    query.sort = random
+        .random_bool(0.7)
+        .then(|| all[random.random_range(0..4)]);
     query.is_descending = query.sort.is_some() && random.random_bool(0.5);
     query
 }
@@ -108,7 +144,10 @@ fn write(db: &Db, random: &mut StdRng) {
         .map(|_| {
             let n = random.random_range(0..N_CIDS);
             let pin = random_pin(random, n);
-            (key::of_cid(&pin.cid), random.random_bool(0.7).then(|| pin_pb::encode(&pin)))
+            (
+                key::of_cid(&pin.cid),
+                random.random_bool(0.7).then(|| pin_pb::encode(&pin)),
+            )
         })
         .collect();
     kv::write(db, |t| {
@@ -140,7 +179,11 @@ fn indexed(pinset: &Pinset, query: &PinQuery) -> Vec<String> {
     let (mut query, mut found) = (query.clone(), Vec::new());
     loop {
         let page = pinset.find(&query).unwrap().expect("an index");
-        assert_ne!(page.next.as_ref(), Some(&query.cursor), "no progress: {query:?}");
+        assert_ne!(
+            page.next.as_ref(),
+            Some(&query.cursor),
+            "no progress: {query:?}"
+        );
         assert!(page.items.len() <= query.limit.unwrap());
         found.extend(page.items.iter().map(|pin| pin.cid.to_string()));
         match page.next {
@@ -180,9 +223,11 @@ fn check(db: &Db, random: &mut StdRng, what: &str) {
     }
     // The index must contain exactly the rows of the current pins.
     let expected: BTreeMap<Vec<u8>, u32> = pins.iter().fold(BTreeMap::new(), |mut all, pin| {
-        let rows: BTreeSet<_> =
-            schema::of(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(pin)).into_iter().collect();
-        rows.into_iter().for_each(|row| *all.entry(row).or_default() += 1);
+        let rows: BTreeSet<_> = schema::of(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(pin))
+            .into_iter()
+            .collect();
+        rows.into_iter()
+            .for_each(|row| *all.entry(row).or_default() += 1);
         all
     });
     let mut found = BTreeMap::new();
@@ -243,12 +288,21 @@ fn index_with_older_schema_is_rebuilt() {
             std::ops::ControlFlow::Continue(())
         })?;
         assert!(!rows.is_empty());
-        rows.iter().try_for_each(|row| t.delete(Table::Index, row).map(drop))?;
+        rows.iter()
+            .try_for_each(|row| t.delete(Table::Index, row).map(drop))?;
         t.put(Table::IndexState, PHASE, b"ready 2")
     })
     .unwrap();
-    let everywhere = PinQuery { is_everywhere: true, ..PinQuery::default() };
-    assert!(Pinset::new(Arc::new(db.clone())).find(&everywhere).unwrap().is_none());
+    let everywhere = PinQuery {
+        is_everywhere: true,
+        ..PinQuery::default()
+    };
+    assert!(
+        Pinset::new(Arc::new(db.clone()))
+            .find(&everywhere)
+            .unwrap()
+            .is_none()
+    );
     write(&db, random);
     assert!(build(&db, &CancellationToken::new()).run().unwrap());
     check(&db, random, "after the rebuild");
@@ -263,13 +317,19 @@ fn interrupted_build_resumes_despite_concurrent_writes() {
         let dir = tempfile::tempdir().unwrap();
         let mut db = Db::open(dir.path(), MAP).unwrap();
         (0..40).for_each(|_| write(&db, random));
-        let by_name = PinQuery { name: "zoo".to_owned(), ..PinQuery::default() };
+        let by_name = PinQuery {
+            name: "zoo".to_owned(),
+            ..PinQuery::default()
+        };
         let mut n_rows_before = 0;
         'builds: loop {
             let building = build(&db, &CancellationToken::new());
             let mut writer = building.begin().unwrap().unwrap();
             let n_rows = db.len(Table::Index).unwrap();
-            assert_eq!(n_rows, n_rows_before, "seed {seed}: no row is written twice");
+            assert_eq!(
+                n_rows, n_rows_before,
+                "seed {seed}: no row is written twice"
+            );
             n_resumed.fetch_add(usize::from(n_rows > 0), Ordering::Relaxed);
             let mut is_written = false;
             loop {
@@ -278,7 +338,10 @@ fn interrupted_build_resumes_despite_concurrent_writes() {
                 }
                 if random.random_bool(0.2) {
                     let pinset = Pinset::new(Arc::new(db.clone()));
-                    assert!(pinset.find(&by_name).unwrap().is_none(), "a partial index must not be used");
+                    assert!(
+                        pinset.find(&by_name).unwrap().is_none(),
+                        "a partial index must not be used"
+                    );
                     break;
                 }
                 if !is_written {
@@ -295,7 +358,10 @@ fn interrupted_build_resumes_despite_concurrent_writes() {
         check(&db, random, &format!("seed {seed}"));
     });
     // Some build must have been interrupted and resumed, unless only one seed was run.
-    assert!(n_resumed.into_inner() > 0 || n_seeds.into_inner() == 1, "no build was resumed");
+    assert!(
+        n_resumed.into_inner() > 0 || n_seeds.into_inner() == 1,
+        "no build was resumed"
+    );
 }
 
 #[test]
@@ -306,7 +372,11 @@ fn cursor_survives_deletion_of_its_pin() {
     assert!(build(&db, &CancellationToken::new()).run().unwrap());
     (0..40).for_each(|_| write(&db, random));
     let pinset = Pinset::new(Arc::new(db.clone()));
-    let all = PinQuery { sort: Some(PinSort::Created), limit: Some(10), ..PinQuery::default() };
+    let all = PinQuery {
+        sort: Some(PinSort::Created),
+        limit: Some(10),
+        ..PinQuery::default()
+    };
     let before = indexed(&pinset, &all);
     let first = pinset.find(&all).unwrap().unwrap();
     // Delete the last pin of the page, which also deletes the index row that the cursor points to.
@@ -317,16 +387,34 @@ fn cursor_survives_deletion_of_its_pin() {
         t.delete(Table::Values, last_key.as_bytes())
     })
     .unwrap();
-    let rest = indexed(&pinset, &PinQuery { cursor: first.next.unwrap(), ..all.clone() });
+    let rest = indexed(
+        &pinset,
+        &PinQuery {
+            cursor: first.next.unwrap(),
+            ..all.clone()
+        },
+    );
     assert_eq!(rest, before[10..]);
-    let other = PinQuery { cursor: pinset.find(&all).unwrap().unwrap().next.unwrap(), ..PinQuery::default() };
-    assert!(pinset.find(&other).unwrap_err().to_string().starts_with("invalid cursor"));
+    let other = PinQuery {
+        cursor: pinset.find(&all).unwrap().unwrap().next.unwrap(),
+        ..PinQuery::default()
+    };
+    assert!(
+        pinset
+            .find(&other)
+            .unwrap_err()
+            .to_string()
+            .starts_with("invalid cursor")
+    );
 }
 
 /// Run with `INDEX_PINS=1000000` and `--nocapture` to print the size and timings of a large index.
 #[test]
 fn index_size_stays_bounded_under_rewrites() {
-    let n_pins: u64 = std::env::var("INDEX_PINS").ok().and_then(|n| n.parse().ok()).unwrap_or(4000);
+    let n_pins: u64 = std::env::var("INDEX_PINS")
+        .ok()
+        .and_then(|n| n.parse().ok())
+        .unwrap_or(4000);
     let dir = tempfile::tempdir().unwrap();
     let db = Db::open(dir.path(), 1 << 36).unwrap();
     let sample = |n: u64, round: i64| {
@@ -353,22 +441,45 @@ fn index_size_stays_bounded_under_rewrites() {
     let began = std::time::Instant::now();
     assert!(build(&db, &CancellationToken::new()).run().unwrap());
     let bytes_per_pin = || db.bytes_of(Table::Index).unwrap() / n_pins;
-    println!("{n_pins} pins: built in {:.1?}, {} bytes a pin", began.elapsed(), bytes_per_pin());
+    println!(
+        "{n_pins} pins: built in {:.1?}, {} bytes a pin",
+        began.elapsed(),
+        bytes_per_pin()
+    );
     assert!(bytes_per_pin() < 180, "{}", bytes_per_pin());
     let n_rounds = if n_pins > 100_000 { 2 } else { 10 };
     (1..=n_rounds).for_each(write_all);
-    println!("after {n_rounds} more writes of each: {} bytes a pin", bytes_per_pin());
+    println!(
+        "after {n_rounds} more writes of each: {} bytes a pin",
+        bytes_per_pin()
+    );
     assert!(bytes_per_pin() < 240, "{}", bytes_per_pin());
 
     let pinset = Pinset::new(Arc::new(db.clone()));
-    let page = PinQuery { sort: Some(PinSort::Created), limit: Some(1000), ..PinQuery::default() };
-    let name = PinQuery { name: format!("pin number {}", n_pins / 2), ..PinQuery::default() };
-    let part = PinQuery { matching: NameMatch::Ipartial, ..name.clone() };
-    for (what, query, n_found) in
-        [("a name", name, 1), ("a page of 1,000", page, 1000), ("a part of a name", part, 1)]
-    {
+    let page = PinQuery {
+        sort: Some(PinSort::Created),
+        limit: Some(1000),
+        ..PinQuery::default()
+    };
+    let name = PinQuery {
+        name: format!("pin number {}", n_pins / 2),
+        ..PinQuery::default()
+    };
+    let part = PinQuery {
+        matching: NameMatch::Ipartial,
+        ..name.clone()
+    };
+    for (what, query, n_found) in [
+        ("a name", name, 1),
+        ("a page of 1,000", page, 1000),
+        ("a part of a name", part, 1),
+    ] {
         let began = std::time::Instant::now();
-        assert_eq!(pinset.find(&query).unwrap().unwrap().items.len(), n_found, "{what}");
+        assert_eq!(
+            pinset.find(&query).unwrap().unwrap().items.len(),
+            n_found,
+            "{what}"
+        );
         println!("{what}: {:.1?}", began.elapsed());
     }
 }
@@ -383,24 +494,47 @@ fn rare_pins_are_found_in_any_order_without_reading_the_others() {
     kv::write(&db, |t| {
         (0..3000_u64).try_for_each(|n| {
             let mut pin = Pin::new(crdt_pb::node_cid(&n.to_be_bytes()));
-            (pin.options.name, pin.timestamp) = (format!("common {n}"), Time::from_unix(1_700_000_000, 0));
+            (pin.options.name, pin.timestamp) =
+                (format!("common {n}"), Time::from_unix(1_700_000_000, 0));
             if n < 5 {
-                (pin.options.name, pin.timestamp, pin.pin_type) = (format!("rare {n}"), late, PinType::Meta);
+                (pin.options.name, pin.timestamp, pin.pin_type) =
+                    (format!("rare {n}"), late, PinType::Meta);
             }
-            t.put(Table::Values, key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(&pin))
+            t.put(
+                Table::Values,
+                key::of_cid(&pin.cid).as_bytes(),
+                &pin_pb::encode(&pin),
+            )
         })
     })
     .unwrap();
     assert!(build(&db, &CancellationToken::new()).run().unwrap());
     let pinset = Pinset::new(Arc::new(db));
     for query in [
-        PinQuery { name: "RA".into(), matching: NameMatch::Iprefix, ..PinQuery::default() },
-        PinQuery { name: "are".into(), matching: NameMatch::Partial, ..PinQuery::default() },
-        PinQuery { types: PinTypes(PinType::Meta.bit()), ..PinQuery::default() },
-        PinQuery { after: late, ..PinQuery::default() },
+        PinQuery {
+            name: "RA".into(),
+            matching: NameMatch::Iprefix,
+            ..PinQuery::default()
+        },
+        PinQuery {
+            name: "are".into(),
+            matching: NameMatch::Partial,
+            ..PinQuery::default()
+        },
+        PinQuery {
+            types: PinTypes(PinType::Meta.bit()),
+            ..PinQuery::default()
+        },
+        PinQuery {
+            after: late,
+            ..PinQuery::default()
+        },
     ] {
         for sort in [PinSort::Cid, PinSort::Name, PinSort::Created] {
-            let query = PinQuery { sort: Some(sort), ..query.clone() };
+            let query = PinQuery {
+                sort: Some(sort),
+                ..query.clone()
+            };
             let page = pinset.find(&query).unwrap().unwrap();
             assert_eq!((page.items.len(), page.next), (5, None), "{query:?}");
         }

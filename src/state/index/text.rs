@@ -38,7 +38,9 @@ pub(super) struct Position {
 
 impl Position {
     fn encode(&self) -> Vec<u8> {
-        let length = u16::try_from(self.row.len()).unwrap_or(u16::MAX).to_be_bytes();
+        let length = u16::try_from(self.row.len())
+            .unwrap_or(u16::MAX)
+            .to_be_bytes();
         [&[self.pass], &length[..], &self.row, &self.key].concat()
     }
 
@@ -46,7 +48,11 @@ impl Position {
         let (pass, rest) = place.split_first()?;
         let (length, rest) = rest.split_first_chunk::<2>()?;
         let (row, key) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
-        Some(Self { pass: *pass, row: row.to_vec(), key: key.to_vec() })
+        Some(Self {
+            pass: *pass,
+            row: row.to_vec(),
+            key: key.to_vec(),
+        })
     }
 }
 
@@ -73,7 +79,10 @@ pub(super) fn search(
         query,
         needle: memmem::Finder::new(&sorted_text(&query.text)).into_owned(),
         limit: query.limit.unwrap_or(cluster_compat::types::MAX_PAGE_PINS),
-        page: Page { items: Vec::new(), next: None },
+        page: Page {
+            items: Vec::new(),
+            next: None,
+        },
         n_rows: 0,
         n_misses: 0,
         n_excess_bytes: 0,
@@ -106,7 +115,10 @@ impl Search<'_> {
             CIDS => (Table::Values, prefixes_of_cids(&self.query.text)),
             NAMES => (Table::Index, vec![vec![schema::NAME]]),
             METADATA => (Table::Index, vec![vec![schema::METADATA]]),
-            _ => (Table::Meta, vec![files::prefix(FileSort::FileName).to_vec()]),
+            _ => (
+                Table::Meta,
+                vec![files::prefix(FileSort::FileName).to_vec()],
+            ),
         };
         // Revisit the row that the cursor points to, because it may refer to pins not yet returned.
         if let Some(Position { row, key, .. }) = from
@@ -137,7 +149,12 @@ impl Search<'_> {
     }
 
     /// Adds the matching pins of one row to the page, skipping pins whose keys are not greater than `after`.
-    fn visit_row(&mut self, pass: u8, row: &[u8], after: Option<&[u8]>) -> Result<ControlFlow<()>, Error> {
+    fn visit_row(
+        &mut self,
+        pass: u8,
+        row: &[u8],
+        after: Option<&[u8]>,
+    ) -> Result<ControlFlow<()>, Error> {
         self.n_rows += 1;
         for pin in self.pins(pass, row)? {
             let key = key::of_cid(&pin.cid).into_bytes();
@@ -151,11 +168,19 @@ impl Search<'_> {
             self.n_excess_bytes += pin.excess_bytes();
             self.page.items.push(pin);
             if self.page.items.len() == self.limit || self.n_excess_bytes >= MAX_PAGE_EXCESS_BYTES {
-                return Ok(self.stop(&Position { pass, row: row.to_vec(), key }));
+                return Ok(self.stop(&Position {
+                    pass,
+                    row: row.to_vec(),
+                    key,
+                }));
             }
         }
         if self.n_rows >= MAX_ROWS || self.n_misses >= MAX_MISSES {
-            return Ok(self.stop(&Position { pass, row: row.to_vec(), key: ALL_KEYS.to_vec() }));
+            return Ok(self.stop(&Position {
+                pass,
+                row: row.to_vec(),
+                key: ALL_KEYS.to_vec(),
+            }));
         }
         Ok(ControlFlow::Continue(()))
     }
@@ -169,19 +194,28 @@ impl Search<'_> {
     fn pins(&self, pass: u8, row: &[u8]) -> Result<Vec<Pin>, Error> {
         if pass == CIDS {
             let value = self.view.get(Table::Values, row)?;
-            return Ok(value.and_then(|value| read_pin(row, value)).into_iter().collect());
+            return Ok(value
+                .and_then(|value| read_pin(row, value))
+                .into_iter()
+                .collect());
         }
         if pass == FILE_NAMES {
-            let name = files::split_row(FileSort::FileName, row).map(|(name, _)| name).unwrap_or_default();
+            let name = files::split_row(FileSort::FileName, row)
+                .map(|(name, _)| name)
+                .unwrap_or_default();
             if !is_cut(name) && self.needle.find(name).is_none() {
                 return Ok(Vec::new());
             }
-            return Ok(by_file::pin_of(self.view, FileSort::FileName, row)?.into_iter().collect());
+            return Ok(by_file::pin_of(self.view, FileSort::FileName, row)?
+                .into_iter()
+                .collect());
         }
         let value = schema::value(row);
         let is_cut = match pass {
             NAMES => is_cut(value),
-            _ => value.split(|byte| *byte == 0).any(|text| text.len() == schema::MAX_METADATA_BYTES),
+            _ => value
+                .split(|byte| *byte == 0)
+                .any(|text| text.len() == schema::MAX_METADATA_BYTES),
         };
         if !is_cut && self.needle.find(value).is_none() {
             return Ok(Vec::new());
@@ -204,8 +238,13 @@ impl Search<'_> {
             let pairs = pin.options.metadata.iter().flatten();
             let found = pairs.filter(|(key, value)| has(key) || has(value));
             let Some(row) = found.map(|(key, value)| schema::metadata(key, value)).min() else {
-                let row =
-                    self.query.file(&pin.cid).names().filter(|name| has(name)).map(files::name_prefix).min();
+                let row = self
+                    .query
+                    .file(&pin.cid)
+                    .names()
+                    .filter(|name| has(name))
+                    .map(files::name_prefix)
+                    .min();
                 return row.map(|row| [row, pin.cid.to_bytes()].concat());
             };
             row
@@ -219,26 +258,46 @@ impl Search<'_> {
 fn prefixes_of_cids(text: &str) -> Vec<Vec<u8>> {
     let begin = text.split_once('…').map_or(text, |(begin, _)| begin);
     if let Some(digits) = begin.strip_prefix('b') {
-        let is_base32 = digits.bytes().all(|digit| matches!(digit, b'a'..=b'z' | b'2'..=b'7'));
-        return if is_base32 { vec![format!("/{}", digits.to_uppercase()).into_bytes()] } else { Vec::new() };
+        let is_base32 = digits
+            .bytes()
+            .all(|digit| matches!(digit, b'a'..=b'z' | b'2'..=b'7'));
+        return if is_base32 {
+            vec![format!("/{}", digits.to_uppercase()).into_bytes()]
+        } else {
+            Vec::new()
+        };
     }
     // A CIDv0 is a 46-digit base58 number. Pad the text with the lowest and the highest digit to get the range of
     // matches.
     let bound = |digit: &str| {
         let n_missing = CID_V0_DIGITS.checked_sub(begin.len())?;
         let text = format!("{begin}{}", digit.repeat(n_missing));
-        multibase::Base::Base58Btc.decode(text).ok().map(|bytes| key::encode_key(&bytes).into_bytes())
+        multibase::Base::Base58Btc
+            .decode(text)
+            .ok()
+            .map(|bytes| key::encode_key(&bytes).into_bytes())
     };
     if !begin.starts_with('Q') {
         return Vec::new();
     }
-    let (Some(least), Some(greatest)) = (bound("1"), bound("z")) else { return Vec::new() };
-    let Some(at) = (0..least.len().min(greatest.len())).find(|at| least[*at] != greatest[*at]) else {
+    let (Some(least), Some(greatest)) = (bound("1"), bound("z")) else {
+        return Vec::new();
+    };
+    let Some(at) = (0..least.len().min(greatest.len())).find(|at| least[*at] != greatest[*at])
+    else {
         return vec![least];
     };
-    let place = |digit: u8| DIGITS.iter().position(|known| *known == digit).unwrap_or_default();
+    let place = |digit: u8| {
+        DIGITS
+            .iter()
+            .position(|known| *known == digit)
+            .unwrap_or_default()
+    };
     let digits = &DIGITS[place(least[at])..=place(greatest[at])];
-    let mut prefixes: Vec<Vec<u8>> = digits.iter().map(|digit| [&least[..at], &[*digit]].concat()).collect();
+    let mut prefixes: Vec<Vec<u8>> = digits
+        .iter()
+        .map(|digit| [&least[..at], &[*digit]].concat())
+        .collect();
     prefixes.sort_unstable();
     prefixes
 }
@@ -262,15 +321,33 @@ mod tests {
                 let (text, key) = (cid.to_string(), key::of_cid(&cid));
                 for length in 1..=text.len() {
                     let prefixes = prefixes_of_cids(&text[..length]);
-                    let is_found = prefixes.iter().any(|prefix| key.as_bytes().starts_with(prefix));
-                    assert!(is_found && prefixes.len() <= 32, "{} of {text}", &text[..length]);
+                    let is_found = prefixes
+                        .iter()
+                        .any(|prefix| key.as_bytes().starts_with(prefix));
+                    assert!(
+                        is_found && prefixes.len() <= 32,
+                        "{} of {text}",
+                        &text[..length]
+                    );
                 }
                 let shortened = format!("{}…{}", &text[..8], &text[text.len() - 5..]);
                 let prefix = &prefixes_of_cids(&shortened)[0];
-                assert!(prefix.len() > 7, "{shortened}: {}", String::from_utf8_lossy(prefix));
+                assert!(
+                    prefix.len() > 7,
+                    "{shortened}: {}",
+                    String::from_utf8_lossy(prefix)
+                );
             }
         }
-        for text in ["b-1", "Q0", "Quarterly report", "", "…", "ü", &"Q".repeat(50)] {
+        for text in [
+            "b-1",
+            "Q0",
+            "Quarterly report",
+            "",
+            "…",
+            "ü",
+            &"Q".repeat(50),
+        ] {
             assert!(prefixes_of_cids(text).is_empty(), "{text}");
         }
     }

@@ -15,9 +15,13 @@ impl Db {
             in_map = in_map.saturating_sub(self.bytes_of(table)?);
         }
         // Some file systems do not report their size. On those, only the memory map is checked.
-        let disk = rustix::fs::statvfs(self.folder()).ok().filter(|disk| disk.f_blocks > 0);
+        let disk = rustix::fs::statvfs(self.folder())
+            .ok()
+            .filter(|disk| disk.f_blocks > 0);
         let available = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        let on_disk = available.saturating_add(self.free_bytes()?).saturating_sub(RESERVED_BYTES);
+        let on_disk = available
+            .saturating_add(self.free_bytes()?)
+            .saturating_sub(RESERVED_BYTES);
         Ok(in_map.min(on_disk) < MIN_SPACE_BYTES)
     }
 }

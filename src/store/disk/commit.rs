@@ -100,7 +100,10 @@ impl Writer {
 }
 
 impl Kv for Db {
-    fn with_transaction(&self, job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome) -> Result<(), Error> {
+    fn with_transaction(
+        &self,
+        job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome,
+    ) -> Result<(), Error> {
         let mut writer = self.inner.writer.lock();
         let mut transaction = self.inner.begin(&writer)?;
         if job(&mut transaction) == Outcome::Abort || transaction.n_bytes == 0 {
@@ -122,26 +125,47 @@ impl Inner {
     pub(super) fn begin(&self, writer: &Writer) -> Result<Transaction<'_>, Error> {
         let lmdb = self.env.write_txn().map_err(|e| self.error(e))?;
         let overlay = Overlay::clone(&self.published.lock().overlay);
-        let wal = writer.wal.as_ref().filter(|_| overlay.len() < MAX_OVERLAY_ROWS);
+        let wal = writer
+            .wal
+            .as_ref()
+            .filter(|_| overlay.len() < MAX_OVERLAY_ROWS);
         let capacity = wal.map_or(0, |wal| wal.capacity().min(MAX_RECORD_BYTES));
         let number = ((lmdb.id() as u64) << RECORD_BITS) + writer.n_records;
-        Ok(Transaction { inner: self, lmdb, overlay, record: Some(Vec::new()), capacity, n_bytes: 0, number })
+        Ok(Transaction {
+            inner: self,
+            lmdb,
+            overlay,
+            record: Some(Vec::new()),
+            capacity,
+            n_bytes: 0,
+            number,
+        })
     }
 
     fn commit(&self, writer: &mut Writer, transaction: Transaction<'_>) -> Result<(), Error> {
         let is_burst = writer.count(transaction.n_bytes, Instant::now());
         if let (Some(wal), Some(record)) = (&mut writer.wal, &transaction.record) {
-            debug_assert!(record.len() <= wal.capacity(), "a transaction that does not fit bypasses the log");
+            debug_assert!(
+                record.len() <= wal.capacity(),
+                "a transaction that does not fit bypasses the log"
+            );
             if let Err(cause) = wal.append(record) {
                 writer.warn(self, cause, "writes go to the database one by one");
                 return self.checkpoint(writer, transaction, false);
             }
             (writer.n_records, writer.has_warned) = (writer.n_records + 1, false);
-            debug_assert!(writer.n_records < 1 << RECORD_BITS, "transaction numbers must stay unique");
+            debug_assert!(
+                writer.n_records < 1 << RECORD_BITS,
+                "transaction numbers must stay unique"
+            );
             self.publish(transaction.lmdb.id() - 1, transaction.overlay);
             return Ok(());
         }
-        self.checkpoint(writer, transaction, is_burst && self.mode == Mode::Logged && self.has_free_space())
+        self.checkpoint(
+            writer,
+            transaction,
+            is_burst && self.mode == Mode::Logged && self.has_free_space(),
+        )
     }
 
     /// Commits a transaction to LMDB together with all writes in the write-ahead log. If `keep_logging` is set, the log
@@ -158,7 +182,10 @@ impl Inner {
             // never accept.
             Some(wal) => wal.seal(),
             None if t.has(Table::Meta, meta::WAL_EPOCH)? => {
-                return Err(Error::Database(format!("another process writes to {}", self.dir.display())));
+                return Err(Error::Database(format!(
+                    "another process writes to {}",
+                    self.dir.display()
+                )));
             }
             None if keep_logging => opened = self.open_log(writer),
             None => {}
@@ -175,7 +202,10 @@ impl Inner {
             None => {}
         }
         t.write_index_watermark()?;
-        debug_assert!(t.record.is_none() && t.overlay.len() == 0, "a checkpoint includes all logged writes");
+        debug_assert!(
+            t.record.is_none() && t.overlay.len() == 0,
+            "a checkpoint includes all logged writes"
+        );
         let id = t.lmdb.id();
         t.lmdb.commit().map_err(|e| self.commit_error(e))?;
         let flushed = self.flush_meta_page();
@@ -186,10 +216,15 @@ impl Inner {
             self.writer_changed.notify_one();
         }
         writer.n_records = 0;
-        writer.wal = writer.wal.take().or(opened).zip(epoch).map(|(mut wal, epoch)| {
-            wal.restart(epoch);
-            wal
-        });
+        writer.wal = writer
+            .wal
+            .take()
+            .or(opened)
+            .zip(epoch)
+            .map(|(mut wal, epoch)| {
+                wal.restart(epoch);
+                wal
+            });
         self.reserve();
         Ok(())
     }
@@ -208,21 +243,26 @@ impl Inner {
     }
 
     fn open_log(&self, writer: &mut Writer) -> Option<Wal> {
-        Wal::create(&self.dir).and_then(|()| Wal::lock(&self.dir)).unwrap_or_else(|cause| {
-            writer.warn(self, cause, "writes go to the database one by one");
-            writer.burst_ends_at = Instant::now();
-            None
-        })
+        Wal::create(&self.dir)
+            .and_then(|()| Wal::lock(&self.dir))
+            .unwrap_or_else(|cause| {
+                writer.warn(self, cause, "writes go to the database one by one");
+                writer.burst_ends_at = Instant::now();
+                None
+            })
     }
 
     fn has_free_space(&self) -> bool {
-        let on_disk =
-            rustix::fs::statvfs(&self.dir).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        let on_disk = rustix::fs::statvfs(&self.dir)
+            .map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
         on_disk.min(self.map_size_bytes.saturating_sub(self.used_bytes())) >= MIN_FREE_BYTES
     }
 
     fn publish(&self, base: usize, overlay: Overlay) {
-        let next = Published { base, overlay: Arc::new(overlay) };
+        let next = Published {
+            base,
+            overlay: Arc::new(overlay),
+        };
         // The old in-memory overlay is freed after the lock is released, so that readers do not wait for that.
         let _old = std::mem::replace(&mut *self.published.lock(), next);
     }
@@ -230,9 +270,15 @@ impl Inner {
     pub(super) fn end_burst(&self, writer: &mut Writer) {
         (writer.n_small, writer.burst_ends_at) = (0, Instant::now());
         if writer.wal.is_some()
-            && let Err(cause) = self.begin(writer).and_then(|t| self.checkpoint(writer, t, false))
+            && let Err(cause) = self
+                .begin(writer)
+                .and_then(|t| self.checkpoint(writer, t, false))
         {
-            writer.warn(self, cause, "its writes stay there until the database takes them");
+            writer.warn(
+                self,
+                cause,
+                "its writes stay there until the database takes them",
+            );
         }
     }
 
@@ -254,7 +300,8 @@ impl Inner {
         if left.is_none() {
             self.end_burst(writer);
         }
-        self.writer_changed.wait_for(writer, left.unwrap_or(BURST_SPAN));
+        self.writer_changed
+            .wait_for(writer, left.unwrap_or(BURST_SPAN));
     }
 
     pub(super) fn stop_checkpointer(&self) {
@@ -267,7 +314,9 @@ impl Inner {
     pub(super) fn recover(&self) -> Result<(), Error> {
         let mut writer = self.writer.lock();
         let mut t = self.begin(&writer)?;
-        let Some(epoch) = t.get(Table::Meta, meta::WAL_EPOCH)? else { return Ok(()) };
+        let Some(epoch) = t.get(Table::Meta, meta::WAL_EPOCH)? else {
+            return Ok(());
+        };
         let damaged = |cause: &dyn std::fmt::Display| Error::Log {
             path: self.dir.join(wal::FILE),
             message: cause.to_string(),
@@ -275,9 +324,13 @@ impl Inner {
         // A log that cannot be opened or read may be intact, so only truncation counts as damage.
         let unreadable = |cause: std::io::Error| match cause.kind() {
             ErrorKind::UnexpectedEof => damaged(&cause),
-            _ => Error::Open { folder: self.dir.clone(), message: format!("{}: {cause}", wal::FILE) },
+            _ => Error::Open {
+                folder: self.dir.clone(),
+                message: format!("{}: {cause}", wal::FILE),
+            },
         };
-        let epoch = Epoch::try_from(epoch).map_err(|_| damaged(&"the database names no epoch of it"));
+        let epoch =
+            Epoch::try_from(epoch).map_err(|_| damaged(&"the database names no epoch of it"));
         let mut wal = match Wal::lock(&self.dir) {
             Ok(Some(wal)) => wal,
             Ok(None) => return Ok(()),
@@ -295,7 +348,9 @@ impl Inner {
         let file = wal.read().map_err(unreadable)?;
         let changes = wal::decode(epoch?, &file)
             .map_err(|at| damaged(&format!("the record at byte {at} is damaged")))?;
-        changes.iter().try_for_each(|change| t.apply_to_overlay(*change).map(drop))?;
+        changes
+            .iter()
+            .try_for_each(|change| t.apply_to_overlay(*change).map(drop))?;
         (writer.wal, writer.n_records) = (Some(wal), changes.len() as u64);
         self.publish(t.lmdb.id() - 1, t.overlay);
         Ok(())

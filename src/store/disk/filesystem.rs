@@ -36,14 +36,20 @@ fn non_local_file_system(dir: &Path) -> Option<&'static str> {
     if number == FUSE {
         return Some("FUSE");
     }
-    NETWORK_FILE_SYSTEMS.iter().find(|(other, _)| *other == number).map(|(_, name)| *name)
+    NETWORK_FILE_SYSTEMS
+        .iter()
+        .find(|(other, _)| *other == number)
+        .map(|(_, name)| *name)
 }
 
 /// Returns the name of a directory's file system if it is FUSE or a network file system. macOS and the BSDs identify
 /// file systems by name, because their type numbers are not fixed.
 #[cfg(not(target_os = "linux"))]
 fn non_local_file_system(dir: &Path) -> Option<&'static str> {
-    let name = rustix::fs::statfs(dir).ok()?.f_fstypename.map(|character| character as u8);
+    let name = rustix::fs::statfs(dir)
+        .ok()?
+        .f_fstypename
+        .map(|character| character as u8);
     // FreeBSD appends the name of the FUSE driver, as in `fusefs.sshfs`.
     match name.split(|byte| matches!(byte, 0 | b'.')).next()? {
         b"nfs" => Some("NFS"),
@@ -71,8 +77,11 @@ pub(super) fn warn_if_networked(dir: &Path) {
 /// Converts an LMDB error into a damage error if it indicates corruption.
 pub(super) fn damage(dir: &Path, cause: &heed::Error) -> Option<Error> {
     use heed::MdbError::{Corrupted, Incompatible, PageNotFound};
-    matches!(cause, heed::Error::Mdb(Corrupted | PageNotFound | Incompatible))
-        .then(|| Error::damaged_row(dir, "unknown", cause))
+    matches!(
+        cause,
+        heed::Error::Mdb(Corrupted | PageNotFound | Incompatible)
+    )
+    .then(|| Error::damaged_row(dir, "unknown", cause))
 }
 
 /// Classifies an error from opening a database as damage, an unsuitable file system or another failure.
@@ -90,10 +99,20 @@ pub(super) fn failed(dir: &Path, cause: &heed::Error) -> Error {
         // These errors mean that the file system lacks memory maps or locks.
         Some(Errno::NODEV | Errno::NOLCK | Errno::NOSYS | Errno::OPNOTSUPP) => {}
         Some(Errno::INVAL | Errno::IO | Errno::STALE) if file_system.is_some() => {}
-        _ => return Error::Open { folder: dir, message },
+        _ => {
+            return Error::Open {
+                folder: dir,
+                message,
+            };
+        }
     }
     let file_system = file_system.map_or(String::new(), |name| format!(" ({name})"));
-    Error::Unsuitable { folder: dir, message, file_system, setting: String::new() }
+    Error::Unsuitable {
+        folder: dir,
+        message,
+        file_system,
+        setting: String::new(),
+    }
 }
 
 #[cfg(test)]
@@ -104,10 +123,17 @@ mod tests {
     fn file_system_without_mmap_is_reported_with_the_setting() {
         let dir = tempfile::tempdir().unwrap();
         let failed = |errno: Errno| failed(dir.path(), &heed::Error::Io(errno.into()));
-        let refused = failed(Errno::NODEV).set_by("datastore.lmdb.folder", "CLUSTER_LMDB_FOLDER").to_string();
+        let refused = failed(Errno::NODEV)
+            .set_by("datastore.lmdb.folder", "CLUSTER_LMDB_FOLDER")
+            .to_string();
         let end = "set datastore.lmdb.folder, or CLUSTER_LMDB_FOLDER, to a folder on a local disk";
-        assert!(refused.contains("cannot hold an LMDB database") && refused.ends_with(end), "{refused}");
-        let other = failed(Errno::NOSPC).set_by("datastore.lmdb.folder", "CLUSTER_LMDB_FOLDER").to_string();
+        assert!(
+            refused.contains("cannot hold an LMDB database") && refused.ends_with(end),
+            "{refused}"
+        );
+        let other = failed(Errno::NOSPC)
+            .set_by("datastore.lmdb.folder", "CLUSTER_LMDB_FOLDER")
+            .to_string();
         assert!(!other.contains("LMDB"), "{other}");
     }
 }

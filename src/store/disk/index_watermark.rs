@@ -20,7 +20,9 @@ impl Db {
     pub(super) fn check_index_watermark(&self, last: u64) -> Result<(), Error> {
         let mut writer = self.inner.writer.lock();
         let mut t = self.inner.begin(&writer)?;
-        let Some(watermark) = t.get(Table::IndexState, WATERMARK_KEY)? else { return Ok(()) };
+        let Some(watermark) = t.get(Table::IndexState, WATERMARK_KEY)? else {
+            return Ok(());
+        };
         if watermark == (t.lmdb.id() as u64 - 1).to_be_bytes() {
             return Ok(());
         }

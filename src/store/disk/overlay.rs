@@ -27,7 +27,10 @@ struct Layer {
 impl Overlay {
     /// Returns `None` if the overlay does not change the key, and `Some(None)` if it deletes the key.
     pub(super) fn get(&self, table: Table, key: &[u8]) -> Option<Option<&[u8]>> {
-        self.tables[table as usize].rows.get(key).map(Option::as_deref)
+        self.tables[table as usize]
+            .rows
+            .get(key)
+            .map(Option::as_deref)
     }
 
     /// Returns the net number of rows that the overlay adds to a table.
@@ -56,9 +59,16 @@ impl Overlay {
 
     /// Returns the changes that LMDB lacks, ordered by table and key.
     pub(super) fn changes(&self) -> impl Iterator<Item = Change<'_>> {
-        Table::ALL.into_iter().zip(&self.tables).flat_map(|(table, layer)| {
-            layer.rows.iter().map(move |(key, row)| Change { table, key, row: row.as_deref() })
-        })
+        Table::ALL
+            .into_iter()
+            .zip(&self.tables)
+            .flat_map(|(table, layer)| {
+                layer.rows.iter().map(move |(key, row)| Change {
+                    table,
+                    key,
+                    row: row.as_deref(),
+                })
+            })
     }
 
     /// Visits a key range, merging the overlay with `below`, which yields LMDB's rows of that range in the same order.
@@ -71,14 +81,22 @@ impl Overlay {
         visit: &mut Visit<'_>,
     ) -> Result<(), E> {
         let mut above = self.tables[table as usize].rows.range::<[u8], _>(range);
-        let mut next_above = || if order == Order::Ascending { above.next() } else { above.next_back() };
+        let mut next_above = || {
+            if order == Order::Ascending {
+                above.next()
+            } else {
+                above.next_back()
+            }
+        };
         let (mut upper, mut lower) = (next_above(), below.next().transpose()?);
         loop {
             let turn = match (upper, lower) {
                 (None, None) => return Ok(()),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
-                (Some((upper, _)), Some((lower, _))) if order == Order::Ascending => upper[..].cmp(lower),
+                (Some((upper, _)), Some((lower, _))) if order == Order::Ascending => {
+                    upper[..].cmp(lower)
+                }
                 (Some((upper, _)), Some((lower, _))) => lower.cmp(upper),
             };
             let shown = match upper {

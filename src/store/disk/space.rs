@@ -68,7 +68,13 @@ impl Readers {
         let mut readers = self.by_snapshot.lock();
         let snapshot = begin()?;
         *readers.entry(snapshot.id()).or_insert(0) += 1;
-        Ok((ReaderGuard { readers: self, id: snapshot.id() }, snapshot))
+        Ok((
+            ReaderGuard {
+                readers: self,
+                id: snapshot.id(),
+            },
+            snapshot,
+        ))
     }
 
     /// Unregisters one reader of the snapshot `id`.
@@ -92,11 +98,19 @@ impl Db {
     /// Returns the disk space that the database has allocated but does not use. New rows fill that space first.
     pub fn free_bytes(&self) -> Result<u64, Error> {
         let inner = &*self.inner;
-        let on_disk = inner.file()?.metadata().map_err(|e| inner.failed(&e))?.blocks() * 512;
+        let on_disk = inner
+            .file()?
+            .metadata()
+            .map_err(|e| inner.failed(&e))?
+            .blocks()
+            * 512;
         let transaction = inner.env.read_txn().map_err(|e| inner.error(e))?;
         let mut used = 0;
         for table in Table::ALL {
-            let stat = inner.rows(table).stat(&transaction).map_err(|e| inner.error(e))?;
+            let stat = inner
+                .rows(table)
+                .stat(&transaction)
+                .map_err(|e| inner.error(e))?;
             used += stat.non_free_page_size() as u64;
         }
         Ok(on_disk.saturating_sub(used))
@@ -115,14 +129,21 @@ impl Db {
         drop(writer);
         let file = inner.file()?;
         let page_bytes = inner.env.unnamed_database_stat().page_size.into();
-        let mut holes =
-            HolePuncher { file: &file, page_bytes, n_to_skip: RESERVED_BYTES / page_bytes, n_bytes: 0 };
+        let mut holes = HolePuncher {
+            file: &file,
+            page_bytes,
+            n_to_skip: RESERVED_BYTES / page_bytes,
+            n_bytes: 0,
+        };
         let mut next = Some(0);
         while let Some(from) = next {
             let writing = inner.env.write_txn().map_err(|e| inner.error(e))?;
             // A reader that starts from now on cannot see a snapshot older than the latest commit.
             let last = writing.id().saturating_sub(1);
-            let oldest = inner.readers.oldest().map_or(last, |reader| reader.min(last));
+            let oldest = inner
+                .readers
+                .oldest()
+                .map_or(last, |reader| reader.min(last));
             let began = Instant::now();
             let done = visit_free_list(&inner.dir, from..oldest, &mut |pages| {
                 holes.punch(pages)?;
@@ -173,7 +194,12 @@ impl Inner {
 /// process. Call this before opening the database, because closing the file releases the process's locks on it.
 pub(super) fn preallocate_lock_file(dir: &Path) {
     let mut options = File::options();
-    let opened = options.write(true).create(true).truncate(false).mode(0o600).open(dir.join(LOCKS_FILE));
+    let opened = options
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(dir.join(LOCKS_FILE));
     // A full disk or a file system without `fallocate` must not prevent the start.
     if let Ok(file) = opened {
         let _ = preallocate(&file, 0, LOCKS_BYTES);
@@ -195,7 +221,12 @@ fn preallocate(_file: &File, _offset: u64, _n_bytes: u64) -> Result<(), Errno> {
 /// Releases the disk space of a range of a file without changing the file's size.
 #[cfg(target_os = "linux")]
 fn punch_hole(file: &File, offset: u64, n_bytes: u64) -> Result<(), Errno> {
-    fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, n_bytes)
+    fallocate(
+        file,
+        FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+        offset,
+        n_bytes,
+    )
 }
 
 /// Fails as a file system without holes does.
@@ -219,8 +250,9 @@ impl HolePuncher<'_> {
     fn punch(&mut self, list: &[u8]) -> io::Result<()> {
         let mut run = 0..0;
         for page in list.chunks_exact(PAGE_NUMBER_BYTES).skip(1).rev() {
-            let page = page.first_chunk::<PAGE_NUMBER_BYTES>().map_or(0, |bytes| usize::from_ne_bytes(*bytes))
-                as u64;
+            let page = page
+                .first_chunk::<PAGE_NUMBER_BYTES>()
+                .map_or(0, |bytes| usize::from_ne_bytes(*bytes)) as u64;
             if self.n_to_skip > 0 {
                 self.n_to_skip -= 1;
             } else if page == run.end {
@@ -249,7 +281,10 @@ struct FreeListReader {
     transaction: *mut ffi::MDB_txn,
 }
 
-#[allow(unsafe_code, reason = "raw LMDB handles must be released through the C API")]
+#[allow(
+    unsafe_code,
+    reason = "raw LMDB handles must be released through the C API"
+)]
 impl Drop for FreeListReader {
     fn drop(&mut self) {
         // SAFETY: `visit_free_list` got both pointers from LMDB and shares them with no one. Its cursor is already closed.
@@ -272,7 +307,10 @@ fn visit_free_list(
 ) -> io::Result<Option<usize>> {
     let path = CString::new(dir.as_os_str().as_bytes())?;
     let flags = ffi::MDB_RDONLY | ffi::MDB_NOLOCK | ffi::MDB_NOTLS;
-    let mut reader = FreeListReader { env: ptr::null_mut(), transaction: ptr::null_mut() };
+    let mut reader = FreeListReader {
+        env: ptr::null_mut(),
+        transaction: ptr::null_mut(),
+    };
     // SAFETY: All pointers come from LMDB and are used in the documented order. A reader without locks must not run
     // concurrently with a writer, which the caller's write transaction guarantees. The lock file is neither opened nor
     // closed. Each row is read before the cursor advances.
@@ -283,12 +321,27 @@ fn visit_free_list(
             return check(created).map(|()| None);
         }
         check(ffi::mdb_env_open(reader.env, path.as_ptr(), flags, 0o600))?;
-        check(ffi::mdb_txn_begin(reader.env, ptr::null_mut(), ffi::MDB_RDONLY, &mut reader.transaction))?;
+        check(ffi::mdb_txn_begin(
+            reader.env,
+            ptr::null_mut(),
+            ffi::MDB_RDONLY,
+            &mut reader.transaction,
+        ))?;
         let mut cursor = ptr::null_mut();
-        check(ffi::mdb_cursor_open(reader.transaction, FREE_PAGES, &mut cursor))?;
+        check(ffi::mdb_cursor_open(
+            reader.transaction,
+            FREE_PAGES,
+            &mut cursor,
+        ))?;
         let mut from = transactions.start;
-        let mut key = ffi::MDB_val { mv_size: PAGE_NUMBER_BYTES, mv_data: (&raw mut from).cast() };
-        let mut row = ffi::MDB_val { mv_size: 0, mv_data: ptr::null_mut() };
+        let mut key = ffi::MDB_val {
+            mv_size: PAGE_NUMBER_BYTES,
+            mv_data: (&raw mut from).cast(),
+        };
+        let mut row = ffi::MDB_val {
+            mv_size: 0,
+            mv_data: ptr::null_mut(),
+        };
         let (mut step, mut next) = (ffi::MDB_SET_RANGE, Ok(None));
         loop {
             match ffi::mdb_cursor_get(cursor, &mut key, &mut row, step) {
@@ -304,7 +357,10 @@ fn visit_free_list(
             if id >= transactions.end {
                 break;
             }
-            match visit(std::slice::from_raw_parts(row.mv_data.cast::<u8>(), row.mv_size)) {
+            match visit(std::slice::from_raw_parts(
+                row.mv_data.cast::<u8>(),
+                row.mv_size,
+            )) {
                 Ok(true) => {}
                 Ok(false) => {
                     next = Ok(Some(id + 1));
@@ -326,7 +382,9 @@ fn check(code: c_int) -> io::Result<()> {
     match code {
         0 => Ok(()),
         code if code > 0 => Err(io::Error::from_raw_os_error(code)),
-        code => Err(io::Error::other(format!("the free pages cannot be read: LMDB's error {code}"))),
+        code => Err(io::Error::other(format!(
+            "the free pages cannot be read: LMDB's error {code}"
+        ))),
     }
 }
 
@@ -342,7 +400,10 @@ mod tests {
 
     fn fill(db: &Db, rows: std::ops::Range<u32>) {
         for i in rows {
-            write(db, |t| t.put(Table::Values, &i.to_be_bytes(), &vec![i as u8; ROW])).unwrap();
+            write(db, |t| {
+                t.put(Table::Values, &i.to_be_bytes(), &vec![i as u8; ROW])
+            })
+            .unwrap();
         }
     }
 
@@ -357,12 +418,21 @@ mod tests {
         fill(&db, 0..200);
         let full = on_disk(&db);
         assert!(full > 200 * ROW as u64 && db.free_bytes().unwrap() < RESERVED_BYTES + (1 << 20));
-        write(&db, |t| (0..190u32).try_for_each(|i| t.delete(Table::Values, &i.to_be_bytes()).map(drop)))
-            .unwrap();
-        assert!(db.free_bytes().unwrap() > 190 * ROW as u64, "{}", db.free_bytes().unwrap());
+        write(&db, |t| {
+            (0..190u32).try_for_each(|i| t.delete(Table::Values, &i.to_be_bytes()).map(drop))
+        })
+        .unwrap();
+        assert!(
+            db.free_bytes().unwrap() > 190 * ROW as u64,
+            "{}",
+            db.free_bytes().unwrap()
+        );
         assert!(db.punch_holes().unwrap() > 150 * ROW as u64);
         assert!(on_disk(&db) < full / 3, "{} of {full}", on_disk(&db));
-        assert!(db.free_bytes().unwrap() >= RESERVED_BYTES, "space stays reserved for deletes");
+        assert!(
+            db.free_bytes().unwrap() >= RESERVED_BYTES,
+            "space stays reserved for deletes"
+        );
         // The remaining rows must be intact, and the punched pages must be reusable.
         fill(&db, 200..390);
         drop(db);

@@ -27,9 +27,14 @@ impl Staged {
         map_size_bytes: u64,
         job: impl FnOnce(&Db, &Path) -> Result<R, E>,
     ) -> Result<(Self, R), E> {
-        let staged = Self { dir: dir.to_owned(), is_dir_new: !dir.exists() };
+        let staged = Self {
+            dir: dir.to_owned(),
+            is_dir_new: !dir.exists(),
+        };
         let next = dir.join(STAGING_DIR);
-        super::create_private_dir(dir).and_then(|()| remove_path(&next)).map_err(|e| staged.failed(&e))?;
+        super::create_private_dir(dir)
+            .and_then(|()| remove_path(&next))
+            .map_err(|e| staged.failed(&e))?;
         let db = Db::open_for(&next, map_size_bytes, Mode::Filling)?;
         let result = job(&db, &next)?;
         db.inner.env.force_sync().map_err(|e| db.inner.error(e))?;
@@ -44,12 +49,21 @@ impl Staged {
             .and_then(|file| file.sync_all())
             .and_then(|()| fs::rename(&next, self.dir.join(DATA_FILE)))
             .and_then(|()| sync_directory(&self.dir))
-            .and_then(|()| if self.is_dir_new { sync_directory(&self.dir.join("..")) } else { Ok(()) })
+            .and_then(|()| {
+                if self.is_dir_new {
+                    sync_directory(&self.dir.join(".."))
+                } else {
+                    Ok(())
+                }
+            })
             .map_err(|e| self.failed(&e))
     }
 
     fn failed(&self, cause: &io::Error) -> Error {
-        Error::Open { folder: self.dir.clone(), message: cause.to_string() }
+        Error::Open {
+            folder: self.dir.clone(),
+            message: cause.to_string(),
+        }
     }
 }
 

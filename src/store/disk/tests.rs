@@ -26,21 +26,30 @@ fn rows_persist_after_reopening() {
     write(&db, |t| t.put(Table::Values, b"a", b"1")).unwrap();
     drop(db);
     let db = Db::open(dir.path(), MAP).unwrap();
-    let value = read(&db, |view| Ok::<_, Error>(view.get(Table::Values, b"a")?.map(<[u8]>::to_vec))).unwrap();
+    let value = read(&db, |view| {
+        Ok::<_, Error>(view.get(Table::Values, b"a")?.map(<[u8]>::to_vec))
+    })
+    .unwrap();
     assert_eq!(value.as_deref(), Some(&b"1"[..]));
 }
 
 /// Opens the database like an older release that knows only the meta and values tables, and writes one value.
 fn write_as_older_release(dir: &Path, key: &[u8]) {
     let (env, _) = open_env(dir, MAP, false).unwrap();
-    let opened = env.create_databases_and_commit(env.write_txn().unwrap(), |opener, transaction| {
-        let mut open = |table: Table| opener.create_database::<Bytes, Bytes>(transaction, Some(table.name()));
-        let tables = [open(Table::Meta)?, open(Table::Values)?];
-        Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit(tables))
-    });
-    let CommitOrAbort::Commit([meta, values]) = opened.unwrap() else { panic!("tables were not made") };
+    let opened =
+        env.create_databases_and_commit(env.write_txn().unwrap(), |opener, transaction| {
+            let mut open = |table: Table| {
+                opener.create_database::<Bytes, Bytes>(transaction, Some(table.name()))
+            };
+            let tables = [open(Table::Meta)?, open(Table::Values)?];
+            Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit(tables))
+        });
+    let CommitOrAbort::Commit([meta, values]) = opened.unwrap() else {
+        panic!("tables were not made")
+    };
     let mut transaction = env.write_txn().unwrap();
-    meta.put(&mut transaction, meta::FORMAT, FORMAT.as_bytes()).unwrap();
+    meta.put(&mut transaction, meta::FORMAT, FORMAT.as_bytes())
+        .unwrap();
     values.put(&mut transaction, key, b"1").unwrap();
     transaction.commit().unwrap();
 }
@@ -54,7 +63,13 @@ fn older_and_newer_releases_can_alternate() {
     drop(db);
     write_as_older_release(dir.path(), b"b");
     let db = Db::open(dir.path(), MAP).unwrap();
-    assert_eq!(values(&db), [(b"a".to_vec(), b"1".to_vec()), (b"b".to_vec(), b"1".to_vec())]);
+    assert_eq!(
+        values(&db),
+        [
+            (b"a".to_vec(), b"1".to_vec()),
+            (b"b".to_vec(), b"1".to_vec())
+        ]
+    );
     assert_eq!(outbox::unpins(&db).unwrap(), [b"gone"]);
 }
 
@@ -79,7 +94,8 @@ fn rebuilt_database_has_exactly_the_new_rows() {
     let long = [vec![b'b'; 600], vec![b'b'; 601]];
     let all: Vec<_> = keys.iter().chain(&long).cloned().collect();
     db.rebuild(|_, next, _| {
-        all.iter().try_for_each(|key| write(next, |t| t.put(Table::Values, key, &key[..1])))
+        all.iter()
+            .try_for_each(|key| write(next, |t| t.put(Table::Values, key, &key[..1])))
     })
     .unwrap();
     assert!(!dir.path().join(STAGING_DIR).exists());
@@ -101,7 +117,10 @@ fn failed_or_killed_rebuild_keeps_the_old_database() {
     let db = Db::open(dir.path(), MAP).unwrap();
     write(&db, |t| t.put(Table::Values, b"old", b"1")).unwrap();
     let other = db.clone();
-    assert!(db.rebuild(|_, _, _| Ok::<_, Error>(())).is_err(), "another handle has it open");
+    assert!(
+        db.rebuild(|_, _, _| Ok::<_, Error>(())).is_err(),
+        "another handle has it open"
+    );
     let refused = other.rebuild(|_, next, _| {
         write(next, |t| t.put(Table::Values, b"new", b"1"))?;
         Err::<(), _>(Error::Database("enough".into()))
@@ -122,7 +141,11 @@ fn an_empty_file_is_damage_and_stays_empty() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join(DATA_FILE), "").unwrap();
     assert!(Db::open(dir.path(), MAP).err().unwrap().is_damage());
-    assert!(std::fs::read(dir.path().join(DATA_FILE)).unwrap().is_empty());
+    assert!(
+        std::fs::read(dir.path().join(DATA_FILE))
+            .unwrap()
+            .is_empty()
+    );
 }
 
 #[test]
@@ -147,8 +170,18 @@ fn a_full_map_is_an_error_that_leaves_the_database_usable() {
     let dir = tempfile::tempdir().unwrap();
     let db = Db::open(dir.path(), 0).unwrap();
     let value = vec![7; 1 << 20];
-    let full = write(&db, |t| (0..64u32).try_for_each(|i| t.put(Table::Values, &i.to_be_bytes(), &value)));
-    assert!(matches!(full, Err(Error::Full { map_size_bytes: MIN_MAP_SIZE_BYTES })), "{full:?}");
+    let full = write(&db, |t| {
+        (0..64u32).try_for_each(|i| t.put(Table::Values, &i.to_be_bytes(), &value))
+    });
+    assert!(
+        matches!(
+            full,
+            Err(Error::Full {
+                map_size_bytes: MIN_MAP_SIZE_BYTES
+            })
+        ),
+        "{full:?}"
+    );
     write(&db, |t| t.put(Table::Values, b"a", b"1")).unwrap();
     assert_eq!(db.len(Table::Values).unwrap(), 1);
 }
@@ -182,7 +215,10 @@ fn directory_can_be_reopened_after_the_last_handle_closes() {
     let dir = tempfile::tempdir().unwrap();
     let db = Db::open(dir.path(), MAP).unwrap();
     let other = db.clone();
-    assert!(!db.close(Duration::from_millis(1)), "another handle has it open");
+    assert!(
+        !db.close(Duration::from_millis(1)),
+        "another handle has it open"
+    );
     let (closing, waits) = std::sync::mpsc::channel();
     let waiter = std::thread::spawn({
         let db = other.clone();

@@ -30,7 +30,11 @@ pub(super) struct Transaction<'a> {
 
 impl Transaction<'_> {
     pub(super) fn view(&self) -> View<'_> {
-        View { inner: self.inner, lmdb: &self.lmdb, overlay: &self.overlay }
+        View {
+            inner: self.inner,
+            lmdb: &self.lmdb,
+            overlay: &self.overlay,
+        }
     }
 
     /// Copies all writes that are only in the write-ahead log into the LMDB transaction. Further changes of this
@@ -39,7 +43,9 @@ impl Transaction<'_> {
         if self.record.take().is_some() {
             // If copying fails midway, LMDB refuses the commit, so the logged writes are never applied partially.
             let overlay = std::mem::take(&mut self.overlay);
-            overlay.changes().try_for_each(|change| self.apply_to_lmdb(change).map(drop))?;
+            overlay
+                .changes()
+                .try_for_each(|change| self.apply_to_lmdb(change).map(drop))?;
         }
         Ok(())
     }
@@ -54,7 +60,9 @@ impl Transaction<'_> {
     fn apply_to_lmdb(&mut self, change: Change<'_>) -> Result<bool, Error> {
         let (inner, Change { table, key, row }) = (self.inner, change);
         let rows = inner.rows(table);
-        let Some(row) = row else { return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e)) };
+        let Some(row) = row else {
+            return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e));
+        };
         // Appending sorted keys fills pages completely. A key that is out of order falls back to a normal insert.
         if inner.is_filling() && matches!(table, Table::Values | Table::Blocks) {
             match rows.put_with_flags(&mut self.lmdb, PutFlags::APPEND, key, row) {
@@ -62,13 +70,17 @@ impl Transaction<'_> {
                 put => return put.map(|()| true).map_err(|e| inner.error(e)),
             }
         }
-        rows.put(&mut self.lmdb, key, row).map(|()| true).map_err(|e| inner.error(e))
+        rows.put(&mut self.lmdb, key, row)
+            .map(|()| true)
+            .map_err(|e| inner.error(e))
     }
 
     /// Applies a change to the overlay or to LMDB. Returns false only for a delete of a missing row.
     fn apply(&mut self, change: Change<'_>) -> Result<bool, Error> {
-        let n_bytes =
-            self.n_bytes + CHANGE_HEADER_BYTES + change.key.len() + change.row.map_or(0, <[u8]>::len);
+        let n_bytes = self.n_bytes
+            + CHANGE_HEADER_BYTES
+            + change.key.len()
+            + change.row.map_or(0, <[u8]>::len);
         if n_bytes > self.capacity {
             self.bypass_log()?;
         }
@@ -78,7 +90,9 @@ impl Transaction<'_> {
         };
         if is_change {
             self.n_bytes = n_bytes;
-            self.record.iter_mut().for_each(|record| change.encode(record));
+            self.record
+                .iter_mut()
+                .for_each(|record| change.encode(record));
         }
         Ok(is_change)
     }
@@ -106,17 +120,29 @@ impl Rows for Transaction<'_> {
 
 impl KvWrite for Transaction<'_> {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), Error> {
-        self.apply(Change { table, key: &stored_key(key), row: Some(&stored_row(key, value)) }).map(drop)
+        self.apply(Change {
+            table,
+            key: &stored_key(key),
+            row: Some(&stored_row(key, value)),
+        })
+        .map(drop)
     }
 
     fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Error> {
-        self.apply(Change { table, key: &stored_key(key), row: None })
+        self.apply(Change {
+            table,
+            key: &stored_key(key),
+            row: None,
+        })
     }
 
     fn clear(&mut self, table: Table) -> Result<(), Error> {
         self.bypass_log()?;
         self.n_bytes += CHANGE_HEADER_BYTES;
-        self.inner.rows(table).clear(&mut self.lmdb).map_err(|e| self.inner.error(e))
+        self.inner
+            .rows(table)
+            .clear(&mut self.lmdb)
+            .map_err(|e| self.inner.error(e))
     }
 
     fn as_read(&self) -> &dyn KvRead {

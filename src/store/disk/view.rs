@@ -29,12 +29,17 @@ pub(super) struct Published {
 impl<'a> View<'a> {
     /// Looks up a row in LMDB, ignoring the overlay.
     pub(super) fn lmdb_row(self, table: Table, stored: &[u8]) -> Result<Option<&'a [u8]>, Error> {
-        self.inner.rows(table).get(self.lmdb, stored).map_err(|e| self.inner.error(e))
+        self.inner
+            .rows(table)
+            .get(self.lmdb, stored)
+            .map_err(|e| self.inner.error(e))
     }
 
     /// Looks up a row in the overlay, and then in LMDB.
     pub(super) fn into_row(self, table: Table, stored: &[u8]) -> Result<Option<&'a [u8]>, Error> {
-        self.overlay.get(table, stored).map_or_else(|| self.lmdb_row(table, stored), Ok)
+        self.overlay
+            .get(table, stored)
+            .map_or_else(|| self.lmdb_row(table, stored), Ok)
     }
 }
 
@@ -63,7 +68,11 @@ impl Rows for View<'_> {
     }
 
     fn count(&self, table: Table) -> Result<u64, Error> {
-        let n_in_lmdb = self.inner.rows(table).len(self.lmdb).map_err(|e| self.inner.error(e))?;
+        let n_in_lmdb = self
+            .inner
+            .rows(table)
+            .len(self.lmdb)
+            .map_err(|e| self.inner.error(e))?;
         Ok(n_in_lmdb.saturating_add_signed(self.overlay.n_added(table)))
     }
 }
@@ -75,16 +84,26 @@ impl Reads for Db {
             // Read the overlay of logged writes before opening the LMDB snapshot. If a checkpoint happens in between,
             // the snapshot contains those writes, so none is missed.
             let Published { base, overlay } = inner.published.lock().clone();
-            let (_reading, lmdb) =
-                inner.readers.enter(|| inner.env.read_txn()).map_err(|e| inner.error(e))?;
+            let (_reading, lmdb) = inner
+                .readers
+                .enter(|| inner.env.read_txn())
+                .map_err(|e| inner.error(e))?;
             // LMDB reads a snapshot's transaction id first and its root page afterwards. If two commits happen in
             // between, the snapshot is newer than its id says. In that case `published` has changed too, so detect that
             // and retry.
             if lmdb.id() == base && inner.published.lock().base != base {
                 continue;
             }
-            let overlay = if lmdb.id() == base { overlay } else { Arc::default() };
-            job(&View { inner, lmdb: &lmdb, overlay: &overlay });
+            let overlay = if lmdb.id() == base {
+                overlay
+            } else {
+                Arc::default()
+            };
+            job(&View {
+                inner,
+                lmdb: &lmdb,
+                overlay: &overlay,
+            });
             return Ok(());
         }
     }

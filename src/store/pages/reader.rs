@@ -7,7 +7,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::{
-    BIG, BRANCH, Checker, Fault, LEAF, MAX_DEPTH, PAGE_HEADER_BYTES, Scope, Tree, nodes, number, read_page,
+    BIG, BRANCH, Checker, Fault, LEAF, MAX_DEPTH, PAGE_HEADER_BYTES, Scope, Tree, nodes, number,
+    read_page,
 };
 use crate::disk::DATA_FILE;
 use crate::{Error, Table};
@@ -52,15 +53,29 @@ impl Reader {
     /// Opens the database in a directory. Fails if its list of tables cannot be read.
     pub fn open(dir: &Path) -> Result<Self, Error> {
         let path = dir.join(DATA_FILE);
-        let failed = |message: String| Error::Open { folder: dir.to_owned(), message };
+        let failed = |message: String| Error::Open {
+            folder: dir.to_owned(),
+            message,
+        };
         let opened = Checker::open(&path, Scope::All).and_then(|opened| {
-            let Some((mut checker, _, main)) = opened else { return Ok(None) };
+            let Some((mut checker, _, main)) = opened else {
+                return Ok(None);
+            };
             checker.tree(&main).map(|()| Some(checker))
         });
         match opened {
-            Ok(Some(Checker { file, page_bytes, n_pages, tables, .. })) => {
-                Ok(Self { file, page_bytes, n_pages, tables })
-            }
+            Ok(Some(Checker {
+                file,
+                page_bytes,
+                n_pages,
+                tables,
+                ..
+            })) => Ok(Self {
+                file,
+                page_bytes,
+                n_pages,
+                tables,
+            }),
             Ok(None) => Err(failed(format!(
                 "{DATA_FILE} is missing, or was not written by a 64-bit little-endian machine"
             ))),
@@ -78,7 +93,9 @@ impl Reader {
                 Decoded::Branch(children) => {
                     at = children[children[1..].partition_point(|(first, _)| **first <= *key)].1;
                 }
-                Decoded::Leaf(Leaf::Rows(_, rows)) => return rows.into_iter().find(|row| row.key == key),
+                Decoded::Leaf(Leaf::Rows(_, rows)) => {
+                    return rows.into_iter().find(|row| row.key == key);
+                }
                 Decoded::Leaf(_) => break,
             }
         }
@@ -88,11 +105,16 @@ impl Reader {
     /// Reads the value of a row.
     pub fn value(&self, row: &RowExtent) -> io::Result<Vec<u8>> {
         let mut value = vec![0; (row.value.end - row.value.start) as usize];
-        std::os::unix::fs::FileExt::read_exact_at(&self.file, &mut value, row.value.start).map(|()| value)
+        std::os::unix::fs::FileExt::read_exact_at(&self.file, &mut value, row.value.start)
+            .map(|()| value)
     }
 
     /// Visits the leaf pages of a table in key order, until the visitor fails.
-    pub fn scan<E>(&self, table: Table, mut visit: impl FnMut(Leaf) -> Result<(), E>) -> Result<(), E> {
+    pub fn scan<E>(
+        &self,
+        table: Table,
+        mut visit: impl FnMut(Leaf) -> Result<(), E>,
+    ) -> Result<(), E> {
         let (mut todo, mut n_read) = (Vec::from_iter(self.root(table)), 0);
         while let Some((at, depth)) = todo.pop() {
             // Damaged branch pages can link to a page many times.
@@ -101,9 +123,12 @@ impl Reader {
                 return visit(Leaf::Damaged);
             }
             match self.decode(at, depth) {
-                Decoded::Branch(children) => {
-                    todo.extend(children.into_iter().rev().map(|(_, child)| (child, depth - 1)))
-                }
+                Decoded::Branch(children) => todo.extend(
+                    children
+                        .into_iter()
+                        .rev()
+                        .map(|(_, child)| (child, depth - 1)),
+                ),
                 Decoded::Leaf(leaf) => visit(leaf)?,
             }
         }
@@ -111,41 +136,61 @@ impl Reader {
     }
 
     fn root(&self, table: Table) -> Option<(u64, u64)> {
-        let tree = self.tables.iter().find(|tree| tree.name == table.name() && tree.root != u64::MAX)?;
+        let tree = self
+            .tables
+            .iter()
+            .find(|tree| tree.name == table.name() && tree.root != u64::MAX)?;
         Some((tree.root, tree.depth.clamp(1, MAX_DEPTH)))
     }
 
     fn decode(&self, at: u64, depth: u64) -> Decoded {
         match read_page(&self.file, at, self.page_bytes, self.page_bytes as usize) {
             Ok(page) if page.iter().all(|byte| *byte == 0) => Decoded::Leaf(Leaf::Zeroed),
-            Ok(page) => self.parse(&page, at, depth).unwrap_or(Decoded::Leaf(Leaf::Damaged)),
+            Ok(page) => self
+                .parse(&page, at, depth)
+                .unwrap_or(Decoded::Leaf(Leaf::Damaged)),
             Err(_) => Decoded::Leaf(Leaf::Damaged),
         }
     }
 
     fn parse(&self, page: &[u8], at: u64, depth: u64) -> Option<Decoded> {
-        if number::<8>(page, 0)? != at || number::<1>(page, 10)? != if depth > 1 { BRANCH } else { LEAF } {
+        if number::<8>(page, 0)? != at
+            || number::<1>(page, 10)? != if depth > 1 { BRANCH } else { LEAF }
+        {
             return None;
         }
         let nodes = nodes(page)?.into_iter();
         if depth > 1 {
             return Some(Decoded::Branch(
-                nodes.map(|node| (node.key.to_vec(), node.flags << 32 | node.size)).collect(),
+                nodes
+                    .map(|node| (node.key.to_vec(), node.flags << 32 | node.size))
+                    .collect(),
             ));
         }
         let (end, file_bytes) = ((at + 1) * self.page_bytes, self.n_pages * self.page_bytes);
         let rows = nodes.map(|node| {
             let (start, own_pages) = if node.flags == BIG {
-                let first =
-                    number::<8>(node.rest, 0)?.checked_mul(self.page_bytes).filter(|at| *at < 1 << 62)?;
+                let first = number::<8>(node.rest, 0)?
+                    .checked_mul(self.page_bytes)
+                    .filter(|at| *at < 1 << 62)?;
                 let start = first + PAGE_HEADER_BYTES as u64;
-                (start, first..(start + node.size).next_multiple_of(self.page_bytes))
+                (
+                    start,
+                    first..(start + node.size).next_multiple_of(self.page_bytes),
+                )
             } else {
                 (end - node.rest.len() as u64, 0..0)
             };
             let value = start..start + node.size;
-            (node.size <= file_bytes).then(|| RowExtent { key: node.key.to_vec(), value, own_pages })
+            (node.size <= file_bytes).then(|| RowExtent {
+                key: node.key.to_vec(),
+                value,
+                own_pages,
+            })
         });
-        Some(Decoded::Leaf(Leaf::Rows(end - self.page_bytes..end, rows.collect::<Option<_>>()?)))
+        Some(Decoded::Leaf(Leaf::Rows(
+            end - self.page_bytes..end,
+            rows.collect::<Option<_>>()?,
+        )))
     }
 }

@@ -16,7 +16,10 @@ impl Ops {
 
     /// Returns the number of queued pins in all priority classes.
     pub(in super::super) fn n_queued_pins(&self) -> usize {
-        PIN_PRIORITIES.into_iter().map(|priority| self.queue.len(priority)).sum()
+        PIN_PRIORITIES
+            .into_iter()
+            .map(|priority| self.queue.len(priority))
+            .sum()
     }
 
     /// Returns whether there are no queued, running or failed operations.
@@ -42,15 +45,25 @@ impl Ops {
     /// Returns the CIDs of up to `limit` pin operations, those that have failed first.
     pub(in super::super) fn pins(&self, limit: usize) -> Vec<Cid> {
         let failing = self.failing(0, usize::MAX).map(|(operation, _)| operation);
-        let others = self.by_id.values().filter(|operation| operation.retry_state.is_none());
-        let pins = failing.chain(others).filter(|operation| operation.kind == Kind::Pin);
-        pins.take(limit).map(|operation| operation.pin.cid).collect()
+        let others = self
+            .by_id
+            .values()
+            .filter(|operation| operation.retry_state.is_none());
+        let pins = failing
+            .chain(others)
+            .filter(|operation| operation.kind == Kind::Pin);
+        pins.take(limit)
+            .map(|operation| operation.pin.cid)
+            .collect()
     }
 
     /// Returns the queue lengths for the activity report.
     pub(in super::super) fn waiting(&self) -> Waiting {
         let n = |classes: [Priority; 2]| {
-            classes.into_iter().map(|priority| self.queue.len(priority) as u64).sum()
+            classes
+                .into_iter()
+                .map(|priority| self.queue.len(priority) as u64)
+                .sum()
         };
         Waiting {
             new: n([Priority::New, Priority::Old]),
@@ -62,6 +75,8 @@ impl Ops {
 
     /// Returns the time of the earliest scheduled retry.
     pub(in super::super) fn next_retry(&self) -> Option<Time> {
-        self.index.next_due().map(|(at, _)| Time::from_unix_nanos(at))
+        self.index
+            .next_due()
+            .map(|(at, _)| Time::from_unix_nanos(at))
     }
 }

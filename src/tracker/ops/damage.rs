@@ -9,7 +9,9 @@ use super::Ops;
 impl Ops {
     /// Records that the daemon's pin lacks blocks. Returns false if the CID has no pin operation.
     pub(in super::super) fn mark_damaged(&mut self, cid: &Cid) -> bool {
-        self.pin_id(cid).and_then(|id| self.change(id, |operation| operation.is_damaged = true)).is_some()
+        self.pin_id(cid)
+            .and_then(|id| self.change(id, |operation| operation.is_damaged = true))
+            .is_some()
     }
 
     /// Records that the daemon's pin no longer lacks blocks, and ends the backoff of its operation. The retry is an
@@ -18,13 +20,17 @@ impl Ops {
         let Some(id) = self.pin_id(cid) else { return };
         self.change(id, |operation| {
             operation.is_damaged = false;
-            if let (Phase::Failed, Some(retry_state)) = (operation.phase, &mut operation.retry_state) {
+            if let (Phase::Failed, Some(retry_state)) =
+                (operation.phase, &mut operation.retry_state)
+            {
                 retry_state.next_at = Some(now);
             }
         });
     }
 
     fn pin_id(&self, cid: &Cid) -> Option<OpId> {
-        self.get(cid).filter(|operation| operation.kind == Kind::Pin).and(self.id(cid))
+        self.get(cid)
+            .filter(|operation| operation.kind == Kind::Pin)
+            .and(self.id(cid))
     }
 }

@@ -11,12 +11,18 @@ fn ops(n_queued_max: usize) -> Ops {
         priority_max_age: Duration::from_secs(86_400),
         n_priority_retries_max: 5,
         n_pin_workers: 10,
-        retry: RetryPolicy { max_pause: Duration::from_mins(12), pin_timeout: Duration::from_mins(2) },
+        retry: RetryPolicy {
+            max_pause: Duration::from_mins(12),
+            pin_timeout: Duration::from_mins(2),
+        },
     })
 }
 
 fn failed(text: &str) -> Option<Failure> {
-    Some(Failure { cause: Cause::Refused, text: text.into() })
+    Some(Failure {
+        cause: Cause::Refused,
+        text: text.into(),
+    })
 }
 
 fn cid(n: u8) -> Cid {
@@ -24,7 +30,10 @@ fn cid(n: u8) -> Cid {
 }
 
 fn pin(n: u8) -> Arc<Pin> {
-    Arc::new(Pin { timestamp: NOW, ..Pin::new(cid(n)) })
+    Arc::new(Pin {
+        timestamp: NOW,
+        ..Pin::new(cid(n))
+    })
 }
 
 fn later(secs: i64) -> Time {
@@ -32,21 +41,33 @@ fn later(secs: i64) -> Time {
 }
 
 fn status(ops: &Ops, n: u8) -> TrackerStatus {
-    ops.get(&cid(n)).map_or(TrackerStatus::UNDEFINED, Operation::status)
+    ops.get(&cid(n))
+        .map_or(TrackerStatus::UNDEFINED, Operation::status)
 }
 
 fn queued(lane: Lane) -> Change {
-    Change { aborted: None, outcome: Outcome::Queued(lane) }
+    Change {
+        aborted: None,
+        outcome: Outcome::Queued(lane),
+    }
 }
 
 #[test]
 fn operations_are_counted_by_phase() {
     let mut ops = ops(2);
-    let counts = |queued, pinning, errors| Counts { queued, pinning, errors };
+    let counts = |queued, pinning, errors| Counts {
+        queued,
+        pinning,
+        errors,
+    };
     for n in 0..3 {
         ops.add(Kind::Pin, pin(n), None, NOW);
     }
-    assert_eq!(ops.counts(), counts(2, 0, 1), "the third pin finds the queue full");
+    assert_eq!(
+        ops.counts(),
+        counts(2, 0, 1),
+        "the third pin finds the queue full"
+    );
     let job = ops.take(Lane::Pins, NOW).unwrap();
     ops.add(Kind::Unpin, pin(9), None, NOW);
     assert_eq!(ops.counts(), counts(1, 1, 1));
@@ -62,10 +83,16 @@ fn operations_are_counted_by_phase() {
 fn pin_is_queued_run_and_removed() {
     let mut ops = ops(10);
     assert_eq!(ops.add(Kind::Pin, pin(1), None, NOW), queued(Lane::Pins));
-    assert_eq!((status(&ops, 1), ops.n_queued_pins()), (TrackerStatus::PIN_QUEUED, 1));
+    assert_eq!(
+        (status(&ops, 1), ops.n_queued_pins()),
+        (TrackerStatus::PIN_QUEUED, 1)
+    );
     let job = ops.take(Lane::Pins, later(1)).unwrap();
     let operation = ops.get(&cid(1)).unwrap();
-    assert_eq!((operation.status(), operation.n_attempts), (TrackerStatus::PINNING, 1));
+    assert_eq!(
+        (operation.status(), operation.n_attempts),
+        (TrackerStatus::PINNING, 1)
+    );
     assert_eq!(operation.changed_at, later(1));
     assert_eq!(ops.n_queued_pins(), 0);
     ops.finish(job.id, None, later(2), 1.0);
@@ -76,15 +103,33 @@ fn pin_is_queued_run_and_removed() {
 fn duplicate_pins_merge_and_keep_latest_options() {
     let mut ops = ops(10);
     ops.add(Kind::Pin, pin(1), None, NOW);
-    let mut renamed = Pin { timestamp: NOW, ..Pin::new(cid(1)) };
+    let mut renamed = Pin {
+        timestamp: NOW,
+        ..Pin::new(cid(1))
+    };
     renamed.options.name = "second".into();
     let change = ops.add(Kind::Pin, Arc::new(renamed), None, NOW);
-    assert_eq!(change, Change { aborted: None, outcome: Outcome::Absorbed });
+    assert_eq!(
+        change,
+        Change {
+            aborted: None,
+            outcome: Outcome::Absorbed
+        }
+    );
     assert_eq!(ops.n_queued_pins(), 1);
-    assert_eq!(ops.take(Lane::Pins, NOW).unwrap().pin.options.name, "second");
-    assert_eq!(ops.add(Kind::Pin, pin(1), None, NOW).outcome, Outcome::Absorbed);
+    assert_eq!(
+        ops.take(Lane::Pins, NOW).unwrap().pin.options.name,
+        "second"
+    );
+    assert_eq!(
+        ops.add(Kind::Pin, pin(1), None, NOW).outcome,
+        Outcome::Absorbed
+    );
     assert!(ops.take(Lane::Pins, NOW).is_none());
-    let direct = Pin { max_depth: 0, ..Pin::clone(&pin(1)) };
+    let direct = Pin {
+        max_depth: 0,
+        ..Pin::clone(&pin(1))
+    };
     let change = ops.add(Kind::Pin, Arc::new(direct), None, NOW);
     assert!(
         change.aborted.is_some() && ops.take(Lane::Pins, NOW).is_some(),
@@ -98,12 +143,21 @@ fn unpin_aborts_running_pin_and_replaces_queued_pin() {
     ops.add(Kind::Pin, pin(1), None, NOW);
     let running = ops.take(Lane::Pins, NOW).unwrap();
     let change = ops.add(Kind::Unpin, pin(1), None, NOW);
-    assert_eq!(change, Change { aborted: Some(running.id), outcome: Outcome::Queued(Lane::Unpins) });
+    assert_eq!(
+        change,
+        Change {
+            aborted: Some(running.id),
+            outcome: Outcome::Queued(Lane::Unpins)
+        }
+    );
     ops.finish(running.id, failed("context canceled"), NOW, 1.0);
     assert_eq!(status(&ops, 1), TrackerStatus::UNPIN_QUEUED);
 
     ops.add(Kind::Pin, pin(2), None, NOW);
-    assert_eq!(ops.add(Kind::Unpin, pin(2), None, NOW), queued(Lane::Unpins));
+    assert_eq!(
+        ops.add(Kind::Unpin, pin(2), None, NOW),
+        queued(Lane::Unpins)
+    );
     assert_eq!(ops.n_queued_pins(), 0);
 }
 
@@ -112,11 +166,18 @@ fn pin_loses_priority_after_six_attempts() {
     let mut ops = ops(10);
     for attempt in 1..=8 {
         ops.add(Kind::Pin, pin(1), None, NOW);
-        assert_eq!(ops.get(&cid(1)).unwrap().is_priority, attempt <= 6, "attempt {attempt}");
+        assert_eq!(
+            ops.get(&cid(1)).unwrap().is_priority,
+            attempt <= 6,
+            "attempt {attempt}"
+        );
         let job = ops.take(Lane::Pins, NOW).unwrap();
         ops.finish(job.id, failed("no"), NOW, 1.0);
         let operation = ops.get(&cid(1)).unwrap();
-        assert_eq!((operation.n_attempts, operation.status()), (attempt, TrackerStatus::PIN_ERROR));
+        assert_eq!(
+            (operation.n_attempts, operation.status()),
+            (attempt, TrackerStatus::PIN_ERROR)
+        );
         assert_eq!(operation.error(), "no");
     }
     ops.add(Kind::Unpin, pin(1), None, NOW);
@@ -126,11 +187,16 @@ fn pin_loses_priority_after_six_attempts() {
 #[test]
 fn new_pins_overtake_old_ones() {
     let mut ops = ops(10);
-    let old = Pin { timestamp: later(-86_400), ..Pin::new(cid(1)) };
+    let old = Pin {
+        timestamp: later(-86_400),
+        ..Pin::new(cid(1))
+    };
     ops.add(Kind::Pin, Arc::new(old), None, NOW);
     ops.add(Kind::Pin, pin(2), None, NOW);
     ops.add(Kind::Pin, pin(3), None, NOW);
-    let order: Vec<Cid> = std::iter::from_fn(|| ops.take(Lane::Pins, NOW)).map(|job| job.pin.cid).collect();
+    let order: Vec<Cid> = std::iter::from_fn(|| ops.take(Lane::Pins, NOW))
+        .map(|job| job.pin.cid)
+        .collect();
     assert_eq!(order, [cid(2), cid(3), cid(1)]);
 }
 
@@ -140,13 +206,19 @@ fn full_queue_rejects_operations_until_one_is_cancelled() {
     ops.add(Kind::Pin, pin(1), None, NOW);
     ops.take(Lane::Pins, NOW).unwrap();
     ops.add(Kind::Pin, pin(2), None, NOW);
-    assert_eq!(ops.add(Kind::Pin, pin(3), None, NOW).outcome, Outcome::Refused);
+    assert_eq!(
+        ops.add(Kind::Pin, pin(3), None, NOW).outcome,
+        Outcome::Refused
+    );
     let refused = ops.get(&cid(3)).unwrap();
     assert_eq!(
         (refused.status(), refused.n_attempts, refused.is_priority),
         (TrackerStatus::PIN_ERROR, 0, true)
     );
-    assert_eq!(refused.error(), "pin/unpin operation queue is full. Try increasing max_pin_queue_size");
+    assert_eq!(
+        refused.error(),
+        "pin/unpin operation queue is full. Try increasing max_pin_queue_size"
+    );
     ops.add(Kind::Unpin, pin(2), None, NOW);
     assert_eq!(ops.add(Kind::Pin, pin(3), None, NOW), queued(Lane::Pins));
 }
@@ -154,13 +226,22 @@ fn full_queue_rejects_operations_until_one_is_cancelled() {
 #[test]
 fn failed_handover_keeps_remote_status_and_error() {
     let mut ops = ops(10);
-    assert_eq!(ops.add(Kind::Remote, pin(1), None, NOW), queued(Lane::Remotes));
+    assert_eq!(
+        ops.add(Kind::Remote, pin(1), None, NOW),
+        queued(Lane::Remotes)
+    );
     assert_eq!(status(&ops, 1), TrackerStatus::REMOTE);
-    assert_eq!(ops.add(Kind::Remote, pin(1), None, NOW).outcome, Outcome::Absorbed);
+    assert_eq!(
+        ops.add(Kind::Remote, pin(1), None, NOW).outcome,
+        Outcome::Absorbed
+    );
     let job = ops.take(Lane::Remotes, NOW).unwrap();
     ops.finish(job.id, failed("disallowed"), NOW, 1.0);
     let operation = ops.get(&cid(1)).unwrap();
-    assert_eq!((operation.status(), operation.error()), (TrackerStatus::REMOTE, "disallowed"));
+    assert_eq!(
+        (operation.status(), operation.error()),
+        (TrackerStatus::REMOTE, "disallowed")
+    );
     assert_eq!(operation.n_attempts, 0);
 }
 
@@ -168,11 +249,18 @@ fn failed_handover_keeps_remote_status_and_error() {
 fn paging_visits_each_operation_once() {
     let mut ops = ops(200);
     for n in 0..100 {
-        ops.add(if n % 10 == 0 { Kind::Unpin } else { Kind::Pin }, pin(n), None, NOW);
+        ops.add(
+            if n % 10 == 0 { Kind::Unpin } else { Kind::Pin },
+            pin(n),
+            None,
+            NOW,
+        );
     }
     let (mut after, mut found) = (None, Vec::new());
     loop {
-        let (page, next) = ops.page(after, 3, TrackerStatus::UNPIN_QUEUED, |operation| operation.pin.cid);
+        let (page, next) = ops.page(after, 3, TrackerStatus::UNPIN_QUEUED, |operation| {
+            operation.pin.cid
+        });
         assert!(page.len() <= 3);
         found.extend(page);
         after = next;
@@ -204,13 +292,20 @@ struct Workers {
 
 impl Workers {
     fn new(n_dead: u64) -> Self {
-        Self { ops: ops(usize::MAX), n_dead, running: Vec::new() }
+        Self {
+            ops: ops(usize::MAX),
+            n_dead,
+            running: Vec::new(),
+        }
     }
 
     fn pin(n: u64) -> Arc<Pin> {
         let digest = [n.to_be_bytes(); 4].concat();
         let cid = Cid::new_v1(0x55, multihash::Multihash::wrap(0x12, &digest).unwrap());
-        Arc::new(Pin { timestamp: NOW, ..Pin::new(cid) })
+        Arc::new(Pin {
+            timestamp: NOW,
+            ..Pin::new(cid)
+        })
     }
 
     fn add(&mut self, pins: impl IntoIterator<Item = u64>, at_ms: i64) {
@@ -233,7 +328,10 @@ impl Workers {
                 self.ops.record_first_block_time(Duration::from_millis(20));
                 self.ops.finish(job.id, None, now, 0.5);
             } else if ran_for >= Duration::from_mins(2) {
-                let failure = Failure { cause: Cause::Stalled, text: "context canceled".into() };
+                let failure = Failure {
+                    cause: Cause::Stalled,
+                    text: "context canceled".into(),
+                };
                 self.ops.finish(job.id, Some(failure), now, 0.5);
             } else if self.ops.has_to_yield(job.id, ran_for) {
                 self.ops.yielded(job.id, now);
@@ -251,9 +349,15 @@ impl Workers {
     /// Runs the simulation until `pins` have finished, and returns the elapsed seconds.
     fn until_done(&mut self, pins: std::ops::Range<u64>, start_ms: i64) -> i64 {
         let mut now_ms = start_ms;
-        while pins.clone().any(|n| self.ops.get(&Self::pin(n).cid).is_some()) {
+        while pins
+            .clone()
+            .any(|n| self.ops.get(&Self::pin(n).cid).is_some())
+        {
             now_ms += 100;
-            assert!(now_ms - start_ms < 3_600_000, "the pins took more than an hour");
+            assert!(
+                now_ms - start_ms < 3_600_000,
+                "the pins took more than an hour"
+            );
             self.work(now_ms);
         }
         (now_ms - start_ms) / 1000
@@ -301,7 +405,14 @@ fn pins_without_competition_run_until_pin_timeout() {
     for now in 0..=120 {
         workers.work(now * 1000);
     }
-    assert_eq!(workers.ops.counts(), Counts { queued: 0, pinning: 0, errors: 10 });
+    assert_eq!(
+        workers.ops.counts(),
+        Counts {
+            queued: 0,
+            pinning: 0,
+            errors: 10
+        }
+    );
     let operation = workers.ops.get(&Workers::pin(3).cid).unwrap();
     // The backoff of one minute is jittered to 45 seconds. Times in this test are UTC.
     let expected = "no peer has served a block for 2 min, attempt 1, next at 22:16";
@@ -319,16 +430,27 @@ fn failed_operation_backs_off_and_is_listed_until_it_succeeds() {
     }
     let after = |ops: &Ops, number| {
         let found = ops.failing(number, 9);
-        found.map(|(found, retry_state)| (found.pin.cid, retry_state.n_failures)).collect::<Vec<_>>()
+        found
+            .map(|(found, retry_state)| (found.pin.cid, retry_state.n_failures))
+            .collect::<Vec<_>>()
     };
     let failing = |ops: &Ops| after(ops, 0);
     assert_eq!(failing(&ops), [(cid(1), 1), (cid(2), 1)]);
     assert_eq!(ops.retry_due(9, later(59)), (Vec::new(), Some(later(60))));
-    assert_eq!(ops.retry_due(9, later(60)), (vec![Lane::Pins, Lane::Unpins], None));
-    assert_eq!((status(&ops, 1), status(&ops, 2)), (TrackerStatus::PIN_QUEUED, TrackerStatus::UNPIN_QUEUED));
+    assert_eq!(
+        ops.retry_due(9, later(60)),
+        (vec![Lane::Pins, Lane::Unpins], None)
+    );
+    assert_eq!(
+        (status(&ops, 1), status(&ops, 2)),
+        (TrackerStatus::PIN_QUEUED, TrackerStatus::UNPIN_QUEUED)
+    );
     assert_eq!(failing(&ops).len(), 2);
     let job = ops.take(Lane::Pins, later(61)).unwrap();
-    assert_eq!(ops.finish(job.id, None, later(62), 1.0), Finished::Done { noted_by: Some(7) });
+    assert_eq!(
+        ops.finish(job.id, None, later(62), 1.0),
+        Finished::Done { noted_by: Some(7) }
+    );
     let job = ops.take(Lane::Unpins, later(61)).unwrap();
     ops.finish(job.id, failed("no"), later(62), 1.0);
     assert_eq!(failing(&ops), [(cid(2), 2)]);
@@ -347,12 +469,20 @@ fn new_pinset_change_resets_backoff_and_priority() {
     for n in 0..9 {
         let job = ops.take(Lane::Pins, NOW).unwrap();
         ops.finish(job.id, failed("no"), NOW, 1.0);
-        assert_eq!(ops.add(Kind::Pin, pin(1), Some(1), NOW).outcome, Outcome::Absorbed, "the same row");
+        assert_eq!(
+            ops.add(Kind::Pin, pin(1), Some(1), NOW).outcome,
+            Outcome::Absorbed,
+            "the same row"
+        );
         ops.add(Kind::Pin, pin(1), None, NOW);
         let priority = ops.get(&cid(1)).unwrap().slot.priority;
         assert_eq!(
             priority,
-            if n < 5 { Priority::Retries } else { Priority::RetriesExceeded },
+            if n < 5 {
+                Priority::Retries
+            } else {
+                Priority::RetriesExceeded
+            },
             "after {} failures",
             n + 1
         );
@@ -360,7 +490,11 @@ fn new_pinset_change_resets_backoff_and_priority() {
     ops.add(Kind::Pin, pin(1), Some(2), NOW);
     let operation = ops.get(&cid(1)).unwrap();
     assert_eq!(
-        (operation.slot.priority, operation.n_attempts, operation.retry_state.is_none()),
+        (
+            operation.slot.priority,
+            operation.n_attempts,
+            operation.retry_state.is_none()
+        ),
         (Priority::New, 9, true)
     );
     assert_eq!(ops.n_queued_pins(), 1);
@@ -378,11 +512,22 @@ fn resumed_failure_has_its_backoff_capped() {
         next_at: Some(later(86_400)),
         reason: "no".into(),
     };
-    let row = Resumed { noted_by: 4, n_attempts: 3, is_damaged: false, retry_state };
+    let row = Resumed {
+        noted_by: 4,
+        n_attempts: 3,
+        is_damaged: false,
+        retry_state,
+    };
     ops.resume(Kind::Unpin, pin(1), row, NOW);
     let operation = ops.get(&cid(1)).unwrap();
-    assert_eq!((operation.status(), operation.error()), (TrackerStatus::UNPIN_ERROR, "no"));
-    assert_eq!((operation.n_attempts, operation.changed_at), (3, later(-30)));
+    assert_eq!(
+        (operation.status(), operation.error()),
+        (TrackerStatus::UNPIN_ERROR, "no")
+    );
+    assert_eq!(
+        (operation.n_attempts, operation.changed_at),
+        (3, later(-30))
+    );
     assert_eq!(ops.retry_due(9, NOW), (Vec::new(), Some(later(720))));
 }
 
@@ -390,11 +535,22 @@ fn resumed_failure_has_its_backoff_capped() {
 fn damaged_pin_stays_marked_across_retries() {
     let mut ops = ops(10);
     assert!(ops.damaged(pin(1), "could not find QmX".into(), NOW, 1.0));
-    assert!(!ops.damaged(pin(1), "could not find QmX".into(), NOW, 1.0), "the CID already has an operation");
+    assert!(
+        !ops.damaged(pin(1), "could not find QmX".into(), NOW, 1.0),
+        "the CID already has an operation"
+    );
     let operation = ops.get(&cid(1)).unwrap();
-    let expected = "blocks are missing or damaged in the IPFS daemon: could not find QmX, next at 22:14";
-    assert_eq!((operation.status(), operation.error()), (TrackerStatus::PIN_ERROR, expected));
-    let Resumed { is_damaged, n_attempts, .. } = Resumed::new(0, operation.to_row().failure.unwrap());
+    let expected =
+        "blocks are missing or damaged in the IPFS daemon: could not find QmX, next at 22:14";
+    assert_eq!(
+        (operation.status(), operation.error()),
+        (TrackerStatus::PIN_ERROR, expected)
+    );
+    let Resumed {
+        is_damaged,
+        n_attempts,
+        ..
+    } = Resumed::new(0, operation.to_row().failure.unwrap());
     assert_eq!((is_damaged, n_attempts), (true, 0));
     ops.retry_due(9, later(60));
     let job = ops.take(Lane::Pins, later(60)).unwrap();

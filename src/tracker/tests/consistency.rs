@@ -11,7 +11,11 @@ async fn scrub_finds_damage_and_repair_survives_restart() {
     let mut verify = Verify::default();
     verify.interval = Duration::from_millis(5);
     verify.daily_budget = Duration::from_hours(24);
-    let mut lab = lab_with(Settings { verify: Some(verify), ..Settings::default() }).await;
+    let mut lab = lab_with(Settings {
+        verify: Some(verify),
+        ..Settings::default()
+    })
+    .await;
     lab.add(pin(1)).await;
     lab.add(pin(2)).await;
     lab.reaches(1, TrackerStatus::PINNED).await;
@@ -21,22 +25,38 @@ async fn scrub_finds_damage_and_repair_survives_restart() {
     lab.daemon.lock().damaged = Some([cid(1).to_string()].into());
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
     let error = lab.tracker.status(&cid(1)).await.short.error;
-    assert!(error.starts_with("blocks are missing or damaged in the IPFS daemon: "), "{error}");
-    assert_eq!(lab.list(TrackerStatus::ERROR).await, [(1, TrackerStatus::PIN_ERROR)]);
+    assert!(
+        error.starts_with("blocks are missing or damaged in the IPFS daemon: "),
+        "{error}"
+    );
+    assert_eq!(
+        lab.list(TrackerStatus::ERROR).await,
+        [(1, TrackerStatus::PIN_ERROR)]
+    );
 
     lab.restart().await;
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
-    assert_eq!(lab.tracker.failure_of(&cid(1)).unwrap().cause, Cause::Damaged);
+    assert_eq!(
+        lab.tracker.failure_of(&cid(1)).unwrap().cause,
+        Cause::Damaged
+    );
     lab.tracker.recover(&cid(1)).await.unwrap();
     lab.reaches(1, TrackerStatus::PINNED).await;
-    assert!(lab.daemon.lock().damaged == Some([].into()), "the repair must fetch the missing blocks");
+    assert!(
+        lab.daemon.lock().damaged == Some([].into()),
+        "the repair must fetch the missing blocks"
+    );
     assert_eq!(lab.status(2).await, TrackerStatus::PINNED);
 }
 
 #[tokio::test]
 async fn nested_cluster_statuses_are_passed_through() {
     let lab = lab().await;
-    let states = [(1, "pinning", ""), (2, "pin_error", "one: no"), (3, "pin_queued", "")];
+    let states = [
+        (1, "pinning", ""),
+        (2, "pin_error", "one: no"),
+        (3, "pin_queued", ""),
+    ];
     let states = states.map(|(n, status, error)| (cid(n).to_string(), (status, error)));
     lab.daemon.lock().cluster_statuses = Some(states.into());
     lab.daemon.hold((1..=4).map(cid), "recursive");
@@ -85,10 +105,18 @@ async fn reconciliation_finds_lost_pins_without_full_listing() {
     for n in (0..200).filter(|n| is_lost(*n)) {
         lab.reaches(n, TrackerStatus::PINNED).await;
     }
-    let cursor = kv::read(&*lab.pinset.0, |view| view.has(Table::Meta, reconcile::CURSOR_KEY));
+    let cursor = kv::read(&*lab.pinset.0, |view| {
+        view.has(Table::Meta, reconcile::CURSOR_KEY)
+    });
     assert!(!cursor.unwrap(), "the round is over");
     // Reconciliation never requested a full listing.
-    assert!(lab.daemon.kubo.saw("pin/ls").iter().all(|request| request.contains("arg=")));
+    assert!(
+        lab.daemon
+            .kubo
+            .saw("pin/ls")
+            .iter()
+            .all(|request| request.contains("arg="))
+    );
 }
 
 #[tokio::test]
@@ -96,9 +124,17 @@ async fn reconciliation_by_listing_needs_no_query_for_a_pin_that_is_held() {
     let lab = lab().await;
     lab.pinset.put_all((0..200).map(pin));
     lab.daemon.hold((1..200).map(cid), "recursive");
-    reconcile::compare_with_listing(&lab.tracker.shared).await.unwrap();
+    reconcile::compare_with_listing(&lab.tracker.shared)
+        .await
+        .unwrap();
     lab.reaches(0, TrackerStatus::PINNED).await;
-    assert!(lab.daemon.kubo.saw("arg=").iter().all(|request| request.contains(&cid(0).to_string())));
+    assert!(
+        lab.daemon
+            .kubo
+            .saw("arg=")
+            .iter()
+            .all(|request| request.contains(&cid(0).to_string()))
+    );
 }
 
 #[tokio::test]
@@ -106,7 +142,10 @@ async fn running_pin_is_shown_as_submitted_unless_superseded() {
     let lab = lab().await;
     lab.stall([1, 2]);
     let submitted = |n, name: &str| {
-        let mut pin = Pin { timestamp: Time::now(), ..pin(n) };
+        let mut pin = Pin {
+            timestamp: Time::now(),
+            ..pin(n)
+        };
         (pin.options.name, pin.options.metadata, pin.options.origins) =
             (name.into(), Some(BTreeMap::new()), None);
         pin
@@ -116,7 +155,10 @@ async fn running_pin_is_shown_as_submitted_unless_superseded() {
     lab.tracker.sync_written(pin.clone());
     lab.reaches(1, TrackerStatus::PINNING).await;
     let info = lab.tracker.status(&cid(1)).await;
-    assert_eq!((info.created, info.metadata, info.origins), (pin.timestamp, Some(BTreeMap::new()), None));
+    assert_eq!(
+        (info.created, info.metadata, info.origins),
+        (pin.timestamp, Some(BTreeMap::new()), None)
+    );
 
     let (old, new) = (submitted(2, "old"), submitted(2, "new"));
     lab.pinset.change(&new);
@@ -133,15 +175,26 @@ async fn recovering_failed_pins_of_a_large_pinset_lists_the_daemon_only_on_a_sig
     // The lost pin is the last in pinset order, so background reconciliation does not reach it during the test.
     let lost = (0..failing).max_by_key(|n| key::of_cid(&cid(*n))).unwrap();
     lab.pinset.put_all((0..failing).map(pin));
-    lab.daemon.hold((0..failing).filter(|n| *n != lost).map(cid), "recursive");
+    lab.daemon
+        .hold((0..failing).filter(|n| *n != lost).map(cid), "recursive");
     lab.fail(failing, "no");
     lab.add(pin(failing)).await;
     let recovered = async || {
         lab.reaches(failing, TrackerStatus::PIN_ERROR).await;
-        lab.tracker.recover_all().map(|info| info.unwrap().cid).collect::<Vec<_>>().await
+        lab.tracker
+            .recover_all()
+            .map(|info| info.unwrap().cid)
+            .collect::<Vec<_>>()
+            .await
     };
     assert_eq!(recovered().await, [cid(failing)]);
-    assert!(lab.daemon.kubo.saw("pin/ls").iter().all(|request| request.contains("arg=")));
+    assert!(
+        lab.daemon
+            .kubo
+            .saw("pin/ls")
+            .iter()
+            .all(|request| request.contains("arg="))
+    );
 
     assert_eq!(lab.status(lost).await, TrackerStatus::UNEXPECTEDLY_UNPINNED);
     assert_eq!(recovered().await, [cid(failing), cid(lost)]);
@@ -157,16 +210,28 @@ async fn sample_detects_wiped_daemon() {
 #[tokio::test]
 async fn statuses_of_held_pins_take_one_request_and_a_lost_one_is_still_found() {
     let lab = lab().await;
-    lab.pinset.put_all([pin(1), pin(2), remote_pin(3), pin(5), direct_pin(6)]);
+    lab.pinset
+        .put_all([pin(1), pin(2), remote_pin(3), pin(5), direct_pin(6)]);
     lab.daemon.hold([1, 2].map(cid), "recursive");
     let statuses = async |all: &[u16]| {
         let cids: Vec<Cid> = all.iter().copied().map(cid).collect();
-        lab.tracker.statuses(&cids).await.iter().map(|info| info.short.status.to_string()).collect::<Vec<_>>()
+        lab.tracker
+            .statuses(&cids)
+            .await
+            .iter()
+            .map(|info| info.short.status.to_string())
+            .collect::<Vec<_>>()
     };
-    assert_eq!(statuses(&[1, 3, 2, 4]).await, ["pinned", "remote", "pinned", "unpinned"]);
+    assert_eq!(
+        statuses(&[1, 3, 2, 4]).await,
+        ["pinned", "remote", "pinned", "unpinned"]
+    );
     assert_eq!(lab.daemon.n_requests("pin/ls"), 1);
     for lost in [5, 6] {
-        assert_eq!(statuses(&[1, lost, 2]).await, ["pinned", "unexpectedly_unpinned", "pinned"]);
+        assert_eq!(
+            statuses(&[1, lost, 2]).await,
+            ["pinned", "unexpectedly_unpinned", "pinned"]
+        );
     }
 }
 
@@ -175,7 +240,9 @@ async fn name_that_arrives_during_a_pin_request_reaches_a_lower_cluster() {
     let lab = lab().await;
     let head = "500 Internal Server Error\r\nX-Cluster-Merges-Pins: true";
     let not_pinned = r#"{"Message":"not pinned","Code":0,"Type":"error"}"#;
-    lab.daemon.kubo.set_rules(vec![Rule::reply("pin/ls", head, not_pinned)]);
+    lab.daemon
+        .kubo
+        .set_rules(vec![Rule::reply("pin/ls", head, not_pinned)]);
     lab.stall([1]);
     lab.add(pin(1)).await;
     lab.daemon.kubo.wait_for("pin/add", 1).await;
@@ -184,5 +251,8 @@ async fn name_that_arrives_during_a_pin_request_reaches_a_lower_cluster() {
     lab.add(renamed).await;
     lab.daemon.release();
     lab.daemon.kubo.wait_for("name=renamed", 1).await;
-    assert!(lab.daemon.lock().aborted.is_empty(), "the first request must not be aborted");
+    assert!(
+        lab.daemon.lock().aborted.is_empty(),
+        "the first request must not be aborted"
+    );
 }

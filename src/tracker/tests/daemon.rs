@@ -38,7 +38,8 @@ impl Daemon {
     }
 
     pub(super) fn hold(&self, cids: impl IntoIterator<Item = Cid>, pin_type: &'static str) {
-        cids.into_iter().for_each(|cid| self.kubo.set_pinned(&cid.to_string(), pin_type));
+        cids.into_iter()
+            .for_each(|cid| self.kubo.set_pinned(&cid.to_string(), pin_type));
     }
 
     pub(super) fn holds(&self, cid: &Cid) -> bool {

@@ -38,7 +38,8 @@ async fn retry_state_survives_restart() {
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
     let failing = |lab: &Lab| {
         let mut all = lab.tracker.failing_after(FailureCursor::default(), 9);
-        all.iter_mut().for_each(|failing| failing.mark = FailureCursor::default());
+        all.iter_mut()
+            .for_each(|failing| failing.mark = FailureCursor::default());
         all.sort_by_key(|failing| failing.cid);
         all
     };
@@ -51,8 +52,15 @@ async fn retry_state_survives_restart() {
     assert_eq!((pinning.n_attempts, pinning.n_failures), (2, 2));
     assert!(pinning.since < pinning.failed_at && pinning.next_at.unwrap() > Time::now());
     let shown = lab.tracker.status(&cid(1)).await.short;
-    assert_eq!((shown.status, shown.attempt_count), (TrackerStatus::PIN_ERROR, 2));
-    assert!(shown.error.ends_with("merkledag: not found"), "{}", shown.error);
+    assert_eq!(
+        (shown.status, shown.attempt_count),
+        (TrackerStatus::PIN_ERROR, 2)
+    );
+    assert!(
+        shown.error.ends_with("merkledag: not found"),
+        "{}",
+        shown.error
+    );
 
     // Once the operations succeed, their rows and failure records are removed.
     lab.daemon.lock().failing.clear();
@@ -72,27 +80,47 @@ async fn failures_can_be_paged_and_streamed() {
     let mut failures = lab.tracker.failures_after(FailureCursor::default());
     let everywhere = pin(1);
     let mut of_two = pin(2);
-    (of_two.options.replication_factor_min, of_two.options.replication_factor_max) = (1, 2);
+    (
+        of_two.options.replication_factor_min,
+        of_two.options.replication_factor_max,
+    ) = (1, 2);
     of_two.allocations = Some(vec![peer(1), peer(2)]);
     let mut marks = Vec::new();
     for (pin, could_move) in [(everywhere, false), (of_two, true), (pin(3), false)] {
         let cid = pin.cid;
         lab.add(pin).await;
-        let failure = tokio::time::timeout(LIMIT, failures.next()).await.unwrap().unwrap();
-        assert_eq!((failure.cid, failure.could_move, failure.cause), (cid, could_move, Cause::Refused));
-        assert_eq!((failure.status, failure.n_attempts), (TrackerStatus::PIN_ERROR, 1));
+        let failure = tokio::time::timeout(LIMIT, failures.next())
+            .await
+            .unwrap()
+            .unwrap();
+        assert_eq!(
+            (failure.cid, failure.could_move, failure.cause),
+            (cid, could_move, Cause::Refused)
+        );
+        assert_eq!(
+            (failure.status, failure.n_attempts),
+            (TrackerStatus::PIN_ERROR, 1)
+        );
         marks.push(failure.mark);
     }
     let page = |mark, limit| {
         let page = lab.tracker.failing_after(mark, limit);
-        page.into_iter().map(|failing| failing.cid).collect::<Vec<_>>()
+        page.into_iter()
+            .map(|failing| failing.cid)
+            .collect::<Vec<_>>()
     };
     assert_eq!(page(FailureCursor::default(), 2), [cid(1), cid(2)]);
-    assert_eq!((page(marks[1], 2), page(marks[2], 2)), (vec![cid(3)], vec![]));
+    assert_eq!(
+        (page(marks[1], 2), page(marks[2], 2)),
+        (vec![cid(3)], vec![])
+    );
 
     // An operation that fails again moves to the end of the list, and one that succeeds is removed.
     lab.tracker.recover(&cid(1)).await.unwrap();
-    let again = tokio::time::timeout(LIMIT, failures.next()).await.unwrap().unwrap();
+    let again = tokio::time::timeout(LIMIT, failures.next())
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!((again.cid, again.n_failures), (cid(1), 2));
     lab.daemon.lock().failing.clear();
     lab.tracker.recover(&cid(2)).await.unwrap();
@@ -104,7 +132,11 @@ async fn failures_can_be_paged_and_streamed() {
 #[tokio::test]
 async fn failed_operations_are_retried_automatically() {
     let max_retry_pause = Some(Duration::from_millis(20));
-    let lab = lab_with(Settings { max_retry_pause, ..Settings::default() }).await;
+    let lab = lab_with(Settings {
+        max_retry_pause,
+        ..Settings::default()
+    })
+    .await;
     lab.fail(1, "no");
     lab.fail(2, "no");
     lab.daemon.hold([cid(2)], "recursive");
@@ -122,7 +154,11 @@ async fn failed_operations_are_retried_automatically() {
 #[tokio::test]
 async fn retries_resume_when_daemon_returns() {
     let max_retry_pause = Some(Duration::from_millis(20));
-    let mut lab = lab_with(Settings { max_retry_pause, ..Settings::default() }).await;
+    let mut lab = lab_with(Settings {
+        max_retry_pause,
+        ..Settings::default()
+    })
+    .await;
     lab.daemon.kubo.go_offline().await;
     lab.add(pin(1)).await;
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
@@ -137,7 +173,11 @@ async fn retries_resume_when_daemon_returns() {
 
 #[tokio::test]
 async fn pin_without_first_block_is_preempted() {
-    let lab = lab_with(Settings { concurrent_pins: Some(2), ..Settings::default() }).await;
+    let lab = lab_with(Settings {
+        concurrent_pins: Some(2),
+        ..Settings::default()
+    })
+    .await;
     lab.stall(1..=20);
     for n in 1..=30 {
         lab.add(pin(n)).await;
@@ -145,7 +185,11 @@ async fn pin_without_first_block_is_preempted() {
     for n in 21..=30 {
         lab.reaches(n, TrackerStatus::PINNED).await;
     }
-    assert_eq!(lab.list(TrackerStatus::ERROR).await, [], "nothing has failed");
+    assert_eq!(
+        lab.list(TrackerStatus::ERROR).await,
+        [],
+        "nothing has failed"
+    );
     lab.daemon.release();
     for n in 1..=20 {
         lab.reaches(n, TrackerStatus::PINNED).await;
@@ -157,7 +201,8 @@ async fn spilled_remote_pins_are_resolved_by_one_listing() {
     let mut lab = lab().await;
     let n_pins = 4 * u16::try_from(super::super::remotes::MAX_IN_TABLE).unwrap();
     let is_held = |n: u16| n.is_multiple_of(3);
-    lab.daemon.hold((1..=n_pins).filter(|n| is_held(*n)).map(cid), "recursive");
+    lab.daemon
+        .hold((1..=n_pins).filter(|n| is_held(*n)).map(cid), "recursive");
     // A daemon pin that is not in the pinset must be left alone.
     lab.daemon.hold([cid(0)], "recursive");
     lab.stall(1..=n_pins);
@@ -168,8 +213,17 @@ async fn spilled_remote_pins_are_resolved_by_one_listing() {
     lab.restart().await;
     lab.daemon.release();
     wait_for("the last row to go", async || lab.n_pending() == 0).await;
-    assert_eq!(lab.daemon.kubo.pins().into_keys().collect::<Vec<_>>(), [cid(0).to_string()]);
+    assert_eq!(
+        lab.daemon.kubo.pins().into_keys().collect::<Vec<_>>(),
+        [cid(0).to_string()]
+    );
     assert_eq!(lab.status(n_pins).await, TrackerStatus::REMOTE);
-    let (n_lists, n_unpins) = (lab.daemon.n_requests("pin/ls?"), lab.daemon.n_requests("pin/rm"));
-    assert!(n_unpins < usize::from(n_pins) * 3 / 4, "{n_unpins} unpins, {n_lists} lists");
+    let (n_lists, n_unpins) = (
+        lab.daemon.n_requests("pin/ls?"),
+        lab.daemon.n_requests("pin/rm"),
+    );
+    assert!(
+        n_unpins < usize::from(n_pins) * 3 / 4,
+        "{n_unpins} unpins, {n_lists} lists"
+    );
 }

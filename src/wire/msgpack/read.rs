@@ -88,7 +88,9 @@ impl<'a> Reader<'a> {
                 i64::try_from(value).map_err(|_| self.invalid(format!("{value} overflows int64")))
             }
             // The bound is 2^63. Every integral float below it converts to `i64` exactly.
-            Head::Float(value) if value.fract() == 0.0 && value.abs() < 9_223_372_036_854_775_808.0 => {
+            Head::Float(value)
+                if value.fract() == 0.0 && value.abs() < 9_223_372_036_854_775_808.0 =>
+            {
                 Ok(value as i64)
             }
             other => Err(mismatch(start, other, "a signed integer")),
@@ -136,7 +138,10 @@ impl<'a> Reader<'a> {
                 let mut bytes = Vec::with_capacity(len.min(self.left()));
                 for _ in 0..len {
                     let value = self.uint()?;
-                    bytes.push(u8::try_from(value).map_err(|_| self.invalid(format!("{value} is no byte")))?);
+                    bytes.push(
+                        u8::try_from(value)
+                            .map_err(|_| self.invalid(format!("{value} is no byte")))?,
+                    );
                 }
                 Ok(Some(Cow::Owned(bytes)))
             }
@@ -173,18 +178,24 @@ impl<'a> Reader<'a> {
                 let both = u64::from_be_bytes([a, b, c, d, e, f, g, h]);
                 ((both & 0x3_ffff_ffff) as i64, (both >> 34) as u32)
             }
-            [n0, n1, n2, n3, a, b, c, d, e, f, g, h] => {
-                (i64::from_be_bytes([a, b, c, d, e, f, g, h]), u32::from_be_bytes([n0, n1, n2, n3]))
-            }
+            [n0, n1, n2, n3, a, b, c, d, e, f, g, h] => (
+                i64::from_be_bytes([a, b, c, d, e, f, g, h]),
+                u32::from_be_bytes([n0, n1, n2, n3]),
+            ),
             _ => return Err(self.invalid(format!("a time of {} bytes", bytes.len()))),
         };
         // As in Go, excess nanoseconds are carried into the seconds.
-        Ok(Time::from_unix(secs.saturating_add(i64::from(nanos / 1_000_000_000)), nanos % 1_000_000_000))
+        Ok(Time::from_unix(
+            secs.saturating_add(i64::from(nanos / 1_000_000_000)),
+            nanos % 1_000_000_000,
+        ))
     }
 
     /// Reads a peer id. Returns `None` for `nil`.
     pub fn peer(&mut self) -> Result<Option<PeerId>, Error> {
-        let Some(bytes) = self.raw()? else { return Ok(None) };
+        let Some(bytes) = self.raw()? else {
+            return Ok(None);
+        };
         PeerId::from_bytes(&bytes)
             .map(Some)
             .map_err(|e| self.invalid(format!("peer id {}: {e}", hex(&bytes))))
@@ -192,18 +203,26 @@ impl<'a> Reader<'a> {
 
     /// Reads a CID. Returns `None` for `nil`.
     pub fn cid(&mut self) -> Result<Option<Cid>, Error> {
-        let Some(bytes) = self.raw()? else { return Ok(None) };
+        let Some(bytes) = self.raw()? else {
+            return Ok(None);
+        };
         let mut rest = &*bytes;
         match Cid::read_bytes(&mut rest) {
             Ok(cid) if rest.is_empty() => Ok(Some(cid)),
-            Ok(_) => Err(self.invalid(format!("CID {}: {} bytes too many", hex(&bytes), rest.len()))),
+            Ok(_) => Err(self.invalid(format!(
+                "CID {}: {} bytes too many",
+                hex(&bytes),
+                rest.len()
+            ))),
             Err(e) => Err(self.invalid(format!("CID {}: {e}", hex(&bytes)))),
         }
     }
 
     /// Reads a multiaddress. Returns `None` for `nil`.
     pub fn addr(&mut self) -> Result<Option<Multiaddr>, Error> {
-        let Some(bytes) = self.raw()? else { return Ok(None) };
+        let Some(bytes) = self.raw()? else {
+            return Ok(None);
+        };
         if bytes.is_empty() {
             return Err(self.invalid("an empty multiaddress".into()));
         }
@@ -233,12 +252,18 @@ impl<'a> Reader<'a> {
 
     /// Reads a list of peer ids. Returns `None` for `nil`.
     pub fn peers(&mut self) -> Result<Option<Vec<PeerId>>, Error> {
-        self.list(|r| r.peer()?.ok_or_else(|| r.invalid("an empty peer id in a list".into())))
+        self.list(|r| {
+            r.peer()?
+                .ok_or_else(|| r.invalid("an empty peer id in a list".into()))
+        })
     }
 
     /// Reads a list of multiaddresses. Returns `None` for `nil`.
     pub fn addrs(&mut self) -> Result<Option<Vec<Multiaddr>>, Error> {
-        self.list(|r| r.addr()?.ok_or_else(|| r.invalid("an empty multiaddress in a list".into())))
+        self.list(|r| {
+            r.addr()?
+                .ok_or_else(|| r.invalid("an empty multiaddress in a list".into()))
+        })
     }
 
     /// Reads a map with string keys, decoding each value with `value`. Returns `None` for `nil`.
@@ -277,7 +302,11 @@ impl<'a> Reader<'a> {
             Head::Nil => {}
             Head::List(len) => {
                 for index in 0..len {
-                    if index < keys.len() { field(self, index)? } else { self.skip()? }
+                    if index < keys.len() {
+                        field(self, index)?
+                    } else {
+                        self.skip()?
+                    }
                 }
             }
             Head::Map(len) => {
@@ -318,7 +347,10 @@ impl<'a> Reader<'a> {
 
     /// Returns an [`Error::Invalid`] for the value that was just read.
     pub fn invalid(&self, reason: String) -> Error {
-        Error::Invalid { at: self.at, reason }
+        Error::Invalid {
+            at: self.at,
+            reason,
+        }
     }
 
     fn left(&self) -> usize {
@@ -326,9 +358,13 @@ impl<'a> Reader<'a> {
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8], Error> {
-        let cut = Error::Cut { at: self.data.len() };
-        let bytes =
-            self.data.get(self.at..self.at.checked_add(len).ok_or_else(|| cut.clone())?).ok_or(cut)?;
+        let cut = Error::Cut {
+            at: self.data.len(),
+        };
+        let bytes = self
+            .data
+            .get(self.at..self.at.checked_add(len).ok_or_else(|| cut.clone())?)
+            .ok_or(cut)?;
         self.at += len;
         Ok(bytes)
     }
@@ -399,10 +435,18 @@ impl<'a> Reader<'a> {
 }
 
 fn mismatch(at: usize, found: Head<'_>, expected: &'static str) -> Error {
-    Error::Mismatch { at, found: found.name(), expected }
+    Error::Mismatch {
+        at,
+        found: found.name(),
+        expected,
+    }
 }
 
 /// Formats at most the first 64 bytes of a value as hexadecimal, for error messages.
 fn hex(bytes: &[u8]) -> String {
-    if bytes.len() <= 64 { hex::encode(bytes) } else { format!("{}…", hex::encode(&bytes[..64])) }
+    if bytes.len() <= 64 {
+        hex::encode(bytes)
+    } else {
+        format!("{}…", hex::encode(&bytes[..64]))
+    }
 }

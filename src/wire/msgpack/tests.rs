@@ -30,7 +30,10 @@ fn integers_are_encoded_as_in_go() {
         (i64::MIN, "d38000000000000000"),
     ] {
         check(|out| out.int(value), expected);
-        assert_eq!(Reader::new(&hex::decode(expected).unwrap()).int(), Ok(value));
+        assert_eq!(
+            Reader::new(&hex::decode(expected).unwrap()).int(),
+            Ok(value)
+        );
     }
     for (value, expected) in [
         (127, "7f"),
@@ -40,7 +43,10 @@ fn integers_are_encoded_as_in_go() {
         (u64::MAX, "cfffffffffffffffff"),
     ] {
         check(|out| out.uint(value), expected);
-        assert_eq!(Reader::new(&hex::decode(expected).unwrap()).uint(), Ok(value));
+        assert_eq!(
+            Reader::new(&hex::decode(expected).unwrap()).uint(),
+            Ok(value)
+        );
     }
 }
 
@@ -49,24 +55,44 @@ fn times_take_the_shortest_of_three_forms() {
     for (time, expected) in [
         (Time::ZERO, "c0"),
         (Time::from_unix(1_700_000_000, 0), "a46553f100"),
-        (Time::from_unix(1_700_000_000, 123_456_789), "a81d6f34546553f100"),
+        (
+            Time::from_unix(1_700_000_000, 123_456_789),
+            "a81d6f34546553f100",
+        ),
         (Time::from_unix(-2, 0), "ac00000000fffffffffffffffe"),
         (Time::from_unix(1 << 33, 0), "a80000000200000000"),
     ] {
         check(|out| out.time(time), expected);
-        assert_eq!(Reader::new(&hex::decode(expected).unwrap()).time(), Ok(time));
+        assert_eq!(
+            Reader::new(&hex::decode(expected).unwrap()).time(),
+            Ok(time)
+        );
     }
 }
 
 #[test]
 fn reader_accepts_every_form_go_accepts() {
     let time = Time::from_unix(1_700_000_000, 0);
-    for form in ["d6ff6553f100", "c70cff00000000000000006553f100", "c4046553f100"] {
-        assert_eq!(Reader::new(&hex::decode(form).unwrap()).time(), Ok(time), "{form}");
+    for form in [
+        "d6ff6553f100",
+        "c70cff00000000000000006553f100",
+        "c4046553f100",
+    ] {
+        assert_eq!(
+            Reader::new(&hex::decode(form).unwrap()).time(),
+            Ok(time),
+            "{form}"
+        );
     }
     assert_eq!(Reader::new(&[0xd9, 1, b'x']).text().as_deref(), Ok("x"));
-    assert_eq!(Reader::new(&[0x93, 1, 0xcc, 255, 3]).bytes(), Ok(vec![1, 255, 3]));
-    assert_eq!(Reader::new(&hex::decode("cb4008000000000000").unwrap()).int(), Ok(3));
+    assert_eq!(
+        Reader::new(&[0x93, 1, 0xcc, 255, 3]).bytes(),
+        Ok(vec![1, 255, 3])
+    );
+    assert_eq!(
+        Reader::new(&hex::decode("cb4008000000000000").unwrap()).int(),
+        Ok(3)
+    );
     let mut seen = Vec::new();
     // The cases are an unknown key with a nested value, a struct as a list, and such a list with an extra field.
     for form in ["82a17881a16191c0a16205", "92c005", "9301050a"] {
@@ -93,13 +119,19 @@ fn errors_describe_invalid_values() {
     for (form, message) in [
         ("a0", "msgpack: value before byte 1: CID : "),
         ("c3", "msgpack: byte 0 starts a bool, expected a string"),
-        ("a90155000568656c6c", "msgpack: input ends at byte 9, inside a value"),
+        (
+            "a90155000568656c6c",
+            "msgpack: input ends at byte 9, inside a value",
+        ),
         (
             "aa0155000568656c6c6f00",
             "msgpack: value before byte 11: CID 0155000568656c6c6f00: 1 bytes too many",
         ),
     ] {
-        let error = Reader::new(&hex::decode(form).unwrap()).cid().unwrap_err().to_string();
+        let error = Reader::new(&hex::decode(form).unwrap())
+            .cid()
+            .unwrap_err()
+            .to_string();
         assert!(error.starts_with(message), "{error}");
     }
     assert!(Reader::new(&[0xff]).uint().is_err());
@@ -134,7 +166,12 @@ fn scanner_splits_recorded_streams_into_values() {
             let stream = values.concat();
             let mut at = 0;
             for value in &values {
-                assert_eq!(scan(&stream[at..]), Ok(Some(value.len())), "{} {side}", item["title"]);
+                assert_eq!(
+                    scan(&stream[at..]),
+                    Ok(Some(value.len())),
+                    "{} {side}",
+                    item["title"]
+                );
                 let mut scanner = Scanner::new();
                 for cut in 0..value.len() {
                     assert_eq!(scanner.scan(&stream[at..at + cut]), Ok(None));

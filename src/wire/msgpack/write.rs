@@ -82,8 +82,12 @@ impl Writer {
         }
         let (secs, nanos) = (value.unix(), value.subsec_nanos());
         match u64::try_from(secs) {
-            Ok(secs) if nanos == 0 && u32::try_from(secs).is_ok() => self.raw(&(secs as u32).to_be_bytes()),
-            Ok(secs) if secs >> 34 == 0 => self.raw(&((u64::from(nanos) << 34) | secs).to_be_bytes()),
+            Ok(secs) if nanos == 0 && u32::try_from(secs).is_ok() => {
+                self.raw(&(secs as u32).to_be_bytes())
+            }
+            Ok(secs) if secs >> 34 == 0 => {
+                self.raw(&((u64::from(nanos) << 34) | secs).to_be_bytes())
+            }
             _ => {
                 let mut bytes = [0; 12];
                 bytes[..4].copy_from_slice(&nanos.to_be_bytes());
@@ -116,7 +120,9 @@ impl Writer {
     /// Encodes a single value with `write` and returns its bytes.
     pub fn one(write: impl FnOnce(&mut Self)) -> Vec<u8> {
         // This capacity avoids reallocation for most messages.
-        let mut out = Self { out: Vec::with_capacity(256) };
+        let mut out = Self {
+            out: Vec::with_capacity(256),
+        };
         write(&mut out);
         out.into_bytes()
     }
@@ -141,7 +147,11 @@ impl Writer {
     pub fn record(&mut self) -> Record<'_> {
         let start = self.out.len();
         self.out.push(0x80);
-        Record { out: self, start, len: 0 }
+        Record {
+            out: self,
+            start,
+            len: 0,
+        }
     }
 
     fn head(&mut self, kind: u8, payload: &[u8]) {
@@ -155,7 +165,10 @@ impl Writer {
         } else if let Ok(len) = u16::try_from(len) {
             self.head(wide, &len.to_be_bytes());
         } else {
-            self.head(wide + 1, &u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes());
+            self.head(
+                wide + 1,
+                &u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes(),
+            );
         }
     }
 }
@@ -266,7 +279,9 @@ impl Record<'_> {
         } else {
             // No struct has 65,536 fields, so a 16-bit count is enough.
             let [high, low] = (self.len as u16).to_be_bytes();
-            self.out.out.splice(self.start..=self.start, [0xde, high, low]);
+            self.out
+                .out
+                .splice(self.start..=self.start, [0xde, high, low]);
         }
     }
 }

@@ -8,18 +8,29 @@ use crate::browser::Browser;
 /// Opens a page so that scripts run with the given origin. The page is an error page of one of the peer's APIs.
 fn visit(browser: &mut Browser, origin: &str) {
     browser.open(&format!("{origin}/no-such-page"));
-    browser.wait(&format!("location.origin === {} && document.readyState === 'complete'", json!(origin)));
+    browser.wait(&format!(
+        "location.origin === {} && document.readyState === 'complete'",
+        json!(origin)
+    ));
 }
 
 /// Sends a POST from the page. Returns the status that the page sees: 0 if opaque, -1 if the browser reports a failure.
 fn post(browser: &mut Browser, url: &str, mode: &str, body: &str) -> i64 {
     let options = json!({ "method": "POST", "mode": mode, "body": body });
-    browser.eval(&format!("fetch({}, {options}).then(r => r.status, () => -1)", json!(url))).as_i64().unwrap()
+    browser
+        .eval(&format!(
+            "fetch({}, {options}).then(r => r.status, () => -1)",
+            json!(url)
+        ))
+        .as_i64()
+        .unwrap()
 }
 
 #[tokio::test]
 async fn only_pages_of_the_same_or_an_allowed_origin_can_write() {
-    let Some(mut browser) = Browser::start() else { return };
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
     let daemon = FakeKubo::start().await.unwrap();
     let [rest, proxy, pinsvc] = [free_port(), free_port(), free_port()];
     let app = format!("http://app.test:{pinsvc}");
@@ -41,9 +52,15 @@ async fn only_pages_of_the_same_or_an_allowed_origin_can_write() {
     let by_proxy = |n| format!("http://127.0.0.1:{proxy}/api/v0/pin/add?arg={}", cid(n));
 
     // Send cross-origin requests from another site, and from another port on the same host.
-    for origin in [format!("http://other.test:{pinsvc}"), format!("http://127.0.0.1:{pinsvc}")] {
+    for origin in [
+        format!("http://other.test:{pinsvc}"),
+        format!("http://127.0.0.1:{pinsvc}"),
+    ] {
         visit(&mut browser, &origin);
-        assert_eq!(post(&mut browser, &by_rest("127.0.0.1", 1), "no-cors", ""), 0);
+        assert_eq!(
+            post(&mut browser, &by_rest("127.0.0.1", 1), "no-cors", ""),
+            0
+        );
         post(&mut browser, &by_proxy(2), "no-cors", "");
         let image = format!(
             "new Promise(done => Object.assign(new Image(), {{ onerror: done, src: {} }})).then(() => 0)",
@@ -53,15 +70,37 @@ async fn only_pages_of_the_same_or_an_allowed_origin_can_write() {
     }
     // After DNS rebinding, the attacker's page has the same origin as the peer's API.
     visit(&mut browser, &format!("http://rebound.test:{rest}"));
-    assert_eq!(post(&mut browser, &by_rest("rebound.test", 4), "cors", ""), 403);
+    assert_eq!(
+        post(&mut browser, &by_rest("rebound.test", 4), "cors", ""),
+        403
+    );
     let body = json!({ "cid": cid(5).to_string() }).to_string();
-    assert_eq!(post(&mut browser, &format!("http://127.0.0.1:{pinsvc}/pins"), "no-cors", &body), 0);
+    assert_eq!(
+        post(
+            &mut browser,
+            &format!("http://127.0.0.1:{pinsvc}/pins"),
+            "no-cors",
+            &body
+        ),
+        0
+    );
     assert_eq!(pins(&peer).await, [] as [Value; 0]);
 
     visit(&mut browser, &format!("http://cluster.test:{rest}"));
-    assert_eq!(post(&mut browser, &by_rest("cluster.test", 6), "cors", ""), 200);
+    assert_eq!(
+        post(&mut browser, &by_rest("cluster.test", 6), "cors", ""),
+        200
+    );
     visit(&mut browser, &app);
     assert_eq!(post(&mut browser, &by_proxy(7), "cors", ""), 200);
-    assert_eq!(post(&mut browser, &format!("http://127.0.0.1:{proxy}/api/v0/version"), "cors", ""), 200);
+    assert_eq!(
+        post(
+            &mut browser,
+            &format!("http://127.0.0.1:{proxy}/api/v0/version"),
+            "cors",
+            ""
+        ),
+        200
+    );
     assert_eq!(pins(&peer).await.len(), 2);
 }

@@ -7,10 +7,19 @@ use super::*;
 /// Runs ctl in the peer's directory, and returns whether it succeeded and all that it printed.
 fn ctl(peer: &Peer, env: &[(&str, &str)], args: &[&str]) -> (bool, String) {
     let mut ctl = std::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
-    ctl.env_clear().envs(env.iter().copied()).current_dir(peer.path(""));
-    ctl.args(["--force-http", "--host", &format!("/unix{}", peer.path("rest").display())]);
+    ctl.env_clear()
+        .envs(env.iter().copied())
+        .current_dir(peer.path(""));
+    ctl.args([
+        "--force-http",
+        "--host",
+        &format!("/unix{}", peer.path("rest").display()),
+    ]);
     let output = ctl.args(args).output().unwrap();
-    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    (
+        output.status.success(),
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    )
 }
 
 #[tokio::test]
@@ -18,11 +27,22 @@ async fn ctl_reads_a_token_file_and_lists_who_created_each_token() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
-    let secret = bearer(&peer, "name=ops&scope=admin").await.replace("Bearer ", "");
+    let secret = bearer(&peer, "name=ops&scope=admin")
+        .await
+        .replace("Bearer ", "");
     std::fs::write(peer.path("ops"), format!("{secret}\r\n")).unwrap();
     std::fs::write(peer.path("empty"), "\n").unwrap();
     std::fs::write(peer.path("two"), format!("{secret}\n{secret}\n")).unwrap();
-    let create = ["--token-file", "ops", "token", "create", "--name", "ci", "--scope", "add"];
+    let create = [
+        "--token-file",
+        "ops",
+        "token",
+        "create",
+        "--name",
+        "ci",
+        "--scope",
+        "add",
+    ];
     let (is_created, text) = ctl(&peer, &[("CLUSTER_TOKEN", "stale")], &create);
     assert!(is_created, "{text}");
     let listed = ctl(&peer, &[("CLUSTER_TOKEN_FILE", "ops")], &["token", "ls"]).1;
@@ -30,22 +50,48 @@ async fn ctl_reads_a_token_file_and_lists_who_created_each_token() {
         listed.contains("| ops | admin | active | Expires: never | Created by: user:admin\n"),
         "{listed}"
     );
-    assert!(listed.contains("| ci | add | active | Expires: never | Created by: token:ops\n"), "{listed}");
-    assert!(ctl(&peer, &[("CLUSTER_TOKEN_FILE", "missing")], &["--token", &secret, "version"]).0);
+    assert!(
+        listed.contains("| ci | add | active | Expires: never | Created by: token:ops\n"),
+        "{listed}"
+    );
+    assert!(
+        ctl(
+            &peer,
+            &[("CLUSTER_TOKEN_FILE", "missing")],
+            &["--token", &secret, "version"]
+        )
+        .0
+    );
 
     for (flags, expected) in [
-        (&["--token-file", "missing"][..], "cannot read the token file \"missing\""),
+        (
+            &["--token-file", "missing"][..],
+            "cannot read the token file \"missing\"",
+        ),
         (&["--token-file", "empty"], "must hold one token"),
         (&["--token-file", "two"], "must hold one token"),
         (&["--token-file", &secret], "in place of a file name"),
-        (&["--token-file", "ops", "--token", &secret], "use one of them"),
+        (
+            &["--token-file", "ops", "--token", &secret],
+            "use one of them",
+        ),
     ] {
         let (is_success, text) = ctl(&peer, &[], &[flags, &["version"]].concat());
-        assert!(!is_success && text.contains(expected) && !text.contains(&secret), "{text}");
+        assert!(
+            !is_success && text.contains(expected) && !text.contains(&secret),
+            "{text}"
+        );
     }
 
-    let (is_revoked, text) = ctl(&peer, &[("CLUSTER_TOKEN_FILE", "ops")], &["token", "revoke", "ops"]);
-    assert!(is_revoked && text.contains("stay active until you revoke them: \"ci\""), "{text}");
+    let (is_revoked, text) = ctl(
+        &peer,
+        &[("CLUSTER_TOKEN_FILE", "ops")],
+        &["token", "revoke", "ops"],
+    );
+    assert!(
+        is_revoked && text.contains("stay active until you revoke them: \"ci\""),
+        "{text}"
+    );
 }
 
 #[tokio::test]
@@ -53,9 +99,17 @@ async fn doctor_uses_the_token_file_of_the_environment() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
-    std::fs::write(peer.path("token"), bearer(&peer, "name=ops&scope=read").await.replace("Bearer ", ""))
-        .unwrap();
-    let cases = [("token", "it is ready for requests"), ("missing", "cannot read the token file")];
+    std::fs::write(
+        peer.path("token"),
+        bearer(&peer, "name=ops&scope=read")
+            .await
+            .replace("Bearer ", ""),
+    )
+    .unwrap();
+    let cases = [
+        ("token", "it is ready for requests"),
+        ("missing", "cannot read the token file"),
+    ];
     for (file, expected) in cases {
         let mut doctor = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-service"));
         doctor
@@ -72,20 +126,44 @@ async fn doctor_uses_the_token_file_of_the_environment() {
 #[tokio::test]
 async fn access_log_names_the_password_user_and_is_as_private_as_backups() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer =
-        protected_peer(&daemon, |config| config["api"]["restapi"]["http_log_file"] = "access.log".into());
+    let mut peer = protected_peer(&daemon, |config| {
+        config["api"]["restapi"]["http_log_file"] = "access.log".into()
+    });
     start(&mut peer).await;
-    let (is_saved, text) = ctl(&peer, &[], &["--basic-auth", "admin:secret", "backup", "pins.backup"]);
+    let (is_saved, text) = ctl(
+        &peer,
+        &[],
+        &["--basic-auth", "admin:secret", "backup", "pins.backup"],
+    );
     assert!(is_saved, "{text}");
     peer.stop().await;
     assert!(
-        peer.service(&["state", "export", "-f", peer.path("pins.json").to_str().unwrap()]).status.success()
+        peer.service(&[
+            "state",
+            "export",
+            "-f",
+            peer.path("pins.json").to_str().unwrap()
+        ])
+        .status
+        .success()
     );
     for name in ["access.log", "pins.backup", "pins.json"] {
-        assert_eq!(std::fs::metadata(peer.path(name)).unwrap().permissions().mode() & 0o777, 0o600, "{name}");
+        assert_eq!(
+            std::fs::metadata(peer.path(name))
+                .unwrap()
+                .permissions()
+                .mode()
+                & 0o777,
+            0o600,
+            "{name}"
+        );
     }
     let log = std::fs::read_to_string(peer.path("access.log")).unwrap();
-    assert!(log.lines().any(|line| line.contains(" - admin [") && line.contains("\"GET /backup")), "{log}");
+    assert!(
+        log.lines()
+            .any(|line| line.contains(" - admin [") && line.contains("\"GET /backup")),
+        "{log}"
+    );
 }
 
 #[tokio::test]
@@ -94,9 +172,13 @@ async fn api_auth_does_not_reach_the_daemon() {
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
     for command in ["cat", "swarm/peers"] {
-        let line = format!("POST /api/v0/{command}?api-auth=basic%3Aadmin%3Asesame&arg=bafkqaaa&marked=1");
+        let line =
+            format!("POST /api/v0/{command}?api-auth=basic%3Aadmin%3Asesame&arg=bafkqaaa&marked=1");
         call(&peer, "proxy", &line, ADMIN).await;
     }
     let received = format!("{:?}", daemon.requests());
-    assert!(received.contains("marked") && !received.contains("sesame"), "{received}");
+    assert!(
+        received.contains("marked") && !received.contains("sesame"),
+        "{received}"
+    );
 }

@@ -25,7 +25,14 @@ const HELD_BODY: &str = "Content-Type: multipart/form-data; boundary=b\r\nTransf
                          Expect: 100-continue\r\n";
 
 /// Sends a request head, and returns the connection after the first response head, which must have `status`.
-async fn open(peer: &Peer, socket: &str, line: &str, token: &str, headers: &str, status: u16) -> UnixStream {
+async fn open(
+    peer: &Peer,
+    socket: &str,
+    line: &str,
+    token: &str,
+    headers: &str,
+    status: u16,
+) -> UnixStream {
     let mut stream = UnixStream::connect(peer.path(socket)).await.unwrap();
     let head = format!("{line} HTTP/1.1\r\nHost: peer\r\nAuthorization: {token}\r\n{headers}\r\n");
     stream.write_all(head.as_bytes()).await.unwrap();
@@ -50,13 +57,20 @@ async fn rest_of(mut stream: UnixStream) -> String {
 }
 
 async fn revoke(peer: &Peer, name: &str) {
-    assert_eq!(call(peer, "rest", &format!("DELETE /tokens/{name}"), ADMIN).await.status, 200);
+    assert_eq!(
+        call(peer, "rest", &format!("DELETE /tokens/{name}"), ADMIN)
+            .await
+            .status,
+        200
+    );
 }
 
 #[tokio::test]
 async fn revocation_on_another_peer_ends_held_request_bodies_on_every_api() {
     let mut members = Members::init(2, |_, daemon| {
-        Peer::init_member(daemon, SECRET, |config| config["api"]["ipfsproxy"]["mode"] = "kubo".into())
+        Peer::init_member(daemon, SECRET, |config| {
+            config["api"]["ipfsproxy"]["mode"] = "kubo".into()
+        })
     })
     .await;
     members.peers.iter().for_each(require_credentials);
@@ -64,7 +78,9 @@ async fn revocation_on_another_peer_ends_held_request_bodies_on_every_api() {
     let (peer, other) = (&members.peers[0], &members.peers[1]);
     let token = bearer(peer, "name=leaked&scope=write").await;
     let is_known = async || call(other, "rest", "GET /version", &token).await.status == 200;
-    eventually("the other peer knows the token", is_known).await.unwrap();
+    eventually("the other peer knows the token", is_known)
+        .await
+        .unwrap();
     let mut held = Vec::new();
     for (socket, line) in [("proxy", "POST /api/v0/pin/rm"), ("pinsvc", "POST /pins")] {
         held.push(open(peer, socket, line, &token, HELD_BODY, 100).await);
@@ -72,10 +88,16 @@ async fn revocation_on_another_peer_ends_held_request_bodies_on_every_api() {
     // The response to an upload begins before the body is read.
     let upload = open(peer, "rest", "POST /add", &token, HELD_BODY, 200).await;
     revoke(other, "leaked").await;
-    assert!(!rest_of(upload).await.ends_with("\r\n\r\n"), "the response looks complete");
+    assert!(
+        !rest_of(upload).await.ends_with("\r\n\r\n"),
+        "the response looks complete"
+    );
     for stream in held {
         let response = rest_of(stream).await;
-        assert!(response.starts_with("HTTP/1.1 40") && response.contains("is revoked"), "{response}");
+        assert!(
+            response.starts_with("HTTP/1.1 40") && response.contains("is revoked"),
+            "{response}"
+        );
     }
 }
 
@@ -89,11 +111,23 @@ async fn expiry_ends_a_request_and_a_token_can_revoke_itself() {
     let body = reqwest::Body::wrap_stream(stream::pending::<std::io::Result<Bytes>>());
     let held = request(&peer, "pinsvc", "POST /pins", &brief).body(body);
     let refused = within("the refusal", reply(held)).await;
-    assert!(refused.status == 401 && refused.text().contains("is expired"), "{}", refused.text());
+    assert!(
+        refused.status == 401 && refused.text().contains("is expired"),
+        "{}",
+        refused.text()
+    );
 
     let own = bearer(&peer, "name=own&scope=admin").await;
-    assert_eq!(call(&peer, "rest", "DELETE /tokens/own", &own).await.status, 200);
-    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}", cid(1)), &own).await.status, 401);
+    assert_eq!(
+        call(&peer, "rest", "DELETE /tokens/own", &own).await.status,
+        200
+    );
+    assert_eq!(
+        call(&peer, "rest", &format!("POST /pins/{}", cid(1)), &own)
+            .await
+            .status,
+        401
+    );
 }
 
 /// Reports that the daemon has dropped a response body.
@@ -109,7 +143,8 @@ impl Drop for Dropped {
 fn endless_daemon(dropped: mpsc::Sender<()>) -> Handler {
     Arc::new(move |request: Request, _| {
         let piece = || http_body_util::Full::new(Bytes::from(vec![b'x'; 16 << 10]));
-        let frame = move || async move { Ok::<_, BodyError>(piece().frame().await.unwrap().unwrap()) };
+        let frame =
+            move || async move { Ok::<_, BodyError>(piece().frame().await.unwrap().unwrap()) };
         let body = match request.uri().path() {
             "/api/v0/cat" => {
                 let guard = Dropped(dropped.clone());
@@ -128,7 +163,9 @@ fn endless_daemon(dropped: mpsc::Sender<()>) -> Handler {
 #[tokio::test]
 async fn revocation_aborts_silent_and_unread_responses_and_closes_upgraded_connections() {
     let (dropped, mut is_dropped) = mpsc::channel(1);
-    let listener = Listener::bind(&parse_multiaddr("/ip4/127.0.0.1/tcp/0").unwrap()).await.unwrap();
+    let listener = Listener::bind(&parse_multiaddr("/ip4/127.0.0.1/tcp/0").unwrap())
+        .await
+        .unwrap();
     let (addr, mut serving) = (listener.local_addr().to_string(), JoinSet::new());
     let endless = endless_daemon(dropped);
     // Keeps the daemon's end of the upgraded connection open.
@@ -139,14 +176,24 @@ async fn revocation_aborts_silent_and_unread_responses_and_closes_upgraded_conne
         }
         upgrades.lock().push(request);
         let mut response = respond::empty(StatusCode::SWITCHING_PROTOCOLS);
-        response.headers_mut().insert("connection", "Upgrade".parse().unwrap());
-        response.headers_mut().insert("upgrade", "echo".parse().unwrap());
+        response
+            .headers_mut()
+            .insert("connection", "Upgrade".parse().unwrap());
+        response
+            .headers_mut()
+            .insert("upgrade", "echo".parse().unwrap());
         boxed(async move { response })
     });
-    serving.spawn(conn::serve(listener, handler, ConnOptions::default(), CancellationToken::new()));
+    serving.spawn(conn::serve(
+        listener,
+        handler,
+        ConnOptions::default(),
+        CancellationToken::new(),
+    ));
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer =
-        protected_peer(&daemon, |config| config["api"]["ipfsproxy"]["node_multiaddress"] = addr.into());
+    let mut peer = protected_peer(&daemon, |config| {
+        config["api"]["ipfsproxy"]["node_multiaddress"] = addr.into()
+    });
     start(&mut peer).await;
 
     let token = bearer(&peer, "name=leaked&scope=admin").await;
@@ -161,7 +208,10 @@ async fn revocation_aborts_silent_and_unread_responses_and_closes_upgraded_conne
 
     revoke(&peer, "leaked").await;
     within("the daemon stops sending", is_dropped.recv()).await;
-    assert!(!rest_of(silent).await.ends_with("0\r\n\r\n"), "the response looks complete");
+    assert!(
+        !rest_of(silent).await.ends_with("0\r\n\r\n"),
+        "the response looks complete"
+    );
     assert_eq!(rest_of(upgraded).await, "");
     let next = format!(
         "POST /api/v0/id HTTP/1.1\r\nHost: peer\r\nAuthorization: {ADMIN}\r\nContent-Length: 1\r\n\r\nx"

@@ -16,14 +16,23 @@ fn all_routes() -> Vec<(&'static str, String, Permission)> {
             _ if segment.starts_with('{') => "nothing",
             _ => segment,
         };
-        format!("{method} {}", pattern.split('/').map(fill).collect::<Vec<_>>().join("/"))
+        format!(
+            "{method} {}",
+            pattern.split('/').map(fill).collect::<Vec<_>>().join("/")
+        )
     };
-    let rest = Rest::permissions().map(|(method, pattern, needs)| ("rest", line(method, pattern), needs));
-    let pinsvc =
-        PinSvc::permissions().map(|(method, pattern, needs)| ("pinsvc", line(method, pattern), needs));
+    let rest =
+        Rest::permissions().map(|(method, pattern, needs)| ("rest", line(method, pattern), needs));
+    let pinsvc = PinSvc::permissions()
+        .map(|(method, pattern, needs)| ("pinsvc", line(method, pattern), needs));
     let commands = rpc_commands().chain([("not/declared", Scope::Admin)]);
-    let proxy = commands
-        .map(|(command, scope)| ("proxy", format!("POST /api/v0/{command}"), Permission::Needs(scope)));
+    let proxy = commands.map(|(command, scope)| {
+        (
+            "proxy",
+            format!("POST /api/v0/{command}"),
+            Permission::Needs(scope),
+        )
+    });
     rest.chain(pinsvc).chain(proxy).collect()
 }
 
@@ -31,10 +40,19 @@ fn all_routes() -> Vec<(&'static str, String, Permission)> {
 fn only_health_checks_are_public_and_read_scope_cannot_write() {
     for (socket, line, permission) in all_routes() {
         let is_probe = line == "GET /health" || line == "GET /health/ready";
-        assert_eq!(permission == Permission::Public, is_probe, "{socket} {line}");
+        assert_eq!(
+            permission == Permission::Public,
+            is_probe,
+            "{socket} {line}"
+        );
         let is_write = socket != "proxy" && !line.starts_with("GET ") && !line.starts_with("HEAD ");
-        assert!(!is_write || permission != Permission::Needs(Scope::Read), "{socket} {line}");
-        let removes = ["DELETE ", "PATCH ", "/rm", "/gc", "/update"].iter().any(|word| line.contains(word));
+        assert!(
+            !is_write || permission != Permission::Needs(Scope::Read),
+            "{socket} {line}"
+        );
+        let removes = ["DELETE ", "PATCH ", "/rm", "/gc", "/update"]
+            .iter()
+            .any(|word| line.contains(word));
         let is_for_writers = matches!(permission, Permission::Needs(Scope::Write | Scope::Admin));
         assert!(!removes || is_for_writers, "{socket} {line}");
     }
@@ -47,12 +65,20 @@ async fn every_route_admits_exactly_the_scopes_that_it_declares() {
     start(&mut peer).await;
     let mut callers = vec![(None, String::new()), (None, "Bearer ipfsc_0_0".to_owned())];
     for scope in Scope::ALL {
-        callers.push((Some(scope), bearer(&peer, &format!("name={scope}&scope={scope}")).await));
+        callers.push((
+            Some(scope),
+            bearer(&peer, &format!("name={scope}&scope={scope}")).await,
+        ));
     }
     for (socket, line, permission) in all_routes() {
         for (scope, authorization) in &callers {
             // The body is not read, because the response to `/events` never ends.
-            let status = request(&peer, socket, &line, authorization).send().await.unwrap().status().as_u16();
+            let status = request(&peer, socket, &line, authorization)
+                .send()
+                .await
+                .unwrap()
+                .status()
+                .as_u16();
             let expected = match (permission, scope) {
                 (Permission::Public, _) => None,
                 (_, None) => Some(401),
@@ -69,8 +95,15 @@ async fn every_route_admits_exactly_the_scopes_that_it_declares() {
         }
     }
     let requests = daemon.requests();
-    assert!(requests.iter().all(|seen| !seen.head.contains("ipfsc_")), "a token has reached the daemon");
-    assert_eq!(daemon.saw("/api/v0/key/rm").len(), 1, "only the admin token is forwarded");
+    assert!(
+        requests.iter().all(|seen| !seen.head.contains("ipfsc_")),
+        "a token has reached the daemon"
+    );
+    assert_eq!(
+        daemon.saw("/api/v0/key/rm").len(),
+        1,
+        "only the admin token is forwarded"
+    );
 }
 
 #[tokio::test]
@@ -79,27 +112,90 @@ async fn add_token_always_succeeds_and_leaves_the_claim_of_the_users_alone() {
     let mut peer = protected_peer(&daemon, embed);
     start(&mut peer).await;
     let ci = bearer(&peer, "name=ci&scope=add").await;
-    let added = upload(&peer, "rest", "/add?name=site&meta-owner=web", ADMIN, b"content").await;
+    let added = upload(
+        &peer,
+        "rest",
+        "/add?name=site&meta-owner=web",
+        ADMIN,
+        b"content",
+    )
+    .await;
     let site = added.documents()[0]["cid"].as_str().unwrap().to_owned();
     let other = upload(&peer, "proxy", "/api/v0/add", &ci, b"other").await;
     let other = other.documents()[0]["Hash"].as_str().unwrap().to_owned();
-    let claims =
-        async || call(&peer, "rest", &format!("GET /pins/{site}/claims"), ADMIN).await.documents().remove(0);
+    let claims = async || {
+        call(&peer, "rest", &format!("GET /pins/{site}/claims"), ADMIN)
+            .await
+            .documents()
+            .remove(0)
+    };
     let before = claims().await;
 
-    let pinsvc =
-        async |body: Value| reply(request(&peer, "pinsvc", "POST /pins", &ci).body(body.to_string())).await;
+    let pinsvc = async |body: Value| {
+        reply(request(&peer, "pinsvc", "POST /pins", &ci).body(body.to_string())).await
+    };
     for repeated in [
-        upload(&peer, "proxy", "/api/v0/add?stream-channels=false", &ci, b"content").await,
-        call(&peer, "proxy", &format!("POST /api/v0/pin/add?arg={site}"), &ci).await,
+        upload(
+            &peer,
+            "proxy",
+            "/api/v0/add?stream-channels=false",
+            &ci,
+            b"content",
+        )
+        .await,
+        call(
+            &peer,
+            "proxy",
+            &format!("POST /api/v0/pin/add?arg={site}"),
+            &ci,
+        )
+        .await,
         call(&peer, "rest", &format!("POST /pins/{site}?name=site"), &ci).await,
         pinsvc(json!({ "cid": site })).await,
-        upload(&peer, "rest", "/add?stream-channels=false&expire-in=1h", &ci, b"content").await,
-        upload(&peer, "proxy", "/api/v0/add?stream-channels=false&pin-name=x", &ci, b"content").await,
-        call(&peer, "proxy", &format!("POST /api/v0/pin/add?arg={site}&name=x"), &ci).await,
-        call(&peer, "rest", &format!("POST /pins/{site}?expire-in=1s"), &ci).await,
-        call(&peer, "rest", &format!("POST /pins/ipfs/{site}?meta-owner=ci"), &ci).await,
-        call(&peer, "rest", &format!("POST /pins/{site}?pin-update={other}&name=x"), &ci).await,
+        upload(
+            &peer,
+            "rest",
+            "/add?stream-channels=false&expire-in=1h",
+            &ci,
+            b"content",
+        )
+        .await,
+        upload(
+            &peer,
+            "proxy",
+            "/api/v0/add?stream-channels=false&pin-name=x",
+            &ci,
+            b"content",
+        )
+        .await,
+        call(
+            &peer,
+            "proxy",
+            &format!("POST /api/v0/pin/add?arg={site}&name=x"),
+            &ci,
+        )
+        .await,
+        call(
+            &peer,
+            "rest",
+            &format!("POST /pins/{site}?expire-in=1s"),
+            &ci,
+        )
+        .await,
+        call(
+            &peer,
+            "rest",
+            &format!("POST /pins/ipfs/{site}?meta-owner=ci"),
+            &ci,
+        )
+        .await,
+        call(
+            &peer,
+            "rest",
+            &format!("POST /pins/{site}?pin-update={other}&name=x"),
+            &ci,
+        )
+        .await,
         pinsvc(json!({ "cid": site, "name": "x" })).await,
     ] {
         assert!(repeated.status < 300, "{}", repeated.text());
@@ -109,7 +205,10 @@ async fn add_token_always_succeeds_and_leaves_the_claim_of_the_users_alone() {
         (&after[0], &after[1]["party"], &after[1]["name"]),
         (&before[0], &json!("token/ci"), &json!("x"))
     );
-    assert_eq!(after[1]["expire_at"], before[0]["expire_at"], "a token's claim never gets shorter");
+    assert_eq!(
+        after[1]["expire_at"], before[0]["expire_at"],
+        "a token's claim never gets shorter"
+    );
     // Each client of the pinning service sees its own options.
     for (authorization, name) in [(ci.as_str(), "x"), (ADMIN, "site")] {
         let shown = call(&peer, "pinsvc", &format!("GET /pins/{site}"), authorization).await;
@@ -119,7 +218,12 @@ async fn add_token_always_succeeds_and_leaves_the_claim_of_the_users_alone() {
             shown.text()
         );
     }
-    assert_eq!(call(&peer, "pinsvc", &format!("DELETE /pins/{site}"), ADMIN).await.status, 202);
+    assert_eq!(
+        call(&peer, "pinsvc", &format!("DELETE /pins/{site}"), ADMIN)
+            .await
+            .status,
+        202
+    );
     assert_eq!(pins(&peer).await.len(), 1);
 }
 
@@ -131,11 +235,26 @@ async fn secret_that_may_only_add_cannot_shorten_the_pin_of_the_users() {
             json!({ "ci": { "AuthSecret": "bearer:s", "AllowedPaths": ["/api/v0/add"] } });
     });
     start(&mut peer).await;
-    assert_eq!(upload(&peer, "rest", "/add?name=site", ADMIN, b"content").await.status, 200);
-    let added = upload(&peer, "proxy", "/api/v0/add?expire-in=2s&name=x", "Bearer s", b"content").await;
+    assert_eq!(
+        upload(&peer, "rest", "/add?name=site", ADMIN, b"content")
+            .await
+            .status,
+        200
+    );
+    let added = upload(
+        &peer,
+        "proxy",
+        "/api/v0/add?expire-in=2s&name=x",
+        "Bearer s",
+        b"content",
+    )
+    .await;
     assert_eq!(added.status, 200, "{}", added.text());
     let pin = pins(&peer).await.remove(0);
-    assert_eq!((&pin["name"], &pin["expire_at"]), (&json!("site"), &json!("0001-01-01T00:00:00Z")));
+    assert_eq!(
+        (&pin["name"], &pin["expire_at"]),
+        (&json!("site"), &json!("0001-01-01T00:00:00Z"))
+    );
     assert!(pin["metadata"]["pinned-for:secret/ci"].is_string(), "{pin}");
 }
 
@@ -148,45 +267,127 @@ async fn secret_that_may_update_pins_replaces_only_its_own_claim() {
         });
     });
     start(&mut peer).await;
-    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}", cid(1)), ADMIN).await.status, 200);
-    for command in [format!("add?arg={}", cid(1)), format!("update?arg={}&arg={}", cid(1), cid(2))] {
-        let response = call(&peer, "proxy", &format!("POST /api/v0/pin/{command}"), "Bearer s").await;
+    assert_eq!(
+        call(&peer, "rest", &format!("POST /pins/{}", cid(1)), ADMIN)
+            .await
+            .status,
+        200
+    );
+    for command in [
+        format!("add?arg={}", cid(1)),
+        format!("update?arg={}&arg={}", cid(1), cid(2)),
+    ] {
+        let response = call(
+            &peer,
+            "proxy",
+            &format!("POST /api/v0/pin/{command}"),
+            "Bearer s",
+        )
+        .await;
         assert_eq!(response.status, 200, "{}", response.text());
     }
     let has_only_users = async || {
-        let old = call(&peer, "rest", &format!("GET /allocations/{}", cid(1)), ADMIN).await;
+        let old = call(
+            &peer,
+            "rest",
+            &format!("GET /allocations/{}", cid(1)),
+            ADMIN,
+        )
+        .await;
         old.status == 200 && !old.text().contains("pinned-for")
     };
-    test_support::eventually("only the users need the old pin", has_only_users).await.unwrap();
+    test_support::eventually("only the users need the old pin", has_only_users)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
 async fn add_token_cannot_modify_a_pin_in_an_uncommitted_batch() {
     let daemon = FakeKubo::start().await.unwrap();
     let batching = json!({ "max_batch_size": 100, "max_batch_age": "1h" });
-    let mut peer = protected_peer(&daemon, |config| config["consensus"]["crdt"]["batching"] = batching);
+    let mut peer = protected_peer(&daemon, |config| {
+        config["consensus"]["crdt"]["batching"] = batching
+    });
     start(&mut peer).await;
     let ci = bearer(&peer, "name=ci&scope=add").await;
-    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}?name=site", cid(1)), ADMIN).await.status, 200);
-    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}", cid(2)), &ci).await.status, 200);
-    assert!(pins(&peer).await.is_empty(), "a pin of another CID leaves the batch pending");
-    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}?expire-in=1s", cid(1)), &ci).await.status, 200);
-    let pin = call(&peer, "rest", &format!("GET /allocations/{}", cid(1)), ADMIN).await.documents().remove(0);
-    assert_eq!((&pin["name"], &pin["expire_at"]), (&json!("site"), &json!("0001-01-01T00:00:00Z")));
+    assert_eq!(
+        call(
+            &peer,
+            "rest",
+            &format!("POST /pins/{}?name=site", cid(1)),
+            ADMIN
+        )
+        .await
+        .status,
+        200
+    );
+    assert_eq!(
+        call(&peer, "rest", &format!("POST /pins/{}", cid(2)), &ci)
+            .await
+            .status,
+        200
+    );
+    assert!(
+        pins(&peer).await.is_empty(),
+        "a pin of another CID leaves the batch pending"
+    );
+    assert_eq!(
+        call(
+            &peer,
+            "rest",
+            &format!("POST /pins/{}?expire-in=1s", cid(1)),
+            &ci
+        )
+        .await
+        .status,
+        200
+    );
+    let pin = call(
+        &peer,
+        "rest",
+        &format!("GET /allocations/{}", cid(1)),
+        ADMIN,
+    )
+    .await
+    .documents()
+    .remove(0);
+    assert_eq!(
+        (&pin["name"], &pin["expire_at"]),
+        (&json!("site"), &json!("0001-01-01T00:00:00Z"))
+    );
 }
 
 #[tokio::test]
 async fn access_log_and_events_name_the_token_and_revocation_ends_subscriptions() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer =
-        protected_peer(&daemon, |config| config["api"]["restapi"]["http_log_file"] = "access.log".into());
+    let mut peer = protected_peer(&daemon, |config| {
+        config["api"]["restapi"]["http_log_file"] = "access.log".into()
+    });
     start(&mut peer).await;
     let deploy = bearer(&peer, "name=deploy&scope=write").await;
-    let mut events =
-        request(&peer, "rest", "GET /events?type=write,pinned,unpinned", &deploy).send().await.unwrap();
-    for (method, authorization) in [("POST", deploy.as_str()), ("DELETE", &deploy), ("POST", ADMIN)] {
+    let mut events = request(
+        &peer,
+        "rest",
+        "GET /events?type=write,pinned,unpinned",
+        &deploy,
+    )
+    .send()
+    .await
+    .unwrap();
+    for (method, authorization) in [
+        ("POST", deploy.as_str()),
+        ("DELETE", &deploy),
+        ("POST", ADMIN),
+    ] {
         assert_eq!(
-            call(&peer, "rest", &format!("{method} /pins/{}", cid(1)), authorization).await.status,
+            call(
+                &peer,
+                "rest",
+                &format!("{method} /pins/{}", cid(1)),
+                authorization
+            )
+            .await
+            .status,
             200
         );
     }
@@ -194,10 +395,16 @@ async fn access_log_and_events_name_the_token_and_revocation_ends_subscriptions(
     while text.matches("pinned\"").count() < 3 {
         text.push_str(std::str::from_utf8(&events.chunk().await.unwrap().unwrap()).unwrap());
     }
-    let documents = Reply { status: 200, body: text.into() }.documents();
+    let documents = Reply {
+        status: 200,
+        body: text.into(),
+    }
+    .documents();
     let tokens_of = |kind: &str| -> Vec<&str> {
         let of_kind = documents.iter().filter(|event| event["type"] == kind);
-        of_kind.map(|event| event["token"].as_str().unwrap_or("-")).collect()
+        of_kind
+            .map(|event| event["token"].as_str().unwrap_or("-"))
+            .collect()
     };
     assert_eq!(tokens_of("pinned"), ["deploy", "-"]);
     assert_eq!(tokens_of("unpinned"), ["deploy"]);
@@ -205,17 +412,35 @@ async fn access_log_and_events_name_the_token_and_revocation_ends_subscriptions(
 
     let secret = deploy.replace("Bearer ", "");
     assert_eq!(
-        call(&peer, "proxy", &format!("POST /api/v0/version?api-auth={secret}"), &deploy).await.status,
+        call(
+            &peer,
+            "proxy",
+            &format!("POST /api/v0/version?api-auth={secret}"),
+            &deploy
+        )
+        .await
+        .status,
         200
     );
-    assert_eq!(call(&peer, "rest", &format!("DELETE /tokens/{secret}"), ADMIN).await.status, 200);
-    cluster_compat::testing::wait::within("the end of the subscription", events.bytes()).await.unwrap();
+    assert_eq!(
+        call(&peer, "rest", &format!("DELETE /tokens/{secret}"), ADMIN)
+            .await
+            .status,
+        200
+    );
+    cluster_compat::testing::wait::within("the end of the subscription", events.bytes())
+        .await
+        .unwrap();
     peer.stop().await;
     let log = std::fs::read_to_string(peer.path("access.log")).unwrap();
-    assert!(!log.contains(&secret) && !peer.log().contains(&secret), "the secret is logged");
+    assert!(
+        !log.contains(&secret) && !peer.log().contains(&secret),
+        "the secret is logged"
+    );
     assert!(peer.logged("api-auth=REDACTED")[0].ends_with(char::is_numeric));
     assert!(
-        log.lines().any(|line| line.contains(" - token:deploy [") && line.contains("\"DELETE /pins/")),
+        log.lines()
+            .any(|line| line.contains(" - token:deploy [") && line.contains("\"DELETE /pins/")),
         "{log}"
     );
 }
@@ -239,7 +464,16 @@ async fn ctl_manages_tokens_and_an_open_api_still_validates_them() {
             String::from_utf8(output.stderr).unwrap(),
         )
     };
-    let create = ["token", "create", "--name", "ci", "--scope", "add", "--expire-in", "30d"];
+    let create = [
+        "token",
+        "create",
+        "--name",
+        "ci",
+        "--scope",
+        "add",
+        "--expire-in",
+        "30d",
+    ];
     let (_, secret, warning) = ctl(&create);
     assert!(warning.contains("without credentials"), "{warning}");
     assert!(ctl(&create).1.contains("exists already"));
@@ -248,14 +482,27 @@ async fn ctl_manages_tokens_and_an_open_api_still_validates_them() {
         listed.contains("| ci | add | active | Expires: 2") && !listed.contains(secret.trim()),
         "{listed}"
     );
-    let with_token = |args: &[&str]| ctl(&[&["--force-http", "--token", secret.trim()], args].concat());
+    let with_token =
+        |args: &[&str]| ctl(&[&["--force-http", "--token", secret.trim()], args].concat());
     assert!(with_token(&["version"]).0);
-    assert!(with_token(&["token", "ls"]).1.contains("this request needs admin"));
-    assert!(ctl(&["token", "revoke", secret.trim()]).1.contains("| revoked |"));
+    assert!(
+        with_token(&["token", "ls"])
+            .1
+            .contains("this request needs admin")
+    );
+    assert!(
+        ctl(&["token", "revoke", secret.trim()])
+            .1
+            .contains("| revoked |")
+    );
     assert!(with_token(&["version"]).1.contains("is revoked"));
 
     let brief = bearer(&peer, "name=brief&scope=read&expire-in=1s").await;
-    let has_expired =
-        async || call(&peer, "rest", "GET /version", &brief).await.text().contains("is expired");
+    let has_expired = async || {
+        call(&peer, "rest", "GET /version", &brief)
+            .await
+            .text()
+            .contains("is expired")
+    };
     eventually("the token expires", has_expired).await.unwrap();
 }

@@ -28,7 +28,12 @@ impl<'a> Faults<'a> {
         ledger: &'a Ledger,
         chance: Chance,
     ) -> Self {
-        Self { machines, endpoints, ledger, chance }
+        Self {
+            machines,
+            endpoints,
+            ledger,
+            chance,
+        }
     }
 
     /// Injects faults while `should_continue` is true. Returns an error as soon as acknowledged content is lost.
@@ -63,7 +68,9 @@ impl<'a> Faults<'a> {
 
     /// Picks one or two random machines for the next fault.
     fn victims(&mut self) -> Vec<usize> {
-        let mut victims: Vec<usize> = (0..2).map(|_| self.chance.below(self.endpoints.len())).collect();
+        let mut victims: Vec<usize> = (0..2)
+            .map(|_| self.chance.below(self.endpoints.len()))
+            .collect();
         victims.dedup();
         victims
     }
@@ -75,7 +82,8 @@ impl<'a> Faults<'a> {
 
     /// Cancels all drains, then randomly drains one peer, starts a rebalance or does nothing.
     async fn command(&mut self) {
-        let [via, peer] = [(); 2].map(|()| &self.endpoints[self.chance.below(self.endpoints.len())]);
+        let [via, peer] =
+            [(); 2].map(|()| &self.endpoints[self.chance.below(self.endpoints.len())]);
         for other in self.endpoints {
             succeeded(via.rest("DELETE", &format!("/peers/{}/drain", other.id))).await;
         }
@@ -107,7 +115,11 @@ impl<'a> Faults<'a> {
             self.count(*victim);
             let peer = &mut self.machines.members.peers[*victim];
             if peer.is_running() {
-                kill_process(Pid::from_raw(peer.pid().try_into().unwrap()).unwrap(), signal).unwrap();
+                kill_process(
+                    Pid::from_raw(peer.pid().try_into().unwrap()).unwrap(),
+                    signal,
+                )
+                .unwrap();
             }
         }
     }
@@ -136,7 +148,9 @@ impl<'a> Faults<'a> {
         }
         self.pause(2000, 10_000).await;
         for victim in victims {
-            self.machines.kubos[*victim].restart(self.machines.kubo_program.as_ref().unwrap()).await;
+            self.machines.kubos[*victim]
+                .restart(self.machines.kubo_program.as_ref().unwrap())
+                .await;
         }
     }
 }

@@ -46,7 +46,9 @@ pub(super) async fn succeeded(request: RequestBuilder) -> Option<String> {
         return None;
     }
     // A streamed response reports a late failure in its trailer.
-    let body = http_body_util::BodyExt::collect(reqwest::Body::from(response)).await.ok()?;
+    let body = http_body_util::BodyExt::collect(reqwest::Body::from(response))
+        .await
+        .ok()?;
     let has_failed = body
         .trailers()
         .and_then(|trailers| trailers.get("x-stream-error"))
@@ -56,16 +58,21 @@ pub(super) async fn succeeded(request: RequestBuilder) -> Option<String> {
 
 /// Parses a response body as a sequence of JSON documents.
 pub(super) fn documents(body: &str) -> Vec<Value> {
-    serde_json::Deserializer::from_str(body).into_iter().map_while(Result::ok).collect()
+    serde_json::Deserializer::from_str(body)
+        .into_iter()
+        .map_while(Result::ok)
+        .collect()
 }
 
 impl Endpoint {
     pub(super) fn rest(&self, method: &str, target: &str) -> RequestBuilder {
-        self.rest.request(method.parse().unwrap(), format!("http://peer{target}"))
+        self.rest
+            .request(method.parse().unwrap(), format!("http://peer{target}"))
     }
 
     pub(super) fn pinsvc(&self, method: &str, target: &str) -> RequestBuilder {
-        self.pinsvc.request(method.parse().unwrap(), format!("http://peer{target}"))
+        self.pinsvc
+            .request(method.parse().unwrap(), format!("http://peer{target}"))
     }
 
     pub(super) fn proxy(&self, command: &str) -> RequestBuilder {
@@ -73,7 +80,9 @@ impl Endpoint {
     }
 
     pub(super) fn daemon(&self, command: &str) -> RequestBuilder {
-        self.daemon.0.post(format!("{}/api/v0/{command}", self.daemon.1))
+        self.daemon
+            .0
+            .post(format!("{}/api/v0/{command}", self.daemon.1))
     }
 
     pub(super) async fn collect_garbage(&self) {
@@ -85,7 +94,9 @@ impl Endpoint {
 
     /// Whether the daemon has every block of a DAG.
     pub(super) async fn has_all_blocks(&self, cid: &str) -> bool {
-        let stat = succeeded(self.daemon(&format!("dag/stat?arg={cid}&offline=true&progress=false"))).await;
+        let stat =
+            succeeded(self.daemon(&format!("dag/stat?arg={cid}&offline=true&progress=false")))
+                .await;
         stat.is_some_and(|stat| stat.contains("TotalSize"))
     }
 }
@@ -114,7 +125,11 @@ impl Machines {
             false => Peer::init_member(unused_daemon, SECRET, |config| configure(config, n)),
         });
         let kubo_program = kubo::runs_all_tests().then(kubo::program).flatten();
-        let mut machines = Self { members: members.await, kubos: Vec::new(), kubo_program };
+        let mut machines = Self {
+            members: members.await,
+            kubos: Vec::new(),
+            kubo_program,
+        };
         machines.members.exchange_addresses();
         let mut endpoints = Vec::new();
         for n in 0..n_peers {
@@ -123,11 +138,14 @@ impl Machines {
         for endpoint in &endpoints {
             let knows_all = async || {
                 machines.restart_stopped_peers();
-                let metrics =
-                    succeeded(endpoint.rest("GET", "/monitor/metrics/freespace")).await.unwrap_or_default();
+                let metrics = succeeded(endpoint.rest("GET", "/monitor/metrics/freespace"))
+                    .await
+                    .unwrap_or_default();
                 endpoints.iter().all(|other| metrics.contains(&other.id))
             };
-            eventually("the peers know each other", knows_all).await.unwrap();
+            eventually("the peers know each other", knows_all)
+                .await
+                .unwrap();
         }
         connect_daemons(&endpoints).await;
         (machines, endpoints)
@@ -140,8 +158,12 @@ impl Machines {
         let swarm = format!("/ip4/127.0.0.1/tcp/{}", free_port());
         if let Some(program) = &self.kubo_program {
             let addresses = json!({ "API": api, "Swarm": [swarm], "Gateway": [] });
-            self.kubos
-                .push(Kubo::start(program, "127.0.0.1", |config| config["Addresses"] = addresses).await);
+            self.kubos.push(
+                Kubo::start(program, "127.0.0.1", |config| {
+                    config["Addresses"] = addresses
+                })
+                .await,
+            );
         }
         peer.reconfigure(|config| {
             let socket = format!("/unix{}", peer.path("pinsvc").display());
@@ -159,7 +181,10 @@ impl Machines {
         });
         let daemon = match self.kubos.is_empty() {
             true => (peer.client("node-socket"), "http://node".to_owned()),
-            false => (Client::new(), api.replace("/ip4/127.0.0.1/tcp/", "http://127.0.0.1:")),
+            false => (
+                Client::new(),
+                api.replace("/ip4/127.0.0.1/tcp/", "http://127.0.0.1:"),
+            ),
         };
         let [rest, proxy, pinsvc] = ["rest", "proxy", "pinsvc"].map(|socket| peer.client(socket));
         Endpoint {
@@ -190,7 +215,11 @@ impl Machines {
         let subject = violation.split(' ').next().unwrap_or_default();
         let logs = self.members.peers.iter().enumerate().map(|(n, peer)| {
             let lines = peer.logged(subject);
-            format!("--- n{n} {}\n{}", peer.id(), lines[lines.len().saturating_sub(30)..].join("\n"))
+            format!(
+                "--- n{n} {}\n{}",
+                peer.id(),
+                lines[lines.len().saturating_sub(30)..].join("\n")
+            )
         });
         logs.collect::<Vec<_>>().join("\n")
     }
@@ -200,7 +229,9 @@ impl Machines {
 pub(super) async fn connect_daemons(endpoints: &[Endpoint]) {
     for (n, endpoint) in endpoints.iter().enumerate() {
         let id = documents(&succeeded(endpoint.daemon("id")).await.unwrap_or_default());
-        let Some(address) = id.first().and_then(|id| id["Addresses"][0].as_str()) else { continue };
+        let Some(address) = id.first().and_then(|id| id["Addresses"][0].as_str()) else {
+            continue;
+        };
         for other in &endpoints[..n] {
             succeeded(other.daemon(&format!("swarm/connect?arg={address}"))).await;
         }

@@ -41,17 +41,27 @@ pub(super) struct Ledger(RefCell<BTreeMap<String, Entry>>);
 impl Ledger {
     pub(super) fn record(&self, cid: &str, fate: Fate, event: String) {
         let mut entries = self.0.borrow_mut();
-        let entry =
-            entries.entry(cid.to_owned()).or_insert(Entry { fate, was_repinned: false, history: Vec::new() });
-        entry.fate = if fate == Fate::Unpinned && entry.was_repinned { Fate::Unknown } else { fate };
+        let entry = entries.entry(cid.to_owned()).or_insert(Entry {
+            fate,
+            was_repinned: false,
+            history: Vec::new(),
+        });
+        entry.fate = if fate == Fate::Unpinned && entry.was_repinned {
+            Fate::Unknown
+        } else {
+            fate
+        };
         entry.history.push(event);
     }
 
     pub(super) fn note(&self, cid: &str, is_repin: bool, event: String) {
-        self.0.borrow_mut().entry(cid.to_owned()).and_modify(|entry| {
-            entry.was_repinned |= is_repin;
-            entry.history.push(event);
-        });
+        self.0
+            .borrow_mut()
+            .entry(cid.to_owned())
+            .and_modify(|entry| {
+                entry.was_repinned |= is_repin;
+                entry.history.push(event);
+            });
     }
 
     pub(super) fn n_acknowledged(&self) -> usize {
@@ -65,11 +75,19 @@ impl Ledger {
     }
 
     fn with(&self, fate: Fate) -> Vec<String> {
-        self.0.borrow().iter().filter(|(_, entry)| entry.fate == fate).map(|(cid, _)| cid.clone()).collect()
+        self.0
+            .borrow()
+            .iter()
+            .filter(|(_, entry)| entry.fate == fate)
+            .map(|(cid, _)| cid.clone())
+            .collect()
     }
 
     fn violation(&self, cid: &str, what: &str) -> String {
-        format!("{cid} {what}; history: {:#?}", self.0.borrow().get(cid).map(|entry| &entry.history))
+        format!(
+            "{cid} {what}; history: {:#?}",
+            self.0.borrow().get(cid).map(|entry| &entry.history)
+        )
     }
 
     /// Checks safety: for every pinned CID, at least one daemon has all blocks. No content is uploaded twice, so a loss
@@ -91,7 +109,9 @@ impl Ledger {
         let pinned = self.with(Fate::Pinned);
         unseen.retain(|cid| pinned.contains(cid));
         let what = format!("is LOST, as are {} others", unseen.len().saturating_sub(1));
-        unseen.first().map_or(Ok(()), |cid| Err(self.violation(cid, &what)))
+        unseen
+            .first()
+            .map_or(Ok(()), |cid| Err(self.violation(cid, &what)))
     }
 
     /// Checks liveness: once the faults stop, every pin must reach its replication factor and all unpinned content must
@@ -120,21 +140,39 @@ impl Ledger {
     async fn check_converged(&self, endpoints: &[Endpoint]) -> Result<(), String> {
         for endpoint in endpoints {
             let silent = || format!("{} does not respond", endpoint.id);
-            let pinset =
-                documents(&succeeded(endpoint.rest("GET", "/allocations")).await.ok_or_else(silent)?);
-            let pinset: BTreeMap<&str, &Value> =
-                pinset.iter().map(|pin| (pin["cid"].as_str().unwrap(), pin)).collect();
-            let listed = documents(
-                &succeeded(endpoint.daemon("pin/ls?type=recursive&stream=true")).await.ok_or_else(silent)?,
+            let pinset = documents(
+                &succeeded(endpoint.rest("GET", "/allocations"))
+                    .await
+                    .ok_or_else(silent)?,
             );
-            let daemon_pins: BTreeSet<&str> = listed.iter().filter_map(|pin| pin["Cid"].as_str()).collect();
+            let pinset: BTreeMap<&str, &Value> = pinset
+                .iter()
+                .map(|pin| (pin["cid"].as_str().unwrap(), pin))
+                .collect();
+            let listed = documents(
+                &succeeded(endpoint.daemon("pin/ls?type=recursive&stream=true"))
+                    .await
+                    .ok_or_else(silent)?,
+            );
+            let daemon_pins: BTreeSet<&str> = listed
+                .iter()
+                .filter_map(|pin| pin["Cid"].as_str())
+                .collect();
             for cid in self.with(Fate::Pinned) {
-                let pin = pinset.get(&*cid).ok_or_else(|| self.violation(&cid, "is not in the pinset"))?;
+                let pin = pinset
+                    .get(&*cid)
+                    .ok_or_else(|| self.violation(&cid, "is not in the pinset"))?;
                 let peers = pin["allocations"].as_array().map_or(&[][..], Vec::as_slice);
-                let n_peers = if peers.is_empty() { -1 } else { i64::try_from(peers.len()).unwrap() };
+                let n_peers = if peers.is_empty() {
+                    -1
+                } else {
+                    i64::try_from(peers.len()).unwrap()
+                };
                 let factor = |name: &str| pin[name].as_i64().unwrap();
-                let is_allocated = peers.is_empty() || peers.iter().any(|peer| *peer == *endpoint.id);
-                if !(factor("replication_factor_min")..=factor("replication_factor_max")).contains(&n_peers)
+                let is_allocated =
+                    peers.is_empty() || peers.iter().any(|peer| *peer == *endpoint.id);
+                if !(factor("replication_factor_min")..=factor("replication_factor_max"))
+                    .contains(&n_peers)
                     || is_allocated != daemon_pins.contains(&*cid)
                     || is_allocated && !endpoint.has_all_blocks(&cid).await
                 {

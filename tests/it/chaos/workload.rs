@@ -24,7 +24,12 @@ pub(super) struct Workload<'a> {
 
 impl<'a> Workload<'a> {
     pub(super) fn new(endpoints: &'a [Endpoint], ledger: &'a Ledger, chance: Chance) -> Self {
-        Self { endpoints, ledger, chance, pins: Vec::new() }
+        Self {
+            endpoints,
+            ledger,
+            chance,
+            pins: Vec::new(),
+        }
     }
 
     pub(super) async fn run(mut self, is_over: &Cell<bool>) {
@@ -39,7 +44,8 @@ impl<'a> Workload<'a> {
                 _ => ("", self.unpin(via).await.and(None)),
             };
             if let Some(cid) = created {
-                self.ledger.record(&cid, Fate::Pinned, format!("{how} through {}", via.id));
+                self.ledger
+                    .record(&cid, Fate::Pinned, format!("{how} through {}", via.id));
                 self.pins.push(cid);
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -51,7 +57,9 @@ impl<'a> Workload<'a> {
     }
 
     fn content(&mut self) -> Vec<u8> {
-        (0..3000).map(|_| b'a' + u8::try_from(self.chance.below(26)).unwrap()).collect()
+        (0..3000)
+            .map(|_| b'a' + u8::try_from(self.chance.below(26)).unwrap())
+            .collect()
     }
 
     fn factors(&mut self) -> String {
@@ -62,7 +70,13 @@ impl<'a> Workload<'a> {
     /// Uploads a file. On success, returns the field at JSON pointer `pointer` in the response's last JSON document.
     async fn upload(request: RequestBuilder, content: &[u8], pointer: &str) -> Option<String> {
         let body = succeeded(with_file(request, content)).await?;
-        Some(documents(&body).last()?.pointer(pointer)?.as_str()?.to_owned())
+        Some(
+            documents(&body)
+                .last()?
+                .pointer(pointer)?
+                .as_str()?
+                .to_owned(),
+        )
     }
 
     async fn add(&mut self, via: &Endpoint) -> Option<String> {
@@ -71,7 +85,10 @@ impl<'a> Workload<'a> {
             0 => Self::upload(via.proxy(&format!("add?{CHUNKER}")), &content, "/Hash").await,
             n => {
                 Self::upload(
-                    via.rest("POST", &format!("/add?{CHUNKER}&{factors}&local={}", n == 1)),
+                    via.rest(
+                        "POST",
+                        &format!("/add?{CHUNKER}&{factors}&local={}", n == 1),
+                    ),
                     &content,
                     "/cid",
                 )
@@ -85,8 +102,12 @@ impl<'a> Workload<'a> {
         match self.chance.one_in(2) {
             true => Self::upload(via.proxy("block/put?pin=true"), &content, "/Key").await,
             false => {
-                Self::upload(via.proxy("dag/put?pin=true"), &[b"\"", &content[..], b"\""].concat(), "/Cid/~1")
-                    .await
+                Self::upload(
+                    via.proxy("dag/put?pin=true"),
+                    &[b"\"", &content[..], b"\""].concat(),
+                    "/Cid/~1",
+                )
+                .await
             }
         }
     }
@@ -97,11 +118,18 @@ impl<'a> Workload<'a> {
         let (content, factors) = (self.content(), self.factors());
         let _no_gc = via.gc_lock.lock().await;
         let n_faults = via.n_faults.get();
-        let cid = Self::upload(via.daemon(&format!("add?{CHUNKER}&pin=false")), &content, "/Hash").await?;
+        let cid = Self::upload(
+            via.daemon(&format!("add?{CHUNKER}&pin=false")),
+            &content,
+            "/Hash",
+        )
+        .await?;
         let request = match self.chance.below(3) {
             0 => via.proxy(&format!("pin/add?arg={cid}")),
             1 => via.rest("POST", &format!("/pins/{cid}?{factors}")),
-            _ => via.pinsvc("POST", "/pins").body(json!({ "cid": cid }).to_string()),
+            _ => via
+                .pinsvc("POST", "/pins")
+                .body(json!({ "cid": cid }).to_string()),
         };
         succeeded(request).await?;
         // Exclude the CID from the checks for lost content if the peer or its daemon had a fault during the upload,
@@ -110,7 +138,10 @@ impl<'a> Workload<'a> {
     }
 
     async fn change(&mut self, via: &Endpoint) -> Option<String> {
-        let (cid, factors) = (self.pins[self.chance.below(self.pins.len())].clone(), self.factors());
+        let (cid, factors) = (
+            self.pins[self.chance.below(self.pins.len())].clone(),
+            self.factors(),
+        );
         let [from, to] = [(); 2].map(|()| &self.any_endpoint().id);
         let (method, target) = match self.chance.below(6) {
             0 => ("PATCH", format!("/pins/{cid}?name=renamed")),
@@ -122,7 +153,11 @@ impl<'a> Workload<'a> {
         self.ledger.note(
             &cid,
             is_repin,
-            format!("{method} {} through {}", target.replace(&cid, "CID"), via.id),
+            format!(
+                "{method} {} through {}",
+                target.replace(&cid, "CID"),
+                via.id
+            ),
         );
         succeeded(via.rest(method, &target)).await
     }
@@ -134,9 +169,11 @@ impl<'a> Workload<'a> {
             1 => via.rest("DELETE", &format!("/pins/{cid}")),
             _ => via.pinsvc("DELETE", &format!("/pins/{cid}")),
         };
-        self.ledger.record(&cid, Fate::Unknown, format!("unpin through {}", via.id));
+        self.ledger
+            .record(&cid, Fate::Unknown, format!("unpin through {}", via.id));
         let response = succeeded(request).await?;
-        self.ledger.record(&cid, Fate::Unpinned, "the unpin was acknowledged".into());
+        self.ledger
+            .record(&cid, Fate::Unpinned, "the unpin was acknowledged".into());
         Some(response)
     }
 }

@@ -6,8 +6,8 @@ use serde_json::json;
 use test_support::{Peer, cid};
 
 use super::{
-    address_at, finish_within, is_connected, lab_with_lan, lan_host, poll_until, start_cluster, try_get,
-    try_send, wait_until, wait_until_connected,
+    address_at, finish_within, is_connected, lab_with_lan, lan_host, poll_until, start_cluster,
+    try_get, try_send, wait_until, wait_until_connected,
 };
 
 /// Time in which a peer must be a full member again, including its start. The aim is half of this.
@@ -15,10 +15,19 @@ const RETURN_LIMIT: Duration = Duration::from_secs(30);
 
 /// Pins the `n`th test CID through `writer`, and waits until all peers have it in their pinsets.
 async fn replicate_pin(writer: &Peer, n: usize, peers: &[Peer]) {
-    let pin = || writer.client("rest").post(format!("http://peer/pins/{}", cid(n)));
+    let pin = || {
+        writer
+            .client("rest")
+            .post(format!("http://peer/pins/{}", cid(n)))
+    };
     poll_until(async || try_send(pin()).await.is_some()).await;
     for peer in peers {
-        poll_until(async || try_get(peer, &format!("/allocations/{}", cid(n))).await.is_some()).await;
+        poll_until(async || {
+            try_get(peer, &format!("/allocations/{}", cid(n)))
+                .await
+                .is_some()
+        })
+        .await;
     }
 }
 
@@ -41,7 +50,13 @@ async fn vanish_and_return(consensus: &str) {
         replicate_pin(&peers[0], 0, &peers).await;
         replicate_pin(&peers[2], 1, &peers).await;
     };
-    finish_within(RETURN_LIMIT, "the peer is reachable, receives pins and writes pins", &peers, rejoin).await;
+    finish_within(
+        RETURN_LIMIT,
+        "the peer is reachable, receives pins and writes pins",
+        &peers,
+        rejoin,
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +109,10 @@ async fn peer_joins_by_a_name_that_resolves_only_after_its_start() {
     let first = format!("/dns4/cluster-0.test/tcp/9096/p2p/{}", peers[0].id());
     start_cluster(&mut peers, &first).await;
     let failure = format!("bootstrap to {first} failed");
-    wait_until("the first attempt fails", &peers, async || peers[1].log().contains(&failure)).await;
+    wait_until("the first attempt fails", &peers, async || {
+        peers[1].log().contains(&failure)
+    })
+    .await;
 
     lab.set_names(&[("cluster-0.test", "10.1.0.1")]);
     wait_until_connected(&peers).await;

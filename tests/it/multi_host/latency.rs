@@ -35,7 +35,11 @@ struct InFlight {
 }
 
 /// Copies one direction of a connection, with a delay.
-async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, in_flight: &watch::Sender<InFlight>) {
+async fn forward(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    in_flight: &watch::Sender<InFlight>,
+) {
     // The sender's flow control keeps this queue far below its capacity.
     let (queue, mut queued) = mpsc::channel::<(Instant, Vec<u8>)>(1 << 16);
     let receive = async move {
@@ -46,7 +50,11 @@ async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, in_flight: &wa
                 bytes.total += n_bytes;
                 bytes.peak = bytes.peak.max(bytes.current);
             });
-            if queue.send((Instant::now() + ONE_WAY_DELAY, buffer[..n_bytes].to_vec())).await.is_err() {
+            if queue
+                .send((Instant::now() + ONE_WAY_DELAY, buffer[..n_bytes].to_vec()))
+                .await
+                .is_err()
+            {
                 return;
             }
         }
@@ -57,8 +65,11 @@ async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, in_flight: &wa
             tokio::time::sleep_until(due).await;
             if (n_delivered..n_delivered + chunk.len()).contains(&PAUSE_AFTER) {
                 let mut changes = in_flight.subscribe();
-                let _ = tokio::time::timeout(MAX_PAUSE, changes.wait_for(|bytes| bytes.peak > GROWN_WINDOW))
-                    .await;
+                let _ = tokio::time::timeout(
+                    MAX_PAUSE,
+                    changes.wait_for(|bytes| bytes.peak > GROWN_WINDOW),
+                )
+                .await;
             }
             n_delivered += chunk.len();
             in_flight.send_modify(|bytes| bytes.current -= chunk.len());
@@ -74,7 +85,9 @@ async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, in_flight: &wa
 async fn run_proxy(listener: TcpListener, port: u16, in_flight: Arc<watch::Sender<InFlight>>) {
     let mut directions = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
-        let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await else { continue };
+        let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await else {
+            continue;
+        };
         let [(from_client, to_client), (from_server, to_server)] = [client, server].map(|socket| {
             socket.set_nodelay(true).unwrap();
             socket.into_split()
@@ -89,12 +102,18 @@ async fn run_proxy(listener: TcpListener, port: u16, in_flight: Arc<watch::Sende
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_window_grows_during_an_upload_to_a_distant_peer() {
     let in_flight = Arc::new(watch::Sender::new(InFlight::default()));
-    let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
+    let daemons = [
+        FakeKubo::start().await.unwrap(),
+        FakeKubo::start().await.unwrap(),
+    ];
     let (mut proxies, mut peers, mut addresses) = (JoinSet::new(), Vec::new(), Vec::new());
     for daemon in &daemons {
         // Each peer announces only its proxy, so that no connection bypasses the delay.
         let (listener, port) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), free_port());
-        let announced = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
+        let announced = format!(
+            "/ip4/127.0.0.1/tcp/{}",
+            listener.local_addr().unwrap().port()
+        );
         proxies.spawn(run_proxy(listener, port, Arc::clone(&in_flight)));
         let peer = Peer::init_member(daemon, SECRET, |config| {
             tolerate_stalls(config);
@@ -109,9 +128,15 @@ async fn stream_window_grows_during_an_upload_to_a_distant_peer() {
     wait_for_metrics(&peers).await;
 
     // Every chunk differs, so that none is skipped as a duplicate.
-    let content: Vec<u8> = (0..80_u8).map(|n| vec![n; 256 << 10]).collect::<Vec<_>>().concat();
+    let content: Vec<u8> = (0..80_u8)
+        .map(|n| vec![n; 256 << 10])
+        .collect::<Vec<_>>()
+        .concat();
     add(&peers[0], &only_on(&peers[1]), &content).await;
     let InFlight { peak, total, .. } = *in_flight.borrow();
-    assert!(total >= content.len(), "only {total} bytes passed through the proxies");
+    assert!(
+        total >= content.len(),
+        "only {total} bytes passed through the proxies"
+    );
     assert!(peak > GROWN_WINDOW, "at most {peak} bytes were in flight");
 }

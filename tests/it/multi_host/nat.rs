@@ -10,7 +10,8 @@ use super::{
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_with_published_ports_reach_each_other_and_share_files() {
     let Some(lab) = lab_with_lan() else { return };
-    let container = |n: u8| lab.host_behind_nat("lan", &format!("192.168.50.{n}/24"), &[9096, 4001]);
+    let container =
+        |n: u8| lab.host_behind_nat("lan", &format!("192.168.50.{n}/24"), &[9096, 4001]);
     let mut peers = [1, 2, 3].map(|n| Peer::init_on(&container(n), "crdt"));
     let first = address_at("192.168.50.1", &peers[0]);
     start_cluster(&mut peers, &first).await;
@@ -19,7 +20,12 @@ async fn containers_with_published_ports_reach_each_other_and_share_files() {
     // The second and third peer were never given each other's addresses, and only the second node stores the file.
     wait_for_metrics(&peers[1..]).await;
     let content = "from one container to another";
-    let cid = add(&peers[1], &format!("local=true&{}", only_on(&peers[1])), content.as_bytes()).await;
+    let cid = add(
+        &peers[1],
+        &format!("local=true&{}", only_on(&peers[1])),
+        content.as_bytes(),
+    )
+    .await;
     let opens = async || try_cat(&peers[2], &cid).await.as_deref() == Some(content);
     wait_until("the file opens in another container", &peers, opens).await;
 }

@@ -6,11 +6,15 @@ use test_support::eventually;
 use super::{Daemon, lab};
 
 async fn wait_for_public_addrs(node: &Daemon, ip: &str) {
-    let expected = [format!("/ip4/{ip}/tcp/4001"), format!("/ip4/{ip}/udp/4001/quic-v1")];
+    let expected = [
+        format!("/ip4/{ip}/tcp/4001"),
+        format!("/ip4/{ip}/udp/4001/quic-v1"),
+    ];
     let has_them = async || {
         let addrs = node.run(&["swarm", "addrs", "local"]).await;
-        let public =
-            addrs.lines().filter(|addr| addr.starts_with("/ip4/11.") && !addr.contains("p2p-circuit"));
+        let public = addrs
+            .lines()
+            .filter(|addr| addr.starts_with("/ip4/11.") && !addr.contains("p2p-circuit"));
         public.eq(&expected)
     };
     eventually("the node announces both transports", has_them)
@@ -30,7 +34,9 @@ async fn forwarded_port_is_announced_for_each_transport_and_follows_a_new_public
 
     home.renumber_router("11.9.0.1/8");
     let rejoins = async || {
-        let _ = node.try_run(&["swarm", "connect", &server.addr().await]).await;
+        let _ = node
+            .try_run(&["swarm", "connect", &server.addr().await])
+            .await;
         node.log().contains("reach this node at /ip4/11.9.0.1/")
     };
     eventually("the new address is confirmed", rejoins)
@@ -40,7 +46,12 @@ async fn forwarded_port_is_announced_for_each_transport_and_follows_a_new_public
     let progress = node.dir.join("ipfs/provide-wan.json");
     let is_announced_again =
         async || std::fs::read_to_string(&progress).is_ok_and(|text| text.contains("11.9.0.1"));
-    eventually("a round of announcements has the new address", is_announced_again).await.unwrap();
+    eventually(
+        "a round of announcements has the new address",
+        is_announced_again,
+    )
+    .await
+    .unwrap();
 }
 
 #[tokio::test]

@@ -29,7 +29,12 @@ pub(super) struct Part {
 
 impl Part {
     pub(super) fn unnamed(content: Vec<u8>) -> Self {
-        Self { path: String::new(), content_type: FILE, metadata: "", content }
+        Self {
+            path: String::new(),
+            content_type: FILE,
+            metadata: "",
+            content,
+        }
     }
 }
 
@@ -43,7 +48,12 @@ pub(super) struct Command {
 
 impl Command {
     pub(super) fn new(path: &'static str) -> Self {
-        Self { path, query: Vec::new(), parts: Vec::new(), has_several_ancestors: false }
+        Self {
+            path,
+            query: Vec::new(),
+            parts: Vec::new(),
+            has_several_ancestors: false,
+        }
     }
 
     pub(super) fn set(&mut self, name: &'static str, value: impl ToString) {
@@ -56,18 +66,30 @@ impl Command {
     }
 
     pub(super) fn option(&self, name: &str) -> Option<&str> {
-        self.query.iter().find(|(key, _)| *key == name).map(|(_, value)| value.as_str())
+        self.query
+            .iter()
+            .find(|(key, _)| *key == name)
+            .map(|(_, value)| value.as_str())
     }
 
     fn target(&self) -> String {
-        let query =
-            Vec::from_iter(self.query.iter().map(|(name, value)| format!("{name}={}", escape(value))));
+        let query = Vec::from_iter(
+            self.query
+                .iter()
+                .map(|(name, value)| format!("{name}={}", escape(value))),
+        );
         format!("{}?{}", self.path, query.join("&"))
     }
 
     fn body(&self) -> Vec<u8> {
         let mut body = Vec::new();
-        for Part { path, content_type, metadata, content } in &self.parts {
+        for Part {
+            path,
+            content_type,
+            metadata,
+            content,
+        } in &self.parts
+        {
             let headers = format!(
                 "--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"file{metadata}\"; filename=\"{}\"\r\n\
                  Content-Type: {content_type}\r\n\r\n",
@@ -94,7 +116,13 @@ fn escape(text: &str) -> String {
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.target())?;
-        for Part { path, content_type, metadata, content } in &self.parts {
+        for Part {
+            path,
+            content_type,
+            metadata,
+            content,
+        } in &self.parts
+        {
             match *content_type {
                 DIRECTORY => write!(f, " [{path}/{metadata}]")?,
                 SYMLINK => write!(f, " [{path}{metadata} symlink]")?,
@@ -122,23 +150,47 @@ impl Output {
 
     /// Returns the JSON values at the start of the body.
     pub(super) fn values(&self) -> Vec<Value> {
-        serde_json::Deserializer::from_slice(&self.body).into_iter().map_while(Result::ok).collect()
+        serde_json::Deserializer::from_slice(&self.body)
+            .into_iter()
+            .map_while(Result::ok)
+            .collect()
     }
 
     /// Shows Kubo's output and the proxy's. Long bodies are shown from shortly before their first difference.
     pub(super) fn contrast(&self, proxy: &Self) -> String {
-        let n_equal = self.body.iter().zip(&proxy.body).take_while(|(a, b)| a == b).count();
+        let n_equal = self
+            .body
+            .iter()
+            .zip(&proxy.body)
+            .take_while(|(a, b)| a == b)
+            .count();
         let from = n_equal.saturating_sub(N_SHOWN_BYTES / 3);
-        format!("--- Kubo\n{}\n--- proxy\n{}", self.show(from), proxy.show(from))
+        format!(
+            "--- Kubo\n{}\n--- proxy\n{}",
+            self.show(from),
+            proxy.show(from)
+        )
     }
 
     fn show(&self, from: usize) -> String {
-        let Self { status, headers, body, trailer_error, broken } = self;
+        let Self {
+            status,
+            headers,
+            body,
+            trailer_error,
+            broken,
+        } = self;
         let to = body.len().min(from + N_SHOWN_BYTES);
-        let text =
-            String::from_utf8_lossy(&body[from..to]).replace(|c: char| c.is_control() && c != '\n', ".");
-        let trailer = trailer_error.as_ref().map(|error| format!("\ntrailer: {error}")).unwrap_or_default();
-        let broken = broken.as_ref().map(|cause| format!("\nbroken off: {cause}")).unwrap_or_default();
+        let text = String::from_utf8_lossy(&body[from..to])
+            .replace(|c: char| c.is_control() && c != '\n', ".");
+        let trailer = trailer_error
+            .as_ref()
+            .map(|error| format!("\ntrailer: {error}"))
+            .unwrap_or_default();
+        let broken = broken
+            .as_ref()
+            .map(|cause| format!("\nbroken off: {cause}"))
+            .unwrap_or_default();
         format!(
             "{status} {headers:?}, bytes {from}..{to} of {}\n{}{trailer}{broken}",
             body.len(),
@@ -162,19 +214,33 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     pub(super) fn of_daemon(daemon: &Kubo) -> Self {
-        let client = reqwest::Client::builder().tls_certs_only([]).no_proxy().build().unwrap();
-        Self { client, host: daemon.rpc.addr().replace("/ip4/", "").replace("/tcp/", ":") }
+        let client = reqwest::Client::builder()
+            .tls_certs_only([])
+            .no_proxy()
+            .build()
+            .unwrap();
+        Self {
+            client,
+            host: daemon.rpc.addr().replace("/ip4/", "").replace("/tcp/", ":"),
+        }
     }
 
     pub(super) fn of_proxy(peer: &Peer) -> Self {
-        Self { client: peer.client("proxy"), host: "127.0.0.1".into() }
+        Self {
+            client: peer.client("proxy"),
+            host: "127.0.0.1".into(),
+        }
     }
 
     pub(super) async fn send(&self, command: &Command, timeout: Duration) -> Output {
-        let mut request = self.client.post(format!("http://{}/api/v0/{}", self.host, command.target()));
+        let mut request =
+            self.client
+                .post(format!("http://{}/api/v0/{}", self.host, command.target()));
         if !command.parts.is_empty() {
             let content_type = format!("multipart/form-data; boundary={BOUNDARY}");
-            request = request.header("content-type", content_type).body(command.body());
+            request = request
+                .header("content-type", content_type)
+                .body(command.body());
         }
         let mut output = Output::default();
         output.broken = match tokio::time::timeout(timeout, receive(request, &mut output)).await {
@@ -187,19 +253,26 @@ impl Endpoint {
 
 async fn receive(request: reqwest::RequestBuilder, output: &mut Output) -> reqwest::Result<()> {
     let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    let (head, mut body) = http::Response::<reqwest::Body>::from(request.send().await?).into_parts();
+    let (head, mut body) =
+        http::Response::<reqwest::Body>::from(request.send().await?).into_parts();
     output.status = head.status.as_u16();
     for name in COMPARED_HEADERS {
-        output
-            .headers
-            .extend(head.headers.get_all(name).iter().map(|value| format!("{name}: {}", text(value))));
+        output.headers.extend(
+            head.headers
+                .get_all(name)
+                .iter()
+                .map(|value| format!("{name}: {}", text(value))),
+        );
     }
     while let Some(frame) = body.frame().await {
         let frame = frame?;
         if let Some(data) = frame.data_ref() {
             output.body.extend_from_slice(data);
         } else if let Some(trailers) = frame.trailers_ref() {
-            output.trailer_error = trailers.get("x-stream-error").map(text).filter(|error| !error.is_empty());
+            output.trailer_error = trailers
+                .get("x-stream-error")
+                .map(text)
+                .filter(|error| !error.is_empty());
         }
     }
     Ok(())

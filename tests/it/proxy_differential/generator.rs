@@ -63,12 +63,22 @@ impl Generator {
                 for value in output.values() {
                     let fields = [&value["Hash"], &value["Key"], &value["Cid"]["/"]];
                     if let Some(cid) = fields.into_iter().find_map(|field| field.as_str()) {
-                        remember(&mut self.chance, &mut self.known_cids, MAX_KNOWN_CIDS, cid.to_owned());
+                        remember(
+                            &mut self.chance,
+                            &mut self.known_cids,
+                            MAX_KNOWN_CIDS,
+                            cid.to_owned(),
+                        );
                     }
                 }
             }
             "dag/export" if output.is_ok() => {
-                remember(&mut self.chance, &mut self.cars, MAX_CARS, output.body.clone());
+                remember(
+                    &mut self.chance,
+                    &mut self.cars,
+                    MAX_CARS,
+                    output.body.clone(),
+                );
             }
             "repo/gc" => self.n_reads_due = N_READS_AFTER_GC,
             _ => {}
@@ -128,11 +138,23 @@ impl Generator {
             let entries = self.reference.entries(&cid).await;
             if !entries.is_empty() {
                 let (name, entry) = self.chance.pick(&entries);
-                return Target { argument: format!("/ipfs/{cid}/{name}"), cid: entry, presence };
+                return Target {
+                    argument: format!("/ipfs/{cid}/{name}"),
+                    cid: entry,
+                    presence,
+                };
             }
         }
-        let argument = if self.chance.one_in(5) { format!("/ipfs/{cid}") } else { cid.clone() };
-        Target { argument, cid, presence }
+        let argument = if self.chance.one_in(5) {
+            format!("/ipfs/{cid}")
+        } else {
+            cid.clone()
+        };
+        Target {
+            argument,
+            cid,
+            presence,
+        }
     }
 
     /// Chooses content that an earlier response named. It may have been collected since, or never been stored.
@@ -154,14 +176,21 @@ impl Generator {
 
     /// Chooses content that is usually pinned.
     async fn pinned(&mut self) -> Target {
-        let kind = self.chance.pick(&["recursive", "recursive", "recursive", "recursive", "direct"]);
+        let kind =
+            self.chance
+                .pick(&["recursive", "recursive", "recursive", "recursive", "direct"]);
         let pins = self.reference.pins(kind).await;
         if pins.is_empty() || self.chance.one_in(8) {
             return self.any().await;
         }
         let cid = self.chance.pick(&pins);
         // It is remembered so that it is also read after its pin has been removed.
-        remember(&mut self.chance, &mut self.known_cids, MAX_KNOWN_CIDS, cid.clone());
+        remember(
+            &mut self.chance,
+            &mut self.known_cids,
+            MAX_KNOWN_CIDS,
+            cid.clone(),
+        );
         self.target(cid).await
     }
 
@@ -183,8 +212,13 @@ impl Generator {
             "dag/export",
             "refs",
         ];
-        let n_possible = if target.presence == Presence::Partial { 3 } else { paths.len() };
-        let mut read = Command::new(self.chance.pick(&paths[..n_possible])).with("arg", target.argument);
+        let n_possible = if target.presence == Presence::Partial {
+            3
+        } else {
+            paths.len()
+        };
+        let mut read =
+            Command::new(self.chance.pick(&paths[..n_possible])).with("arg", target.argument);
         if target.presence == Presence::Absent {
             read.set("offline", true);
         }
@@ -215,9 +249,12 @@ impl Generator {
             return import;
         }
         for _ in 0..self.chance.pick(&[1, 1, 2]) {
-            import.parts.push(Part::unnamed(self.chance.pick(&self.cars)));
+            import
+                .parts
+                .push(Part::unnamed(self.chance.pick(&self.cars)));
         }
-        self.chance.maybe(3, &mut import, "pin-roots", &["false", "0", "true"]);
+        self.chance
+            .maybe(3, &mut import, "pin-roots", &["false", "0", "true"]);
         self.chance.flag(4, &mut import, "stats");
         self.chance.flag(10, &mut import, "silent");
         self.output_options(&mut import);
@@ -237,7 +274,9 @@ impl Generator {
                 1 if target.presence == Presence::Complete => {
                     add.with("arg", format!("/ipfs/{}/no-such-entry", target.cid))
                 }
-                _ => add.with("arg", self.chance.pick(&BAD_ARGUMENTS)).with("arg", target.argument),
+                _ => add
+                    .with("arg", self.chance.pick(&BAD_ARGUMENTS))
+                    .with("arg", target.argument),
             };
         }
         add.set("arg", target.argument);
@@ -294,13 +333,18 @@ impl Generator {
             .iter()
             .any(|pin| pin.parse::<Cid>().ok() == to.cid.parse().ok())
         {
-            return Command::new("pin/add").with("arg", to.argument).with("offline", true);
+            return Command::new("pin/add")
+                .with("arg", to.argument)
+                .with("offline", true);
         }
-        let mut update = Command::new("pin/update").with("arg", from.argument).with("arg", to.argument);
+        let mut update = Command::new("pin/update")
+            .with("arg", from.argument)
+            .with("arg", to.argument);
         if to.presence != Presence::Complete {
             update.set("timeout", SHORT_TIMEOUT);
         }
-        self.chance.maybe(3, &mut update, "unpin", &["false", "false", "true"]);
+        self.chance
+            .maybe(3, &mut update, "unpin", &["false", "false", "true"]);
         self.output_options(&mut update);
         update
     }
@@ -309,18 +353,32 @@ impl Generator {
         let mut ls = Command::new("pin/ls");
         let n_args = self.chance.pick(&[0, 0, 0, 1, 1, 2]);
         for _ in 0..n_args {
-            let target = if self.chance.one_in(3) { self.any().await } else { self.pinned().await };
+            let target = if self.chance.one_in(3) {
+                self.any().await
+            } else {
+                self.pinned().await
+            };
             ls.has_several_ancestors |= self.reference.count_ancestors(&target.cid).await > 1;
             ls.set("arg", target.argument);
         }
-        let types = ["all", "recursive", "recursive", "direct", "direct", "indirect", "indirect", "unknown"];
+        let types = [
+            "all",
+            "recursive",
+            "recursive",
+            "direct",
+            "direct",
+            "indirect",
+            "indirect",
+            "unknown",
+        ];
         match n_args {
             // If some of several arguments are indirect pins, Kubo reports the results for the wrong arguments.
             2 => ls.set("type", self.chance.pick(&["recursive", "direct"])),
             _ => self.chance.maybe(2, &mut ls, "type", &types),
         }
         self.chance.flag(2, &mut ls, "names");
-        self.chance.maybe(8, &mut ls, "name", &["docs", "old", "site", "unused"]);
+        self.chance
+            .maybe(8, &mut ls, "name", &["docs", "old", "site", "unused"]);
         self.chance.flag(3, &mut ls, "stream");
         self.chance.flag(8, &mut ls, "quiet");
         self.output_options(&mut ls);
@@ -341,8 +399,11 @@ impl Generator {
         let mut directory = "/".to_owned();
         loop {
             let entries = self.reference.mfs_entries(&directory).await;
-            let (name, is_directory) =
-                if entries.is_empty() { ("missing".to_owned(), false) } else { self.chance.pick(&entries) };
+            let (name, is_directory) = if entries.is_empty() {
+                ("missing".to_owned(), false)
+            } else {
+                self.chance.pick(&entries)
+            };
             let path = format!("{directory}{name}");
             // A change in a directory that has a modification time sets it to the current time, so CIDs would differ.
             if !is_directory
@@ -366,7 +427,9 @@ impl Generator {
         let new = self.new_mfs_path().await;
         match self.chance.below(12) {
             0..2 => {
-                let path = self.chance.pick(&[new.clone(), new.clone(), format!("{new}/below"), old]);
+                let path =
+                    self.chance
+                        .pick(&[new.clone(), new.clone(), format!("{new}/below"), old]);
                 let mut mkdir = Command::new("files/mkdir").with("arg", path);
                 self.chance.flag(2, &mut mkdir, "parents");
                 self.chance.maybe(5, &mut mkdir, "cid-version", &["1"]);
@@ -375,9 +438,14 @@ impl Generator {
             2..5 => {
                 // If a file has a modification time, a write sets it to the current time, and the CIDs would differ.
                 let has_time = self.reference.stat(&old).await.get("Mtime").is_some();
-                let path = if has_time || self.chance.one_in(2) { new } else { old };
-                let mut write =
-                    Command::new("files/write").with("arg", path).with("create", !self.chance.one_in(8));
+                let path = if has_time || self.chance.one_in(2) {
+                    new
+                } else {
+                    old
+                };
+                let mut write = Command::new("files/write")
+                    .with("arg", path)
+                    .with("create", !self.chance.one_in(8));
                 write.parts.push(Part::unnamed(self.chance.content()));
                 self.chance.flag(3, &mut write, "truncate");
                 self.chance.maybe(5, &mut write, "offset", &["3"]);
@@ -389,10 +457,14 @@ impl Generator {
                     Some(target) if !self.chance.one_in(4) => format!("/ipfs/{}", target.cid),
                     _ => old,
                 };
-                if self.reference.stat(&source).await["CumulativeSize"].as_u64() > Some(MAX_COPIED_BYTES) {
+                if self.reference.stat(&source).await["CumulativeSize"].as_u64()
+                    > Some(MAX_COPIED_BYTES)
+                {
                     return Command::new("files/stat").with("arg", source);
                 }
-                Command::new("files/cp").with("arg", source).with("arg", new)
+                Command::new("files/cp")
+                    .with("arg", source)
+                    .with("arg", new)
             }
             9 if !new.starts_with(&format!("{old}/")) => {
                 Command::new("files/mv").with("arg", old).with("arg", new)
@@ -400,9 +472,16 @@ impl Generator {
             _ => {
                 // It is remembered so that a later read checks whether it was collected.
                 if let Some(cid) = self.reference.stat(&old).await["Hash"].as_str() {
-                    remember(&mut self.chance, &mut self.known_cids, MAX_KNOWN_CIDS, cid.to_owned());
+                    remember(
+                        &mut self.chance,
+                        &mut self.known_cids,
+                        MAX_KNOWN_CIDS,
+                        cid.to_owned(),
+                    );
                 }
-                Command::new("files/rm").with("arg", old).with("recursive", !self.chance.one_in(5))
+                Command::new("files/rm")
+                    .with("arg", old)
+                    .with("recursive", !self.chance.one_in(5))
             }
         }
     }
@@ -412,7 +491,9 @@ impl Generator {
         match self.chance.below(5) {
             0 => Command::new("files/stat").with("arg", directory),
             1 => Command::new("files/stat").with("arg", path),
-            2 => Command::new("files/ls").with("arg", directory).with("long", self.chance.one_in(2)),
+            2 => Command::new("files/ls")
+                .with("arg", directory)
+                .with("long", self.chance.one_in(2)),
             _ => Command::new("files/read").with("arg", path),
         }
     }

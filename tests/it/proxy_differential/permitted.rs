@@ -18,16 +18,22 @@ pub(super) fn normalize(command: &Command, mut output: Output) -> Output {
     match command.path {
         // The blocks that garbage collection removes. A cluster has several replicas of a block, and cached copies.
         // The reads that follow check what is left.
-        "repo/gc" => drop_lines(body, |line| line.get("Key").is_some() && line.get("Error").is_none()),
+        "repo/gc" => drop_lines(body, |line| {
+            line.get("Key").is_some() && line.get("Error").is_none()
+        }),
         // Progress lines. Their number and position depend on timing and on buffer sizes.
-        "add" if has("progress") => {
-            drop_lines(body, |line| line.get("Name").is_some() && line.get("Hash").is_none())
+        "add" if has("progress") => drop_lines(body, |line| {
+            line.get("Name").is_some() && line.get("Hash").is_none()
+        }),
+        "pin/add" if has("progress") => {
+            drop_lines(body, |line| line.is_object() && line["Pins"].is_null())
         }
-        "pin/add" if has("progress") => drop_lines(body, |line| line.is_object() && line["Pins"].is_null()),
         // The pin after "indirect through", if several pins contain the block. Kubo names the first that it finds.
         "pin/ls" if command.has_several_ancestors => {
             let ancestor = regex::bytes::Regex::new("indirect through [[:alnum:]]+").unwrap();
-            *body = ancestor.replace_all(body, &b"indirect through a pin"[..]).into_owned();
+            *body = ancestor
+                .replace_all(body, &b"indirect through a pin"[..])
+                .into_owned();
         }
         // The time of an archive entry that has none of its own, for which Kubo uses the current time, and the order
         // of the entries, because Kubo reads sharded directories concurrently.
@@ -54,24 +60,34 @@ fn lines(body: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 fn drop_lines(body: &mut Vec<u8>, is_dropped: impl Fn(&Value) -> bool) {
-    let is_kept = |line: &&[u8]| !serde_json::from_slice::<Value>(line).is_ok_and(|line| is_dropped(&line));
+    let is_kept =
+        |line: &&[u8]| !serde_json::from_slice::<Value>(line).is_ok_and(|line| is_dropped(&line));
     *body = Vec::from_iter(lines(body).filter(is_kept)).concat();
 }
 
 /// Rewrites a tar archive as its sorted entries, followed by the bytes after the last entry.
 fn list_archive(mut archive: &[u8]) -> Vec<u8> {
-    let text = |field: &[u8]| String::from_utf8_lossy(field).trim_matches(['\0', ' ']).to_owned();
+    let text = |field: &[u8]| {
+        String::from_utf8_lossy(field)
+            .trim_matches(['\0', ' '])
+            .to_owned()
+    };
     let mut entries = Vec::new();
     while let Some((header, rest)) = archive.split_at_checked(512) {
-        let Ok(size) = usize::from_str_radix(&text(&header[124..136]), 8) else { break };
-        let Some((content, rest)) = rest.split_at_checked(size.next_multiple_of(512)) else { break };
+        let Ok(size) = usize::from_str_radix(&text(&header[124..136]), 8) else {
+            break;
+        };
+        let Some((content, rest)) = rest.split_at_checked(size.next_multiple_of(512)) else {
+            break;
+        };
         archive = rest;
         // An extended header holds the fraction of a second of the next entry's time.
         if header[156] != b'x' {
             let time = u64::from_str_radix(&text(&header[136..148]), 8)
                 .ok()
                 .filter(|time| *time < LATEST_GIVEN_TIME);
-            let [name, mode, kind_and_link] = [0..100, 100..108, 156..257].map(|field| text(&header[field]));
+            let [name, mode, kind_and_link] =
+                [0..100, 100..108, 156..257].map(|field| text(&header[field]));
             let line = format!("{name} {mode} {kind_and_link} {time:?} {size}\n");
             entries.push([line.as_bytes(), &content[..size], b"\n"].concat());
         }

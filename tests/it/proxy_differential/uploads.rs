@@ -49,16 +49,28 @@ impl Choices for Chance {
     fn content(&mut self) -> Vec<u8> {
         if self.one_in(6) {
             return self
-                .pick(&["", "hello\n", "shared between several uploads, and too long to be inlined\n"])
+                .pick(&[
+                    "",
+                    "hello\n",
+                    "shared between several uploads, and too long to be inlined\n",
+                ])
                 .into();
         }
         let longest = self.pick(&[20, 300, 2000]);
-        (0..=self.below(longest)).map(|_| self.pick(b"abcdefghijklmnopqrstuvwxyz \n")).collect()
+        (0..=self.below(longest))
+            .map(|_| self.pick(b"abcdefghijklmnopqrstuvwxyz \n"))
+            .collect()
     }
 }
 
 /// Appends a file, or a directory with up to `depth` levels.
-fn push_tree(chance: &mut Chance, parts: &mut Vec<Part>, path: String, depth: usize, has_metadata: bool) {
+fn push_tree(
+    chance: &mut Chance,
+    parts: &mut Vec<Part>,
+    path: String,
+    depth: usize,
+    has_metadata: bool,
+) {
     // Kubo reads a mode without a time as the time zero, which `files/stat` hides and a later write updates.
     let choices = [
         "",
@@ -66,17 +78,31 @@ fn push_tree(chance: &mut Chance, parts: &mut Vec<Part>, path: String, depth: us
         "?mtime=1000000000",
         "?mode=0755&mtime=1200000000&mtime-nsecs=500",
     ];
-    let metadata = if has_metadata { chance.pick(&choices) } else { "" };
+    let metadata = if has_metadata {
+        chance.pick(&choices)
+    } else {
+        ""
+    };
     if depth == 0 {
         let (content_type, content) = if path.contains('/') && chance.one_in(12) {
             (SYMLINK, b"../target".to_vec())
         } else {
             (FILE, chance.content())
         };
-        parts.push(Part { path, content_type, metadata, content });
+        parts.push(Part {
+            path,
+            content_type,
+            metadata,
+            content,
+        });
         return;
     }
-    parts.push(Part { path: path.clone(), content_type: DIRECTORY, metadata, content: Vec::new() });
+    parts.push(Part {
+        path: path.clone(),
+        content_type: DIRECTORY,
+        metadata,
+        content: Vec::new(),
+    });
     for name in ["a", "b.txt", "c d", "é"] {
         if chance.one_in(2) {
             let depth = if chance.one_in(3) { depth - 1 } else { 0 };
@@ -89,15 +115,29 @@ fn push_tree(chance: &mut Chance, parts: &mut Vec<Part>, path: String, depth: us
 pub(super) fn add(chance: &mut Chance, to_files: Option<String>) -> Command {
     let mut add = Command::new("add");
     let has_metadata = chance.one_in(8);
-    let names: &[&str] = if to_files.is_none() && chance.one_in(6) { &["one", "two"] } else { &["one"] };
+    let names: &[&str] = if to_files.is_none() && chance.one_in(6) {
+        &["one", "two"]
+    } else {
+        &["one"]
+    };
     if to_files.is_none() && chance.one_in(8) {
         add.parts.push(Part::unnamed(chance.content()));
     } else {
         for name in names {
             let depth = chance.pick(&[0, 0, 1, 2]);
-            push_tree(chance, &mut add.parts, (*name).to_owned(), depth, has_metadata);
+            push_tree(
+                chance,
+                &mut add.parts,
+                (*name).to_owned(),
+                depth,
+                has_metadata,
+            );
         }
-        chance.flag(if to_files.is_some() { 20 } else { 5 }, &mut add, "wrap-with-directory");
+        chance.flag(
+            if to_files.is_some() { 20 } else { 5 },
+            &mut add,
+            "wrap-with-directory",
+        );
     }
     if let Some(path) = to_files {
         add.set("to-files", path);
@@ -115,7 +155,12 @@ pub(super) fn add(chance: &mut Chance, to_files: Option<String>) -> Command {
     chance.maybe(3, &mut add, "cid-version", &["1", "1", "0"]);
     chance.maybe(5, &mut add, "raw-leaves", &["true", "false"]);
     chance.maybe(14, &mut add, "hash", &["sha2-512", "blake2b-256", "blake3"]);
-    chance.maybe(3, &mut add, "chunker", &["size-256", "size-500", "rabin-128-256-512"]);
+    chance.maybe(
+        3,
+        &mut add,
+        "chunker",
+        &["size-256", "size-500", "rabin-128-256-512"],
+    );
     chance.flag(10, &mut add, "trickle");
     chance.maybe(16, &mut add, "mode", &["420", "493"]);
     if chance.one_in(16) {
@@ -146,8 +191,11 @@ pub(super) fn block_put(chance: &mut Chance) -> Command {
         put.set("cid-codec", "dag-json");
     }
     for _ in 0..chance.pick(&[1, 1, 1, 2]) {
-        let content =
-            if is_json { format!("{{\"n\":{}}}", chance.below(1000)).into() } else { chance.content() };
+        let content = if is_json {
+            format!("{{\"n\":{}}}", chance.below(1000)).into()
+        } else {
+            chance.content()
+        };
         put.parts.push(Part::unnamed(content));
     }
     chance.pin_spelling(&mut put);

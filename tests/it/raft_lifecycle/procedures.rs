@@ -9,7 +9,11 @@ async fn back_up_and_stop(cluster: &mut Deployment) -> String {
     let file = cluster.peer(0).path("pins.backup").display().to_string();
     let host = format!("/unix{}", cluster.peer(0).path("rest").display());
     let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
-    let output = ctl.args(["--host", &host, "backup", &file]).output().await.unwrap();
+    let output = ctl
+        .args(["--host", &host, "backup", &file])
+        .output()
+        .await
+        .unwrap();
     assert!(output.status.success(), "{output:?}");
     let in_backup = cluster.acknowledged.clone();
     assert!(cluster.pin(0).await);
@@ -38,7 +42,9 @@ async fn restore(style: Style, importer: usize) {
     for n in ALL.into_iter().filter(|n| *n != importer) {
         cluster.state(n, &["cleanup", "--force"]);
     }
-    ALL.into_iter().filter(|n| *n != importer).for_each(|n| cluster.spawn(n));
+    ALL.into_iter()
+        .filter(|n| *n != importer)
+        .for_each(|n| cluster.spawn(n));
     eventually("a cleaned peer waits", async || {
         !cluster.peer(0).logged("waiting for other peers").is_empty()
     })
@@ -77,11 +83,20 @@ async fn backup_is_restored_on_new_machines_through_a_peer_with_bootstrap() {
     .unwrap();
     cluster.spawn(0);
     let is_decided = async || cluster.has_voters(0, &[0, 2]).await || !cluster.peer(2).is_running();
-    eventually("the first peer joins the import, or the import stops", is_decided).await.unwrap();
+    eventually(
+        "the first peer joins the import, or the import stops",
+        is_decided,
+    )
+    .await
+    .unwrap();
     if !cluster.peer(2).is_running() {
         // On an overloaded machine, the first peer can found a new cluster before the others contact it. The imported
         // pinset must not be discarded in that case.
-        assert!(!cluster.peer(2).path("raft.old.0").exists(), "{}", cluster.members.logs());
+        assert!(
+            !cluster.peer(2).path("raft.old.0").exists(),
+            "{}",
+            cluster.members.logs()
+        );
         return;
     }
     cluster.heal(&ALL).await;
@@ -90,12 +105,17 @@ async fn backup_is_restored_on_new_machines_through_a_peer_with_bootstrap() {
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_is_restored_on_the_last_peer_with_leave_on_shutdown() {
     let mut cluster = Deployment::init(Style::Bootstrap).await;
-    cluster.lines.iter_mut().for_each(|line| line.push("--leave".to_owned()));
+    cluster
+        .lines
+        .iter_mut()
+        .for_each(|line| line.push("--leave".to_owned()));
     cluster.heal(&ALL).await;
     let n_in_backup = cluster.n_pins;
     let file = back_up_and_stop(&mut cluster).await;
     cluster.state(2, &["import", "--force", &file]);
-    [0, 1].into_iter().for_each(|n| cluster.state(n, &["cleanup", "--force"]));
+    [0, 1]
+        .into_iter()
+        .for_each(|n| cluster.state(n, &["cleanup", "--force"]));
     cluster.heal(&ALL).await;
     assert_later_pin_is_absent(&mut cluster, n_in_backup).await;
 }
@@ -107,9 +127,18 @@ async fn pins_can_be_exported_from_a_raft_backup_directory() {
     cluster.stop(&[0]).await;
     cluster.state(0, &["cleanup", "--force"]);
     let mut export = service(&cluster.peer(0).path(""), &["state", "export"]);
-    let output = export.env("CLUSTER_RAFT_DATAFOLDER", cluster.peer(0).path("raft.old.0")).output().unwrap();
+    let output = export
+        .env(
+            "CLUSTER_RAFT_DATAFOLDER",
+            cluster.peer(0).path("raft.old.0"),
+        )
+        .output()
+        .unwrap();
     let pins = String::from_utf8_lossy(&output.stdout);
-    assert!(cluster.acknowledged.iter().all(|cid| pins.contains(cid)), "{output:?}");
+    assert!(
+        cluster.acknowledged.iter().all(|cid| pins.contains(cid)),
+        "{output:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,14 +148,20 @@ async fn import_on_one_member_is_rejected_and_import_on_all_works() {
     let file = back_up_and_stop(&mut cluster).await;
     cluster.state(0, &["import", "--force", &file]);
     [1, 2].into_iter().for_each(|n| cluster.spawn(n));
-    eventually("the old cluster runs", async || cluster.has_voters(1, &ALL).await).await.unwrap();
+    eventually("the old cluster runs", async || {
+        cluster.has_voters(1, &ALL).await
+    })
+    .await
+    .unwrap();
     let refusal = cluster.refusal(0).await;
     assert!(
         refusal.contains("belongs to another Raft cluster") && refusal.contains("state cleanup"),
         "{refusal}"
     );
     cluster.stop(&ALL).await;
-    [1, 2].into_iter().for_each(|n| cluster.state(n, &["import", "--force", &file]));
+    [1, 2]
+        .into_iter()
+        .for_each(|n| cluster.state(n, &["import", "--force", &file]));
     cluster.heal(&ALL).await;
     assert_later_pin_is_absent(&mut cluster, n_in_backup).await;
 }
@@ -153,10 +188,18 @@ async fn last_member_continues_after_quorum_is_lost() {
 async fn empty_cluster_starts_after_cleanup_of_all_peers() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     cluster.stop(&ALL).await;
-    ALL.into_iter().for_each(|n| cluster.state(n, &["cleanup", "--force"]));
+    ALL.into_iter()
+        .for_each(|n| cluster.state(n, &["cleanup", "--force"]));
     let old_pins = std::mem::take(&mut cluster.acknowledged);
     cluster.heal(&ALL).await;
-    assert!(cluster.peer(1).pins().await.keys().all(|cid| !old_pins.contains(cid)));
+    assert!(
+        cluster
+            .peer(1)
+            .pins()
+            .await
+            .keys()
+            .all(|cid| !old_pins.contains(cid))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,7 +212,11 @@ async fn directory_of_an_earlier_incarnation_is_moved_to_a_backup() {
     cluster.stop(&[1]).await;
     copy_directory(&copy, &directory);
     cluster.heal(&ALL).await;
-    assert!(cluster.peer(1).path("raft.old.0").exists(), "{}", cluster.peer(1).log());
+    assert!(
+        cluster.peer(1).path("raft.old.0").exists(),
+        "{}",
+        cluster.peer(1).log()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,12 +226,19 @@ async fn restored_member_cannot_help_elect_a_member_that_lacks_its_pins() {
     cluster.stop(&[1, 2]).await;
     copy_directory(&directory, &copy);
     cluster.spawn(1);
-    eventually("the first two members take a pin", async || cluster.pin(0).await).await.unwrap();
+    eventually("the first two members take a pin", async || {
+        cluster.pin(0).await
+    })
+    .await
+    .unwrap();
     cluster.stop(&ALL).await;
     copy_directory(&copy, &directory);
     cluster.spawn(2);
     let refusal = cluster.refusal(1).await;
-    assert!(refusal.contains("older copy") && refusal.contains(&cluster.members.ids[0]), "{refusal}");
+    assert!(
+        refusal.contains("older copy") && refusal.contains(&cluster.members.ids[0]),
+        "{refusal}"
+    );
     cluster.heal(&ALL).await;
 }
 
@@ -193,11 +247,15 @@ async fn copies_of_all_directories_are_restored_together() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     cluster.stop(&ALL).await;
     let paths = ALL.map(|n| ["raft", "raft-copy"].map(|name| cluster.peer(n).path(name)));
-    paths.iter().for_each(|[directory, copy]| copy_directory(directory, copy));
+    paths
+        .iter()
+        .for_each(|[directory, copy]| copy_directory(directory, copy));
     let in_copies = cluster.acknowledged.clone();
     cluster.heal(&ALL).await;
     cluster.stop(&ALL).await;
-    paths.iter().for_each(|[directory, copy]| copy_directory(copy, directory));
+    paths
+        .iter()
+        .for_each(|[directory, copy]| copy_directory(copy, directory));
     cluster.acknowledged = in_copies;
     cluster.heal(&ALL).await;
 }
@@ -207,13 +265,25 @@ async fn peer_with_a_duplicate_identity_and_no_bootstrap_stops() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     let member = (cluster.members.wait_for_leader().await + 1) % ALL.len();
     let mut twin = Peer::init_raft(&cluster.members.daemons[0], SECRET, |_| {});
-    std::fs::copy(cluster.peer(member).path("identity.json"), twin.path("identity.json")).unwrap();
-    let others: Vec<String> =
-        ALL.into_iter().filter(|n| *n != member).map(|n| cluster.peer(n).addr()).collect();
+    std::fs::copy(
+        cluster.peer(member).path("identity.json"),
+        twin.path("identity.json"),
+    )
+    .unwrap();
+    let others: Vec<String> = ALL
+        .into_iter()
+        .filter(|n| *n != member)
+        .map(|n| cluster.peer(n).addr())
+        .collect();
     std::fs::write(twin.path("peerstore"), others.join("\n")).unwrap();
     twin.spawn(&[]);
     assert_eq!(twin.wait_for_exit().await.code(), Some(1), "{}", twin.log());
-    assert_eq!(twin.logged("the same identity.json").len(), 1, "{}", twin.log());
+    assert_eq!(
+        twin.logged("the same identity.json").len(),
+        1,
+        "{}",
+        twin.log()
+    );
     cluster.heal(&ALL).await;
     assert!(!cluster.peer(member).path("raft.old.0").exists());
 
@@ -221,9 +291,16 @@ async fn peer_with_a_duplicate_identity_and_no_bootstrap_stops() {
     // member.
     let fresh = Peer::init_raft(&cluster.members.daemons[0], SECRET, |_| {});
     std::fs::copy(fresh.path("identity.json"), twin.path("identity.json")).unwrap();
-    assert!(twin.service(&["state", "cleanup", "--force"]).status.success());
-    twin.start_with(&["--bootstrap", suggested_address(&twin.log()).unwrap()]).await;
-    eventually("the peer has the pinset", async || twin.pins().await.len() >= cluster.acknowledged.len())
-        .await
-        .unwrap();
+    assert!(
+        twin.service(&["state", "cleanup", "--force"])
+            .status
+            .success()
+    );
+    twin.start_with(&["--bootstrap", suggested_address(&twin.log()).unwrap()])
+        .await;
+    eventually("the peer has the pinset", async || {
+        twin.pins().await.len() >= cluster.acknowledged.len()
+    })
+    .await
+    .unwrap();
 }

@@ -59,9 +59,12 @@ async fn readmit(deployment: &mut Deployment, n: usize) {
         return;
     }
     let refusal = deployment.refusal(n).await;
-    let address = suggested_address(&refusal).unwrap_or_else(|| panic!("no command in {refusal:?}"));
-    let usual =
-        std::mem::replace(&mut deployment.lines[n], vec!["--bootstrap".to_owned(), address.to_owned()]);
+    let address =
+        suggested_address(&refusal).unwrap_or_else(|| panic!("no command in {refusal:?}"));
+    let usual = std::mem::replace(
+        &mut deployment.lines[n],
+        vec!["--bootstrap".to_owned(), address.to_owned()],
+    );
     deployment.heal(&ALL).await;
     deployment.lines[n] = usual;
 }
@@ -110,15 +113,24 @@ async fn run(style: Style, default_seed: u64) {
     deployment.heal(&ALL).await;
     for n in ALL {
         deployment.stop(&[n]).await;
-        copy_directory(&deployment.peer(n).path("raft"), &deployment.peer(n).path("raft-copy"));
+        copy_directory(
+            &deployment.peer(n).path("raft"),
+            &deployment.peer(n).path("raft-copy"),
+        );
     }
     deployment.heal(&ALL).await;
 
     let (acknowledged, is_over) = (RefCell::new(BTreeSet::<String>::new()), Cell::new(false));
     let clients = ALL.map(|n| (n, deployment.peer(n).client("rest")));
     let writers = clients.iter().map(async |(n, client)| {
-        for cid in (1..).map(|i| cid(1_000_000 * (n + 1) + i)).take_while(|_| !is_over.get()) {
-            if send(client, "POST", &format!("/pins/{cid}")).await.is_ok_and(|reply| reply.status == 200) {
+        for cid in (1..)
+            .map(|i| cid(1_000_000 * (n + 1) + i))
+            .take_while(|_| !is_over.get())
+        {
+            if send(client, "POST", &format!("/pins/{cid}"))
+                .await
+                .is_ok_and(|reply| reply.status == 200)
+            {
                 acknowledged.borrow_mut().insert(cid.to_string());
             }
             sleep(Duration::from_millis(200)).await;
@@ -143,11 +155,20 @@ async fn run(style: Style, default_seed: u64) {
     deployment.heal(&ALL).await;
 
     let logs = deployment.members.logs();
-    let announced = logs.lines().filter_map(|line| line.split_once("\tthis peer belongs to cluster "));
+    let announced = logs
+        .lines()
+        .filter_map(|line| line.split_once("\tthis peer belongs to cluster "));
     let clusters: BTreeSet<&str> = announced.map(|(_, id)| id).collect();
-    assert_eq!(clusters.len(), 1, "there was never a second cluster: {clusters:?}\n{logs}");
+    assert_eq!(
+        clusters.len(),
+        1,
+        "there was never a second cluster: {clusters:?}\n{logs}"
+    );
     assert!(!logs.contains("panicked"), "{logs}");
-    eprintln!("seed {seed}, {style:?}: {} pins acknowledged", deployment.acknowledged.len());
+    eprintln!(
+        "seed {seed}, {style:?}: {} pins acknowledged",
+        deployment.acknowledged.len()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

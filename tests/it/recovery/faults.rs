@@ -19,22 +19,37 @@ fn fault_library(directory: &Path) -> PathBuf {
     let (source, library) = (directory.join("faults.c"), directory.join("faults.so"));
     fs::write(&source, include_str!("faults.c")).unwrap();
     let mut cc = Command::new("cc");
-    succeeded(cc.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).arg("-ldl").output().unwrap());
+    succeeded(
+        cc.args(["-shared", "-fPIC", "-o"])
+            .arg(&library)
+            .arg(source)
+            .arg("-ldl")
+            .output()
+            .unwrap(),
+    );
     library
 }
 
 /// Returns the names of the pins in a backup directory.
 fn pins_in_backup(peer: &Peer, backup: &str) -> Vec<String> {
     let mut export = service(&peer.path(""), &["state", "export"]);
-    export.envs(["CLUSTER_RAFT_DATAFOLDER", "CLUSTER_LMDB_FOLDER"].map(|name| (name, peer.path(backup))));
+    export.envs(
+        ["CLUSTER_RAFT_DATAFOLDER", "CLUSTER_LMDB_FOLDER"].map(|name| (name, peer.path(backup))),
+    );
     names(&succeeded(export.output().unwrap()))
 }
 
 #[tokio::test]
 async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
-    let (daemon, directory) = (FakeKubo::start().await.unwrap(), tempfile::tempdir().unwrap());
+    let (daemon, directory) = (
+        FakeKubo::start().await.unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     let library = fault_library(directory.path());
-    for (mode, is_import) in MODES.into_iter().flat_map(|mode| [(mode, true), (mode, false)]) {
+    for (mode, is_import) in MODES
+        .into_iter()
+        .flat_map(|mode| [(mode, true), (mode, false)])
+    {
         let peer = peer_of(mode, &daemon, |config| {
             if mode == "raft" {
                 config["consensus"]["raft"]["backups_rotate"] = 2.into();
@@ -42,15 +57,21 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
         });
         let file = pins_file(&peer, "new", 1);
         let (args, new) = match is_import {
-            true => (vec!["state", "import", "-f", &file], vec!["new 0".to_owned()]),
+            true => (
+                vec!["state", "import", "-f", &file],
+                vec!["new 0".to_owned()],
+            ),
             false => (vec!["state", "cleanup", "-f"], vec![]),
         };
         let (mut n_old, mut n_new) = (0, 0);
         for step in 1.. {
             let old = import(&peer, &format!("old{step}"), 1);
             let mut command = service(&peer.path(""), &args);
-            let output =
-                command.env("LD_PRELOAD", &library).env("FAULT_KILL_AT", step.to_string()).output().unwrap();
+            let output = command
+                .env("LD_PRELOAD", &library)
+                .env("FAULT_KILL_AT", step.to_string())
+                .output()
+                .unwrap();
             let (after, is_killed) = (exported(&peer), output.status.signal().is_some());
             if is_killed && after == old {
                 n_old += 1;
@@ -58,7 +79,11 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
             }
             assert_eq!(after, new, "{mode} {args:?}, step {step}");
             if mode == "raft" || is_import {
-                assert_eq!(pins_in_backup(&peer, &format!("{mode}.old.0")), old, "{args:?}, step {step}");
+                assert_eq!(
+                    pins_in_backup(&peer, &format!("{mode}.old.0")),
+                    old,
+                    "{args:?}, step {step}"
+                );
             }
             if !is_killed {
                 succeeded(output);
@@ -66,13 +91,19 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
             }
             n_new += 1;
         }
-        assert!(n_old > 0 && n_new > 0, "{mode} {args:?}: {n_old} kills before the commit, {n_new} after it");
+        assert!(
+            n_old > 0 && n_new > 0,
+            "{mode} {args:?}: {n_old} kills before the commit, {n_new} after it"
+        );
     }
 }
 
 #[tokio::test]
 async fn data_directory_may_be_a_symlink_with_a_trailing_slash() {
-    let (daemon, volume) = (FakeKubo::start().await.unwrap(), tempfile::tempdir().unwrap());
+    let (daemon, volume) = (
+        FakeKubo::start().await.unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     let peer = peer_of("raft", &daemon, |_| {});
     symlink(volume.path(), peer.path("linked")).unwrap();
     let data_folder = format!("{}/", peer.path("linked").display());
@@ -83,7 +114,10 @@ async fn data_directory_may_be_a_symlink_with_a_trailing_slash() {
     run(&peer, &["state", "cleanup", "-f"]);
     assert!(exported(&peer).is_empty() && peer.path("linked").is_symlink());
     assert_eq!(
-        [pins_in_backup(&peer, "linked.old.0"), pins_in_backup(&peer, "linked.old.1")],
+        [
+            pins_in_backup(&peer, "linked.old.0"),
+            pins_in_backup(&peer, "linked.old.1")
+        ],
         [second, first]
     );
 }
@@ -115,22 +149,32 @@ async fn data_directory_may_be_a_mount_point() {
     let daemon = FakeKubo::start().await.unwrap();
     for mode in MODES {
         let peer = peer_of(mode, &daemon, |_| {});
-        let probe = in_namespace("mount -t tmpfs probe .").current_dir(peer.path("")).output();
+        let probe = in_namespace("mount -t tmpfs probe .")
+            .current_dir(peer.path(""))
+            .output();
         if !probe.is_ok_and(|probe| probe.status.success()) {
             return skip("this user cannot mount a file system in a namespace");
         }
         pins_file(&peer, "one", 1);
         pins_file(&peer, "two", 2);
         let mut script = in_namespace(SCRIPT);
-        script.current_dir(peer.path("")).envs([("SERVICE", SERVICE), ("MODE", mode)]);
+        script
+            .current_dir(peer.path(""))
+            .envs([("SERVICE", SERVICE), ("MODE", mode)]);
         succeeded(script.output().unwrap());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unrecoverable_write_failure_stops_the_process() {
-    let (daemon, directory) = (FakeKubo::start().await.unwrap(), tempfile::tempdir().unwrap());
-    let (library, trigger) = (fault_library(directory.path()), directory.path().join("trigger"));
+    let (daemon, directory) = (
+        FakeKubo::start().await.unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
+    let (library, trigger) = (
+        fault_library(directory.path()),
+        directory.path().join("trigger"),
+    );
     for database in ["lmdb", "raft"] {
         let program = directory.path().join(database);
         let variables = format!(
@@ -146,7 +190,10 @@ async fn unrecoverable_write_failure_stops_the_process() {
         // Even with `--leave`, a peer that exits because of a database failure must not leave its cluster and wipe its
         // state.
         peer.start_with(&["--leave"]).await;
-        assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(0))).await.status, 200);
+        assert_eq!(
+            peer.rest("POST", &format!("/pins/{}", cid(0))).await.status,
+            200
+        );
         let before = peer.pins().await;
         assert_eq!(before.len(), 1);
 
@@ -166,10 +213,15 @@ async fn unrecoverable_write_failure_stops_the_process() {
         peer.use_tested_program();
         peer.start().await;
         let after = peer.pins().await;
-        assert!(before.keys().all(|cid| after.contains_key(cid)), "{after:?}");
+        assert!(
+            before.keys().all(|cid| after.contains_key(cid)),
+            "{after:?}"
+        );
         let target = format!("/pins/{}", cid(2));
-        eventually("the peer accepts writes again", async || peer.rest("POST", &target).await.status == 200)
-            .await
-            .unwrap();
+        eventually("the peer accepts writes again", async || {
+            peer.rest("POST", &target).await.status == 200
+        })
+        .await
+        .unwrap();
     }
 }

@@ -80,26 +80,41 @@ impl Replica {
         });
         let (this, every) = (Arc::clone(&replica), config.rebroadcast_interval.to_std());
         tasks.spawn_until_stopped("crdt", async move {
-            tokio::join!(this.announce(every), this.listen(), this.greet(), this.fetch());
+            tokio::join!(
+                this.announce(every),
+                this.listen(),
+                this.greet(),
+                this.fetch()
+            );
         });
         replica
     }
 
     /// Passes an event to the core in a transaction of its own. Returns which replacements were applied.
     async fn handle(&self, event: Event<'_>) -> Result<Vec<bool>, Error> {
-        let _writing = self.writing.acquire().await.map_err(|_| Error::Message("shutting down".into()))?;
+        let _writing = self
+            .writing
+            .acquire()
+            .await
+            .map_err(|_| Error::Message("shutting down".into()))?;
         let mut done = Committed::default();
         let effects = {
             let mut state = self.state.lock();
             let effects = kv::write(&self.disk, |t| done.handle(&mut state, event, t)).unwrap();
             let is_fetching = state.n_unfinished() > state.n_stalled();
-            self.is_fetching.send_if_modified(|was| std::mem::replace(was, is_fetching) != is_fetching);
+            self.is_fetching
+                .send_if_modified(|was| std::mem::replace(was, is_fetching) != is_fetching);
             if state.has_more() || !effects.fetch.is_empty() {
                 self.has_work.notify_one();
             }
             effects
         };
-        self.wanted.lock().extend(effects.fetch.iter().map(|fetch| (fetch.cid, Instant::now())));
+        self.wanted.lock().extend(
+            effects
+                .fetch
+                .iter()
+                .map(|fetch| (fetch.cid, Instant::now())),
+        );
         if effects.made.is_some() {
             self.announcement_due.notify_one();
         }
@@ -123,15 +138,24 @@ impl Replica {
     async fn listen(&self) {
         let mut messages = self.port.subscribe(TOPIC, Arc::new(|_, _| true)).unwrap();
         while let Some(message) = messages.recv().await {
-            let _ = self.handle(Event::Announced(&crdt_pb::decode_heads(&message.data).unwrap())).await;
+            let _ = self
+                .handle(Event::Announced(
+                    &crdt_pb::decode_heads(&message.data).unwrap(),
+                ))
+                .await;
         }
     }
 
     /// Announces the heads to each new neighbour, and asks it for the nodes that nobody has served.
     async fn greet(&self) {
-        let Some(mut neighbours) = self.port.subscribers(TOPIC) else { return };
+        let Some(mut neighbours) = self.port.subscribers(TOPIC) else {
+            return;
+        };
         let unsettled = kv::read(&self.disk, core::unsettled).unwrap();
-        for cid in unsettled.iter().filter_map(|key| key::to_cid(key.as_bytes())) {
+        for cid in unsettled
+            .iter()
+            .filter_map(|key| key::to_cid(key.as_bytes()))
+        {
             let _ = self.events.send(PinsetEvent::Unsettled(cid)).await;
         }
         loop {
@@ -147,16 +171,22 @@ impl Replica {
             let is_idle = self.wanted.lock().is_empty();
             match is_idle {
                 true => self.has_work.notified().left_future(),
-                false => timeout(FETCH_EVERY, self.has_work.notified()).map(drop).right_future(),
+                false => timeout(FETCH_EVERY, self.has_work.notified())
+                    .map(drop)
+                    .right_future(),
             }
             .await;
             latency().await;
             let mut unserved = Vec::new();
             for _ in 0..NODES_PER_ROUND {
-                let (next, has_more) = (self.wanted.lock().pop_front(), self.state.lock().has_more());
-                let event = match next.map(|(cid, since)| (cid, since, self.port.fetch_block(&cid))) {
+                let (next, has_more) =
+                    (self.wanted.lock().pop_front(), self.state.lock().has_more());
+                let event = match next.map(|(cid, since)| (cid, since, self.port.fetch_block(&cid)))
+                {
                     Some((cid, _, Some(data))) => Event::Block { cid, data },
-                    Some((cid, since, None)) if since.elapsed() >= FETCH_TIMEOUT => Event::Unavailable(cid),
+                    Some((cid, since, None)) if since.elapsed() >= FETCH_TIMEOUT => {
+                        Event::Unavailable(cid)
+                    }
                     Some((cid, since, None)) => {
                         unserved.push((cid, since));
                         continue;
@@ -174,18 +204,30 @@ impl Replica {
 #[async_trait]
 impl Consensus for Replica {
     async fn log_pin(&self, pin: Pin) -> Result<(), Error> {
-        self.handle(Event::Put { key: &key::of_cid(&pin.cid), value: &pin_pb::encode(&pin) }).await.map(drop)
+        self.handle(Event::Put {
+            key: &key::of_cid(&pin.cid),
+            value: &pin_pb::encode(&pin),
+        })
+        .await
+        .map(drop)
     }
 
     async fn log_unpin(&self, pin: Pin) -> Result<(), Error> {
-        self.handle(Event::Delete { key: &key::of_cid(&pin.cid) }).await.map(drop)
+        self.handle(Event::Delete {
+            key: &key::of_cid(&pin.cid),
+        })
+        .await
+        .map(drop)
     }
 
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {
-        let encode = |Replacement { read, pin }| (key::of_cid(&pin.cid), read.bytes, pin_pb::encode(&pin));
+        let encode =
+            |Replacement { read, pin }| (key::of_cid(&pin.cid), read.bytes, pin_pb::encode(&pin));
         let encoded: Vec<_> = replacements.into_iter().map(encode).collect();
-        let items: Vec<_> =
-            encoded.iter().map(|(key, read, value)| core::Replacement { key, read, value }).collect();
+        let items: Vec<_> = encoded
+            .iter()
+            .map(|(key, read, value)| core::Replacement { key, read, value })
+            .collect();
         self.handle(Event::Replace(&items)).await
     }
 
@@ -197,11 +239,21 @@ impl Consensus for Replica {
             read: &read.bytes,
             value: &pin_pb::encode(&pin),
         };
-        Ok(self.handle(Event::Edit { item, survives_deletes }).await? == [true])
+        Ok(self
+            .handle(Event::Edit {
+                item,
+                survives_deletes,
+            })
+            .await?
+            == [true])
     }
 
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
-        self.handle(Event::Settle { key: &key::of_cid(cid) }).await.map(drop)
+        self.handle(Event::Settle {
+            key: &key::of_cid(cid),
+        })
+        .await
+        .map(drop)
     }
 
     fn version_of(&self, cid: &Cid) -> Option<u64> {
@@ -217,9 +269,9 @@ impl Consensus for Replica {
     }
 
     fn has_merged(&self, nodes: &[Cid]) -> bool {
-        nodes
-            .iter()
-            .all(|node| kv::read(&self.disk, |view| core::is_merged(&blocks::key(node), view)).unwrap())
+        nodes.iter().all(|node| {
+            kv::read(&self.disk, |view| core::is_merged(&blocks::key(node), view)).unwrap()
+        })
     }
 
     async fn is_caught_up(&self) -> bool {
@@ -237,7 +289,11 @@ impl Consensus for Replica {
         while !self.has_merged(heads) {
             sleep(ANNOUNCE_EVERY).await;
         }
-        let _ = self.is_fetching.subscribe().wait_for(|is_fetching| !is_fetching).await;
+        let _ = self
+            .is_fetching
+            .subscribe()
+            .wait_for(|is_fetching| !is_fetching)
+            .await;
     }
 
     fn pinset(&self) -> Pinset {
@@ -257,7 +313,11 @@ impl Consensus for Replica {
     }
 
     fn is_trusted(&self, peer: &PeerId) -> bool {
-        *peer == self.port.local_peer() || self.trusted.as_ref().is_none_or(|trusted| trusted.contains(peer))
+        *peer == self.port.local_peer()
+            || self
+                .trusted
+                .as_ref()
+                .is_none_or(|trusted| trusted.contains(peer))
     }
 
     async fn add_peer(&self, _: PeerId) -> Result<(), Error> {
@@ -265,7 +325,9 @@ impl Consensus for Replica {
     }
 
     async fn rm_peer(&self, _: PeerId) -> Result<(), Error> {
-        Err(Error::Message("crdt consensus component cannot remove peers".into()))
+        Err(Error::Message(
+            "crdt consensus component cannot remove peers".into(),
+        ))
     }
 
     async fn prepare_backup(&self) -> Result<(), Error> {
@@ -283,9 +345,19 @@ fn simulated_replica_passes_the_consensus_suite() {
     let subject = || {
         let (tasks, disk, (sender, events)) = (Tasks::new(), Disk::default(), mpsc::channel(1024));
         let (port, _) = Switch::new(tasks.clone()).plug(peer_id(0, 0), [].into(), disk.clone());
-        let consensus =
-            Replica::start(&config::Crdt::default(), disk, port, Box::new(Vec::new), sender, &tasks);
-        consensus_suite::Subject { consensus, events, guard: Box::new(tasks) }
+        let consensus = Replica::start(
+            &config::Crdt::default(),
+            disk,
+            port,
+            Box::new(Vec::new),
+            sender,
+            &tasks,
+        );
+        consensus_suite::Subject {
+            consensus,
+            events,
+            guard: Box::new(tasks),
+        }
     };
     simulate(0, consensus_suite::run(subject));
 }

@@ -46,7 +46,10 @@ impl Content {
     }
 
     pub(crate) fn of(cid: Cid) -> Self {
-        Self { cid, text: cid.to_string().into() }
+        Self {
+            cid,
+            text: cid.to_string().into(),
+        }
     }
 }
 
@@ -95,7 +98,11 @@ impl World {
     /// Returns whether a running daemon that `at` can reach has the first `n` blocks of a DAG.
     fn has_source(&self, at: usize, dag: &str, n: u8) -> bool {
         let is_near = |other: &usize| self.apart.contains(other) == self.apart.contains(&at);
-        let mut near = self.daemons.iter().enumerate().filter(|(other, _)| is_near(other));
+        let mut near = self
+            .daemons
+            .iter()
+            .enumerate()
+            .filter(|(other, _)| is_near(other));
         near.any(|(_, daemon)| !daemon.run.is_cancelled() && daemon.n_blocks(dag) >= n)
     }
 }
@@ -107,7 +114,12 @@ pub(crate) struct Ipfs(Arc<Mutex<World>>);
 impl Ipfs {
     pub(super) fn new(n_daemons: usize) -> Self {
         let daemon = |n| Daemon {
-            repo: Repo { id: peer_id(1, n), blocks: HashMap::new(), pins: BTreeMap::new(), mfs: None },
+            repo: Repo {
+                id: peer_id(1, n),
+                blocks: HashMap::new(),
+                pins: BTreeMap::new(),
+                mfs: None,
+            },
             run: CancellationToken::new(),
             downloads: Vec::new(),
             block_time: Duration::from_millis(20),
@@ -130,7 +142,10 @@ impl Ipfs {
     }
 
     pub(super) fn api(&self, at: usize) -> Arc<dyn InProcessDaemon> {
-        Arc::new(Api { ipfs: self.clone(), at })
+        Arc::new(Api {
+            ipfs: self.clone(),
+            at,
+        })
     }
 
     pub(super) fn partition(&self, side: &[usize]) {
@@ -172,9 +187,21 @@ impl Ipfs {
         let id = {
             let mut world = self.0.lock();
             world.n_ids += 1;
-            if keeps_id { world.daemons[at].repo.id } else { peer_id(1, world.n_ids) }
+            if keeps_id {
+                world.daemons[at].repo.id
+            } else {
+                peer_id(1, world.n_ids)
+            }
         };
-        self.restore(at, Repo { id, blocks: HashMap::new(), pins: BTreeMap::new(), mfs: None });
+        self.restore(
+            at,
+            Repo {
+                id,
+                blocks: HashMap::new(),
+                pins: BTreeMap::new(),
+                mfs: None,
+            },
+        );
     }
 
     /// Sets how long a daemon takes to download one block.
@@ -194,7 +221,12 @@ impl Ipfs {
 
     /// Stores all blocks of a DAG without pinning it.
     pub(crate) fn put(&self, at: usize, content: &Content) {
-        self.with(at, |daemon| daemon.repo.blocks.insert(Arc::clone(&content.text), BLOCKS_PER_DAG));
+        self.with(at, |daemon| {
+            daemon
+                .repo
+                .blocks
+                .insert(Arc::clone(&content.text), BLOCKS_PER_DAG)
+        });
     }
 
     /// Makes a daemon report every pin as stored, without fetching anything.
@@ -204,24 +236,37 @@ impl Ipfs {
 
     /// Damages the last block of a daemon's replica. The daemon still lists the pin, and notices only if it reads the DAG.
     pub(crate) fn corrupt(&self, at: usize, content: &Content) {
-        self.with(at, |daemon| daemon.repo.blocks.get_mut(&content.text).map(|n_blocks| *n_blocks = 1));
+        self.with(at, |daemon| {
+            daemon
+                .repo
+                .blocks
+                .get_mut(&content.text)
+                .map(|n_blocks| *n_blocks = 1)
+        });
     }
 
     /// Sets what `block/get` returns for a DAG.
     pub(super) fn define_root_block(&self, content: &Content, block: Vec<u8>) {
-        self.0.lock().root_blocks.insert(Arc::clone(&content.text), block.into());
+        self.0
+            .lock()
+            .root_blocks
+            .insert(Arc::clone(&content.text), block.into());
     }
 
     /// Stores and pins a DAG behind the peer's back.
     pub(crate) fn pin(&self, at: usize, content: &Content) {
         self.put(at, content);
-        self.with(at, |daemon| daemon.repo.pins.insert(Arc::clone(&content.text), true));
+        self.with(at, |daemon| {
+            daemon.repo.pins.insert(Arc::clone(&content.text), true)
+        });
     }
 
     /// Stores a DAG and makes it the root of MFS.
     pub(crate) fn set_mfs(&self, at: usize, content: &Content) {
         self.put(at, content);
-        self.with(at, |daemon| daemon.repo.mfs = Some(Arc::clone(&content.text)));
+        self.with(at, |daemon| {
+            daemon.repo.mfs = Some(Arc::clone(&content.text))
+        });
     }
 
     /// Removes a pin behind the peer's back.
@@ -231,17 +276,27 @@ impl Ipfs {
 
     /// Deletes all blocks that are not pinned, in MFS or being downloaded.
     pub(crate) fn collect_garbage(&self, at: usize) {
-        self.with(at, |Daemon { repo: Repo { blocks, pins, mfs, .. }, downloads, .. }| {
-            blocks.retain(|dag, _| {
-                pins.contains_key(dag) || downloads.contains(dag) || mfs.as_ref() == Some(dag)
-            });
-        });
+        self.with(
+            at,
+            |Daemon {
+                 repo: Repo {
+                     blocks, pins, mfs, ..
+                 },
+                 downloads,
+                 ..
+             }| {
+                blocks.retain(|dag, _| {
+                    pins.contains_key(dag) || downloads.contains(dag) || mfs.as_ref() == Some(dag)
+                });
+            },
+        );
     }
 
     /// Returns the daemons that pin a DAG and have all its blocks, whether or not they are running.
     pub(crate) fn holders(&self, content: &Content) -> Vec<usize> {
         self.matching(|daemon| {
-            daemon.repo.pins.contains_key(&content.text) && daemon.n_blocks(&content.text) == BLOCKS_PER_DAG
+            daemon.repo.pins.contains_key(&content.text)
+                && daemon.n_blocks(&content.text) == BLOCKS_PER_DAG
         })
     }
 
@@ -289,20 +344,29 @@ pub(super) fn body(status: u16, text: String) -> Response {
 }
 
 pub(super) fn error(message: &str) -> Response {
-    body(500, json!({ "Message": message, "Code": 0, "Type": "error" }).to_string())
+    body(
+        500,
+        json!({ "Message": message, "Code": 0, "Type": "error" }).to_string(),
+    )
 }
 
 impl InProcessDaemon for Api {
     fn run(&self, command: &str) -> BoxFuture<'static, Response> {
         let (name, query) = command.split_once('?').unwrap_or((command, ""));
         let has = |option: &str| query.split('&').any(|part| part == option);
-        let args: Vec<&str> = query.split('&').filter_map(|part| part.strip_prefix("arg=")).collect();
-        let dag = args.first().map_or("", |arg| arg.trim_start_matches("/ipfs/"));
+        let args: Vec<&str> = query
+            .split('&')
+            .filter_map(|part| part.strip_prefix("arg="))
+            .collect();
+        let dag = args
+            .first()
+            .map_or("", |arg| arg.trim_start_matches("/ipfs/"));
         let mut world = self.ipfs.0.lock();
         (self.at, command, Time::now().unix_nanos()).hash(&mut world.trace);
         tracing::debug!(target: "daemon", "n{}: {command}", self.at);
         let n_blocks = world.daemons[self.at].n_blocks(dag);
-        let can_fetch = |n: u8| n_blocks >= n || !has("offline=true") && world.has_source(self.at, dag, n);
+        let can_fetch =
+            |n: u8| n_blocks >= n || !has("offline=true") && world.has_source(self.at, dag, n);
         let (has_root, has_dag) = (can_fetch(1), can_fetch(BLOCKS_PER_DAG));
         let root_block = world.root_blocks.get(dag).cloned().filter(|_| has_root);
         let response = match (name, &mut world.daemons[self.at]) {
@@ -367,11 +431,18 @@ body(200, json!({ "Hash": mfs.as_deref().unwrap_or(""), "Blocks": u8::from(mfs.i
 fn list_pins(repo: &Repo, dags: &[&str], is_recursive: bool) -> Response {
     let kind = if is_recursive { "recursive" } else { "direct" };
     let line = |dag: &str| format!("{{\"Cid\":\"{dag}\",\"Type\":\"{kind}\"}}\n");
-    match dags.iter().find(|dag| repo.pins.get(**dag) != Some(&is_recursive)) {
+    match dags
+        .iter()
+        .find(|dag| repo.pins.get(**dag) != Some(&is_recursive))
+    {
         Some(dag) => error(&format!("path '{dag}' is not pinned")),
         None if dags.is_empty() => body(
             200,
-            repo.pins.iter().filter(|(_, kind)| **kind == is_recursive).map(|(dag, _)| line(dag)).collect(),
+            repo.pins
+                .iter()
+                .filter(|(_, kind)| **kind == is_recursive)
+                .map(|(dag, _)| line(dag))
+                .collect(),
         ),
         None => body(200, dags.iter().map(|dag| line(dag)).collect()),
     }
@@ -398,7 +469,10 @@ impl Download {
             let is_last = n == BLOCKS_PER_DAG || !download.is_recursive;
             if is_last {
                 download.ipfs.with(download.at, |daemon| {
-                    daemon.repo.pins.insert(Arc::clone(&download.dag), download.is_recursive)
+                    daemon
+                        .repo
+                        .pins
+                        .insert(Arc::clone(&download.dag), download.is_recursive)
                 });
             }
             let pins = is_last.then(|| [download.dag.to_string()]);

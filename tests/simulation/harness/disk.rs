@@ -17,7 +17,10 @@ pub(crate) struct Disk {
 impl Disk {
     /// Returns an independent copy of what has been committed.
     pub(crate) fn image(&self) -> Self {
-        Self { tables: Arc::new(Mem::clone(&self.tables)), is_full: Arc::default() }
+        Self {
+            tables: Arc::new(Mem::clone(&self.tables)),
+            is_full: Arc::default(),
+        }
     }
 
     /// Makes the database report that it has no space left. Writes still succeed.
@@ -31,7 +34,10 @@ impl Disk {
 
     /// Frees the memory of a database that is no longer needed.
     pub(super) fn erase(&self) {
-        kv::write(self, |t| Table::ALL.into_iter().try_for_each(|table| t.clear(table))).unwrap();
+        kv::write(self, |t| {
+            Table::ALL.into_iter().try_for_each(|table| t.clear(table))
+        })
+        .unwrap();
     }
 }
 
@@ -42,7 +48,10 @@ impl Reads for Disk {
 }
 
 impl Kv for Disk {
-    fn with_transaction(&self, job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome) -> Result<(), Error> {
+    fn with_transaction(
+        &self,
+        job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome,
+    ) -> Result<(), Error> {
         self.tables.with_transaction(job)
     }
 }

@@ -48,7 +48,15 @@ impl Process {
         switch: &Arc<Switch>,
         daemon: Arc<dyn InProcessDaemon>,
     ) -> Self {
-        let (Machine { config, disk, peerstore, .. }, tasks) = (machine, Tasks::new());
+        let (
+            Machine {
+                config,
+                disk,
+                peerstore,
+                ..
+            },
+            tasks,
+        ) = (machine, Tasks::new());
         let (port, calls) = switch.plug(peer, peerstore.clone(), disk.clone());
         let network: SharedNetwork = Arc::new(port.clone());
         let ipfs = kubo::Client::in_process((&*config.ipfshttp).into(), daemon).unwrap();
@@ -64,9 +72,15 @@ impl Process {
         };
         let monitor = Monitor::start_on(Some(Arc::clone(&network)), monitor_args).unwrap();
         let pings = monitor.clone();
-        let members =
-            Box::new(move || pings.latest_valid(PING).into_iter().filter_map(|ping| ping.peer).collect());
-        let consensus = Replica::start(&config.crdt, disk.clone(), port, members, events_tx, &tasks);
+        let members = Box::new(move || {
+            pings
+                .latest_valid(PING)
+                .into_iter()
+                .filter_map(|ping| ping.peer)
+                .collect()
+        });
+        let consensus =
+            Replica::start(&config.crdt, disk.clone(), port, members, events_tx, &tasks);
 
         let daemon_seen = DaemonSeen::default();
         let seen = daemon_seen.clone();
@@ -112,6 +126,10 @@ impl Process {
         if config.ipfsproxy.is_kubo_mode() {
             cluster.replicate_mfs();
         }
-        Self { cluster, consensus, tasks }
+        Self {
+            cluster,
+            consensus,
+            tasks,
+        }
     }
 }

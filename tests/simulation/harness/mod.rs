@@ -46,11 +46,16 @@ pub(crate) const fn mins(n: u64) -> Duration {
 pub(crate) fn simulate<T>(seed: u64, scenario: impl Future<Output = T>) -> T {
     let clock: fn(&mut Writer<'_>) -> std::fmt::Result = |out| write!(out, "{}", Time::now());
     let log = std::env::var("SIM_LOG").map(|filter| {
-        let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(filter)).with_timer(clock);
+        let log = tracing_subscriber::fmt()
+            .with_env_filter(EnvFilter::new(filter))
+            .with_timer(clock);
         tracing::subscriber::set_default(log.with_ansi(false).with_test_writer().finish())
     });
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .unwrap();
     let _order = SeededWakeOrder::new(seed);
     let result = runtime.block_on(async {
         let _clock = SimulatedClock::start();
@@ -63,11 +68,14 @@ pub(crate) fn simulate<T>(seed: u64, scenario: impl Future<Output = T>) -> T {
 /// Returns a peer id that depends only on its arguments.
 fn peer_id(kind: u8, n: usize) -> PeerId {
     let digest = wire::crdt_pb::node_cid(&[&[kind][..], &n.to_be_bytes()].concat());
-    PeerId::from_multihash(multihash::Multihash::wrap(0x12, digest.hash().digest()).unwrap()).unwrap()
+    PeerId::from_multihash(multihash::Multihash::wrap(0x12, digest.hash().digest()).unwrap())
+        .unwrap()
 }
 
 fn address_of(peer: &PeerId) -> Multiaddr {
-    format!("/dns4/machine/tcp/9096/p2p/{peer}").parse().unwrap()
+    format!("/dns4/machine/tcp/9096/p2p/{peer}")
+        .parse()
+        .unwrap()
 }
 
 /// A cluster and everything around it. Machines are numbered from 0, and the peer on machine 2 is named `n2`.
@@ -84,7 +92,8 @@ impl Sim {
     pub(crate) fn new(n_machines: usize) -> Self {
         let ids: Vec<PeerId> = (0..n_machines).map(|n| peer_id(0, n)).collect();
         let machine = |n: usize| {
-            let mut config = Config::defaults(config::Consensus::Crdt, config::Engine::Lmdb, "/".as_ref());
+            let mut config =
+                Config::defaults(config::Consensus::Crdt, config::Engine::Lmdb, "/".as_ref());
             config.cluster.peername = format!("n{n}");
             config.cluster.disable_repinning = false;
             Machine {
@@ -96,8 +105,16 @@ impl Sim {
                 lower: None,
             }
         };
-        let (machines, switch) = ((0..n_machines).map(machine).collect(), Switch::new(Tasks::new()));
-        Self { ipfs: Ipfs::new(n_machines), machines, switch, ids }
+        let (machines, switch) = (
+            (0..n_machines).map(machine).collect(),
+            Switch::new(Tasks::new()),
+        );
+        Self {
+            ipfs: Ipfs::new(n_machines),
+            machines,
+            switch,
+            ids,
+        }
     }
 
     /// Creates and starts a cluster.
@@ -107,11 +124,17 @@ impl Sim {
 
     /// Like [`Sim::started`], but repair is off, as after `init`.
     pub(crate) async fn started_without_repair(n_machines: usize) -> Self {
-        Self::started_with(n_machines, |_, config| config.cluster.disable_repinning = true).await
+        Self::started_with(n_machines, |_, config| {
+            config.cluster.disable_repinning = true
+        })
+        .await
     }
 
     /// Like [`Sim::started`], but changes each machine's configuration first.
-    pub(crate) async fn started_with(n_machines: usize, configure: impl Fn(usize, &mut Config)) -> Self {
+    pub(crate) async fn started_with(
+        n_machines: usize,
+        configure: impl Fn(usize, &mut Config),
+    ) -> Self {
         let mut sim = Self::new(n_machines);
         (0..n_machines).for_each(|n| configure(n, sim.config(n)));
         sim.start_all(&(0..n_machines).collect::<Vec<_>>()).await;
@@ -134,22 +157,41 @@ impl Sim {
     }
 
     fn daemon_of(&self, at: usize) -> Arc<dyn kubo::InProcessDaemon> {
-        let Some((lower, kind)) = self.machines[at].lower else { return self.ipfs.api(at) };
+        let Some((lower, kind)) = self.machines[at].lower else {
+            return self.ipfs.api(at);
+        };
         let peer = Arc::clone(&self.machines[lower].running);
-        Arc::new(Proxy { kind, upper: self.ids[at], peer, daemon: self.daemon_of(lower) })
+        Arc::new(Proxy {
+            kind,
+            upper: self.ids[at],
+            peer,
+            daemon: self.daemon_of(lower),
+        })
     }
 
     /// Removes one pin behind the back of a machine's write path, as a Go peer or a killed request does.
     pub(crate) async fn remove_from_pinset(&self, at: usize, content: &Content) {
-        let consensus = &self.machines[at].process.as_ref().expect("the peer must be running").consensus;
-        consensus.log_unpin(cluster_compat::types::Pin::new(content.cid)).await.unwrap();
+        let consensus = &self.machines[at]
+            .process
+            .as_ref()
+            .expect("the peer must be running")
+            .consensus;
+        consensus
+            .log_unpin(cluster_compat::types::Pin::new(content.cid))
+            .await
+            .unwrap();
     }
 
     /// Starts a machine's daemon and peer, unless they are running.
     pub(crate) fn start(&mut self, at: usize) {
         self.ipfs.start(at);
         if self.machines[at].process.is_none() {
-            let process = Process::start(self.ids[at], &self.machines[at], &self.switch, self.daemon_of(at));
+            let process = Process::start(
+                self.ids[at],
+                &self.machines[at],
+                &self.switch,
+                self.daemon_of(at),
+            );
             *self.machines[at].running.lock() = Some(process.cluster.clone());
             self.machines[at].process = Some(process);
         }
@@ -165,7 +207,9 @@ impl Sim {
     pub(crate) async fn kill_peer(&mut self, at: usize) {
         self.check_tasks();
         let machine = &mut self.machines[at];
-        let Some(process) = machine.process.take() else { return };
+        let Some(process) = machine.process.take() else {
+            return;
+        };
         *machine.running.lock() = None;
         let survivor = machine.disk.image();
         let lost = std::mem::replace(&mut machine.disk, survivor);
@@ -201,7 +245,8 @@ impl Sim {
 
     /// Separates some machines from all others. An empty list heals the network.
     pub(crate) fn partition(&self, side: &[usize]) {
-        self.switch.partition(side.iter().map(|n| self.ids[*n]).collect());
+        self.switch
+            .partition(side.iter().map(|n| self.ids[*n]).collect());
         self.ipfs.partition(side);
     }
 
@@ -217,7 +262,11 @@ impl Sim {
 
     /// Returns the API of a running peer.
     pub(crate) fn peer(&self, at: usize) -> &Cluster {
-        &self.machines[at].process.as_ref().expect("the peer must be running").cluster
+        &self.machines[at]
+            .process
+            .as_ref()
+            .expect("the peer must be running")
+            .cluster
     }
 
     /// Waits until a condition holds, and returns how long that took. Panics with `what` after `limit`.
@@ -238,8 +287,16 @@ impl Sim {
 
     /// Panics if a task of a peer has panicked.
     pub(crate) fn check_tasks(&self) {
-        for process in self.machines.iter().filter_map(|machine| machine.process.as_ref()) {
-            assert_eq!(process.tasks.panicked().now_or_never(), None, "a task has panicked");
+        for process in self
+            .machines
+            .iter()
+            .filter_map(|machine| machine.process.as_ref())
+        {
+            assert_eq!(
+                process.tasks.panicked().now_or_never(),
+                None,
+                "a task has panicked"
+            );
         }
     }
 }
@@ -250,6 +307,8 @@ impl Drop for Sim {
             self.check_tasks();
         }
         // The components of a peer refer to each other, so dropping them would not free the databases.
-        self.machines.iter().for_each(|machine| machine.disk.erase());
+        self.machines
+            .iter()
+            .for_each(|machine| machine.disk.erase());
     }
 }

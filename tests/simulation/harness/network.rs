@@ -71,7 +71,10 @@ impl Wiring {
         if let Some(link) = self.hosts.get(&a)?.links.get(&b) {
             return Some(link.clone());
         }
-        if a == b || !self.hosts.contains_key(&b) || self.apart.contains(&a) != self.apart.contains(&b) {
+        if a == b
+            || !self.hosts.contains_key(&b)
+            || self.apart.contains(&a) != self.apart.contains(&b)
+        {
             return None;
         }
         let link = CancellationToken::new();
@@ -101,8 +104,10 @@ impl Wiring {
     /// Returns the other hosts that a path of connections leads to.
     fn reach(&self, from: &PeerId) -> Vec<&Host> {
         let (mut seen, mut next, mut hosts) = (BTreeSet::from([from]), vec![from], Vec::new());
-        while let Some(host) =
-            next.pop().filter(|_| seen.len() < self.hosts.len()).and_then(|peer| self.hosts.get(peer))
+        while let Some(host) = next
+            .pop()
+            .filter(|_| seen.len() < self.hosts.len())
+            .and_then(|peer| self.hosts.get(peer))
         {
             for other in host.links.keys().filter(|other| seen.insert(*other)) {
                 next.push(other);
@@ -122,7 +127,10 @@ pub(super) struct Switch {
 
 impl Switch {
     pub(super) fn new(tasks: Tasks) -> Arc<Self> {
-        Arc::new(Self { wiring: Mutex::default(), tasks })
+        Arc::new(Self {
+            wiring: Mutex::default(),
+            tasks,
+        })
     }
 
     /// Attaches a starting peer. Returns its end of the network and its incoming calls.
@@ -132,12 +140,28 @@ impl Switch {
         mut known: BTreeSet<PeerId>,
         disk: Disk,
     ) -> (Port, mpsc::Receiver<Call>) {
-        let ((calls, incoming), unplugged) = (mpsc::channel(rpc::MAX_WAITING), CancellationToken::new());
+        let ((calls, incoming), unplugged) =
+            (mpsc::channel(rpc::MAX_WAITING), CancellationToken::new());
         known.remove(&peer);
         let (topics, links, n_links) = (BTreeMap::new(), BTreeMap::new(), watch::Sender::new(0));
-        let host = Host { calls, topics, links, n_links, known, disk, unplugged: unplugged.clone() };
+        let host = Host {
+            calls,
+            topics,
+            links,
+            n_links,
+            known,
+            disk,
+            unplugged: unplugged.clone(),
+        };
         self.wiring.lock().hosts.insert(peer, host);
-        (Port { peer, switch: Arc::clone(self), unplugged }, incoming)
+        (
+            Port {
+                peer,
+                switch: Arc::clone(self),
+                unplugged,
+            },
+            incoming,
+        )
     }
 
     /// Detaches a peer, and returns the peers whose addresses it knew.
@@ -150,7 +174,10 @@ impl Switch {
     }
 
     pub(super) fn connect(&self, a: PeerId, b: PeerId) {
-        self.wiring.lock().connect(a, b).expect("both peers must be running");
+        self.wiring
+            .lock()
+            .connect(a, b)
+            .expect("both peers must be running");
     }
 
     pub(super) fn partition(&self, apart: BTreeSet<PeerId>) {
@@ -181,19 +208,27 @@ impl Port {
 
     async fn link(&self, peer: PeerId) -> Result<CancellationToken, Error> {
         latency().await;
-        let link =
-            (!self.unplugged.is_cancelled()).then(|| self.switch.wiring.lock().connect(self.peer, peer));
+        let link = (!self.unplugged.is_cancelled())
+            .then(|| self.switch.wiring.lock().connect(self.peer, peer));
         if let Some(link) = link.flatten() {
             return Ok(link);
         }
         sleep(DIAL_TIMEOUT).await;
-        Err(Error::Dial { peer, reason: "no route to host".into() })
+        Err(Error::Dial {
+            peer,
+            reason: "no route to host".into(),
+        })
     }
 
     /// Returns a block of the CRDT's DAG from any peer that this one is connected to.
     pub(super) fn fetch_block(&self, cid: &Cid) -> Option<Vec<u8>> {
         let wiring = self.switch.wiring.lock();
-        let mut others = wiring.hosts.get(&self.peer)?.links.keys().map(|other| &wiring.hosts[other]);
+        let mut others = wiring
+            .hosts
+            .get(&self.peer)?
+            .links
+            .keys()
+            .map(|other| &wiring.hosts[other]);
         others.find_map(|host| store::blocks::load(&host.disk, cid).unwrap())
     }
 }
@@ -209,7 +244,13 @@ impl ClusterNetwork for Port {
     }
 
     fn addrs_of(&self, peers: &[PeerId]) -> Vec<Multiaddr> {
-        self.with_host(|host| peers.iter().filter(|peer| host.known.contains(peer)).map(address_of).collect())
+        self.with_host(|host| {
+            peers
+                .iter()
+                .filter(|peer| host.known.contains(peer))
+                .map(address_of)
+                .collect()
+        })
     }
 
     fn ips_of(&self, _: &PeerId) -> BTreeSet<IpAddr> {
@@ -217,7 +258,12 @@ impl ClusterNetwork for Port {
     }
 
     fn peerstore_lines(&self) -> Vec<String> {
-        self.with_host(|host| host.known.iter().map(|peer| address_of(peer).to_string()).collect())
+        self.with_host(|host| {
+            host.known
+                .iter()
+                .map(|peer| address_of(peer).to_string())
+                .collect()
+        })
     }
 
     fn learn_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
@@ -240,7 +286,10 @@ impl ClusterNetwork for Port {
 
     async fn bootstrap(&self, wanted: usize) -> Result<Vec<PeerId>, Error> {
         latency().await;
-        let (known, mut connected) = (self.with_host(|host| host.known.clone()), self.connected_peers());
+        let (known, mut connected) = (
+            self.with_host(|host| host.known.clone()),
+            self.connected_peers(),
+        );
         let (n_before, mut wiring) = (connected.len(), self.switch.wiring.lock());
         for peer in known {
             if connected.len() < wanted
@@ -269,19 +318,41 @@ impl ClusterNetwork for Port {
         Bandwidths::default()
     }
 
-    fn subscribe(&self, topic: &str, validator: Validator) -> Result<mpsc::Receiver<Message>, Error> {
+    fn subscribe(
+        &self,
+        topic: &str,
+        validator: Validator,
+    ) -> Result<mpsc::Receiver<Message>, Error> {
         let (messages, received) = mpsc::channel(MAX_MESSAGES);
-        self.with_host(|host| host.topics.insert(topic.to_owned(), Subscription { validator, messages }));
+        self.with_host(|host| {
+            host.topics.insert(
+                topic.to_owned(),
+                Subscription {
+                    validator,
+                    messages,
+                },
+            )
+        });
         Ok(received)
     }
 
     fn publish(&self, topic: &str, data: Vec<u8>) {
-        let (Self { peer, switch, unplugged }, topic) = (self.clone(), topic.to_owned());
+        let (
+            Self {
+                peer,
+                switch,
+                unplugged,
+            },
+            topic,
+        ) = (self.clone(), topic.to_owned());
         self.switch.tasks.spawn("gossip", async move {
             // The delay is constant, so that the messages of one peer arrive in order.
             sleep(Duration::from_millis(10)).await;
             let wiring = switch.wiring.lock();
-            let hosts = wiring.reach(&peer).into_iter().filter(|_| !unplugged.is_cancelled());
+            let hosts = wiring
+                .reach(&peer)
+                .into_iter()
+                .filter(|_| !unplugged.is_cancelled());
             for subscription in hosts.filter_map(|host| host.topics.get(&topic)) {
                 if (subscription.validator)(&peer, &data) {
                     let _ = subscription.messages.try_send(Message {
@@ -301,11 +372,18 @@ impl ClusterNetwork for Port {
     async fn open_rpc(&self, peer: PeerId) -> Result<Box<dyn RpcStream>, Error> {
         let link = self.link(peer).await?;
         let end = |bytes| {
-            Box::new(Stream { bytes, link: link.clone(), cut: Box::pin(link.clone().cancelled_owned()) })
+            Box::new(Stream {
+                bytes,
+                link: link.clone(),
+                cut: Box::pin(link.clone().cancelled_owned()),
+            })
         };
         let (own, theirs) = tokio::io::duplex(STREAM_BYTES);
         let calls = self.switch.wiring.lock().hosts[&peer].calls.clone();
-        calls.send((self.peer, end(theirs))).await.map_err(|_| Error::Stopped)?;
+        calls
+            .send((self.peer, end(theirs)))
+            .await
+            .map_err(|_| Error::Stopped)?;
         Ok(end(own))
     }
 }
@@ -341,7 +419,11 @@ impl AsyncRead for Stream {
 }
 
 impl AsyncWrite for Stream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll(cx, |bytes, cx| bytes.poll_write(cx, buf))
     }
 

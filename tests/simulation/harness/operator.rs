@@ -13,24 +13,43 @@ use super::{Content, Sim, mins, peer_id};
 
 /// Returns the options of a pin with the given replication factors.
 pub(crate) fn replicas(min: i64, max: i64) -> PinOptions {
-    PinOptions { replication_factor_min: min, replication_factor_max: max, ..PinOptions::default() }
+    PinOptions {
+        replication_factor_min: min,
+        replication_factor_max: max,
+        ..PinOptions::default()
+    }
 }
 
 /// Returns the options that allocate a pin to exactly the given machines.
 pub(crate) fn on(machines: &[usize]) -> PinOptions {
     let user_allocations = Some(machines.iter().map(|n| peer_id(0, *n)).collect());
-    PinOptions { user_allocations, ..replicas(machines.len() as i64, machines.len() as i64) }
+    PinOptions {
+        user_allocations,
+        ..replicas(machines.len() as i64, machines.len() as i64)
+    }
 }
 
 impl Sim {
     /// Pins content through a peer, without giving it to any daemon.
-    pub(crate) async fn pin(&self, via: usize, content: &Content, options: PinOptions) -> Result<Pin> {
-        self.peer(via).pin(Pin::with_options(content.cid, options)).await
+    pub(crate) async fn pin(
+        &self,
+        via: usize,
+        content: &Content,
+        options: PinOptions,
+    ) -> Result<Pin> {
+        self.peer(via)
+            .pin(Pin::with_options(content.cid, options))
+            .await
     }
 
     /// Gives the numbered DAGs to a machine's daemon and pins them through its peer. Waits until exactly the allocated
     /// peers hold them.
-    pub(crate) async fn store(&self, via: usize, numbers: Range<usize>, options: PinOptions) -> Vec<Content> {
+    pub(crate) async fn store(
+        &self,
+        via: usize,
+        numbers: Range<usize>,
+        options: PinOptions,
+    ) -> Vec<Content> {
         let contents: Vec<Content> = numbers.map(Content::new).collect();
         let mut holders = Vec::new();
         for content in &contents {
@@ -44,9 +63,13 @@ impl Sim {
             );
         }
         let is_stored = async || {
-            contents.iter().zip(&holders).all(|(content, holders)| self.ipfs.holders(content) == *holders)
+            contents
+                .iter()
+                .zip(&holders)
+                .all(|(content, holders)| self.ipfs.holders(content) == *holders)
         };
-        self.until("the allocated peers hold the content", mins(10), is_stored).await;
+        self.until("the allocated peers hold the content", mins(10), is_stored)
+            .await;
         // The peers record their confirmations in batches.
         tokio::time::sleep(Duration::from_secs(1)).await;
         contents
@@ -56,7 +79,9 @@ impl Sim {
     pub(crate) fn allocations(&self, at: usize, content: &Content) -> Vec<usize> {
         let pin = self.disk(at).pinset().get(&content.cid).unwrap();
         let peers = pin.and_then(|pin| pin.allocations).unwrap_or_default();
-        (0..self.ids.len()).filter(|n| peers.contains(&self.ids[*n])).collect()
+        (0..self.ids.len())
+            .filter(|n| peers.contains(&self.ids[*n]))
+            .collect()
     }
 
     /// Waits until each pin is allocated to exactly the given machines, and their daemons hold it.
@@ -71,8 +96,12 @@ impl Sim {
             machines.iter().all(|at| holders.contains(at))
                 && self.allocations(machines[0], content) == machines
         };
-        self.until(&format!("the pins are on {machines:?}"), limit, async || contents.iter().all(is_there))
-            .await
+        self.until(
+            &format!("the pins are on {machines:?}"),
+            limit,
+            async || contents.iter().all(is_there),
+        )
+        .await
     }
 
     pub(crate) async fn health(&self, via: usize) -> HealthSummary {
@@ -81,7 +110,12 @@ impl Sim {
 
     /// Returns the kinds of the problems in a peer's health summary.
     pub(crate) async fn problems(&self, via: usize) -> Vec<ProblemKind> {
-        self.health(via).await.problems.iter().map(|problem| problem.kind).collect()
+        self.health(via)
+            .await
+            .problems
+            .iter()
+            .map(|problem| problem.kind)
+            .collect()
     }
 
     pub(crate) async fn audit(&self, via: usize) -> Vec<AuditRow> {
@@ -92,7 +126,12 @@ impl Sim {
     pub(crate) async fn until_missing(&self, observers: &[usize], of: usize) {
         for via in observers {
             let is_missing = async || {
-                self.peer(*via).missing_peers().await.unwrap().iter().any(|peer| peer.id == self.ids[of])
+                self.peer(*via)
+                    .missing_peers()
+                    .await
+                    .unwrap()
+                    .iter()
+                    .any(|peer| peer.id == self.ids[of])
             };
             self.until("the peer is offline", mins(1), is_missing).await;
         }
@@ -111,14 +150,20 @@ impl Sim {
             if summary.state == state {
                 return summary;
             }
-            assert!(began.elapsed() < limit, "not {state} within {limit:?}: {summary:#?}");
+            assert!(
+                began.elapsed() < limit,
+                "not {state} within {limit:?}: {summary:#?}"
+            );
             tokio::time::sleep((began.elapsed() / 10).max(Duration::from_secs(1))).await;
         }
     }
 
     /// Runs `safe-to-stop` for a machine's peer.
     pub(crate) async fn at_risk(&self, via: usize, of: usize) -> Result<Vec<PinAtRisk>> {
-        self.peer(via).safe_to_stop(self.ids[of].to_string()).try_collect().await
+        self.peer(via)
+            .safe_to_stop(self.ids[of].to_string())
+            .try_collect()
+            .await
     }
 
     pub(crate) async fn drain(&self, via: usize, of: usize) -> Result<Drain> {
@@ -127,11 +172,18 @@ impl Sim {
 
     /// Returns what a peer says about the drain of a machine's peer.
     pub(crate) async fn drain_of(&self, via: usize, of: usize) -> Option<Drain> {
-        self.peer(via).drains().await.unwrap().into_iter().find(|drain| drain.id == self.ids[of])
+        self.peer(via)
+            .drains()
+            .await
+            .unwrap()
+            .into_iter()
+            .find(|drain| drain.id == self.ids[of])
     }
 
     /// Returns whether a peer says that no pin is left on a drained machine.
     pub(crate) async fn is_drained(&self, via: usize, of: usize) -> bool {
-        self.drain_of(via, of).await.is_some_and(|drain| drain.left == Some(0))
+        self.drain_of(via, of)
+            .await
+            .is_some_and(|drain| drain.left == Some(0))
     }
 }

@@ -49,18 +49,24 @@ impl Proxy {
             return Err("connect: connection refused".to_owned());
         };
         let (name, query) = command.split_once('?').unwrap_or((&command, ""));
-        let cids: Vec<Cid> =
-            query.split('&').filter_map(|part| parse_cid(part.strip_prefix("arg=")?).ok()).collect();
+        let cids: Vec<Cid> = query
+            .split('&')
+            .filter_map(|part| parse_cid(part.strip_prefix("arg=")?).ok())
+            .collect();
         let api = peer.acting_for(Party::upper_cluster(self.upper)).unwrap();
         let done = match (name, self.kind) {
             ("pin/ls", _) => {
-                return self.list(&peer, cids, query).await.unwrap_or_else(|cause| error(&cause.message));
+                return self
+                    .list(&peer, cids, query)
+                    .await
+                    .unwrap_or_else(|cause| error(&cause.message));
             }
             ("pin/add", Lower::Go) => peer.pin(Pin::new(cids[0])).await.map(drop),
             ("pin/rm", Lower::Go) => peer.unpin(cids[0]).await.map(drop),
-            ("pin/add", _) => {
-                api.merge_pin(PinRequest::new(Pin::new(cids[0]), Requester::UpperCluster)).await.map(drop)
-            }
+            ("pin/add", _) => api
+                .merge_pin(PinRequest::new(Pin::new(cids[0]), Requester::UpperCluster))
+                .await
+                .map(drop),
             ("pin/rm", _) => api.release_pin(cids[0], Requester::UpperCluster).await,
             _ => return self.daemon.run(&command).await,
         };
@@ -79,21 +85,34 @@ impl Proxy {
             }
         }
         if cids.is_empty() && !is_direct {
-            cids = peer.allocations(PinTypes::ALL).map_ok(|pin| pin.cid).try_collect().await?;
+            cids = peer
+                .allocations(PinTypes::ALL)
+                .map_ok(|pin| pin.cid)
+                .try_collect()
+                .await?;
         }
-        let purpose = if query.contains("cluster-verify=true") { Purpose::Release } else { Purpose::Report };
+        let purpose = if query.contains("cluster-verify=true") {
+            Purpose::Release
+        } else {
+            Purpose::Report
+        };
         let mut lines = String::new();
         for cids in cids.chunks(32) {
             if self.kind == Lower::Go {
-                lines.extend(
-                    cids.iter()
-                        .map(|cid| format!("{}\n", json!({ "Cid": cid.to_string(), "Type": "recursive" }))),
-                );
+                lines.extend(cids.iter().map(|cid| {
+                    format!(
+                        "{}\n",
+                        json!({ "Cid": cid.to_string(), "Type": "recursive" })
+                    )
+                }));
                 continue;
             }
             for count in peer.replica_counts(cids, purpose).await? {
                 let (cid, status) = (count.cid.to_string(), count.verdict().to_string());
-                lines += &format!("{}\n", json!({ "Cid": cid, "Type": "recursive", "Status": status }));
+                lines += &format!(
+                    "{}\n",
+                    json!({ "Cid": cid, "Type": "recursive", "Status": status })
+                );
             }
         }
         Ok(body(200, lines))
@@ -107,7 +126,10 @@ impl InProcessDaemon for Proxy {
 
     fn headers(&self) -> http::HeaderMap {
         let mut headers = http::HeaderMap::new();
-        headers.insert(http::header::SERVER, "ipfs-cluster/ipfsproxy/1.1.6".parse().unwrap());
+        headers.insert(
+            http::header::SERVER,
+            "ipfs-cluster/ipfsproxy/1.1.6".parse().unwrap(),
+        );
         if self.kind == Lower::Rust {
             headers.insert(MERGES_PINS, "true".parse().unwrap());
         }

@@ -22,17 +22,32 @@ impl Sim {
         let last = if is_whole { root.cid } else { block(1) };
         let shards = vec![self.index_node(&[block(0)]), self.index_node(&[last])];
         let index = self.index_node(&[shards[0].cid, shards[1].cid]);
-        Sharded { root: root.clone(), shards, index }
+        Sharded {
+            root: root.clone(),
+            shards,
+            index,
+        }
     }
 
     fn index_node(&self, links: &[Cid]) -> Content {
         let mut node = vec![0xa0 + links.len() as u8];
         for (n, link) in links.iter().enumerate() {
             let link = link.to_bytes();
-            node.extend([0x61, b'0' + n as u8, 0xd8, 42, 0x58, link.len() as u8 + 1, 0]);
+            node.extend([
+                0x61,
+                b'0' + n as u8,
+                0xd8,
+                42,
+                0x58,
+                link.len() as u8 + 1,
+                0,
+            ]);
             node.extend(link);
         }
-        let content = Content::of(Cid::new_v1(DAG_CBOR, *wire::crdt_pb::node_cid(&node).hash()));
+        let content = Content::of(Cid::new_v1(
+            DAG_CBOR,
+            *wire::crdt_pb::node_cid(&node).hash(),
+        ));
         self.ipfs.define_root_block(&content, node);
         content
     }
@@ -47,10 +62,28 @@ impl Sharded {
             reference,
             ..Pin::with_options(content.cid, options)
         };
-        let shards = self.shards.iter().map(|shard| pin(shard, PinType::Shard, 1, None, options.clone()));
-        let index = pin(&self.index, PinType::ClusterDag, 0, Some(self.root.cid), replicas(-1, -1));
+        let shards = self
+            .shards
+            .iter()
+            .map(|shard| pin(shard, PinType::Shard, 1, None, options.clone()));
+        let index = pin(
+            &self.index,
+            PinType::ClusterDag,
+            0,
+            Some(self.root.cid),
+            replicas(-1, -1),
+        );
         shards
-            .chain([index, pin(&self.root, PinType::Meta, 0, Some(self.index.cid), options.clone())])
+            .chain([
+                index,
+                pin(
+                    &self.root,
+                    PinType::Meta,
+                    0,
+                    Some(self.index.cid),
+                    options.clone(),
+                ),
+            ])
             .collect()
     }
 
@@ -64,7 +97,12 @@ impl Sharded {
     ) -> Result<()> {
         sim.ipfs.put(via, &self.index);
         for pin in self.pins(options) {
-            if pin.pin_type == PinType::Meta { api.pin(pin) } else { sim.peer(via).pin(pin) }.await?;
+            if pin.pin_type == PinType::Meta {
+                api.pin(pin)
+            } else {
+                sim.peer(via).pin(pin)
+            }
+            .await?;
         }
         Ok(())
     }

@@ -42,9 +42,21 @@ struct History {
 impl History {
     async fn new(seed: u64) -> Self {
         let mut chance = Chance::new(seed);
-        let n_machines = if seed % LARGE_EVERY == 10 { 12 + chance.below(9) } else { 3 + chance.below(4) };
+        let n_machines = if seed % LARGE_EVERY == 10 {
+            12 + chance.below(9)
+        } else {
+            3 + chance.below(4)
+        };
         let (sim, oracle) = (Sim::started(n_machines).await, Oracle::default());
-        Self { sim, oracle, chance, n_machines, n_contents: 0, images: BTreeMap::new(), steps: Vec::new() }
+        Self {
+            sim,
+            oracle,
+            chance,
+            n_machines,
+            n_contents: 0,
+            images: BTreeMap::new(),
+            steps: Vec::new(),
+        }
     }
 
     fn note(&mut self, step: String) {
@@ -99,7 +111,8 @@ impl History {
         self.note(format!("changes through n{via}"));
         for _ in 0..10 {
             let content = Content::new(self.chance.below(self.n_contents));
-            if !self.oracle.expects(&content) || !self.sim.disk(via).pinset().contains(&content.cid).unwrap()
+            if !self.oracle.expects(&content)
+                || !self.sim.disk(via).pinset().contains(&content.cid).unwrap()
             {
                 continue;
             }
@@ -110,9 +123,17 @@ impl History {
                     let _ = self.sim.peer(via).unpin(content.cid).await;
                 }
                 1 => {
-                    let from = self.sim.allocations(via, &content).first().map(|from| format!("n{from}"));
+                    let from = self
+                        .sim
+                        .allocations(via, &content)
+                        .first()
+                        .map(|from| format!("n{from}"));
                     let to = format!("n{}", self.any_machine());
-                    let _ = self.sim.peer(via).move_pin(content.cid, &to, from.as_deref()).await;
+                    let _ = self
+                        .sim
+                        .peer(via)
+                        .move_pin(content.cid, &to, from.as_deref())
+                        .await;
                 }
                 _ => {
                     let options = self.any_options();
@@ -149,14 +170,17 @@ impl History {
             }
             10..=11 => {
                 let keeps_id = self.chance.one_in(2);
-                self.note(format!("the daemon of n{at} is wiped (keeps its ID: {keeps_id})"));
+                self.note(format!(
+                    "the daemon of n{at} is wiped (keeps its ID: {keeps_id})"
+                ));
                 self.sim.ipfs.wipe(at, keeps_id);
                 self.oracle.on_destroyed(&self.sim);
             }
             12..=13 => self.image_or_restore(at).await,
             14 => {
-                let side: Vec<usize> =
-                    (0..self.n_machines).filter(|n| *n == at || self.chance.one_in(4)).collect();
+                let side: Vec<usize> = (0..self.n_machines)
+                    .filter(|n| *n == at || self.chance.one_in(4))
+                    .collect();
                 self.note(format!("{side:?} are cut off"));
                 self.sim.partition(&side);
             }
@@ -164,7 +188,11 @@ impl History {
                 let via = self.running_machine().await;
                 if self.sim.drain_of(via, at).await.is_some() {
                     self.note(format!("n{at} is undrained through n{via}"));
-                    let _ = self.sim.peer(via).undrain(&self.sim.ids[at].to_string()).await;
+                    let _ = self
+                        .sim
+                        .peer(via)
+                        .undrain(&self.sim.ids[at].to_string())
+                        .await;
                 } else {
                     self.note(format!("n{at} is drained through n{via}"));
                     let _ = self.sim.drain(via, at).await;
@@ -176,7 +204,9 @@ impl History {
                 return self.sim.ipfs.set_block_time(at, time);
             }
             18 => {
-                self.note(format!("the state of n{at} is cleaned, and its orphans are removed"));
+                self.note(format!(
+                    "the state of n{at} is cleaned, and its orphans are removed"
+                ));
                 self.sim.clean_state(at).await;
                 self.oracle.on_destroyed(&self.sim);
                 self.sim.start(at);
@@ -195,9 +225,14 @@ impl History {
     /// Restores a machine's database, its repository or both from their last image, or takes an image.
     async fn image_or_restore(&mut self, at: usize) {
         let image = (self.sim.disk(at).image(), self.sim.ipfs.image(at));
-        let Some((disk, repo)) = self.images.insert(at, image) else { return };
+        let Some((disk, repo)) = self.images.insert(at, image) else {
+            return;
+        };
         let what = self.chance.below(3);
-        self.note(format!("n{at} is restored from an image: {}", ["database", "repository", "both"][what]));
+        self.note(format!(
+            "n{at} is restored from an image: {}",
+            ["database", "repository", "both"][what]
+        ));
         self.sim.crash(at).await;
         if what != 1 {
             self.sim.replace_disk(at, disk).await;
@@ -226,11 +261,16 @@ impl History {
         self.note(format!("recovery without {dead:?}"));
         self.sim.partition(&[]);
         let all: Vec<usize> = (0..self.n_machines).collect();
-        all.iter().for_each(|at| self.sim.ipfs.set_block_time(*at, secs(1) / 50));
+        all.iter()
+            .for_each(|at| self.sim.ipfs.set_block_time(*at, secs(1) / 50));
         self.sim.start_all(&all).await;
         sleep(secs(30)).await;
         for at in all {
-            let _ = self.sim.peer(at).undrain(&self.sim.ids[at].to_string()).await;
+            let _ = self
+                .sim
+                .peer(at)
+                .undrain(&self.sim.ids[at].to_string())
+                .await;
         }
         if let Some(dead) = dead {
             self.sim.crash(dead).await;
@@ -253,7 +293,9 @@ impl Drop for History {
 fn run(seed: u64) -> u64 {
     simulate(seed, async {
         let mut history = History::new(seed).await;
-        history.write(if seed % LARGE_EVERY == 20 { 2000 } else { 60 }).await;
+        history
+            .write(if seed % LARGE_EVERY == 20 { 2000 } else { 60 })
+            .await;
         for at in 0..history.n_machines {
             history.image_or_restore(at).await;
         }

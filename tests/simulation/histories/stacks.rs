@@ -27,14 +27,25 @@ fn drain_onto_a_go_cluster_waits_for_the_content_and_names_the_override() {
     simulate(0, async {
         let sim = stack(Lower::Go).await;
         let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
-        [3, 4].iter().for_each(|at| sim.ipfs.set_block_time(*at, secs(40)));
+        [3, 4]
+            .iter()
+            .for_each(|at| sim.ipfs.set_block_time(*at, secs(40)));
         sim.peer(0).drain("n0", Some("n1")).await.unwrap();
         sleep(secs(30)).await;
         assert_eq!(sim.ipfs.holders(&content), [0]);
-        assert!(sim.drain_of(0, 0).await.unwrap().reason.contains("trust_go_cluster"));
+        assert!(
+            sim.drain_of(0, 0)
+                .await
+                .unwrap()
+                .reason
+                .contains("trust_go_cluster")
+        );
         assert_ne!(sim.health(0).await.state, HealthState::Healthy);
         assert_eq!(sim.at_risk(0, 0).await.unwrap().len(), 1);
-        sim.until("the drain ends", mins(3), async || sim.is_drained(0, 0).await).await;
+        sim.until("the drain ends", mins(3), async || {
+            sim.is_drained(0, 0).await
+        })
+        .await;
         assert!(sim.ipfs.holders(&content).contains(&3));
     });
 }
@@ -57,12 +68,16 @@ fn drain_between_upper_peers_of_one_go_cluster_keeps_its_pin_until_the_unpin() {
         sim.drain(0, 0).await.unwrap();
         for _ in 0..120 {
             sleep(secs(1)).await;
-            assert!(sim.peer(2).allocation(content.cid).await.is_ok(), "the lower cluster has lost the pin");
+            assert!(
+                sim.peer(2).allocation(content.cid).await.is_ok(),
+                "the lower cluster has lost the pin"
+            );
         }
         assert!(sim.is_drained(0, 0).await);
         sim.peer(1).unpin(content.cid).await.unwrap();
         let is_removed = async || sim.peer(2).allocation(content.cid).await.is_err();
-        sim.until("the lower cluster removes the pin", mins(1), is_removed).await;
+        sim.until("the lower cluster removes the pin", mins(1), is_removed)
+            .await;
     });
 }
 
@@ -78,13 +93,23 @@ fn loss_at_the_bottom_shows_at_the_top_and_is_repaired_into_another_lower_cluste
         assert_eq!(sim.health(0).await.state, HealthState::Healthy);
         let holders = sim.ipfs.holders(&content);
         sim.crash(4).await;
-        holders.iter().filter(|at| **at == 3).for_each(|at| sim.ipfs.wipe(*at, true));
+        holders
+            .iter()
+            .filter(|at| **at == 3)
+            .for_each(|at| sim.ipfs.wipe(*at, true));
         sim.ipfs.set_refusal(3, crate::harness::NO_SPACE);
-        sim.until_health(0, HealthState::DataUnavailable, mins(1)).await;
+        sim.until_health(0, HealthState::DataUnavailable, mins(1))
+            .await;
         // Only the daemon returns, so the lower cluster still has no replica that counts.
         sim.ipfs.start(4);
-        let is_repaired = async || sim.ipfs.holders(&content).iter().any(|at| [0, 5].contains(at));
-        sim.until("another upper peer holds the pin", mins(10), is_repaired).await;
+        let is_repaired = async || {
+            sim.ipfs
+                .holders(&content)
+                .iter()
+                .any(|at| [0, 5].contains(at))
+        };
+        sim.until("another upper peer holds the pin", mins(10), is_repaired)
+            .await;
     });
 }
 
@@ -93,7 +118,12 @@ fn stack_keeps_its_content_and_the_pins_of_lower_users() {
     histories("STACK", 4, |seed| {
         simulate(seed, async {
             let mut chance = Chance::new(seed);
-            let sim = stack(if seed % 2 == 0 { Lower::Go } else { Lower::Rust }).await;
+            let sim = stack(if seed % 2 == 0 {
+                Lower::Go
+            } else {
+                Lower::Rust
+            })
+            .await;
             let (mut upper, mut lower) = (Vec::new(), Vec::new());
             for n in 0..14 {
                 let (content, at) = (Content::new(n), chance.below(3));
@@ -109,7 +139,12 @@ fn stack_keeps_its_content_and_the_pins_of_lower_users() {
                         if chance.one_in(3) {
                             sim.ipfs.put(3, &content);
                         }
-                        upper.extend(sim.pin(0, &content, on(&[at])).await.is_ok().then_some(content));
+                        upper.extend(
+                            sim.pin(0, &content, on(&[at]))
+                                .await
+                                .is_ok()
+                                .then_some(content),
+                        );
                     }
                     3 if !upper.is_empty() => {
                         let removed: Content = upper.swap_remove(chance.below(upper.len()));
@@ -118,13 +153,19 @@ fn stack_keeps_its_content_and_the_pins_of_lower_users() {
                     4 if sim.drain_of(0, at).await.is_none() => drop(sim.drain(0, at).await),
                     4 => drop(sim.peer(0).undrain(&format!("n{at}")).await),
                     5 => sim.partition(&[3, 4, 1][..chance.below(2) * 3]),
-                    _ => sim.ipfs.set_block_time(3 + at, secs(chance.below(50) as u64)),
+                    _ => sim
+                        .ipfs
+                        .set_block_time(3 + at, secs(chance.below(50) as u64)),
                 }
                 sleep(secs([2, 20, 60][chance.below(3)])).await;
                 (0..6).for_each(|at| sim.ipfs.collect_garbage(at));
                 sim.check_tasks();
                 for content in upper.iter().chain(&lower) {
-                    assert!(!sim.ipfs.copies(content).is_empty(), "{} is on no daemon", content.cid);
+                    assert!(
+                        !sim.ipfs.copies(content).is_empty(),
+                        "{} is on no daemon",
+                        content.cid
+                    );
                 }
                 for content in &lower {
                     assert!(

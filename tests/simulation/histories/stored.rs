@@ -6,7 +6,9 @@
 use cluster_compat::api::{ClusterApi as _, NameApi as _, PinRequest, Publication, Requester};
 use cluster_compat::go::time::Time;
 use cluster_compat::testing::chance::{Chance, histories};
-use cluster_compat::types::{HealthState, Party, Pin, PinOptions, PinType, PinTypes, Purpose, Threshold};
+use cluster_compat::types::{
+    HealthState, Party, Pin, PinOptions, PinType, PinTypes, Purpose, Threshold,
+};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
 
@@ -29,11 +31,15 @@ struct File {
 
 impl File {
     fn pieces(&self) -> Vec<Content> {
-        self.sharded.as_ref().map_or_else(|| vec![self.root.clone()], |sharded| sharded.shards.clone())
+        self.sharded
+            .as_ref()
+            .map_or_else(|| vec![self.root.clone()], |sharded| sharded.shards.clone())
     }
 
     fn is_readable(&self, sim: &Sim) -> bool {
-        self.pieces().iter().all(|piece| !sim.ipfs.copies(piece).is_empty())
+        self.pieces()
+            .iter()
+            .all(|piece| !sim.ipfs.copies(piece).is_empty())
     }
 }
 
@@ -61,7 +67,14 @@ impl History {
         sim.ipfs.set_lying(LIAR);
         sim.start_all(&[0, 1, 2, LIAR]).await;
         let (files, kept, replaced, steps) = Default::default();
-        Self { sim, chance: Chance::new(seed), files, kept, replaced, steps }
+        Self {
+            sim,
+            chance: Chance::new(seed),
+            files,
+            kept,
+            replaced,
+            steps,
+        }
     }
 
     fn note(&mut self, step: String) {
@@ -84,17 +97,29 @@ impl History {
     /// Makes up a file. If `is_given` is set, the daemon of `via` gets its blocks.
     fn new_file(&mut self, via: usize, is_given: bool, is_sharded: bool) -> File {
         let root = Content::new(self.files.len());
-        let file = File { sharded: is_sharded.then(|| self.sim.shard(&root, true)), root };
-        file.pieces().iter().filter(|_| is_given).for_each(|piece| self.sim.ipfs.put(via, piece));
+        let file = File {
+            sharded: is_sharded.then(|| self.sim.shard(&root, true)),
+            root,
+        };
+        file.pieces()
+            .iter()
+            .filter(|_| is_given)
+            .for_each(|piece| self.sim.ipfs.put(via, piece));
         self.files.push(file.clone());
         file
     }
 
     async fn store(&mut self, via: usize, is_given: bool, is_sharded: bool) -> Option<File> {
         let (file, options) = (self.new_file(via, is_given, is_sharded), self.any_options());
-        self.note(format!("n{via} pins {} (given: {is_given}, sharded: {is_sharded})", file.root.cid));
+        self.note(format!(
+            "n{via} pins {} (given: {is_given}, sharded: {is_sharded})",
+            file.root.cid
+        ));
         match &file.sharded {
-            Some(sharded) => sharded.pin(&self.sim, via, self.sim.peer(via), &options).await.ok()?,
+            Some(sharded) => sharded
+                .pin(&self.sim, via, self.sim.peer(via), &options)
+                .await
+                .ok()?,
             None => drop(self.sim.pin(via, &file.root, options).await.ok()?),
         }
         sleep(secs(5)).await;
@@ -103,27 +128,48 @@ impl History {
 
     async fn replace(&mut self, via: usize) {
         let (is_given, is_sharded) = (self.chance.one_in(2), self.chance.one_in(2));
-        let Some(old) = self.store(via, true, false).await else { return };
-        let Some(new) = self.store(via, is_given, is_sharded).await else { return self.kept.push(old) };
+        let Some(old) = self.store(via, true, false).await else {
+            return;
+        };
+        let Some(new) = self.store(via, is_given, is_sharded).await else {
+            return self.kept.push(old);
+        };
         self.note(format!("{} replaces {}", new.root.cid, old.root.cid));
-        let _ = self.sim.peer(via).release_pin_for(old.root.cid, new.root.cid, Requester::User).await;
+        let _ = self
+            .sim
+            .peer(via)
+            .release_pin_for(old.root.cid, new.root.cid, Requester::User)
+            .await;
         self.replaced.push((old, new));
     }
 
     async fn publish(&mut self, via: usize) {
         let is_given = self.chance.one_in(2);
         let (file, options) = (self.new_file(via, is_given, false), self.any_options());
-        self.note(format!("n{via} publishes {} (given: {is_given})", file.root.cid));
+        self.note(format!(
+            "n{via} publishes {} (given: {is_given})",
+            file.root.cid
+        ));
         let pin = Box::new(Pin::with_options(file.root.cid, options));
-        let _ = self.sim.peer(via).publish(NAME, Some(1), Publication::Cid(pin)).await;
+        let _ = self
+            .sim
+            .peer(via)
+            .publish(NAME, Some(1), Publication::Cid(pin))
+            .await;
     }
 
     /// A secret pins shards that lack the root block, as an older peer lets it. Then a user pins the real file.
     async fn pin_over_incomplete_shards(&mut self, via: usize) {
         let file = self.new_file(via, false, false);
-        self.note(format!("{} is pinned in incomplete shards, and then for real", file.root.cid));
+        self.note(format!(
+            "{} is pinned in incomplete shards, and then for real",
+            file.root.cid
+        ));
         let (sharded, options) = (self.sim.shard(&file.root, false), replicas(-1, -1));
-        sharded.shards.iter().for_each(|shard| self.sim.ipfs.put(via, shard));
+        sharded
+            .shards
+            .iter()
+            .for_each(|shard| self.sim.ipfs.put(via, shard));
         let secret = self.sim.peer(via).acting_for(Party::secret("ci")).unwrap();
         let _ = sharded.pin(&self.sim, via, &*secret, &options).await;
         sleep(secs(5)).await;
@@ -136,9 +182,16 @@ impl History {
     /// A sharded file is unpinned on one side of a partition and pinned again on the other, which holds it.
     async fn unpin_and_pin_apart(&mut self, via: usize) {
         let (file, other) = (self.new_file(via, true, true), (via + 1) % MEMBERS.len());
-        self.note(format!("{} is unpinned through n{other} and pinned again through n{via}", file.root.cid));
+        self.note(format!(
+            "{} is unpinned through n{other} and pinned again through n{via}",
+            file.root.cid
+        ));
         let Some(sharded) = &file.sharded else { return };
-        if sharded.pin(&self.sim, via, self.sim.peer(via), &on(&[via])).await.is_err() {
+        if sharded
+            .pin(&self.sim, via, self.sim.peer(via), &on(&[via]))
+            .await
+            .is_err()
+        {
             return;
         }
         sleep(secs(10)).await;
@@ -157,21 +210,41 @@ impl History {
 
     /// An unpin is killed after it has removed the root, or after it has removed a part as a Go peer does.
     async fn kill_unpin(&mut self, via: usize) {
-        let Some(File { root, sharded: Some(sharded) }) = self.store(via, true, true).await else { return };
-        let removed = if self.chance.one_in(2) { &root } else { &sharded.shards[0] };
-        self.note(format!("an unpin of {} is killed after {}", root.cid, removed.cid));
+        let Some(File {
+            root,
+            sharded: Some(sharded),
+        }) = self.store(via, true, true).await
+        else {
+            return;
+        };
+        let removed = if self.chance.one_in(2) {
+            &root
+        } else {
+            &sharded.shards[0]
+        };
+        self.note(format!(
+            "an unpin of {} is killed after {}",
+            root.cid, removed.cid
+        ));
         self.sim.remove_from_pinset(via, removed).await;
     }
 
     /// All replicas of a file but one rot, and the machine with that one is retired if the cluster allows it.
     async fn rot_and_retire(&mut self, at: usize) {
         let file = self.new_file(at, true, false);
-        let options = if self.chance.one_in(3) { replicas(1, 3) } else { replicas(-1, -1) };
+        let options = if self.chance.one_in(3) {
+            replicas(1, 3)
+        } else {
+            replicas(-1, -1)
+        };
         if self.sim.pin(at, &file.root, options).await.is_err() {
             return;
         }
         sleep(secs(10)).await;
-        self.note(format!("{} rots everywhere but on n{at}, which is drained", file.root.cid));
+        self.note(format!(
+            "{} rots everywhere but on n{at}, which is drained",
+            file.root.cid
+        ));
         if self.sim.ipfs.holders(&file.root).contains(&at) {
             MEMBERS
                 .iter()
@@ -183,14 +256,22 @@ impl History {
         for _ in 0..20 {
             sleep(secs(5)).await;
             if self.sim.is_drained(at, at).await
-                && self.sim.at_risk(at, at).await.is_ok_and(|pins| pins.is_empty())
+                && self
+                    .sim
+                    .at_risk(at, at)
+                    .await
+                    .is_ok_and(|pins| pins.is_empty())
             {
                 self.note(format!("n{at} is retired"));
                 self.sim.ipfs.wipe(at, false);
                 break;
             }
         }
-        let _ = self.sim.peer(at).undrain(&self.sim.ids[at].to_string()).await;
+        let _ = self
+            .sim
+            .peer(at)
+            .undrain(&self.sim.ids[at].to_string())
+            .await;
     }
 
     async fn step(&mut self) {
@@ -224,7 +305,11 @@ impl History {
             assert!(file.is_readable(sim), "{} is lost", file.root.cid);
         }
         for (old, new) in &self.replaced {
-            assert!(old.is_readable(sim) || new.is_readable(sim), "{} was released too early", old.root.cid);
+            assert!(
+                old.is_readable(sim) || new.is_readable(sim),
+                "{} was released too early",
+                old.root.cid
+            );
         }
         if let Some(version) = sim.peer(via).published_names().current(NAME).await.unwrap() {
             assert!(
@@ -234,7 +319,12 @@ impl History {
             );
         }
         for file in &self.files {
-            for count in sim.peer(via).replica_counts(&[file.root.cid], Purpose::Report).await.unwrap() {
+            for count in sim
+                .peer(via)
+                .replica_counts(&[file.root.cid], Purpose::Report)
+                .await
+                .unwrap()
+            {
                 assert!(
                     !count.has(Threshold::One) || file.is_readable(sim),
                     "n{via} wrongly reports {count:?}"
@@ -247,21 +337,47 @@ impl History {
     async fn finish(&self) {
         sleep(mins(4)).await;
         let sim = &self.sim;
-        let pins: Vec<Pin> = sim.peer(0).allocations(PinTypes::ALL).try_collect().await.unwrap();
+        let pins: Vec<Pin> = sim
+            .peer(0)
+            .allocations(PinTypes::ALL)
+            .try_collect()
+            .await
+            .unwrap();
         let pin_of = |content: &Content| pins.iter().find(|pin| pin.cid == content.cid);
         for file in &self.files {
-            let Some(Sharded { root, shards, index }) = &file.sharded else { continue };
+            let Some(Sharded {
+                root,
+                shards,
+                index,
+            }) = &file.sharded
+            else {
+                continue;
+            };
             let is_rooted = pin_of(root).is_some_and(|pin| pin.pin_type == PinType::Meta);
             // Parts whose root was never written may belong to an upload that still runs.
             if is_rooted || sim.disk(0).pinset().is_known(&root.cid).unwrap() {
                 for part in shards.iter().chain([index]) {
-                    assert_eq!(pin_of(part).is_some(), is_rooted, "the part {} of {}", part.cid, root.cid);
+                    assert_eq!(
+                        pin_of(part).is_some(),
+                        is_rooted,
+                        "the part {} of {}",
+                        part.cid,
+                        root.cid
+                    );
                 }
             }
         }
         if sim.health(0).await.state == HealthState::Healthy {
-            for file in self.files.iter().filter(|file| pin_of(&file.root).is_some()) {
-                assert!(file.is_readable(sim), "the cluster is healthy without {}", file.root.cid);
+            for file in self
+                .files
+                .iter()
+                .filter(|file| pin_of(&file.root).is_some())
+            {
+                assert!(
+                    file.is_readable(sim),
+                    "the cluster is healthy without {}",
+                    file.root.cid
+                );
             }
         }
     }

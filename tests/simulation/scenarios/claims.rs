@@ -18,7 +18,10 @@ const N_CONTENTS: usize = 4;
 
 fn parties(sim: &Sim, at: usize, content: &Content) -> BTreeSet<Party> {
     let pin = sim.disk(at).pinset().get(&content.cid).unwrap();
-    pin.iter().flat_map(Pin::claims).map(|claim| claim.party).collect()
+    pin.iter()
+        .flat_map(Pin::claims)
+        .map(|claim| claim.party)
+        .collect()
 }
 
 fn collect_garbage(sim: &Sim) {
@@ -61,34 +64,65 @@ impl History {
             Party::upper_cluster(peer(2)),
         ];
         let n = self.chance.below(all.len() + 2) % all.len();
-        let via = if self.is_partitioned { n % N_PEERS } else { self.chance.below(N_PEERS) };
-        let requester = if all[n].is_client() { Requester::User } else { Requester::UpperCluster };
-        (all[n].clone(), via, self.sim.peer(via).acting_for(all[n].clone()).unwrap(), requester)
+        let via = if self.is_partitioned {
+            n % N_PEERS
+        } else {
+            self.chance.below(N_PEERS)
+        };
+        let requester = if all[n].is_client() {
+            Requester::User
+        } else {
+            Requester::UpperCluster
+        };
+        (
+            all[n].clone(),
+            via,
+            self.sim.peer(via).acting_for(all[n].clone()).unwrap(),
+            requester,
+        )
     }
 
     async fn claim(&mut self, n: usize) {
         let ((party, via, api, requester), content) = (self.client(), Content::new(n));
-        let mut options = [replicas(1, 1), replicas(1, 2), replicas(-1, -1), PinOptions::default()]
-            [self.chance.below(4)]
+        let mut options = [
+            replicas(1, 1),
+            replicas(1, 2),
+            replicas(-1, -1),
+            PinOptions::default(),
+        ][self.chance.below(4)]
         .clone();
         if party.is_client() && self.chance.one_in(3) {
             options.expire_at = Time::now().add(Duration::from_secs(20)).truncate_to_secs();
         }
-        let (mut expire_at, pin) = (options.expire_at, Pin::with_options(content.cid, options.clone()));
+        let (mut expire_at, pin) = (
+            options.expire_at,
+            Pin::with_options(content.cid, options.clone()),
+        );
         self.sim.ipfs.put(via, &content);
         let mut request = PinRequest::new(pin.clone(), requester);
         let written = match self.chance.below(if party.is_client() { 6 } else { 3 }) {
-            0 => api.fetch_and_pin(request, FetchLimits::default()).try_collect::<Vec<_>>().await.map(drop),
+            0 => api
+                .fetch_and_pin(request, FetchLimits::default())
+                .try_collect::<Vec<_>>()
+                .await
+                .map(drop),
             kind @ (1 | 2) => {
                 request.is_stored = kind == 1;
                 api.merge_pin(request).await.map(drop)
             }
-            3 => api.pin_path(&format!("/ipfs/{}", content.cid), options).await.map(drop),
+            3 => api
+                .pin_path(&format!("/ipfs/{}", content.cid), options)
+                .await
+                .map(drop),
             4 => api.pin_stored_block(pin).await.map(drop),
             _ => api.pin(pin).await.map(drop),
         };
         assert_eq!(written, Ok(()), "{party} pins {n}");
-        if let Some(own) = self.claims.get(&(n, party.clone())).filter(|_| party.is_restricted()) {
+        if let Some(own) = self
+            .claims
+            .get(&(n, party.clone()))
+            .filter(|_| party.is_restricted())
+        {
             expire_at = cluster_compat::types::later_expiry(expire_at, *own);
         }
         self.claims.insert((n, party), expire_at);
@@ -97,24 +131,38 @@ impl History {
     async fn end_claims(&mut self, n: usize) {
         let ((party, _, api, requester), cid) = (self.client(), Content::new(n).cid);
         if party.is_restricted() {
-            return assert_eq!(api.release_pin(cid, requester).await.unwrap_err().status(), 403);
+            return assert_eq!(
+                api.release_pin(cid, requester).await.unwrap_err().status(),
+                403
+            );
         }
         let successor = self
             .claims
             .keys()
             .map(|(other, _)| *other)
             .find(|other| *other != n && self.is_permanent(*other));
-        let kind = if party.is_client() { self.chance.below(6) } else { 0 };
+        let kind = if party.is_client() {
+            self.chance.below(6)
+        } else {
+            0
+        };
         let ended = match (kind, successor.map(|other| Content::new(other).cid)) {
             // The users' requests also end the claims of others, which may be renewed on the other side.
             _ if self.is_partitioned && party.is_client() => return,
             (1, Some(successor)) => api.release_pin_for(cid, successor, requester).await,
             (2, Some(successor)) => api.release_pin_after(cid, successor, requester).await,
             (3, _) if self.mfs != Some(n) => api.unpin(cid).await.map(drop),
-            (4, _) if self.mfs != Some(n) => api.unpin_path(&format!("/ipfs/{cid}")).await.map(drop),
+            (4, _) if self.mfs != Some(n) => {
+                api.unpin_path(&format!("/ipfs/{cid}")).await.map(drop)
+            }
             _ => api.release_pin(cid, requester).await,
         };
-        assert!(ended.as_ref().map_or_else(|cause| cause.status() == 404, |()| true), "{ended:?}");
+        assert!(
+            ended
+                .as_ref()
+                .map_or_else(|cause| cause.status() == 404, |()| true),
+            "{ended:?}"
+        );
         let before = self.claims.clone();
         let is_override = matches!(kind, 3 | 4) && self.mfs != Some(n);
         self.claims.retain(|(of, other), _| {
@@ -122,7 +170,9 @@ impl History {
         });
         if is_override
             && ended.is_ok()
-            && before.keys().any(|(of, other)| *of == n && other.is_client())
+            && before
+                .keys()
+                .any(|(of, other)| *of == n && other.is_client())
             && self.is_permanent_in(&before, n)
             && self.chance.one_in(2)
         {
@@ -148,7 +198,10 @@ impl History {
             0..6 => self.claim(n).await,
             6..9 => self.end_claims(n).await,
             9 if !self.is_partitioned
-                && self.claims.get(&(n, Party::users())).is_some_and(|at| at.is_zero()) =>
+                && self
+                    .claims
+                    .get(&(n, Party::users()))
+                    .is_some_and(|at| at.is_zero()) =>
             {
                 let edit = PinEdit {
                     name: Some("edited".into()),
@@ -156,7 +209,11 @@ impl History {
                     replication_factor_max: Some(1),
                     ..PinEdit::default()
                 };
-                self.sim.peer(self.chance.below(N_PEERS)).edit(Content::new(n).cid, edit).await.unwrap();
+                self.sim
+                    .peer(self.chance.below(N_PEERS))
+                    .edit(Content::new(n).cid, edit)
+                    .await
+                    .unwrap();
             }
             10 => {
                 write_mfs(&self.sim, 0, &Content::new(n)).await;
@@ -164,7 +221,8 @@ impl History {
             }
             11 if has_partitions => {
                 self.is_partitioned = !self.is_partitioned;
-                self.sim.partition(if self.is_partitioned { &[0] } else { &[] });
+                self.sim
+                    .partition(if self.is_partitioned { &[0] } else { &[] });
                 // After a partition, the peers need a moment to exchange their writes and metrics.
                 sleep(secs(if self.is_partitioned { 0 } else { 90 })).await;
             }
@@ -175,8 +233,15 @@ impl History {
     /// Collects garbage on all daemons, and checks that the content of each live claim is left.
     fn check_content(&self) {
         collect_garbage(&self.sim);
-        for ((n, party), _) in self.claims.iter().filter(|(_, at)| at.is_zero() || **at > Time::now()) {
-            assert!(!self.sim.ipfs.copies(&Content::new(*n)).is_empty(), "content {n} of {party} is lost");
+        for ((n, party), _) in self
+            .claims
+            .iter()
+            .filter(|(_, at)| at.is_zero() || **at > Time::now())
+        {
+            assert!(
+                !self.sim.ipfs.copies(&Content::new(*n)).is_empty(),
+                "content {n} of {party} is lost"
+            );
         }
     }
 }
@@ -203,10 +268,15 @@ fn content_stays_while_any_claim_is_live_in_random_histories() {
             sleep(mins(5)).await;
             history.check_content();
             for (n, at) in (0..N_CONTENTS).flat_map(|n| (0..N_PEERS).map(move |at| (n, at))) {
-                let live = history.claims.iter().filter(|((of, _), at)| *of == n && at.is_zero());
+                let live = history
+                    .claims
+                    .iter()
+                    .filter(|((of, _), at)| *of == n && at.is_zero());
                 let expected: BTreeSet<Party> = live.map(|((_, party), _)| party.clone()).collect();
                 let (internal, found): (BTreeSet<Party>, _) =
-                    parties(&history.sim, at, &Content::new(n)).into_iter().partition(Party::is_internal);
+                    parties(&history.sim, at, &Content::new(n))
+                        .into_iter()
+                        .partition(Party::is_internal);
                 // A claim on one side of a partition undoes the removal of the whole pin on the other.
                 assert!(
                     found == expected || has_partitions && found.is_superset(&expected),
@@ -227,9 +297,16 @@ fn claims_on_both_sides_of_a_partition_survive_with_the_highest_replication() {
         simulate(0, async {
             let (sim, content) = (Sim::started_without_repair(3).await, Content::new(0));
             sim.partition(&[0]);
-            for (via, party) in [Party::users(), Party::secret("ci")].into_iter().enumerate() {
+            for (via, party) in [Party::users(), Party::secret("ci")]
+                .into_iter()
+                .enumerate()
+            {
                 sim.ipfs.put(via, &content);
-                let options = if via == wide { replicas(3, 3) } else { on(&[via]) };
+                let options = if via == wide {
+                    replicas(3, 3)
+                } else {
+                    on(&[via])
+                };
                 sim.peer(via)
                     .acting_for(party)
                     .unwrap()
@@ -238,14 +315,34 @@ fn claims_on_both_sides_of_a_partition_survive_with_the_highest_replication() {
                     .unwrap();
             }
             // The write with fewer replicas is the higher one in the DAG.
-            sim.pin(1 - wide, &Content::new(1), on(&[1 - wide])).await.unwrap();
-            let (narrow, party) =
-                (sim.peer(1 - wide), if wide == 0 { Party::secret("ci") } else { Party::users() });
-            let renamed = PinOptions { name: "again".into(), ..on(&[1 - wide]) };
-            narrow.acting_for(party).unwrap().pin(Pin::with_options(content.cid, renamed)).await.unwrap();
+            sim.pin(1 - wide, &Content::new(1), on(&[1 - wide]))
+                .await
+                .unwrap();
+            let (narrow, party) = (
+                sim.peer(1 - wide),
+                if wide == 0 {
+                    Party::secret("ci")
+                } else {
+                    Party::users()
+                },
+            );
+            let renamed = PinOptions {
+                name: "again".into(),
+                ..on(&[1 - wide])
+            };
+            narrow
+                .acting_for(party)
+                .unwrap()
+                .pin(Pin::with_options(content.cid, renamed))
+                .await
+                .unwrap();
             sim.partition(&[]);
-            sim.until_on(std::slice::from_ref(&content), &[0, 1, 2], mins(10)).await;
-            assert_eq!(parties(&sim, 2, &content), [Party::users(), Party::secret("ci")].into());
+            sim.until_on(std::slice::from_ref(&content), &[0, 1, 2], mins(10))
+                .await;
+            assert_eq!(
+                parties(&sim, 2, &content),
+                [Party::users(), Party::secret("ci")].into()
+            );
         });
     }
 }
@@ -254,16 +351,25 @@ fn claims_on_both_sides_of_a_partition_survive_with_the_highest_replication() {
 fn replaced_pin_stays_until_its_successor_is_replicated_even_if_its_peer_is_lost() {
     simulate(0, async {
         let mut sim = Sim::started_without_repair(3).await;
-        let (old, new) = (sim.store(1, 0..1, on(&[1])).await.remove(0), Content::new(1));
+        let (old, new) = (
+            sim.store(1, 0..1, on(&[1])).await.remove(0),
+            Content::new(1),
+        );
         sim.pin(0, &new, on(&[1])).await.unwrap();
-        sim.peer(0).release_pin_for(old.cid, new.cid, Requester::User).await.unwrap();
+        sim.peer(0)
+            .release_pin_for(old.cid, new.cid, Requester::User)
+            .await
+            .unwrap();
         sleep(secs(5)).await;
         sim.crash(0).await;
         sleep(mins(20)).await;
         collect_garbage(&sim);
         assert_eq!(sim.ipfs.holders(&old), [1]);
         sim.ipfs.put(2, &new);
-        sim.until("the old pin is removed", mins(30), async || sim.ipfs.holders(&old).is_empty()).await;
+        sim.until("the old pin is removed", mins(30), async || {
+            sim.ipfs.holders(&old).is_empty()
+        })
+        .await;
         assert_eq!(sim.ipfs.holders(&new), [1]);
     });
 }
@@ -272,9 +378,15 @@ fn replaced_pin_stays_until_its_successor_is_replicated_even_if_its_peer_is_lost
 fn updated_pin_stays_if_its_successor_is_given_up() {
     simulate(0, async {
         let sim = Sim::started_without_repair(2).await;
-        let (old, new) = (sim.store(0, 0..1, on(&[1])).await.remove(0), Content::new(1));
+        let (old, new) = (
+            sim.store(0, 0..1, on(&[1])).await.remove(0),
+            Content::new(1),
+        );
         sim.pin(0, &new, on(&[1])).await.unwrap();
-        sim.peer(0).release_pin_after(old.cid, new.cid, Requester::User).await.unwrap();
+        sim.peer(0)
+            .release_pin_after(old.cid, new.cid, Requester::User)
+            .await
+            .unwrap();
         sim.peer(0).unpin(new.cid).await.unwrap();
         sleep(mins(1)).await;
         assert_eq!(parties(&sim, 1, &old), [Party::users()].into());
@@ -294,7 +406,10 @@ fn content_that_mfs_links_to_survives_an_unpin_through_another_peer() {
         sleep(mins(5)).await;
         assert_eq!(sim.ipfs.holders(&linked), [1]);
         sim.ipfs.set_refusal(1, None);
-        sim.until("the root takes its place", mins(30), async || sim.ipfs.holders(&linked).is_empty()).await;
+        sim.until("the root takes its place", mins(30), async || {
+            sim.ipfs.holders(&linked).is_empty()
+        })
+        .await;
     });
 }
 
@@ -309,7 +424,10 @@ fn newer_mfs_root_stays_after_the_peer_or_its_daemon_is_restored_from_an_image()
             let (disk, repo) = (sim.disk(0).image(), sim.ipfs.image(0));
             write_mfs(&sim, 0, &roots[1]).await;
             sleep(secs(30)).await;
-            assert_eq!((sim.ipfs.holders(&roots[0]), sim.ipfs.holders(&roots[1])), (vec![], vec![0, 1]));
+            assert_eq!(
+                (sim.ipfs.holders(&roots[0]), sim.ipfs.holders(&roots[1])),
+                (vec![], vec![0, 1])
+            );
             sim.ipfs.restore(0, repo);
             if restores_peer {
                 sim.replace_disk(0, disk).await;
@@ -318,7 +436,10 @@ fn newer_mfs_root_stays_after_the_peer_or_its_daemon_is_restored_from_an_image()
             write_mfs(&sim, 0, &roots[2]).await;
             sleep(mins(5)).await;
             collect_garbage(&sim);
-            assert!(sim.ipfs.holders(&roots[1]).contains(&1) && sim.ipfs.holders(&roots[2]).contains(&1));
+            assert!(
+                sim.ipfs.holders(&roots[1]).contains(&1)
+                    && sim.ipfs.holders(&roots[2]).contains(&1)
+            );
         });
     }
 }
@@ -328,13 +449,23 @@ fn failed_write_leaves_the_daemon_with_the_pin_that_it_had() {
     simulate(0, async {
         let sim = Sim::started(1).await;
         let content = Content::new(0);
-        let direct = PinOptions { mode: cluster_compat::types::PinMode::Direct, ..on(&[0]) };
+        let direct = PinOptions {
+            mode: cluster_compat::types::PinMode::Direct,
+            ..on(&[0])
+        };
         sim.ipfs.put(0, &content);
         sim.pin(0, &content, direct).await.unwrap();
         sleep(secs(5)).await;
         // The daemon fetches and pins the whole DAG before the allocation fails.
-        let request = PinRequest::new(Pin::with_options(content.cid, replicas(2, 2)), Requester::User);
-        sim.peer(0).fetch_and_pin(request, FetchLimits::default()).try_collect::<Vec<_>>().await.unwrap_err();
+        let request = PinRequest::new(
+            Pin::with_options(content.cid, replicas(2, 2)),
+            Requester::User,
+        );
+        sim.peer(0)
+            .fetch_and_pin(request, FetchLimits::default())
+            .try_collect::<Vec<_>>()
+            .await
+            .unwrap_err();
         assert_eq!(sim.ipfs.is_recursive(0, &content), Some(true));
         sleep(secs(5)).await;
         assert_eq!(sim.ipfs.is_recursive(0, &content), Some(false));

@@ -16,19 +16,32 @@ const N_SEEDS: u64 = 8;
 /// Makes the claim of the upper peer that uses a machine's proxy.
 async fn claim(sim: &Sim, via: usize, content: &Content) {
     let pin = Pin::with_options(content.cid, replicas(-1, -1));
-    sim.peer(via).merge_pin(PinRequest::new(pin, Requester::UpperCluster)).await.unwrap();
+    sim.peer(via)
+        .merge_pin(PinRequest::new(pin, Requester::UpperCluster))
+        .await
+        .unwrap();
 }
 
 async fn release(sim: &Sim, via: usize, content: &Content) {
-    sim.peer(via).release_pin(content.cid, Requester::UpperCluster).await.unwrap();
+    sim.peer(via)
+        .release_pin(content.cid, Requester::UpperCluster)
+        .await
+        .unwrap();
 }
 
 /// Checks that on every machine, a pin has exactly the claims that were made through the machines `expected`.
 fn assert_owners(sim: &Sim, content: &Content, expected: &[usize], seed: u64) {
-    let expected: BTreeSet<Party> = expected.iter().map(|via| Party::upper_cluster(sim.ids[*via])).collect();
+    let expected: BTreeSet<Party> = expected
+        .iter()
+        .map(|via| Party::upper_cluster(sim.ids[*via]))
+        .collect();
     for at in 0..sim.ids.len() {
         let pin = sim.disk(at).pinset().get(&content.cid).unwrap();
-        let owners: BTreeSet<Party> = pin.iter().flat_map(Pin::claims).map(|claim| claim.party).collect();
+        let owners: BTreeSet<Party> = pin
+            .iter()
+            .flat_map(Pin::claims)
+            .map(|claim| claim.party)
+            .collect();
         assert_eq!(owners, expected, "seed {seed}, machine {at}");
     }
 }

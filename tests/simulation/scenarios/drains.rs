@@ -26,17 +26,29 @@ fn replaced_machines_are_needed_until_the_new_ones_have_fetched() {
             assert_eq!(sim.drain_of(3, old).await.unwrap().left, Some(5));
             assert_eq!(sim.at_risk(3, old).await.unwrap().len(), 5);
         }
-        assert_eq!(sim.health(3).await.n_pins_with(ProblemKind::PinsUnderReplicated), 5);
+        assert_eq!(
+            sim.health(3)
+                .await
+                .n_pins_with(ProblemKind::PinsUnderReplicated),
+            5
+        );
 
         sim.until("both drains are finished", mins(10), async || {
             sim.is_drained(3, 0).await && sim.is_drained(3, 1).await
         })
         .await;
-        assert!(contents.iter().all(|content| sim.ipfs.holders(content) == [0, 1, 2, 3]));
+        assert!(
+            contents
+                .iter()
+                .all(|content| sim.ipfs.holders(content) == [0, 1, 2, 3])
+        );
         assert_eq!(sim.at_risk(3, 0).await.unwrap(), []);
 
         sim.ipfs.wipe(2, false);
-        sim.until("the drain is unfinished again", secs(20), async || !sim.is_drained(3, 0).await).await;
+        sim.until("the drain is unfinished again", secs(20), async || {
+            !sim.is_drained(3, 0).await
+        })
+        .await;
     });
 }
 
@@ -49,11 +61,17 @@ fn pin_that_nobody_ever_had_holds_up_no_drain() {
                 sim.pin(0, &Content::new(n), options.clone()).await.unwrap();
             }
             sim.drain(0, 1).await.unwrap();
-            sim.until("the drain is finished", secs(60), async || sim.is_drained(0, 1).await).await;
+            sim.until("the drain is finished", secs(60), async || {
+                sim.is_drained(0, 1).await
+            })
+            .await;
             assert_eq!(sim.at_risk(0, 1).await.unwrap(), []);
             let summary = sim.until_health(0, HealthState::Degraded, mins(3)).await;
             assert!(
-                summary.problems.iter().any(|problem| problem.message.contains("never been stored")),
+                summary
+                    .problems
+                    .iter()
+                    .any(|problem| problem.message.contains("never been stored")),
                 "{summary:#?}"
             );
         });
@@ -70,12 +88,18 @@ fn pin_that_nobody_ever_had_is_not_lost_by_moving_to_a_new_peer() {
         sleep(secs(5)).await;
         sim.start_all(&[1]).await;
         sim.drain(0, 0).await.unwrap();
-        sim.until("the drain is finished", secs(60), async || sim.is_drained(0, 0).await).await;
+        sim.until("the drain is finished", secs(60), async || {
+            sim.is_drained(0, 0).await
+        })
+        .await;
         sleep(secs(5)).await;
         sim.kill_peer(1).await;
         sim.start_all(&[1]).await;
         sleep(mins(5)).await;
-        assert_eq!(sim.problems(0).await, [ProblemKind::PinsFailing, ProblemKind::PinsFetching]);
+        assert_eq!(
+            sim.problems(0).await,
+            [ProblemKind::PinsFailing, ProblemKind::PinsFetching]
+        );
     });
 }
 
@@ -108,7 +132,12 @@ fn reallocation_does_not_hide_that_a_rebuilt_machine_lost_content() {
             }
             sleep(mins(15)).await;
             assert!(!sim.is_drained(0, 1).await);
-            assert_eq!(sim.health(0).await.n_pins_with(ProblemKind::PinsUnavailable), 2);
+            assert_eq!(
+                sim.health(0)
+                    .await
+                    .n_pins_with(ProblemKind::PinsUnavailable),
+                2
+            );
         });
     }
 }
@@ -122,7 +151,14 @@ fn peer_that_only_retains_the_content_is_not_safe_to_stop() {
         sim.ipfs.put(0, &content);
         sim.pin(0, &content, on(&[1])).await.unwrap();
         assert_eq!(sim.at_risk(1, 0).await.unwrap().len(), 1);
-        assert!(sim.peer(1).safe_to_stop("nobody".into()).next().await.unwrap().is_err());
+        assert!(
+            sim.peer(1)
+                .safe_to_stop("nobody".into())
+                .next()
+                .await
+                .unwrap()
+                .is_err()
+        );
     });
 }
 
@@ -132,7 +168,10 @@ fn restored_pin_is_kept_on_a_drained_peer_until_another_has_it() {
         let sim = Sim::started(2).await;
         let contents = sim.store(1, 0..1, on(&[1])).await;
         sim.peer(0).unpin(contents[0].cid).await.unwrap();
-        sim.until("the daemon unpins", mins(1), async || sim.ipfs.holders(&contents[0]).is_empty()).await;
+        sim.until("the daemon unpins", mins(1), async || {
+            sim.ipfs.holders(&contents[0]).is_empty()
+        })
+        .await;
         sim.drain(0, 1).await.unwrap();
         sim.ipfs.set_block_time(0, secs(100));
 

@@ -16,8 +16,13 @@ fn wiped_daemon_withdraws_all_confirmations_at_once() {
             sim.ipfs.wipe(1, keeps_id);
             sleep(secs(6)).await;
             for _ in 0..8 {
-                let summary = sim.until_health(0, HealthState::DataUnavailable, secs(2)).await;
-                assert_eq!(summary.n_pins_with(ProblemKind::PinsUnavailable), n_pins as u64);
+                let summary = sim
+                    .until_health(0, HealthState::DataUnavailable, secs(2))
+                    .await;
+                assert_eq!(
+                    summary.n_pins_with(ProblemKind::PinsUnavailable),
+                    n_pins as u64
+                );
                 sleep(secs(25)).await;
             }
         });
@@ -49,9 +54,17 @@ fn lost_pin_is_no_first_download_even_after_a_rewrite_and_a_restart() {
         sim.kill_peer(1).await;
         sim.start_all(&[1]).await;
         let summary = sim.health(0).await;
-        assert_eq!(summary.n_pins_with(ProblemKind::PinsUnderReplicated), 3, "{summary:#?}");
+        assert_eq!(
+            summary.n_pins_with(ProblemKind::PinsUnderReplicated),
+            3,
+            "{summary:#?}"
+        );
         sim.until_health(0, HealthState::Healthy, mins(10)).await;
-        assert!(contents.iter().all(|content| sim.ipfs.holders(content) == [0, 1]));
+        assert!(
+            contents
+                .iter()
+                .all(|content| sim.ipfs.holders(content) == [0, 1])
+        );
     });
 }
 
@@ -63,7 +76,12 @@ fn pin_that_a_status_query_finds_missing_is_not_counted() {
         sim.ipfs.unpin(0, &contents[7]);
         sim.ipfs.collect_garbage(0);
         sim.peer(0).status(contents[7].cid, false).await.unwrap();
-        assert_eq!(sim.health(0).await.n_pins_with(ProblemKind::PinsUnavailable), 1);
+        assert_eq!(
+            sim.health(0)
+                .await
+                .n_pins_with(ProblemKind::PinsUnavailable),
+            1
+        );
     });
 }
 
@@ -79,7 +97,8 @@ fn rebuilt_machine_does_not_take_its_old_pins_for_new_ones() {
             sleep(secs(1)).await;
             assert_ne!(sim.health(0).await.state, HealthState::Healthy);
         }
-        sim.until_health(0, HealthState::DataUnavailable, secs(10)).await;
+        sim.until_health(0, HealthState::DataUnavailable, secs(10))
+            .await;
     });
 }
 
@@ -89,10 +108,16 @@ fn pin_that_nobody_ever_had_is_reported_as_such() {
         let sim = Sim::started(2).await;
         sim.pin(0, &Content::new(0), replicas(2, 2)).await.unwrap();
         let first = sim.health(0).await;
-        assert_eq!((first.state, first.n_pins_with(ProblemKind::PinsFetching)), (HealthState::Healthy, 1));
+        assert_eq!(
+            (first.state, first.n_pins_with(ProblemKind::PinsFetching)),
+            (HealthState::Healthy, 1)
+        );
         let later = sim.until_health(0, HealthState::Degraded, mins(3)).await;
         assert!(
-            later.problems.iter().any(|problem| problem.message.starts_with("1 pin has never been stored"))
+            later
+                .problems
+                .iter()
+                .any(|problem| problem.message.starts_with("1 pin has never been stored"))
         );
     });
 }
@@ -106,7 +131,11 @@ fn report_that_is_cut_short_confirms_nothing() {
         }
         sleep(secs(1)).await;
         let summary = sim.until_health(0, HealthState::Unknown, secs(1)).await;
-        assert!(summary.notes[0].contains("unfinished pins"), "{:?}", summary.notes);
+        assert!(
+            summary.notes[0].contains("unfinished pins"),
+            "{:?}",
+            summary.notes
+        );
     });
 }
 
@@ -123,11 +152,17 @@ fn replica_stays_confirmed_while_its_rewritten_pin_is_queued() {
             sim.ipfs.put(2, &content);
             sim.pin(2, &content, on(&[0, 2])).await.unwrap();
         }
-        sim.peer(0).move_pin(contents[0].cid, "n1", None).await.unwrap();
+        sim.peer(0)
+            .move_pin(contents[0].cid, "n1", None)
+            .await
+            .unwrap();
         sleep(secs(1)).await;
         let summary = sim.health(0).await;
         assert!(
-            summary.problems.iter().all(|problem| !problem.examples.contains(&contents[0].cid)),
+            summary
+                .problems
+                .iter()
+                .all(|problem| !problem.examples.contains(&contents[0].cid)),
             "{summary:#?}"
         );
     });
@@ -140,7 +175,11 @@ fn peer_with_a_full_database_is_not_healthy() {
         sim.disk(1).fill();
         for via in [0, 1] {
             let summary = sim.until_health(via, HealthState::Degraded, secs(1)).await;
-            assert!(summary.problems[0].message.starts_with("The database of n1 is full"));
+            assert!(
+                summary.problems[0]
+                    .message
+                    .starts_with("The database of n1 is full")
+            );
         }
     });
 }
@@ -151,15 +190,32 @@ fn returning_peer_learns_of_an_archive_run_only_with_its_pins() {
         let mut sim = Sim::started(2).await;
         sim.kill_peer(1).await;
         let contents = sim.store(0, 0..300, on(&[0])).await;
-        sim.peer(0).archive().unwrap().record_run("run", true).await.unwrap();
+        sim.peer(0)
+            .archive()
+            .unwrap()
+            .record_run("run", true)
+            .await
+            .unwrap();
         sim.start_all(&[1]).await;
         let knows_run = async || {
             // Whichever peer begins the exchange, the run must not overtake its pins.
             sim.peer(0).archive().unwrap().state().await.unwrap();
-            sim.peer(1).archive().unwrap().state().await.unwrap().runs.contains("run")
+            sim.peer(1)
+                .archive()
+                .unwrap()
+                .state()
+                .await
+                .unwrap()
+                .runs
+                .contains("run")
         };
-        sim.until("the peer knows the run", mins(5), knows_run).await;
+        sim.until("the peer knows the run", mins(5), knows_run)
+            .await;
         let pinset = sim.disk(1).pinset();
-        assert!(contents.iter().all(|content| pinset.get(&content.cid).unwrap().is_some()));
+        assert!(
+            contents
+                .iter()
+                .all(|content| pinset.get(&content.cid).unwrap().is_some())
+        );
     });
 }

@@ -14,7 +14,13 @@ fn files(sim: &Sim, at: usize) -> Arc<dyn FileInfoApi> {
 
 /// Returns what a peer knows without asking anybody.
 async fn known(sim: &Sim, at: usize, cid: Cid) -> FileInfo {
-    files(sim, at).files_of(vec![cid]).await.unwrap().pop().map(|found| found.file).unwrap_or_default()
+    files(sim, at)
+        .files_of(vec![cid])
+        .await
+        .unwrap()
+        .pop()
+        .map(|found| found.file)
+        .unwrap_or_default()
 }
 
 #[test]
@@ -23,8 +29,10 @@ fn size_and_kind_reach_the_peers_that_do_not_hold_the_content() {
         let sim = Sim::started(3).await;
         let cid = sim.store(1, 0..1, on(&[1])).await[0].cid;
         for at in 0..3 {
-            sim.until("the size is known", secs(20), async || known(&sim, at, cid).await.size.is_some())
-                .await;
+            sim.until("the size is known", secs(20), async || {
+                known(&sim, at, cid).await.size.is_some()
+            })
+            .await;
             assert_eq!(known(&sim, at, cid).await.kind, Some(FileKind::File));
         }
     });
@@ -35,25 +43,49 @@ fn names_outlive_their_first_peer_and_reach_peers_that_were_offline_or_cut_off()
     simulate(0, async {
         let mut sim = Sim::started(3).await;
         let cid = sim.store(1, 0..1, on(&[1])).await[0].cid;
-        files(&sim, 1).set_file_names(cid, &["old.txt"]).await.unwrap();
-        sim.until("the name spreads", secs(5), async || known(&sim, 2, cid).await.name == "old.txt").await;
+        files(&sim, 1)
+            .set_file_names(cid, &["old.txt"])
+            .await
+            .unwrap();
+        sim.until("the name spreads", secs(5), async || {
+            known(&sim, 2, cid).await.name == "old.txt"
+        })
+        .await;
         sim.kill_peer(2).await;
-        files(&sim, 0).set_file_names(cid, &["Tax.pdf"]).await.unwrap();
+        files(&sim, 0)
+            .set_file_names(cid, &["Tax.pdf"])
+            .await
+            .unwrap();
         sleep(secs(1)).await;
         sim.kill_peer(0).await;
         sim.start_all(&[2]).await;
-        sim.until("it catches up", secs(30), async || known(&sim, 2, cid).await.name == "Tax.pdf").await;
+        sim.until("it catches up", secs(30), async || {
+            known(&sim, 2, cid).await.name == "Tax.pdf"
+        })
+        .await;
         for (text, n_found) in [("tax", 1), ("old", 0)] {
-            let found = sim.peer(2).find_pins(PinQuery { text: text.into(), ..PinQuery::default() }).await;
+            let found = sim
+                .peer(2)
+                .find_pins(PinQuery {
+                    text: text.into(),
+                    ..PinQuery::default()
+                })
+                .await;
             assert_eq!(found.unwrap().items.len(), n_found, "{text}");
         }
 
         sim.partition(&[2]);
-        files(&sim, 2).set_file_names(cid, &["new.pdf"]).await.unwrap();
+        files(&sim, 2)
+            .set_file_names(cid, &["new.pdf"])
+            .await
+            .unwrap();
         sleep(mins(2)).await;
         assert_eq!(known(&sim, 1, cid).await.name, "Tax.pdf");
         sim.partition(&[]);
-        sim.until("a round repairs it", mins(5), async || known(&sim, 1, cid).await.name == "new.pdf").await;
+        sim.until("a round repairs it", mins(5), async || {
+            known(&sim, 1, cid).await.name == "new.pdf"
+        })
+        .await;
     });
 }
 
@@ -63,10 +95,20 @@ fn a_restored_pin_keeps_its_file_name_and_a_forgotten_one_loses_it() {
         let sim = Sim::started(2).await;
         let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
         let cid = content.cid;
-        files(&sim, 0).set_file_names(cid, &["a.txt"]).await.unwrap();
+        files(&sim, 0)
+            .set_file_names(cid, &["a.txt"])
+            .await
+            .unwrap();
         sim.peer(0).unpin(cid).await.unwrap();
         sleep(mins(90)).await;
-        assert_eq!(files(&sim, 1).set_file_names(cid, &["b.txt"]).await.unwrap_err().status(), 404);
+        assert_eq!(
+            files(&sim, 1)
+                .set_file_names(cid, &["b.txt"])
+                .await
+                .unwrap_err()
+                .status(),
+            404
+        );
         sim.peer(1).restore_pin(cid).await.unwrap();
         assert_eq!(known(&sim, 1, cid).await.name, "a.txt");
 

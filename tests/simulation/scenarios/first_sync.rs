@@ -21,10 +21,20 @@ fn cleaned_peer_refuses_to_act_until_it_has_the_pinset() {
         for _ in 0..2 {
             sim.start(1);
             sleep(mins(5)).await;
-            let removed: Result<Vec<_>, _> = sim.peer(1).remove_orphans(None, true).try_collect().await;
+            let removed: Result<Vec<_>, _> =
+                sim.peer(1).remove_orphans(None, true).try_collect().await;
             sim.ipfs.collect_garbage(1);
-            assert!(contents.iter().all(|content| sim.ipfs.holders(content) == [1]));
-            assert!(removed.unwrap_err().message.contains(&sim.ids[0].to_string()));
+            assert!(
+                contents
+                    .iter()
+                    .all(|content| sim.ipfs.holders(content) == [1])
+            );
+            assert!(
+                removed
+                    .unwrap_err()
+                    .message
+                    .contains(&sim.ids[0].to_string())
+            );
             assert!(!is_ready(&sim, 1).await);
             assert_eq!(sim.health(1).await.state, HealthState::Unknown);
             assert!(sim.at_risk(1, 1).await.is_err());
@@ -42,7 +52,10 @@ fn cleaned_peer_refuses_to_act_until_it_has_the_pinset() {
         sim.crash(0).await;
         sim.kill_peer(1).await;
         sim.start_all(&[1]).await;
-        assert!(is_ready(&sim, 1).await, "a peer that has synchronised once does not wait again");
+        assert!(
+            is_ready(&sim, 1).await,
+            "a peer that has synchronised once does not wait again"
+        );
     });
 }
 
@@ -61,7 +74,10 @@ fn cleaned_peers_do_not_vouch_for_each_other() {
         sleep(mins(10)).await;
         assert!(!is_ready(&sim, 0).await && !is_ready(&sim, 1).await);
         sim.start(2);
-        sim.until("the cleaned peer is ready", secs(15), async || is_ready(&sim, 0).await).await;
+        sim.until("the cleaned peer is ready", secs(15), async || {
+            is_ready(&sim, 0).await
+        })
+        .await;
         assert_eq!(sim.disk(0).pinset().len().unwrap(), 5);
     });
 }
@@ -74,7 +90,10 @@ fn new_cluster_is_ready_once_all_its_peers_have_started() {
         assert!(!is_ready(&sim, 0).await);
         sim.start(2);
         for at in 0..3 {
-            sim.until("the peer is ready", secs(10), async || is_ready(&sim, at).await).await;
+            sim.until("the peer is ready", secs(10), async || {
+                is_ready(&sim, at).await
+            })
+            .await;
         }
     });
 }
@@ -86,7 +105,10 @@ fn operator_can_declare_the_pinset_complete() {
         sim.start_all(&[0, 1]).await;
         sim.peer(0).assume_synced().await.unwrap();
         for at in [0, 1] {
-            sim.until("the peer is ready", secs(10), async || is_ready(&sim, at).await).await;
+            sim.until("the peer is ready", secs(10), async || {
+                is_ready(&sim, at).await
+            })
+            .await;
         }
     });
 }

@@ -10,7 +10,9 @@ use crate::harness::{Content, NO_SPACE, Sim, mins, on, replicas, secs, simulate}
 fn lowering_replication_keeps_the_peers_that_have_the_content() {
     simulate(0, async {
         let sim = Sim::started_without_repair(3).await;
-        [0, 2].into_iter().for_each(|at| sim.ipfs.set_refusal(at, NO_SPACE));
+        [0, 2]
+            .into_iter()
+            .for_each(|at| sim.ipfs.set_refusal(at, NO_SPACE));
         // With many CIDs, the one holder is not always the peer that the allocator prefers.
         for n in 0..12 {
             let (content, via) = (Content::new(n), n % 2 * 2);
@@ -43,7 +45,10 @@ fn retained_replica_is_a_repair_source_and_keeps_a_drain_unfinished() {
         sleep(secs(20)).await;
         sim.ipfs.collect_garbage(2);
         assert_eq!(sim.drain_of(0, 2).await.unwrap().left, Some(1));
-        sim.until("the drain is finished", mins(10), async || sim.is_drained(0, 2).await).await;
+        sim.until("the drain is finished", mins(10), async || {
+            sim.is_drained(0, 2).await
+        })
+        .await;
         assert_eq!(sim.ipfs.holders(&content), [1]);
     });
 }
@@ -65,14 +70,29 @@ fn update_onto_an_existing_pin_keeps_its_holders_and_mode() {
         let sim = Sim::started_without_repair(2).await;
         let old = sim.store(0, 0..1, on(&[0])).await.remove(0);
         let new = sim.store(1, 1..2, on(&[1])).await.remove(0);
-        let update = |from: &Content| PinOptions { pin_update: Some(from.cid), ..PinOptions::default() };
+        let update = |from: &Content| PinOptions {
+            pin_update: Some(from.cid),
+            ..PinOptions::default()
+        };
         sim.ipfs.set_refusal(0, NO_SPACE);
         sim.pin(0, &new, update(&old)).await.unwrap();
         assert_eq!(sim.allocations(0, &new), [0, 1]);
 
         let direct = Content::new(2);
-        sim.pin(0, &direct, PinOptions { mode: PinMode::Direct, ..replicas(2, 2) }).await.unwrap();
+        sim.pin(
+            0,
+            &direct,
+            PinOptions {
+                mode: PinMode::Direct,
+                ..replicas(2, 2)
+            },
+        )
+        .await
+        .unwrap();
         let refusal = sim.pin(0, &new, update(&direct)).await.unwrap_err();
-        assert!(refusal.message.contains("already pinned in recursive mode"), "{refusal}");
+        assert!(
+            refusal.message.contains("already pinned in recursive mode"),
+            "{refusal}"
+        );
     });
 }

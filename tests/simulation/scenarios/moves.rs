@@ -9,7 +9,11 @@ use tokio::time::sleep;
 use crate::harness::{Content, NO_SPACE, Sim, mins, on, replicas, secs, simulate};
 
 async fn rebalance(sim: &Sim, is_dry_run: bool, max_bytes: Option<u64>) -> Vec<PinMove> {
-    sim.peer(0).rebalance(is_dry_run, max_bytes).try_collect().await.unwrap()
+    sim.peer(0)
+        .rebalance(is_dry_run, max_bytes)
+        .try_collect()
+        .await
+        .unwrap()
 }
 
 #[test]
@@ -23,7 +27,10 @@ fn offline_peer_is_drained_to_a_named_peer() {
         assert_eq!((drain.moved_by, drain.left), (sim.ids[1], Some(20)));
         sim.until_on(&contents, &[0, 2], secs(30)).await;
         sim.peer(0).peer_rm(sim.ids[3]).await.unwrap();
-        sim.until("the drain is forgotten", secs(20), async || sim.drain_of(1, 3).await.is_none()).await;
+        sim.until("the drain is forgotten", secs(20), async || {
+            sim.drain_of(1, 3).await.is_none()
+        })
+        .await;
     });
 }
 
@@ -45,7 +52,10 @@ fn offline_peer_learns_that_its_drain_was_cancelled() {
         let contents = sim.store(2, 0..10, on(&[2])).await;
         (0..2).for_each(|at| sim.ipfs.set_block_time(at, mins(60)));
         sim.drain(0, 2).await.unwrap();
-        sim.until("a move has begun", secs(5), async || sim.allocations(0, &contents[0]).len() == 2).await;
+        sim.until("a move has begun", secs(5), async || {
+            sim.allocations(0, &contents[0]).len() == 2
+        })
+        .await;
         sim.kill_peer(2).await;
         sim.until_missing(&[1], 2).await;
         sim.peer(1).undrain("n2").await.unwrap();
@@ -61,18 +71,39 @@ fn offline_peer_learns_that_its_drain_was_cancelled() {
 fn replica_moves_to_a_named_peer_and_stays_if_the_target_fails() {
     simulate(0, async {
         let sim = Sim::started_without_repair(3).await;
-        let contents = sim.store(0, 0..2, PinOptions { name: "kept".into(), ..on(&[0]) }).await;
+        let contents = sim
+            .store(
+                0,
+                0..2,
+                PinOptions {
+                    name: "kept".into(),
+                    ..on(&[0])
+                },
+            )
+            .await;
         let (moving, staying) = (contents[0].cid, contents[1].cid);
         let moved = sim.peer(2).move_pin(moving, "n1", None).await.unwrap();
         assert_eq!((moved.from, moved.to), (sim.ids[0], sim.ids[1]));
         sim.until_on(&contents[..1], &[1], secs(5)).await;
-        assert_eq!(sim.peer(0).allocation(moving).await.unwrap().options.name, "kept");
+        assert_eq!(
+            sim.peer(0).allocation(moving).await.unwrap().options.name,
+            "kept"
+        );
 
         sim.ipfs.set_refusal(1, NO_SPACE);
         sim.peer(2).move_pin(staying, "n1", None).await.unwrap();
-        sim.until("the move is abandoned with the reason", mins(5), async || {
-            sim.peer(2).moves().await.unwrap().iter().any(|moves| moves.reason.contains("no space left"))
-        })
+        sim.until(
+            "the move is abandoned with the reason",
+            mins(5),
+            async || {
+                sim.peer(2)
+                    .moves()
+                    .await
+                    .unwrap()
+                    .iter()
+                    .any(|moves| moves.reason.contains("no space left"))
+            },
+        )
         .await;
         sim.until_on(&contents[1..], &[0], secs(1)).await;
 
@@ -82,9 +113,16 @@ fn replica_moves_to_a_named_peer_and_stays_if_the_target_fails() {
             ("n2", Some("n1"), "not on n1"),
         ] {
             let refusal = sim.peer(2).move_pin(staying, to, from).await.unwrap_err();
-            assert!(refusal.kind == ErrorKind::BadRequest && refusal.message.contains(expected), "{refusal}");
+            assert!(
+                refusal.kind == ErrorKind::BadRequest && refusal.message.contains(expected),
+                "{refusal}"
+            );
         }
-        let unknown = sim.peer(0).move_pin(Content::new(9).cid, "n1", None).await.unwrap_err();
+        let unknown = sim
+            .peer(0)
+            .move_pin(Content::new(9).cid, "n1", None)
+            .await
+            .unwrap_err();
         assert_eq!(unknown.kind, ErrorKind::NotFound);
     });
 }
@@ -95,12 +133,32 @@ fn pin_renamed_during_a_move_loses_no_replica() {
         let sim = Sim::started_without_repair(3).await;
         let contents = sim.store(0, 0..1, on(&[0])).await;
         sim.ipfs.set_block_time(1, secs(10));
-        sim.peer(2).move_pin(contents[0].cid, "n1", None).await.unwrap();
+        sim.peer(2)
+            .move_pin(contents[0].cid, "n1", None)
+            .await
+            .unwrap();
         sleep(secs(2)).await;
-        sim.pin(2, &contents[0], PinOptions { name: "renamed".into(), ..replicas(1, 1) }).await.unwrap();
+        sim.pin(
+            2,
+            &contents[0],
+            PinOptions {
+                name: "renamed".into(),
+                ..replicas(1, 1)
+            },
+        )
+        .await
+        .unwrap();
         assert_eq!(sim.allocations(2, &contents[0]), [0, 1]);
         sim.until_on(&contents, &[1], mins(1)).await;
-        assert_eq!(sim.peer(0).allocation(contents[0].cid).await.unwrap().options.name, "renamed");
+        assert_eq!(
+            sim.peer(0)
+                .allocation(contents[0].cid)
+                .await
+                .unwrap()
+                .options
+                .name,
+            "renamed"
+        );
     });
 }
 
@@ -110,14 +168,24 @@ fn cancelled_move_leaves_the_replica_in_place() {
         let sim = Sim::started_without_repair(3).await;
         let contents = sim.store(0, 0..1, on(&[0])).await;
         sim.ipfs.set_block_time(1, mins(60));
-        sim.peer(0).move_pin(contents[0].cid, "n1", None).await.unwrap();
+        sim.peer(0)
+            .move_pin(contents[0].cid, "n1", None)
+            .await
+            .unwrap();
         sleep(secs(1)).await;
         assert_eq!(sim.allocations(0, &contents[0]), [0, 1]);
         let progress = sim.peer(2).moves().await.unwrap().remove(0);
         assert_eq!((progress.left, progress.moves[0].to), (1, sim.ids[1]));
-        let unknown = sim.peer(2).cancel_moves(Some(Content::new(1).cid)).await.unwrap_err();
+        let unknown = sim
+            .peer(2)
+            .cancel_moves(Some(Content::new(1).cid))
+            .await
+            .unwrap_err();
         assert_eq!(unknown.kind, ErrorKind::NotFound);
-        assert_eq!(sim.peer(2).cancel_moves(None).await.unwrap()[0].cancelled, 1);
+        assert_eq!(
+            sim.peer(2).cancel_moves(None).await.unwrap()[0].cancelled,
+            1
+        );
         sim.until_on(&contents, &[0], secs(5)).await;
     });
 }
@@ -132,16 +200,29 @@ fn rebalance_moves_pins_from_full_to_empty_peers() {
         // pins of 1,000 bytes, and its remaining excess is within the tolerance.
         let planned = rebalance(&sim, true, None).await;
         assert_eq!(planned.len(), 18);
-        assert!(planned.iter().all(|planned| planned.to == sim.ids[2] && planned.bytes == Some(1000)));
+        assert!(
+            planned
+                .iter()
+                .all(|planned| planned.to == sim.ids[2] && planned.bytes == Some(1000))
+        );
         assert_eq!(rebalance(&sim, true, Some(3500)).await.len(), 3);
         sleep(secs(5)).await;
-        let n_on_third = || contents.iter().filter(|content| sim.ipfs.holders(content).contains(&2)).count();
+        let n_on_third = || {
+            contents
+                .iter()
+                .filter(|content| sim.ipfs.holders(content).contains(&2))
+                .count()
+        };
         assert_eq!(n_on_third(), 0);
 
         assert_eq!(rebalance(&sim, false, None).await, planned);
         sleep(secs(20)).await;
         assert_eq!(n_on_third(), 18);
-        assert!(contents.iter().all(|content| sim.ipfs.holders(content).len() == 2));
+        assert!(
+            contents
+                .iter()
+                .all(|content| sim.ipfs.holders(content).len() == 2)
+        );
     });
 }
 
@@ -149,7 +230,11 @@ fn rebalance_moves_pins_from_full_to_empty_peers() {
 fn shared_zones_rebalances_and_drains_are_reported_and_cleared() {
     simulate(0, async {
         let sim = Sim::started_with(3, |at, config| {
-            config.tags.value.tags.insert("group".into(), ["a", "a", "b"][at].into());
+            config
+                .tags
+                .value
+                .tags
+                .insert("group".into(), ["a", "a", "b"][at].into());
         })
         .await;
         let content = &sim.store(0, 0..1, on(&[0, 1])).await[0];
@@ -161,14 +246,22 @@ fn shared_zones_rebalances_and_drains_are_reported_and_cleared() {
         sleep(secs(10)).await;
         assert_eq!(sim.problems(0).await, [ProblemKind::RebalanceRunning]);
         sleep(secs(50)).await;
-        assert_eq!((sim.problems(0).await, sim.audit(0).await), (Vec::new(), Vec::new()));
+        assert_eq!(
+            (sim.problems(0).await, sim.audit(0).await),
+            (Vec::new(), Vec::new())
+        );
 
         (0..3).for_each(|at| sim.ipfs.collect_garbage(at));
         sim.drain(0, 2).await.unwrap();
         sleep(secs(10)).await;
         assert_eq!(sim.problems(0).await, [ProblemKind::DrainRunning]);
         sleep(secs(50)).await;
-        assert_eq!(sim.until_health(0, HealthState::Healthy, secs(1)).await.problems, []);
+        assert_eq!(
+            sim.until_health(0, HealthState::Healthy, secs(1))
+                .await
+                .problems,
+            []
+        );
         assert_eq!(sim.ipfs.holders(content), [0, 1]);
     });
 }

@@ -8,11 +8,19 @@ use tokio::time::sleep;
 use crate::harness::{Content, Sim, mins, on, secs, simulate};
 
 /// Gives content to the daemon of a peer, and publishes it there. A new name keeps two versions.
-async fn publish(sim: &Sim, via: usize, name: &str, n: usize, options: PinOptions) -> Result<NameVersion> {
+async fn publish(
+    sim: &Sim,
+    via: usize,
+    name: &str,
+    n: usize,
+    options: PinOptions,
+) -> Result<NameVersion> {
     let keep = sim.peer(via).get(name).await.is_err().then_some(2);
     sim.ipfs.put(via, &Content::new(n));
     let pin = Pin::with_options(cid(n), options);
-    sim.peer(via).publish(name, keep, Publication::Cid(Box::new(pin))).await
+    sim.peer(via)
+        .publish(name, keep, Publication::Cid(Box::new(pin)))
+        .await
 }
 
 fn cid(n: usize) -> Cid {
@@ -20,12 +28,26 @@ fn cid(n: usize) -> Cid {
 }
 
 async fn current(sim: &Sim, via: usize, name: &str) -> Option<Cid> {
-    sim.peer(via).published_names().current(name).await.unwrap().map(|version| version.cid)
+    sim.peer(via)
+        .published_names()
+        .current(name)
+        .await
+        .unwrap()
+        .map(|version| version.cid)
 }
 
-async fn until_current(sim: &Sim, peers: &[usize], name: &str, n: usize, limit: std::time::Duration) {
+async fn until_current(
+    sim: &Sim,
+    peers: &[usize],
+    name: &str,
+    n: usize,
+    limit: std::time::Duration,
+) {
     for &via in peers {
-        sim.until("the name switches", limit, async || current(sim, via, name).await == Some(cid(n))).await;
+        sim.until("the name switches", limit, async || {
+            current(sim, via, name).await == Some(cid(n))
+        })
+        .await;
     }
 }
 
@@ -35,7 +57,14 @@ async fn switch(sim: &Sim, name: &str, n: usize) {
 }
 
 async fn states(sim: &Sim, name: &str) -> Vec<(u64, VersionState)> {
-    sim.peer(0).get(name).await.unwrap().versions.iter().map(|one| (one.version, one.state)).collect()
+    sim.peer(0)
+        .get(name)
+        .await
+        .unwrap()
+        .versions
+        .iter()
+        .map(|one| (one.version, one.state))
+        .collect()
 }
 
 async fn is_pinned(sim: &Sim, n: usize) -> bool {
@@ -57,12 +86,27 @@ fn name_switches_once_the_version_has_its_replicas_even_if_the_contacted_peer_is
         sim.crash(0).await;
         sim.ipfs.set_refusal(2, None);
         until_current(&sim, &[1, 2], "docs", 2, mins(10)).await;
-        assert_eq!(sim.ipfs.holders(&Content::new(2)).iter().filter(|at| **at != 0).count(), 2);
+        assert_eq!(
+            sim.ipfs
+                .holders(&Content::new(2))
+                .iter()
+                .filter(|at| **at != 0)
+                .count(),
+            2
+        );
         sleep(secs(1)).await;
-        assert_eq!(announced.borrow_and_update().as_ref().unwrap()["docs"].cid, cid(2));
-        assert!(sim.peer(1).allocation(cid(0)).await.is_ok(), "readers get a grace period");
-        sim.until("the oldest is released", secs(30), async || sim.peer(1).allocation(cid(0)).await.is_err())
-            .await;
+        assert_eq!(
+            announced.borrow_and_update().as_ref().unwrap()["docs"].cid,
+            cid(2)
+        );
+        assert!(
+            sim.peer(1).allocation(cid(0)).await.is_ok(),
+            "readers get a grace period"
+        );
+        sim.until("the oldest is released", secs(30), async || {
+            sim.peer(1).allocation(cid(0)).await.is_err()
+        })
+        .await;
         assert!(sim.peer(1).allocation(cid(1)).await.is_ok());
     });
 }
@@ -88,7 +132,11 @@ fn slow_version_overrides_neither_a_later_version_nor_a_later_rollback() {
             sim.until_on(&[Content::new(2)], &[1, 2], mins(10)).await;
             sleep(mins(1)).await;
             assert_eq!(current(&sim, 2, "docs").await, Some(expected.unwrap().cid));
-            assert!(states(&sim, "docs").await.contains(&(3, VersionState::Superseded)));
+            assert!(
+                states(&sim, "docs")
+                    .await
+                    .contains(&(3, VersionState::Superseded))
+            );
         });
     }
 }
@@ -103,11 +151,24 @@ fn rollback_waits_for_the_replicas_of_its_target() {
         sim.crash(2).await;
         sim.peer(0).rollback("docs", Some("1")).await.unwrap();
         sleep(mins(2)).await;
-        assert_eq!(states(&sim, "docs").await, [(2, VersionState::Current), (1, VersionState::Pending)]);
+        assert_eq!(
+            states(&sim, "docs").await,
+            [(2, VersionState::Current), (1, VersionState::Pending)]
+        );
         sim.start_all(&[2]).await;
         until_current(&sim, &[0, 1, 2], "docs", 0, mins(2)).await;
-        assert_eq!(sim.peer(0).allocation(cid(0)).await.unwrap().claims().len(), 1);
-        assert_eq!(sim.peer(0).rollback("docs", None).await.unwrap_err().status(), 400);
+        assert_eq!(
+            sim.peer(0).allocation(cid(0)).await.unwrap().claims().len(),
+            1
+        );
+        assert_eq!(
+            sim.peer(0)
+                .rollback("docs", None)
+                .await
+                .unwrap_err()
+                .status(),
+            400
+        );
     });
 }
 
@@ -119,10 +180,16 @@ fn publications_on_both_sides_of_a_partition_converge() {
             switch(&sim, "docs", 0).await;
             sleep(secs(5)).await;
             sim.partition(&[0, 1]);
-            for (via, name, n) in
-                [(0, "docs", 1), (0, "staging", 9), (2, "live", 9), (0, "docs", 2), (2, "docs", 3)]
-            {
-                publish(&sim, via, name, n, on(&[via, via + 1])).await.unwrap();
+            for (via, name, n) in [
+                (0, "docs", 1),
+                (0, "staging", 9),
+                (2, "live", 9),
+                (0, "docs", 2),
+                (2, "docs", 3),
+            ] {
+                publish(&sim, via, name, n, on(&[via, via + 1]))
+                    .await
+                    .unwrap();
                 until_current(&sim, &[via], name, n, secs(30)).await;
             }
             sim.partition(&[]);
@@ -131,10 +198,14 @@ fn publications_on_both_sides_of_a_partition_converge() {
             for via in 1..4 {
                 assert_eq!(sim.peer(via).list().await.unwrap(), names);
             }
-            let found: Vec<_> =
-                names.iter().map(|name| (name.current.as_ref().unwrap().cid, name.versions.len())).collect();
+            let found: Vec<_> = names
+                .iter()
+                .map(|name| (name.current.as_ref().unwrap().cid, name.versions.len()))
+                .collect();
             assert_eq!(found, [(cid(3), 2), (cid(9), 1), (cid(9), 1)]);
-            assert!(is_pinned(&sim, 2).await && !is_pinned(&sim, 1).await && !is_pinned(&sim, 0).await);
+            assert!(
+                is_pinned(&sim, 2).await && !is_pinned(&sim, 1).await && !is_pinned(&sim, 0).await
+            );
         });
     }
 }
@@ -148,21 +219,39 @@ fn content_stays_until_its_last_version_and_the_users_release_it() {
             switch(&sim, name, 0).await;
         }
         assert_eq!(peer.unpin(cid(0)).await.unwrap_err().status(), 400);
-        assert_eq!(peer.release_pin(cid(0), Requester::User).await.unwrap_err().status(), 400);
+        assert_eq!(
+            peer.release_pin(cid(0), Requester::User)
+                .await
+                .unwrap_err()
+                .status(),
+            400
+        );
         peer.pin(Pin::with_options(cid(0), on(&[0]))).await.unwrap();
         peer.release_pin(cid(0), Requester::User).await.unwrap();
         let expire_at = Some(Time::now().add(Duration::from_mins(1)));
-        let edit = PinEdit { expire_at, ..PinEdit::default() };
-        assert_eq!(peer.edit(cid(0), edit.clone()).await.unwrap_err().status(), 400);
+        let edit = PinEdit {
+            expire_at,
+            ..PinEdit::default()
+        };
+        assert_eq!(
+            peer.edit(cid(0), edit.clone()).await.unwrap_err().status(),
+            400
+        );
         peer.pin(Pin::with_options(cid(0), on(&[0]))).await.unwrap();
         peer.edit(cid(0), edit).await.unwrap();
         sleep(mins(20)).await;
         peer.pin(Pin::with_options(cid(0), on(&[0]))).await.unwrap();
         peer.unpin(cid(0)).await.unwrap();
-        assert_eq!(states(&sim, "live").await, [(2, VersionState::Current), (1, VersionState::Previous)]);
+        assert_eq!(
+            states(&sim, "live").await,
+            [(2, VersionState::Current), (1, VersionState::Previous)]
+        );
         assert_eq!(peer.allocation(cid(0)).await.unwrap().claims().len(), 3);
 
-        assert_eq!(peer.remove("live", Some("2")).await.unwrap_err().status(), 400);
+        assert_eq!(
+            peer.remove("live", Some("2")).await.unwrap_err().status(),
+            400
+        );
         assert_eq!(peer.remove("live", None).await.unwrap().len(), 2);
         assert_eq!(peer.get("live").await.unwrap_err().status(), 404);
         assert_eq!(current(&sim, 0, "staging").await, Some(cid(0)));
@@ -178,11 +267,33 @@ fn client_cannot_publish_through_metadata_or_with_restricted_credentials() {
         let sim = Sim::started(2).await;
         switch(&sim, "docs", 0).await;
         let copy = sim.peer(0).allocation(cid(0)).await.unwrap();
-        let restricted = sim.peer(0).acting_for(Party::secret("ci")).unwrap().names().unwrap();
+        let restricted = sim
+            .peer(0)
+            .acting_for(Party::secret("ci"))
+            .unwrap()
+            .names()
+            .unwrap();
         let content = Publication::Cid(Box::new(Pin::new(cid(1))));
-        assert_eq!(restricted.publish("docs", None, content).await.unwrap_err().status(), 403);
-        assert_eq!(restricted.rollback("docs", Some("1")).await.unwrap_err().status(), 403);
-        assert_eq!(restricted.remove("docs", None).await.unwrap_err().status(), 403);
+        assert_eq!(
+            restricted
+                .publish("docs", None, content)
+                .await
+                .unwrap_err()
+                .status(),
+            403
+        );
+        assert_eq!(
+            restricted
+                .rollback("docs", Some("1"))
+                .await
+                .unwrap_err()
+                .status(),
+            403
+        );
+        assert_eq!(
+            restricted.remove("docs", None).await.unwrap_err().status(),
+            403
+        );
         sim.peer(0).remove("docs", None).await.unwrap();
         sim.peer(0).pin(copy).await.unwrap();
         assert_eq!(sim.peer(0).list().await.unwrap(), []);
@@ -197,13 +308,24 @@ fn undo_restores_a_removed_name_and_gives_a_released_version_to_the_users() {
             switch(&sim, "docs", n).await;
         }
         sleep(mins(1)).await;
-        assert!(!sim.peer(1).restore_pin(cid(0)).await.unwrap().pin.options.has_marks());
+        assert!(
+            !sim.peer(1)
+                .restore_pin(cid(0))
+                .await
+                .unwrap()
+                .pin
+                .options
+                .has_marks()
+        );
         sim.peer(0).remove("docs", None).await.unwrap();
         for n in [2, 1] {
             sim.peer(0).restore_pin(cid(n)).await.unwrap();
             sleep(mins(1)).await;
         }
-        assert_eq!(states(&sim, "docs").await, [(3, VersionState::Current), (2, VersionState::Superseded)]);
+        assert_eq!(
+            states(&sim, "docs").await,
+            [(3, VersionState::Current), (2, VersionState::Superseded)]
+        );
         assert!(is_pinned(&sim, 0).await);
     });
 }
@@ -222,7 +344,10 @@ fn undo_of_a_removed_name_does_not_serve_an_older_version_first() {
             sleep(secs(1) / 4).await;
         }
         sleep(mins(1)).await;
-        assert_eq!(states(&sim, "docs").await, [(2, VersionState::Current), (1, VersionState::Superseded)]);
+        assert_eq!(
+            states(&sim, "docs").await,
+            [(2, VersionState::Current), (1, VersionState::Superseded)]
+        );
     });
 }
 
@@ -230,7 +355,13 @@ fn undo_of_a_removed_name_does_not_serve_an_older_version_first() {
 fn undo_restores_a_version_whose_content_another_name_has_kept() {
     simulate(0, async {
         let sim = Sim::started(2).await;
-        for (name, n) in [("staging", 0), ("staging", 2), ("live", 0), ("live", 1), ("live", 2)] {
+        for (name, n) in [
+            ("staging", 0),
+            ("staging", 2),
+            ("live", 0),
+            ("live", 1),
+            ("live", 2),
+        ] {
             switch(&sim, name, n).await;
         }
         sleep(mins(1)).await;
@@ -254,10 +385,16 @@ fn peer_that_does_not_know_the_pinset_neither_reads_nor_publishes_names() {
         sim.start_all(&[1]).await;
         assert!(sim.peer(1).published_names().current("docs").await.is_err());
         let refusal = publish(&sim, 1, "docs", 1, on(&[1])).await.unwrap_err();
-        assert!(refusal.message.contains("has not received the pinset"), "{refusal}");
+        assert!(
+            refusal.message.contains("has not received the pinset"),
+            "{refusal}"
+        );
         sim.start_all(&[0]).await;
         let announced = sim.peer(1).published_names().subscribe();
-        sim.until("the name is announced", mins(5), async || announced.borrow().is_some()).await;
+        sim.until("the name is announced", mins(5), async || {
+            announced.borrow().is_some()
+        })
+        .await;
         assert_eq!(current(&sim, 1, "docs").await, Some(cid(0)));
     });
 }

@@ -15,13 +15,25 @@ fn crdt_cluster_is_healthy_and_refills_pins_after_a_removal() {
         sim.crash(2).await;
         sim.until_missing(&[0, 1], 2).await;
         sim.peer(1).peer_rm(sim.ids[2]).await.unwrap();
-        assert_eq!(sim.until_health(0, HealthState::Healthy, secs(10)).await.peers.len(), 2);
+        assert_eq!(
+            sim.until_health(0, HealthState::Healthy, secs(10))
+                .await
+                .peers
+                .len(),
+            2
+        );
 
         let contents = sim.store(0, 0..1, replicas(2, 3)).await;
         sim.start(3);
         sim.until_on(&contents, &[0, 1, 3], mins(5)).await;
         sim.start_all(&[2]).await;
-        assert_eq!(sim.until_health(0, HealthState::Healthy, secs(10)).await.peers.len(), 4);
+        assert_eq!(
+            sim.until_health(0, HealthState::Healthy, secs(10))
+                .await
+                .peers
+                .len(),
+            4
+        );
     });
 }
 
@@ -31,7 +43,11 @@ fn unpin_during_repair_is_not_undone() {
         let mut sim = Sim::started(4).await;
         let contents = sim.store(0, 0..100, on(&[0, 1, 3])).await;
         sim.crash(3).await;
-        let has_begun = async || contents.iter().any(|content| sim.allocations(0, content).contains(&2));
+        let has_begun = async || {
+            contents
+                .iter()
+                .any(|content| sim.allocations(0, content).contains(&2))
+        };
         sim.until("the repair has begun", mins(2), has_begun).await;
         let (unpinned, kept) = contents.split_at(75);
         for (n, content) in unpinned.iter().enumerate() {
@@ -39,7 +55,11 @@ fn unpin_during_repair_is_not_undone() {
         }
         sim.until_on(kept, &[0, 1, 2], mins(2)).await;
         sleep(mins(2)).await;
-        assert!(unpinned.iter().all(|content| sim.ipfs.holders(content) == [3]));
+        assert!(
+            unpinned
+                .iter()
+                .all(|content| sim.ipfs.holders(content) == [3])
+        );
         assert_eq!(sim.health(0).await.pins, Some(25));
     });
 }
@@ -75,7 +95,9 @@ fn repair_skips_peers_that_cannot_fetch() {
         let sim = Sim::started(4).await;
         // The allocator prefers the peer with more free space.
         sim.ipfs.set_storage_max(3, 10_000);
-        [1, 2].into_iter().for_each(|at| sim.ipfs.set_refusal(at, NO_SPACE));
+        [1, 2]
+            .into_iter()
+            .for_each(|at| sim.ipfs.set_refusal(at, NO_SPACE));
         let content = Content::new(0);
         sim.ipfs.put(0, &content);
         sim.pin(0, &content, on(&[0, 1])).await.unwrap();
@@ -112,8 +134,15 @@ fn offline_holder_stays_allocated_until_its_replacement_has_the_content() {
         sleep(mins(3)).await;
         assert_eq!(sim.allocations(0, content), [0, 1]);
         sim.start(1);
-        sim.until("one replica is left", mins(5), async || sim.allocations(0, content).len() == 1).await;
-        assert!(sim.ipfs.holders(content).contains(&sim.allocations(0, content)[0]));
+        sim.until("one replica is left", mins(5), async || {
+            sim.allocations(0, content).len() == 1
+        })
+        .await;
+        assert!(
+            sim.ipfs
+                .holders(content)
+                .contains(&sim.allocations(0, content)[0])
+        );
     });
 }
 
@@ -167,14 +196,25 @@ fn audit_names_the_members_that_lack_replicas() {
         sim.kill_peer(2).await;
         sim.until_missing(&[0], 2).await;
         let rows = sim.audit(0).await;
-        assert_eq!(rows.iter().map(|row| (row.held, row.missing)).collect::<Vec<_>>(), [(2, 1); 3]);
+        assert_eq!(
+            rows.iter()
+                .map(|row| (row.held, row.missing))
+                .collect::<Vec<_>>(),
+            [(2, 1); 3]
+        );
         assert!(
-            rows.iter().all(|row| row.peers[0].peer == sim.ids[2] && row.peers[0].missing_since.is_some())
+            rows.iter()
+                .all(|row| row.peers[0].peer == sim.ids[2] && row.peers[0].missing_since.is_some())
         );
 
         // Every pin must still be listed when no daemon responds.
         (0..3).for_each(|at| sim.ipfs.stop(at));
         let rows = sim.audit(0).await;
-        assert_eq!(rows.iter().map(|row| (row.held, row.missing)).collect::<Vec<_>>(), [(0, 3); 3]);
+        assert_eq!(
+            rows.iter()
+                .map(|row| (row.held, row.missing))
+                .collect::<Vec<_>>(),
+            [(0, 3); 3]
+        );
     });
 }

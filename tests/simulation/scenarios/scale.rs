@@ -12,7 +12,8 @@ use crate::harness::{Content, Sim, mins, on, replicas, secs, simulate};
 fn hopeless_pins_do_not_hold_up_those_with_a_source() {
     for is_drain in [false, true] {
         simulate(0, async {
-            let mut sim = Sim::started_with(3, |_, config| config.cluster.disable_repinning = is_drain).await;
+            let mut sim =
+                Sim::started_with(3, |_, config| config.cluster.disable_repinning = is_drain).await;
             sim.store(2, 0..2400, on(&[2])).await;
             let two = sim.store(2, 2400..2420, on(&[0, 2])).await;
             sim.crash(2).await;
@@ -29,7 +30,8 @@ fn hopeless_pins_do_not_hold_up_those_with_a_source() {
 fn pins_that_wait_for_a_slow_daemon_do_not_hold_up_others() {
     simulate(0, async {
         // Only one peer repairs, and it has more slow pins than slots.
-        let mut sim = Sim::started_with(3, |at, config| config.cluster.disable_repinning = at != 0).await;
+        let mut sim =
+            Sim::started_with(3, |at, config| config.cluster.disable_repinning = at != 0).await;
         sim.store(2, 0..1100, on(&[0, 2])).await;
         sim.ipfs.set_block_time(1, secs(100));
 
@@ -58,8 +60,14 @@ fn time_to_replace(n_workers: usize, is_drain: bool) -> Duration {
             sim.drain(0, 5).await.unwrap();
         }
         let is_replaced = |content: &Content| sim.ipfs.holders(content).len() > 2;
-        sim.until("the first replica is replaced", mins(5), async || contents.iter().any(is_replaced)).await;
-        sim.until("all replicas are replaced", mins(30), async || contents.iter().all(is_replaced)).await
+        sim.until("the first replica is replaced", mins(5), async || {
+            contents.iter().any(is_replaced)
+        })
+        .await;
+        sim.until("all replicas are replaced", mins(30), async || {
+            contents.iter().all(is_replaced)
+        })
+        .await
     })
 }
 
@@ -91,7 +99,10 @@ fn fifty_peers_replace_a_lost_one() {
         let contents = sim.store(7, 0..100, on(&[7, 8])).await;
         sim.crash(7).await;
         let is_repaired = |content: &Content| sim.ipfs.holders(content).len() == 3;
-        sim.until("the replicas are replaced", secs(80), async || contents.iter().all(is_repaired)).await;
+        sim.until("the replicas are replaced", secs(80), async || {
+            contents.iter().all(is_repaired)
+        })
+        .await;
         assert_eq!(sim.peer(0).missing_peers().await.unwrap().len(), 1);
     });
 }

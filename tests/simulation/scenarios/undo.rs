@@ -9,15 +9,23 @@ use tokio::time::sleep;
 use crate::harness::{Sim, mins, on, secs, simulate};
 
 async fn removed(sim: &Sim, via: usize) -> Vec<Cid> {
-    sim.peer(via).removed_pins(None).map_ok(|record| record.pin.cid).try_collect().await.unwrap()
+    sim.peer(via)
+        .removed_pins(None)
+        .map_ok(|record| record.pin.cid)
+        .try_collect()
+        .await
+        .unwrap()
 }
 
 #[test]
 fn recent_pins_are_restored_with_their_options_and_missing_content_is_reported() {
     simulate(0, async {
         let sim = Sim::started(3).await;
-        let options =
-            PinOptions { name: "a".into(), metadata: Some([("k".into(), "v".into())].into()), ..on(&[1]) };
+        let options = PinOptions {
+            name: "a".into(),
+            metadata: Some([("k".into(), "v".into())].into()),
+            ..on(&[1])
+        };
         let contents = sim.store(1, 0..3, options).await;
         let before = sim.peer(1).allocation(contents[2].cid).await.unwrap();
         for (content, pause) in contents.iter().zip([mins(90), secs(5), secs(5)]) {
@@ -25,14 +33,31 @@ fn recent_pins_are_restored_with_their_options_and_missing_content_is_reported()
             sim.peer(0).unpin(content.cid).await.unwrap();
             sleep(pause).await;
         }
-        let restored: Vec<_> = sim.peer(2).restore_pins(Duration::from_hours(1)).try_collect().await.unwrap();
-        let outcome: Vec<_> = restored.iter().map(|one| (one.pin.cid, one.content)).collect();
+        let restored: Vec<_> = sim
+            .peer(2)
+            .restore_pins(Duration::from_hours(1))
+            .try_collect()
+            .await
+            .unwrap();
+        let outcome: Vec<_> = restored
+            .iter()
+            .map(|one| (one.pin.cid, one.content))
+            .collect();
         assert_eq!(
             outcome,
-            [(contents[2].cid, ContentState::Present), (contents[1].cid, ContentState::Missing)]
+            [
+                (contents[2].cid, ContentState::Present),
+                (contents[1].cid, ContentState::Missing)
+            ]
         );
         sim.until_on(&contents[2..], &[1], mins(1)).await;
-        assert!(sim.peer(1).allocation(contents[2].cid).await.unwrap().equals(&before));
+        assert!(
+            sim.peer(1)
+                .allocation(contents[2].cid)
+                .await
+                .unwrap()
+                .equals(&before)
+        );
         assert_eq!(removed(&sim, 0).await, [contents[0].cid]);
     });
 }
@@ -42,11 +67,31 @@ fn expired_pin_is_restored_without_its_expiry() {
     simulate(0, async {
         let sim = Sim::started(1).await;
         let expire_at = Time::now().add(Duration::from_mins(1));
-        let content = sim.store(0, 0..1, PinOptions { expire_at, ..on(&[0]) }).await.remove(0);
-        sim.until("the pin expires", mins(20), async || sim.ipfs.holders(&content).is_empty()).await;
+        let content = sim
+            .store(
+                0,
+                0..1,
+                PinOptions {
+                    expire_at,
+                    ..on(&[0])
+                },
+            )
+            .await
+            .remove(0);
+        sim.until("the pin expires", mins(20), async || {
+            sim.ipfs.holders(&content).is_empty()
+        })
+        .await;
         let restored = sim.peer(0).restore_pin(content.cid).await.unwrap();
         assert!(restored.was_expired && restored.pin.options.expire_at.is_zero());
-        assert_eq!(sim.peer(0).restore_pin(content.cid).await.unwrap_err().status(), 400);
+        assert_eq!(
+            sim.peer(0)
+                .restore_pin(content.cid)
+                .await
+                .unwrap_err()
+                .status(),
+            400
+        );
     });
 }
 
@@ -55,11 +100,23 @@ fn expired_claim_on_a_pin_that_stays_is_not_offered_for_a_restore() {
     simulate(0, async {
         let sim = Sim::started(1).await;
         let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
-        let options = PinOptions { expire_at: Time::now().add(Duration::from_mins(1)), ..on(&[0]) };
+        let options = PinOptions {
+            expire_at: Time::now().add(Duration::from_mins(1)),
+            ..on(&[0])
+        };
         let ci = sim.peer(0).acting_for(Party::secret("ci")).unwrap();
-        ci.pin(Pin::with_options(content.cid, options)).await.unwrap();
+        ci.pin(Pin::with_options(content.cid, options))
+            .await
+            .unwrap();
         sleep(mins(20)).await;
-        assert!(!sim.peer(0).allocation(content.cid).await.unwrap().options.has_marks());
+        assert!(
+            !sim.peer(0)
+                .allocation(content.cid)
+                .await
+                .unwrap()
+                .options
+                .has_marks()
+        );
         assert_eq!(removed(&sim, 0).await, Vec::<Cid>::new());
     });
 }
@@ -68,7 +125,8 @@ fn expired_claim_on_a_pin_that_stays_is_not_offered_for_a_restore() {
 fn removed_pins_are_forgotten_on_request_and_beyond_the_limits() {
     simulate(0, async {
         let mut sim = Sim::started_with(3, |_, config| {
-            (config.undo.value.max_pins, config.undo.value.retention) = (2, Duration::from_hours(1));
+            (config.undo.value.max_pins, config.undo.value.retention) =
+                (2, Duration::from_hours(1));
         })
         .await;
         let contents = sim.store(0, 0..3, on(&[0])).await;
@@ -77,10 +135,20 @@ fn removed_pins_are_forgotten_on_request_and_beyond_the_limits() {
             sleep(secs(1)).await;
         }
         sleep(mins(2)).await;
-        assert_eq!(sim.peer(1).restore_pin(contents[0].cid).await.unwrap_err().status(), 404);
+        assert_eq!(
+            sim.peer(1)
+                .restore_pin(contents[0].cid)
+                .await
+                .unwrap_err()
+                .status(),
+            404
+        );
         sim.crash(2).await;
         let refusal = sim.peer(0).forget_pin(contents[2].cid).await.unwrap_err();
-        assert!(refusal.message.contains(&sim.ids[2].to_string()), "{refusal}");
+        assert!(
+            refusal.message.contains(&sim.ids[2].to_string()),
+            "{refusal}"
+        );
         sim.start_all(&[2]).await;
         sim.peer(0).forget_pin(contents[2].cid).await.unwrap();
         for via in 0..3 {

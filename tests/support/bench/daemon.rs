@@ -38,7 +38,10 @@ impl Daemon {
         let list = dir.path().join("pin-ls");
         write_list(&list, pins);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let multiaddr = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
+        let multiaddr = format!(
+            "/ip4/127.0.0.1/tcp/{}",
+            listener.local_addr().unwrap().port()
+        );
         let list: Arc<PathBuf> = Arc::new(list);
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
@@ -49,7 +52,11 @@ impl Daemon {
                 connections.spawn(async move { serve(socket, &list).await.ok() });
             }
         });
-        Self { multiaddr, _dir: dir, _tasks: tasks }
+        Self {
+            multiaddr,
+            _dir: dir,
+            _tasks: tasks,
+        }
     }
 }
 
@@ -87,13 +94,16 @@ async fn serve(socket: TcpStream, list: &Path) -> std::io::Result<()> {
         }
         let target = head.split(' ').nth(1).unwrap_or_default();
         let (command, query) = target.split_once('?').unwrap_or((target, ""));
-        let cids: Vec<&str> = query.split('&').filter_map(|pair| pair.strip_prefix("arg=")).collect();
+        let cids: Vec<&str> = query
+            .split('&')
+            .filter_map(|pair| pair.strip_prefix("arg="))
+            .collect();
         let body = match command.trim_start_matches("/api/v0/") {
             "pin/ls" if cids.is_empty() && query.contains("type=recursive") => {
-                let head =
-                    "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n";
+                let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n";
                 socket.write_all(head.as_bytes()).await?;
-                let mut list = BufReader::with_capacity(1 << 18, tokio::fs::File::open(list).await?);
+                let mut list =
+                    BufReader::with_capacity(1 << 18, tokio::fs::File::open(list).await?);
                 tokio::io::copy_buf(&mut list, &mut socket).await?;
                 continue;
             }
@@ -109,7 +119,9 @@ async fn serve(socket: TcpStream, list: &Path) -> std::io::Result<()> {
             }
             "pin/ls" => cids.into_iter().map(line).collect(),
             "pin/add" | "pin/rm" => format!("{{\"Pins\":[\"{}\"]}}\n", cids.concat()),
-            "id" => format!("{{\"ID\":\"{ID}\",\"Addresses\":[\"/ip4/127.0.0.1/tcp/4001/p2p/{ID}\"]}}\n"),
+            "id" => format!(
+                "{{\"ID\":\"{ID}\",\"Addresses\":[\"/ip4/127.0.0.1/tcp/4001/p2p/{ID}\"]}}\n"
+            ),
             "repo/stat" => "{\"RepoSize\":1000,\"StorageMax\":1000000000000}\n".to_owned(),
             _ => "{}\n".to_owned(),
         };
@@ -127,5 +139,7 @@ async fn reply(socket: &mut BufReader<TcpStream>, status: &str, body: &str) -> s
         "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
-    socket.write_all(&[head.as_bytes(), body.as_bytes()].concat()).await
+    socket
+        .write_all(&[head.as_bytes(), body.as_bytes()].concat())
+        .await
 }

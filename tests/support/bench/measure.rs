@@ -17,7 +17,12 @@ const IDLE_FOR: Duration = Duration::from_secs(2);
 /// Returns the user and system CPU time that the peer has used so far.
 pub fn cpu(peer: &Peer) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
+    let fields: Vec<&str> = stat
+        .rsplit(')')
+        .next()
+        .unwrap()
+        .split_whitespace()
+        .collect();
     let ticks: u64 = fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap();
     Duration::from_millis(ticks * 10)
 }
@@ -36,8 +41,16 @@ pub async fn until_idle(peer: &Peer) -> Duration {
 /// Returns the peer's anonymous resident memory in MiB.
 pub fn anonymous_mib(peer: &Peer) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() / 1024.0
+    let line = status
+        .lines()
+        .find(|line| line.starts_with("RssAnon:"))
+        .unwrap();
+    line.split_whitespace()
+        .nth(1)
+        .unwrap()
+        .parse::<f64>()
+        .unwrap()
+        / 1024.0
 }
 
 pub async fn wait_until_ready(peer: &Peer) {
@@ -52,13 +65,16 @@ pub struct Client(BufReader<UnixStream>);
 
 impl Client {
     pub async fn to(peer: &Peer) -> Self {
-        Self(BufReader::new(UnixStream::connect(peer.path("rest")).await.unwrap()))
+        Self(BufReader::new(
+            UnixStream::connect(peer.path("rest")).await.unwrap(),
+        ))
     }
 
     /// Pins a CID. `options` is empty or a query string that starts with `?`.
     pub async fn pin(&mut self, cid: &Cid, options: &str) {
-        let request =
-            format!("POST /pins/{cid}{options} HTTP/1.1\r\nHost: peer\r\nContent-Length: 0\r\n\r\n");
+        let request = format!(
+            "POST /pins/{cid}{options} HTTP/1.1\r\nHost: peer\r\nContent-Length: 0\r\n\r\n"
+        );
         self.0.write_all(request.as_bytes()).await.unwrap();
         let (mut line, mut n_bytes, mut is_first) = (String::new(), 0, true);
         loop {
@@ -81,7 +97,14 @@ impl Client {
 
 /// Counts the pins that a peer lists, without buffering the response.
 pub async fn count_pins(peer: &Peer) -> usize {
-    let Ok(mut reply) = peer.client("rest").get("http://peer/allocations").send().await else { return 0 };
+    let Ok(mut reply) = peer
+        .client("rest")
+        .get("http://peer/allocations")
+        .send()
+        .await
+    else {
+        return 0;
+    };
     let mut n_lines = 0;
     while let Ok(Some(chunk)) = reply.chunk().await {
         n_lines += chunk.iter().filter(|byte| **byte == b'\n').count();

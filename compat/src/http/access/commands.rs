@@ -50,7 +50,9 @@ pub fn rpc_commands() -> impl Iterator<Item = (&'static str, Scope)> {
 
 /// Returns the scope that a Kubo RPC command requires, or `None` if the command is not declared.
 pub fn command_scope(command: &str) -> Option<Scope> {
-    rpc_commands().find(|(known, _)| *known == command).map(|(_, scope)| scope)
+    rpc_commands()
+        .find(|(known, _)| *known == command)
+        .map(|(_, scope)| scope)
 }
 
 /// Returns the permission that a Kubo RPC request requires. Undeclared paths require the `admin` scope.
@@ -71,7 +73,9 @@ pub fn rpc_permission(request: &Request) -> Permission {
         // extra segment may be a subcommand, which must not inherit the scope.
         let parent = command.rsplit_once('/').map(|(parent, _)| parent);
         command_scope(
-            parent.filter(|parent| matches!(*parent, "pin/add" | "pin/rm" | "pin/ls")).unwrap_or(command),
+            parent
+                .filter(|parent| matches!(*parent, "pin/add" | "pin/rm" | "pin/ls"))
+                .unwrap_or(command),
         )
     });
     Permission::Needs(scope.unwrap_or(Scope::Admin))
@@ -87,8 +91,13 @@ pub fn rpc_refusal(refusal: &Refusal) -> Response {
     };
     let mut response = Response::new(Body::whole(message + "\n"));
     *response.status_mut() = StatusCode::FORBIDDEN;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response.headers_mut().insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("text/plain; charset=utf-8"),
+    );
+    response
+        .headers_mut()
+        .insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }
 
@@ -97,14 +106,21 @@ mod tests {
     use super::*;
 
     fn needed(path: &str) -> Permission {
-        rpc_permission(&http::Request::post(path).body(bytes::Bytes::new().into()).unwrap())
+        rpc_permission(
+            &http::Request::post(path)
+                .body(bytes::Bytes::new().into())
+                .unwrap(),
+        )
     }
 
     #[test]
     fn subcommand_does_not_inherit_parent_scope() {
         assert_eq!(needed("/api/v0/version"), Permission::Needs(Scope::Read));
         assert_eq!(needed("/api/v0/pin%2Frm"), Permission::Needs(Scope::Write));
-        assert_eq!(needed("/api/v0/pin/add/QmArgument"), Permission::Needs(Scope::Add));
+        assert_eq!(
+            needed("/api/v0/pin/add/QmArgument"),
+            Permission::Needs(Scope::Add)
+        );
         for path in [
             "/api/v0/version/check",
             "/api/v0/bootstrap/add/default",

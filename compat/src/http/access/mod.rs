@@ -54,7 +54,10 @@ pub enum Caller {
 impl Caller {
     /// Returns the caller of a request, or `None` if the request is anonymous.
     pub fn of(request: &Request) -> Option<&Self> {
-        request.extensions().get().filter(|caller| !matches!(caller, Self::Anonymous))
+        request
+            .extensions()
+            .get()
+            .filter(|caller| !matches!(caller, Self::Anonymous))
     }
 
     /// Returns the [`ClusterApi`] that should handle a request: the session of its scoped token, or else `api`.
@@ -73,13 +76,19 @@ impl Caller {
     /// Records a mutating request in the event log if the request was made with a scoped token.
     pub(crate) fn record_write(request: &Request) {
         if let Some(Self::Token(session)) = Self::of(request) {
-            session.api.record_write(&format!("{} {}", request.method(), redact(request.uri().path())));
+            session.api.record_write(&format!(
+                "{} {}",
+                request.method(),
+                redact(request.uri().path())
+            ));
         }
     }
 
     /// Returns the cutoff for a request of this caller. Other credentials than scoped tokens change only at a restart.
     fn cutoff(&self) -> Option<Cutoff> {
-        let Self::Token(session) = self else { return None };
+        let Self::Token(session) = self else {
+            return None;
+        };
         Some(Cutoff::new(session.api.session_ended()))
     }
 
@@ -105,8 +114,9 @@ impl Caller {
             }
             Self::Token(Session { token, api }) if !api.publishable_names().is_empty() => {
                 let names = api.publishable_names();
-                match name.is_some_and(|name| name.is_empty() || names.iter().any(|allowed| allowed == name))
-                {
+                match name.is_some_and(|name| {
+                    name.is_empty() || names.iter().any(|allowed| allowed == name)
+                }) {
                     true => Ok(()),
                     false => Err(Refusal::Forbidden(format!(
                         "the token {:?} can only publish, list and roll back {}",
@@ -115,10 +125,12 @@ impl Caller {
                     ))),
                 }
             }
-            Self::Token(Session { token, .. }) if token.scope < needed => Err(Refusal::Forbidden(format!(
-                "the token {:?} has the scope {}, and this request needs {needed}",
-                token.name, token.scope
-            ))),
+            Self::Token(Session { token, .. }) if token.scope < needed => {
+                Err(Refusal::Forbidden(format!(
+                    "the token {:?} has the scope {}, and this request needs {needed}",
+                    token.name, token.scope
+                )))
+            }
             Self::Secret(secret) if !secret.allows(path) => Err(Refusal::WrongPath),
             _ => Ok(()),
         }
@@ -128,9 +140,9 @@ impl Caller {
     pub(crate) fn creator(request: &Request) -> String {
         match Self::of(request) {
             Some(Self::User(user)) => format!("user:{}", user.name()),
-            caller => {
-                caller.and_then(Self::logged_name).map_or_else(|| "anonymous".to_owned(), |name| name.0)
-            }
+            caller => caller
+                .and_then(Self::logged_name)
+                .map_or_else(|| "anonymous".to_owned(), |name| name.0),
         }
     }
 
@@ -138,7 +150,9 @@ impl Caller {
     fn logged_name(&self) -> Option<LoggedUser> {
         match self {
             Self::Anonymous => None,
-            Self::User(user) => (!user.name().is_empty()).then(|| LoggedUser(user.name().to_owned())),
+            Self::User(user) => {
+                (!user.name().is_empty()).then(|| LoggedUser(user.name().to_owned()))
+            }
             Self::Secret(secret) => Some(LoggedUser(format!("secret:{}", secret.name))),
             Self::Token(session) => Some(LoggedUser(format!("token:{}", session.token.name))),
         }
@@ -155,12 +169,20 @@ pub struct Secret {
 impl Secret {
     /// Creates a secret that matches requests whose `Authorization` value is exactly `header`.
     pub fn new(name: &str, header: &str, path_prefixes: Vec<String>) -> Self {
-        Self { name: name.to_owned(), digest: Sha256::digest(header).into(), path_prefixes }
+        Self {
+            name: name.to_owned(),
+            digest: Sha256::digest(header).into(),
+            path_prefixes,
+        }
     }
 
     /// Returns one secret for each entry of the IPFS proxy's `authorizations`.
-    pub(crate) fn from_authorizations(authorizations: &Authorizations) -> impl Iterator<Item = Self> {
-        authorizations.entries().map(|(name, header, paths)| Self::new(name, &header, paths.to_vec()))
+    pub(crate) fn from_authorizations(
+        authorizations: &Authorizations,
+    ) -> impl Iterator<Item = Self> {
+        authorizations
+            .entries()
+            .map(|(name, header, paths)| Self::new(name, &header, paths.to_vec()))
     }
 
     /// Returns the secrets that accept the embedded node's `api_token`, as a bearer token or as a basic-auth password.
@@ -168,9 +190,15 @@ impl Secret {
     pub fn of_api_token(token: &str) -> Vec<Self> {
         use base64::prelude::{BASE64_STANDARD, Engine as _};
         let basic = |text: String| format!("Basic {}", BASE64_STANDARD.encode(text));
-        let headers = [format!("Bearer {token}"), basic(format!(":{token}")), basic(token.to_owned())];
+        let headers = [
+            format!("Bearer {token}"),
+            basic(format!(":{token}")),
+            basic(token.to_owned()),
+        ];
         let headers = headers.iter().filter(|_| !token.is_empty());
-        headers.map(|header| Self::new("api_token", header, vec![String::new()])).collect()
+        headers
+            .map(|header| Self::new("api_token", header, vec![String::new()]))
+            .collect()
     }
 
     /// Returns the name that the secret has in the configuration.
@@ -187,7 +215,10 @@ impl Secret {
     /// `ipfs` command requests it first.
     fn allows(&self, path: &[u8]) -> bool {
         path == b"/api/v0/version"
-            || self.path_prefixes.iter().any(|prefix| path.starts_with(prefix.as_bytes()))
+            || self
+                .path_prefixes
+                .iter()
+                .any(|prefix| path.starts_with(prefix.as_bytes()))
     }
 }
 
@@ -206,7 +237,10 @@ impl Guard {
     /// Accepts the users in `passwords`, by password or JWT. If it is `Some`, anonymous callers are refused.
     #[must_use]
     pub fn with_passwords(self, passwords: Option<Credentials>) -> Self {
-        Self { passwords: passwords.map(Arc::new), ..self }
+        Self {
+            passwords: passwords.map(Arc::new),
+            ..self
+        }
     }
 
     /// Adds accepted secrets. If the guard has at least one secret, anonymous callers are refused.
@@ -219,13 +253,20 @@ impl Guard {
     /// Accepts the scoped tokens of `cluster`. If `is_required` is true, anonymous callers are refused.
     #[must_use]
     pub fn with_tokens(self, cluster: Option<Arc<dyn ClusterApi>>, is_required: bool) -> Self {
-        Self { cluster, requires_token: is_required, ..self }
+        Self {
+            cluster,
+            requires_token: is_required,
+            ..self
+        }
     }
 
     /// If `serves_names` is true, accepts the tokens that are limited to publishing on the routes of their names.
     #[must_use]
     pub(crate) fn with_names(self, serves_names: bool) -> Self {
-        Self { serves_names, ..self }
+        Self {
+            serves_names,
+            ..self
+        }
     }
 
     /// Sets the routes that a token with the scope `own` may use. By default there are none.
@@ -236,11 +277,17 @@ impl Guard {
 
     /// Returns the name that a request reads, publishes or rolls back, or an empty one if it lists the names.
     fn published_name<'a>(&self, method: &Method, path: &'a [u8]) -> Option<&'a str> {
-        let rest = str::from_utf8(path).ok()?.strip_prefix("/names").filter(|_| self.serves_names)?;
+        let rest = str::from_utf8(path)
+            .ok()?
+            .strip_prefix("/names")
+            .filter(|_| self.serves_names)?;
         let name = match *method {
             Method::GET if rest.is_empty() => return Some(""),
             Method::GET => rest,
-            Method::POST => rest.strip_suffix("/rollback").filter(|name| !name.is_empty()).unwrap_or(rest),
+            Method::POST => rest
+                .strip_suffix("/rollback")
+                .filter(|name| !name.is_empty())
+                .unwrap_or(rest),
             _ => return None,
         };
         name.strip_prefix('/').filter(|name| !name.is_empty())
@@ -265,8 +312,14 @@ impl Guard {
             if guard.is_open() && !request.headers().contains_key(AUTHORIZATION) {
                 return handler(request, peer);
             }
-            let Permission::Needs(scope) = permission_of(&request) else { return handler(request, peer) };
-            let (guard, handler, reject) = (Arc::clone(&guard), Arc::clone(&handler), Arc::clone(&reject));
+            let Permission::Needs(scope) = permission_of(&request) else {
+                return handler(request, peer);
+            };
+            let (guard, handler, reject) = (
+                Arc::clone(&guard),
+                Arc::clone(&handler),
+                Arc::clone(&reject),
+            );
             Box::pin(async move {
                 let caller = match guard.authenticate(request.headers()).await {
                     Ok(caller) => caller,
@@ -275,9 +328,12 @@ impl Guard {
                 let name = caller.logged_name();
                 let verdict = {
                     let path = mux::decoded_path(request.uri());
-                    caller.authorise(scope, &path, guard.published_name(request.method(), &path), || {
-                        guard.own_routes.allow(request.method(), &path)
-                    })
+                    caller.authorise(
+                        scope,
+                        &path,
+                        guard.published_name(request.method(), &path),
+                        || guard.own_routes.allow(request.method(), &path),
+                    )
                 };
                 let mut response = match verdict {
                     Ok(()) => {
@@ -291,8 +347,9 @@ impl Guard {
                             Some(cutoff) => {
                                 request.extensions_mut().insert(cutoff.clone());
                                 let handled = cutoff.run(handler(request, peer)).await;
-                                let mut response =
-                                    handled.unwrap_or_else(|reason| reject(Refusal::BadScopedToken(reason)));
+                                let mut response = handled.unwrap_or_else(|reason| {
+                                    reject(Refusal::BadScopedToken(reason))
+                                });
                                 response.extensions_mut().insert(cutoff);
                                 response
                             }
@@ -310,12 +367,22 @@ impl Guard {
 
     /// Identifies the caller from the first `Authorization` header.
     async fn authenticate(&self, headers: &HeaderMap) -> Result<Caller, Refusal> {
-        let line = headers.get(AUTHORIZATION).map_or(&b""[..], HeaderValue::as_bytes);
+        let line = headers
+            .get(AUTHORIZATION)
+            .map_or(&b""[..], HeaderValue::as_bytes);
         let digest = Sha256::digest(line);
-        if let Some(secret) = self.secrets.iter().find(|secret| secret.digest.ct_eq(&digest[..]).into()) {
+        if let Some(secret) = self
+            .secrets
+            .iter()
+            .find(|secret| secret.digest.ct_eq(&digest[..]).into())
+        {
             return Ok(Caller::Secret(Arc::clone(secret)));
         }
-        let refusal = match self.passwords.as_ref().map(|passwords| passwords.authenticate(headers)) {
+        let refusal = match self
+            .passwords
+            .as_ref()
+            .map(|passwords| passwords.authenticate(headers))
+        {
             Some(Ok(user)) => return Ok(Caller::User(user)),
             Some(Err(refusal)) => refusal,
             None if line.is_empty() => Refusal::Missing,
@@ -325,10 +392,14 @@ impl Guard {
         match (token, &self.cluster) {
             (Some(token), Some(cluster)) => {
                 let session = cluster.authenticate(&token).await;
-                session.map(Caller::Token).map_err(|cause| Refusal::BadScopedToken(cause.message))
+                session
+                    .map(Caller::Token)
+                    .map_err(|cause| Refusal::BadScopedToken(cause.message))
             }
             _ if self.is_open() => Ok(Caller::Anonymous),
-            (Some(_), None) => Err(Refusal::BadScopedToken("this port does not accept scoped tokens".into())),
+            (Some(_), None) => Err(Refusal::BadScopedToken(
+                "this port does not accept scoped tokens".into(),
+            )),
             (None, _) => Err(refusal),
         }
     }
@@ -347,7 +418,11 @@ impl Credentials {
             let is_health =
                 request.method() == Method::GET && &*mux::decoded_path(request.uri()) == b"/health";
             let is_public = is_health || request.method() == Method::OPTIONS;
-            if is_public { Permission::Public } else { Permission::Needs(Scope::Admin) }
+            if is_public {
+                Permission::Public
+            } else {
+                Permission::Needs(Scope::Admin)
+            }
         };
         Guard::default().with_passwords(Some(self)).layer(
             handler,

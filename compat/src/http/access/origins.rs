@@ -26,8 +26,9 @@ pub(crate) fn refuse_cross_origin_writes(request: &Request, cors: &Cors) -> Resu
     {
         return Ok(());
     }
-    let origin = origin
-        .map_or("another origin".to_owned(), |origin| quote(&String::from_utf8_lossy(origin.as_bytes())));
+    let origin = origin.map_or("another origin".to_owned(), |origin| {
+        quote(&String::from_utf8_lossy(origin.as_bytes()))
+    });
     Err(Refusal::Forbidden(format!(
         "a web page of {origin} may not send {method} requests; cors_allowed_origins and cors_allowed_methods can allow it"
     )))

@@ -15,7 +15,9 @@ pub(crate) enum OwnRoutes {
 
 impl OwnRoutes {
     pub(super) fn allow(self, method: &Method, path: &[u8]) -> bool {
-        let Ok(path) = str::from_utf8(path) else { return false };
+        let Ok(path) = str::from_utf8(path) else {
+            return false;
+        };
         let segments: Vec<&str> = path.split('/').skip(1).collect();
         match (self, method.as_str(), &segments[..]) {
             (Self::None, ..) | (Self::Rest, _, ["pins", "recover"]) => false,

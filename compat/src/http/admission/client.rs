@@ -71,13 +71,25 @@ impl Client {
     /// Runs the future that serves this client. It is dropped if a pool closes the connection.
     pub(in crate::http) async fn serve(self, connection: impl Future<Output = ()> + Unpin) {
         let closed = self.0.admission.closed.clone();
-        closed.run_until_cancelled(CURRENT.scope(self, connection)).await;
+        closed
+            .run_until_cancelled(CURRENT.scope(self, connection))
+            .await;
     }
 
-    pub(super) fn begin_request(&self, principal: Principal, memory: Option<Pool>, running: Option<Running>) {
+    pub(super) fn begin_request(
+        &self,
+        principal: Principal,
+        memory: Option<Pool>,
+        running: Option<Running>,
+    ) {
         let began_at = Some(Instant::now());
-        let request =
-            RequestState { principal, began_at, memory, reservations: Vec::new(), _running: running };
+        let request = RequestState {
+            principal,
+            began_at,
+            memory,
+            reservations: Vec::new(),
+            _running: running,
+        };
         let earlier = std::mem::replace(&mut *self.0.admission.request.lock(), request);
         drop(earlier);
     }
@@ -98,7 +110,13 @@ impl Client {
 
     /// Returns the ticket of the request's reservation in `pool`.
     pub(super) fn reservation_in(&self, pool: &Pool) -> Option<u64> {
-        self.0.admission.request.lock().reservations.iter().find_map(|share| share.ticket_in(pool))
+        self.0
+            .admission
+            .request
+            .lock()
+            .reservations
+            .iter()
+            .find_map(|share| share.ticket_in(pool))
     }
 
     pub(super) fn keep(&self, share: Share) {
@@ -108,7 +126,10 @@ impl Client {
     /// Ends the request's reservation in `pool` early.
     pub(super) fn release(&self, pool: &Pool) {
         let mut request = self.0.admission.request.lock();
-        let at = request.reservations.iter().position(|share| share.ticket_in(pool).is_some());
+        let at = request
+            .reservations
+            .iter()
+            .position(|share| share.ticket_in(pool).is_some());
         let share = at.map(|at| request.reservations.swap_remove(at));
         drop(request);
         drop(share);
@@ -126,7 +147,12 @@ impl Client {
     /// Returns how long the client has not read its response, or has not sent its request body.
     pub(super) fn stalled_for(&self) -> Duration {
         let paused_since = *self.0.admission.paused_since.lock();
-        paused_since.into_iter().chain(self.blocked_since()).map(|at| at.elapsed()).max().unwrap_or_default()
+        paused_since
+            .into_iter()
+            .chain(self.blocked_since())
+            .map(|at| at.elapsed())
+            .max()
+            .unwrap_or_default()
     }
 
     pub(super) fn close(&self) {

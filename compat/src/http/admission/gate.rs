@@ -24,7 +24,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts a download only when there is memory for it, so that waiting downloads cost the daemon nothing.
 pub(crate) fn download(mut respond: BoxFuture<'static, Response>) -> BoxFuture<'static, Response> {
-    let Some((memory, client)) = Client::current().and_then(|client| Some((client.memory()?, client))) else {
+    let Some((memory, client)) =
+        Client::current().and_then(|client| Some((client.memory()?, client)))
+    else {
         return respond;
     };
     Box::pin(async move {
@@ -52,7 +54,13 @@ impl Gate {
     /// Creates the gate for the current request. A subscription holds its share only while it has data to send.
     pub(in crate::http) fn new(is_subscription: bool) -> Self {
         let client = Client::current().filter(|client| client.memory().is_some());
-        Self { client, is_subscription, n_sent: 0, share: None, delayed: None }
+        Self {
+            client,
+            is_subscription,
+            n_sent: 0,
+            share: None,
+            delayed: None,
+        }
     }
 
     pub(in crate::http) const fn is_delaying(&self) -> bool {
@@ -70,19 +78,26 @@ impl Gate {
             return Poll::Ready(self.delayed.take().map(|(frame, _)| Ok(frame)));
         }
         let polled = Pin::new(&mut *body).poll_frame(cx);
-        let Some(client) = &self.client else { return polled };
+        let Some(client) = &self.client else {
+            return polled;
+        };
         match polled {
             Poll::Ready(Some(Ok(frame))) if frame.is_data() && self.share.is_none() => {
                 if self.n_sent < FREE_BYTES {
                     self.n_sent += frame.data_ref().map_or(0, Bytes::len);
                     return Poll::Ready(Some(Ok(frame)));
                 }
-                let Some(memory) = client.memory().filter(|pool| client.reservation_in(pool).is_none())
+                let Some(memory) = client
+                    .memory()
+                    .filter(|pool| client.reservation_in(pool).is_none())
                 else {
                     self.client = None;
                     return Poll::Ready(Some(Ok(frame)));
                 };
-                self.delayed = Some((frame, async move { memory.take(TRANSFER_BYTES).await }.boxed()));
+                self.delayed = Some((
+                    frame,
+                    async move { memory.take(TRANSFER_BYTES).await }.boxed(),
+                ));
                 self.poll_frame(body, cx)
             }
             Poll::Pending if self.is_subscription && client.blocked_since().is_none() => {

@@ -39,7 +39,10 @@ pub(super) struct Running {
 
 impl TokenLimiter {
     pub(super) fn new(limits: config::Limits) -> Self {
-        Self { limits, usage: Mutex::default() }
+        Self {
+            limits,
+            usage: Mutex::default(),
+        }
     }
 
     /// Admits a request of the token `name`, or returns the reason for refusing it. A refused request is not counted.
@@ -55,22 +58,30 @@ impl TokenLimiter {
         };
         let (rate, mut table) = (max_rate as f64, self.usage.lock());
         if table.len() >= MAX_ENTRIES {
-            table.retain(|_, usage| usage.n_running() > 0 || (now - usage.filled_at).as_secs() == 0);
+            table
+                .retain(|_, usage| usage.n_running() > 0 || (now - usage.filled_at).as_secs() == 0);
         }
-        let unused = || Usage { n_allowed: rate, filled_at: now, running: Arc::default() };
+        let unused = || Usage {
+            n_allowed: rate,
+            filled_at: now,
+            running: Arc::default(),
+        };
         let usage = table.entry(name.to_owned()).or_insert_with(unused);
         if max_running > 0 && usage.n_running() >= max_running {
             return refusal(format!("run {max_running} at a time"));
         }
         if max_rate > 0 {
-            usage.n_allowed = rate.min(usage.n_allowed + (now - usage.filled_at).as_secs_f64() * rate);
+            usage.n_allowed =
+                rate.min(usage.n_allowed + (now - usage.filled_at).as_secs_f64() * rate);
             usage.filled_at = usage.filled_at.max(now);
             if usage.n_allowed < 1.0 {
                 return refusal(format!("send {max_rate} a second"));
             }
             usage.n_allowed -= 1.0;
         }
-        Ok(Some(Running { _count: Arc::clone(&usage.running) }))
+        Ok(Some(Running {
+            _count: Arc::clone(&usage.running),
+        }))
     }
 }
 
@@ -82,10 +93,19 @@ mod tests {
 
     #[test]
     fn rate_allows_a_burst_of_one_second_and_then_refills() {
-        let limiter = TokenLimiter::new(config::Limits { requests_per_second: 4, ..Default::default() });
+        let limiter = TokenLimiter::new(config::Limits {
+            requests_per_second: 4,
+            ..Default::default()
+        });
         let start = Instant::now();
         let n_admitted = |name, millis| {
-            (0..10).filter(|_| limiter.admit(name, start + Duration::from_millis(millis)).is_ok()).count()
+            (0..10)
+                .filter(|_| {
+                    limiter
+                        .admit(name, start + Duration::from_millis(millis))
+                        .is_ok()
+                })
+                .count()
         };
         assert_eq!([n_admitted("a", 0), n_admitted("b", 0)], [4, 4]);
         assert_eq!([n_admitted("a", 500), n_admitted("a", 60_000)], [2, 4]);
@@ -93,9 +113,16 @@ mod tests {
 
     #[test]
     fn concurrency_counts_requests_until_they_end() {
-        let limiter = TokenLimiter::new(config::Limits { max_concurrent_requests: 1, ..Default::default() });
+        let limiter = TokenLimiter::new(config::Limits {
+            max_concurrent_requests: 1,
+            ..Default::default()
+        });
         let running = limiter.admit("a", Instant::now());
-        assert!(limiter.admit("a", Instant::now()).is_err_and(|message| message.contains("1 at a time")));
+        assert!(
+            limiter
+                .admit("a", Instant::now())
+                .is_err_and(|message| message.contains("1 at a time"))
+        );
         drop(running);
         assert!(limiter.admit("a", Instant::now()).is_ok());
     }

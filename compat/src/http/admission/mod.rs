@@ -44,7 +44,10 @@ pub struct Admission {
 impl Admission {
     /// Creates the state from the pool of `memory_limit`, if there is a limit, and from the limits of tokens.
     pub fn new(memory: Option<Pool>, limits: config::Limits) -> Self {
-        Self { memory, tokens: TokenLimiter::new(limits) }
+        Self {
+            memory,
+            tokens: TokenLimiter::new(limits),
+        }
     }
 }
 
@@ -74,11 +77,15 @@ pub fn layer(
     admission: Option<Arc<Admission>>,
     error: impl Fn(StatusCode, &str) -> Response + Send + Sync + 'static,
 ) -> Handler {
-    let Some(admission) = admission else { return handler };
+    let Some(admission) = admission else {
+        return handler;
+    };
     Arc::new(move |request, peer| {
         let caller = Caller::of(&request);
         let admitted = match caller {
-            Some(Caller::Token(session)) => admission.tokens.admit(&session.token.name, Instant::now()),
+            Some(Caller::Token(session)) => {
+                admission.tokens.admit(&session.token.name, Instant::now())
+            }
             _ => Ok(None),
         };
         let running = match admitted {
@@ -86,17 +93,25 @@ pub fn layer(
             Err(message) => {
                 let mut response = error(StatusCode::TOO_MANY_REQUESTS, &message);
                 // The lowest rate is one request a second, so the next one is allowed within a second.
-                response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+                response
+                    .headers_mut()
+                    .insert(RETRY_AFTER, HeaderValue::from_static("1"));
                 return async { response }.boxed();
             }
         };
         match Client::current() {
             Some(client) => {
-                client.begin_request(Principal::of(caller, &peer), admission.memory.clone(), running);
+                client.begin_request(
+                    Principal::of(caller, &peer),
+                    admission.memory.clone(),
+                    running,
+                );
                 handler(request, peer)
             }
             // A custom server does not report the end of a response, so the request counts until its response starts.
-            None => handler(request, peer).inspect(move |_| drop(running)).boxed(),
+            None => handler(request, peer)
+                .inspect(move |_| drop(running))
+                .boxed(),
         }
     })
 }

@@ -113,8 +113,16 @@ impl Pool {
         let client = Client::current();
         let principal = client.as_ref().map(Client::principal).unwrap_or_default();
         // A request that has already waited in another pool is not new here.
-        let since = client.as_ref().and_then(Client::began_at).unwrap_or_else(Instant::now);
-        let claim = Claim { principal, client: client.clone(), amount, since };
+        let since = client
+            .as_ref()
+            .and_then(Client::began_at)
+            .unwrap_or_else(Instant::now);
+        let claim = Claim {
+            principal,
+            client: client.clone(),
+            amount,
+            since,
+        };
         let (admit, mut admitted) = oneshot::channel();
         let ticket = self.0.lock().enqueue(claim, admit);
         // Dropping the share also leaves the queue.
@@ -122,15 +130,21 @@ impl Pool {
         if admitted.try_recv().is_ok() {
             return share;
         }
-        let _queued = client.as_ref().inspect(|client| client.set_queued(true)).map(Queued);
+        let _queued = client
+            .as_ref()
+            .inspect(|client| client.set_queued(true))
+            .map(Queued);
         loop {
             let pause = self.0.lock().check();
             if timeout(pause, &mut admitted).await.is_ok() {
                 return share;
             }
             // A stalled response has filled its buffers, so it must not keep them while it waits.
-            let is_stalled =
-                |client: &&Client| client.blocked_since().is_some_and(|at| at.elapsed() >= MAX_STALL);
+            let is_stalled = |client: &&Client| {
+                client
+                    .blocked_since()
+                    .is_some_and(|at| at.elapsed() >= MAX_STALL)
+            };
             if let Some(client) = client.as_ref().filter(is_stalled) {
                 client.close();
             }
@@ -140,7 +154,9 @@ impl Pool {
     /// Like [`Self::take`], but a client's request keeps the units until its response is complete, because the response
     /// may still use them. A request waits only once. Later calls raise its reservation to `amount` at once.
     pub async fn reserve(&self, amount: u64) -> Share {
-        let Some(client) = Client::current() else { return self.take(amount).await };
+        let Some(client) = Client::current() else {
+            return self.take(amount).await;
+        };
         match client.reservation_in(self) {
             Some(ticket) => self.0.lock().raise(ticket, amount),
             None => client.keep(self.take(amount).await),
@@ -158,7 +174,10 @@ impl Share {
     }
 
     pub(super) fn ticket_in(&self, pool: &Pool) -> Option<u64> {
-        self.0.as_ref().filter(|(own, _)| Arc::ptr_eq(&own.0, &pool.0)).map(|(_, ticket)| *ticket)
+        self.0
+            .as_ref()
+            .filter(|(own, _)| Arc::ptr_eq(&own.0, &pool.0))
+            .map(|(_, ticket)| *ticket)
     }
 }
 
@@ -182,20 +201,30 @@ impl State {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
         self.waiting.insert(ticket, claim.principal.clone());
-        self.accounts.entry(claim.principal.clone()).or_default().queue.insert(ticket, (claim, admit));
+        self.accounts
+            .entry(claim.principal.clone())
+            .or_default()
+            .queue
+            .insert(ticket, (claim, admit));
         self.admit_waiting();
         ticket
     }
 
     fn raise(&mut self, ticket: u64, amount: u64) {
-        if self.holders.get(&ticket).is_some_and(|claim| claim.amount < amount) {
+        if self
+            .holders
+            .get(&ticket)
+            .is_some_and(|claim| claim.amount < amount)
+        {
             self.resize(ticket, amount);
         }
     }
 
     fn resize(&mut self, ticket: u64, amount: u64) {
         let amount = amount.clamp(1, self.capacity - self.headroom());
-        let Some(claim) = self.holders.get_mut(&ticket) else { return };
+        let Some(claim) = self.holders.get_mut(&ticket) else {
+            return;
+        };
         let before = std::mem::replace(&mut claim.amount, amount);
         let account = self.accounts.entry(claim.principal.clone()).or_default();
         account.used = account.used - before + amount;
@@ -214,7 +243,11 @@ impl State {
                 claim
             }
         };
-        if self.accounts.get(&claim.principal).is_some_and(|own| own.used == 0 && own.queue.is_empty()) {
+        if self
+            .accounts
+            .get(&claim.principal)
+            .is_some_and(|own| own.used == 0 && own.queue.is_empty())
+        {
             self.accounts.remove(&claim.principal);
         }
         self.admit_waiting();
@@ -223,12 +256,22 @@ impl State {
 
     fn admit_waiting(&mut self) {
         while let Some(ticket) = self.next_to_admit() {
-            let Some(principal) = self.waiting.remove(&ticket) else { return };
+            let Some(principal) = self.waiting.remove(&ticket) else {
+                return;
+            };
             let account = self.accounts.entry(principal).or_default();
-            let Some((claim, admit)) = account.queue.remove(&ticket) else { return };
+            let Some((claim, admit)) = account.queue.remove(&ticket) else {
+                return;
+            };
             account.used += claim.amount;
             self.used += claim.amount;
-            self.holders.insert(ticket, Claim { since: Instant::now(), ..claim });
+            self.holders.insert(
+                ticket,
+                Claim {
+                    since: Instant::now(),
+                    ..claim
+                },
+            );
             // If the request is gone, its share is about to be dropped.
             let _ = admit.send(());
         }
@@ -236,23 +279,39 @@ impl State {
 
     /// Returns the oldest request that fits, among the next requests of the waiting principals that use the least.
     fn next_to_admit(&self) -> Option<u64> {
-        let waiting = || self.accounts.values().filter(|account| !account.queue.is_empty());
+        let waiting = || {
+            self.accounts
+                .values()
+                .filter(|account| !account.queue.is_empty())
+        };
         let least = waiting().map(|account| account.used).min()?;
         let is_evicting = self.evicted_at.is_some_and(|at| at.elapsed() < MAX_STALL);
-        let fitting = waiting().filter(|account| account.used == least).filter_map(|account| {
-            let next =
-                if is_evicting { account.queue.last_key_value() } else { account.queue.first_key_value() };
-            let (ticket, (claim, _)) = next?;
-            let uses_little = least == 0 || least + claim.amount <= self.headroom();
-            let limit = if uses_little { self.capacity } else { self.capacity - self.headroom() };
-            (self.used.saturating_add(claim.amount) <= limit).then_some(*ticket)
-        });
+        let fitting = waiting()
+            .filter(|account| account.used == least)
+            .filter_map(|account| {
+                let next = if is_evicting {
+                    account.queue.last_key_value()
+                } else {
+                    account.queue.first_key_value()
+                };
+                let (ticket, (claim, _)) = next?;
+                let uses_little = least == 0 || least + claim.amount <= self.headroom();
+                let limit = if uses_little {
+                    self.capacity
+                } else {
+                    self.capacity - self.headroom()
+                };
+                (self.used.saturating_add(claim.amount) <= limit).then_some(*ticket)
+            });
         fitting.min()
     }
 
     /// Evicts stalled clients unless that was just tried. Returns how long the caller should wait before its next call.
     fn check(&mut self) -> Duration {
-        if self.checked_at.is_none_or(|at| at.elapsed() >= CHECK_EVERY / 2) {
+        if self
+            .checked_at
+            .is_none_or(|at| at.elapsed() >= CHECK_EVERY / 2)
+        {
             self.checked_at = Some(Instant::now());
             let n_closed = self.evict();
             if n_closed > 0 {
@@ -266,7 +325,10 @@ impl State {
     /// Closes as many stalled connections as the waiting requests need, and returns their number.
     fn evict(&self) -> usize {
         let (mut stalled, mut freed) = (Vec::new(), 0);
-        for (claim, client) in self.holders.values().filter_map(|claim| Some((claim, claim.client.as_ref()?)))
+        for (claim, client) in self
+            .holders
+            .values()
+            .filter_map(|claim| Some((claim, claim.client.as_ref()?)))
         {
             // A client may have waited for its admission before it sends more.
             let duration = client.stalled_for().min(claim.since.elapsed());
@@ -277,19 +339,29 @@ impl State {
             }
         }
         stalled.sort_by_key(|(duration, ..)| Reverse(*duration));
-        let used_by = |principal: &Principal| self.accounts.get(principal).map_or(0, |account| account.used);
+        let used_by = |principal: &Principal| {
+            self.accounts
+                .get(principal)
+                .map_or(0, |account| account.used)
+        };
         let mut closed: BTreeMap<&Principal, usize> = BTreeMap::new();
         for (principal, account) in &self.accounts {
             let n_queued = u32::try_from(account.queue.len()).unwrap_or(u32::MAX);
             'queue: for (waiter, _) in account.queue.values().rev() {
-                let own_limit =
-                    if waiter.since.elapsed() < NEW_FOR { MAX_STALL / n_queued } else { MAX_STALL };
+                let own_limit = if waiter.since.elapsed() < NEW_FOR {
+                    MAX_STALL / n_queued
+                } else {
+                    MAX_STALL
+                };
                 while freed < waiter.amount {
-                    let victim =
-                        stalled.iter().position(|(duration, claim, _)| match claim.principal == *principal {
+                    let victim = stalled.iter().position(|(duration, claim, _)| {
+                        match claim.principal == *principal {
                             true => *duration >= own_limit,
-                            false => *duration >= MAX_STALL && used_by(&claim.principal) > account.used,
-                        });
+                            false => {
+                                *duration >= MAX_STALL && used_by(&claim.principal) > account.used
+                            }
+                        }
+                    });
                     let Some(at) = victim else { break 'queue };
                     let (_, claim, client) = stalled.remove(at);
                     client.close();

@@ -3,8 +3,18 @@
 use super::*;
 
 fn credentials() -> Credentials {
-    let pairs = [("user", "secret"), ("other", "p:w d"), ("empty", ""), ("名", "ключ")];
-    Credentials::new(pairs.iter().map(|(user, password)| ((*user).into(), (*password).into())).collect())
+    let pairs = [
+        ("user", "secret"),
+        ("other", "p:w d"),
+        ("empty", ""),
+        ("名", "ключ"),
+    ];
+    Credentials::new(
+        pairs
+            .iter()
+            .map(|(user, password)| ((*user).into(), (*password).into()))
+            .collect(),
+    )
 }
 
 fn user(line: &[u8]) -> Result<String, Refusal> {
@@ -19,8 +29,14 @@ fn with_basic(text: &str) -> Result<String, Refusal> {
 
 /// Builds a JWT from a header and claims, signed with HMAC-SHA256.
 fn token(head: &str, claims: &str, password: &str) -> String {
-    let signed = format!("{}.{}", URL_SAFE_NO_PAD.encode(head), URL_SAFE_NO_PAD.encode(claims));
-    let signature = mac::<Hmac<Sha256>>(password, &signed).finalize().into_bytes();
+    let signed = format!(
+        "{}.{}",
+        URL_SAFE_NO_PAD.encode(head),
+        URL_SAFE_NO_PAD.encode(claims)
+    );
+    let signature = mac::<Hmac<Sha256>>(password, &signed)
+        .finalize()
+        .into_bytes();
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
@@ -42,8 +58,16 @@ fn basic_auth_scheme_is_case_insensitive() {
 
 #[test]
 fn wrong_and_empty_passwords_are_refused() {
-    let wrong =
-        ["user:wrong", "User:secret", "user:", ":secret", "empty:", ":", "user:secret ", "user:secret\0"];
+    let wrong = [
+        "user:wrong",
+        "User:secret",
+        "user:",
+        ":secret",
+        "empty:",
+        ":",
+        "user:secret ",
+        "user:secret\0",
+    ];
     for text in wrong {
         assert_eq!(with_basic(text), Err(Refusal::WrongPassword), "{text:?}");
     }
@@ -79,7 +103,13 @@ fn malformed_authorization_counts_as_missing() {
 #[test]
 fn issued_jwt_matches_go_and_authenticates() {
     let credentials = Arc::new(credentials());
-    let token = |name: &str| User { name: name.into(), credentials: Arc::clone(&credentials) }.token();
+    let token = |name: &str| {
+        User {
+            name: name.into(),
+            credentials: Arc::clone(&credentials),
+        }
+        .token()
+    };
     assert_eq!(
         token("user"),
         "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJ1c2VyIn0.l5OzH8D-jhBGpWOaTICi65_Njdgq78TV6t_z-5JymtQ"
@@ -185,10 +215,25 @@ fn times_of_tokens_are_checked_to_the_second() {
     ] {
         assert!(!with(claim), "{claim}");
     }
-    for claims in ["[]", "1", "null", "not json", "", r#"{"iss":"user""#, "\u{feff}{}"] {
+    for claims in [
+        "[]",
+        "1",
+        "null",
+        "not json",
+        "",
+        r#"{"iss":"user""#,
+        "\u{feff}{}",
+    ] {
         assert!(verified(claims).is_err(), "{claims}");
     }
-    assert!(verified(r#"{"iss":"user"} and what follows"#).is_ok(), "only the first value counts");
-    let deep = format!(r#"{{"iss":"user","x":{}{}}}"#, "[".repeat(2000), "]".repeat(2000));
+    assert!(
+        verified(r#"{"iss":"user"} and what follows"#).is_ok(),
+        "only the first value counts"
+    );
+    let deep = format!(
+        r#"{{"iss":"user","x":{}{}}}"#,
+        "[".repeat(2000),
+        "]".repeat(2000)
+    );
     let _ = verified(&deep);
 }

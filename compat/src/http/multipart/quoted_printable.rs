@@ -38,7 +38,10 @@ impl Decoder {
 
 fn decode(line: &[u8], is_last: bool, plain: &mut Vec<u8>) -> Result<()> {
     let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t' | b'\r' | b'\n');
-    let length = line.iter().rposition(|byte| !is_blank(byte)).map_or(0, |at| at + 1);
+    let length = line
+        .iter()
+        .rposition(|byte| !is_blank(byte))
+        .map_or(0, |at| at + 1);
     let (text, end) = line.split_at(length);
     let Some(text) = text.strip_suffix(b"=") else {
         decode_text(text, plain)?;
@@ -103,19 +106,30 @@ mod tests {
     #[test]
     fn decoding_matches_go_for_any_split() {
         for (text, expected) in [
-            (&b"h=C3=a9llo  \r\nw=\r\norld=\n!\n"[..], Ok("h\u{e9}llo\r\nworld!\n")),
+            (
+                &b"h=C3=a9llo  \r\nw=\r\norld=\n!\n"[..],
+                Ok("h\u{e9}llo\r\nworld!\n"),
+            ),
             (b"a=ZZ b=3D", Ok("a=ZZ b=")),
             (b"soft end=", Ok("soft end")),
             (b"", Ok("")),
-            (b"a\x01", Err("quotedprintable: invalid unescaped byte 0x01 in body")),
+            (
+                b"a\x01",
+                Err("quotedprintable: invalid unescaped byte 0x01 in body"),
+            ),
             (b"a==\r\n", Err("unexpected EOF")),
         ] {
             for n in [1, 3, 100] {
                 let actual = decoded(text, n).map_err(|e| e.message);
-                let expected = expected.map(|text| text.as_bytes().to_vec()).map_err(str::to_string);
+                let expected = expected
+                    .map(|text| text.as_bytes().to_vec())
+                    .map_err(str::to_string);
                 assert_eq!(actual, expected, "{text:?} in pieces of {n}");
             }
         }
-        assert_eq!(decoded(&[b'a'; 5000], 100).unwrap_err().message, "bufio: buffer full");
+        assert_eq!(
+            decoded(&[b'a'; 5000], 100).unwrap_err().message,
+            "bufio: buffer full"
+        );
     }
 }

@@ -13,14 +13,19 @@ const FILE: &str = "Content-Disposition: form-data; name=\"file\"; filename=\"a\
     Content-Type: application/octet-stream\r\n\r\n";
 
 /// Parses a body in pieces of `step` bytes. Returns the entries with their contents, and the error if there was one.
-async fn read_by(content_type: &str, body: &[u8], step: usize) -> (Vec<(Entry, Vec<u8>)>, Option<Error>) {
+async fn read_by(
+    content_type: &str,
+    body: &[u8],
+    step: usize,
+) -> (Vec<(Entry, Vec<u8>)>, Option<Error>) {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, content_type.parse().unwrap());
     let pieces: Vec<_> = body
         .chunks(step)
         .map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::copy_from_slice(piece))))
         .collect();
-    let (mut multipart, _) = Multipart::new(&headers, StreamBody::new(stream::iter(pieces))).unwrap();
+    let (mut multipart, _) =
+        Multipart::new(&headers, StreamBody::new(stream::iter(pieces))).unwrap();
     let mut entries = Vec::new();
     loop {
         match multipart.next_entry().await {
@@ -42,11 +47,16 @@ async fn read_by(content_type: &str, body: &[u8], step: usize) -> (Vec<(Entry, V
 async fn read(body: &str) -> String {
     let mut texts = Vec::new();
     for step in [1, 2, 3, 5, 8, 4096] {
-        let (entries, error) = read_by("multipart/form-data; boundary=b", body.as_bytes(), step).await;
+        let (entries, error) =
+            read_by("multipart/form-data; boundary=b", body.as_bytes(), step).await;
         let mut text: Vec<String> = entries
             .iter()
             .map(|(entry, content)| {
-                format!("{}={}", String::from_utf8_lossy(&entry.path), String::from_utf8_lossy(content))
+                format!(
+                    "{}={}",
+                    String::from_utf8_lossy(&entry.path),
+                    String::from_utf8_lossy(content)
+                )
             })
             .collect();
         text.extend(error.map(|error| format!("!{}", error.message)));
@@ -59,14 +69,38 @@ async fn read(body: &str) -> String {
 
 #[tokio::test]
 async fn bodies_are_read_as_recorded() {
-    assert_eq!(read(&format!("--b\r\n{FILE}hello\r\n--b--\r\n")).await, "a=hello");
-    assert_eq!(read(&format!("preamble\r\n--b\r\n{FILE}hello\r\n--b--\r\nepilogue")).await, "a=hello");
-    assert_eq!(read(&format!("--b\r\n{FILE}hello\r\n--b--\r\n").replace("\r\n", "\n")).await, "a=hello");
-    assert_eq!(read(&format!("--b\r\n{FILE}hello")).await, format!("a=hello !{TRUNCATED}"));
-    assert_eq!(read(&format!("--b\r\n{FILE}hello\r\n--b")).await, format!("a=hello !{TRUNCATED}"));
-    assert_eq!(read(&format!("--b\r\n{FILE}hello\r\n--b--")).await, "a=hello");
+    assert_eq!(
+        read(&format!("--b\r\n{FILE}hello\r\n--b--\r\n")).await,
+        "a=hello"
+    );
+    assert_eq!(
+        read(&format!(
+            "preamble\r\n--b\r\n{FILE}hello\r\n--b--\r\nepilogue"
+        ))
+        .await,
+        "a=hello"
+    );
+    assert_eq!(
+        read(&format!("--b\r\n{FILE}hello\r\n--b--\r\n").replace("\r\n", "\n")).await,
+        "a=hello"
+    );
+    assert_eq!(
+        read(&format!("--b\r\n{FILE}hello")).await,
+        format!("a=hello !{TRUNCATED}")
+    );
+    assert_eq!(
+        read(&format!("--b\r\n{FILE}hello\r\n--b")).await,
+        format!("a=hello !{TRUNCATED}")
+    );
+    assert_eq!(
+        read(&format!("--b\r\n{FILE}hello\r\n--b--")).await,
+        "a=hello"
+    );
     assert_eq!(read("").await, format!("!{TRUNCATED}"));
-    assert_eq!(read("garbage without any boundary").await, format!("!{TRUNCATED}"));
+    assert_eq!(
+        read("garbage without any boundary").await,
+        format!("!{TRUNCATED}")
+    );
     assert_eq!(read("--b--\r\n").await, "");
     assert_eq!(
         read("--b\r\nno colon\r\n\r\nx\r\n--b--\r\n").await,
@@ -85,10 +119,16 @@ async fn bodies_are_read_as_recorded() {
 async fn near_boundary_text_is_content() {
     let tricky = "\r\n--bb\r\n--b-x\r\n\r\n-\r--b--\n--b";
     assert_eq!(
-        read(&format!("--b\r\n{FILE}{tricky}\r\n--b\r\n{FILE}\r\n--b--\r\n")).await,
+        read(&format!(
+            "--b\r\n{FILE}{tricky}\r\n--b\r\n{FILE}\r\n--b--\r\n"
+        ))
+        .await,
         format!("a={tricky} a=")
     );
-    assert_eq!(read(&format!("--b\r\n{FILE}--b  \r\n{FILE}x\r\n--b--\r\n")).await, "a= a=x");
+    assert_eq!(
+        read(&format!("--b\r\n{FILE}--b  \r\n{FILE}x\r\n--b--\r\n")).await,
+        "a= a=x"
+    );
 }
 
 #[tokio::test]
@@ -116,21 +156,36 @@ async fn folded_headers_and_encodings_are_parsed() {
             "Content-Disposition: form-data; name=file; filename=a.txt; filename*=utf-8''b%C3%A9.txt",
             "b\u{e9}.txt=x",
         ),
-        ("Content-Disposition: form-data;\r\n name=\"file\";\r\n\tfilename=\"a.txt\"", "a.txt=x"),
+        (
+            "Content-Disposition: form-data;\r\n name=\"file\";\r\n\tfilename=\"a.txt\"",
+            "a.txt=x",
+        ),
         (
             "Content-Disposition:\r\n form-data; filename=\"a\r\n  b.txt\"\r\nContent-Type: text/plain;\r\n a=b",
             "a b.txt=x",
         ),
-        ("Content-Disposition: form-data; filename*0=\"lo\"; filename*1=\"ng.txt\"", "long.txt=x"),
-        ("Content-Disposition: form-data; name=\"a\"; name=\"a\"; filename=\"a\"; filename=\"a\"", "a=x"),
+        (
+            "Content-Disposition: form-data; filename*0=\"lo\"; filename*1=\"ng.txt\"",
+            "long.txt=x",
+        ),
+        (
+            "Content-Disposition: form-data; name=\"a\"; name=\"a\"; filename=\"a\"; filename=\"a\"",
+            "a=x",
+        ),
     ] {
         let body = format!("--b\r\n{head}\r\n\r\nx\r\n--b--\r\n");
         assert_eq!(read(&body).await, expected, "{head}");
     }
-    let quoted = "Content-Disposition: form-data; filename=q\r\nContent-Transfer-Encoding: Quoted-Printable";
-    let body = format!("--b\r\n{quoted}\r\n\r\nh=C3=A9=\r\nllo  \r\n--b\r\n{FILE}x=41\r\n--b--\r\n");
+    let quoted =
+        "Content-Disposition: form-data; filename=q\r\nContent-Transfer-Encoding: Quoted-Printable";
+    let body =
+        format!("--b\r\n{quoted}\r\n\r\nh=C3=A9=\r\nllo  \r\n--b\r\n{FILE}x=41\r\n--b--\r\n");
     assert_eq!(read(&body).await, "q=h\u{e9}llo a=x=41");
-    assert!(read("--b\r\n folded: first\r\n\r\n").await.contains("malformed MIME header initial line"));
+    assert!(
+        read("--b\r\n folded: first\r\n\r\n")
+            .await
+            .contains("malformed MIME header initial line")
+    );
 }
 
 #[tokio::test]
@@ -143,7 +198,11 @@ async fn part_without_valid_disposition_is_a_bad_request() {
     ] {
         let (entries, error) = read_by("multipart/form-data; boundary=b", body.as_bytes(), 7).await;
         assert!(entries.is_empty());
-        assert_eq!(error.map(|error| error.kind), Some(ErrorKind::BadRequest), "{body}");
+        assert_eq!(
+            error.map(|error| error.kind),
+            Some(ErrorKind::BadRequest),
+            "{body}"
+        );
     }
 }
 
@@ -160,8 +219,18 @@ async fn kinds_come_from_the_content_type() {
         + "--b--\r\n";
     let (entries, error) = read_by("multipart/form-data; boundary=b", body.as_bytes(), 9).await;
     assert_eq!(error, None);
-    let kinds: Vec<_> = entries.iter().map(|(entry, _)| entry.kind.clone()).collect();
-    assert_eq!(kinds, [EntryKind::Directory, EntryKind::Symlink(b"../target".to_vec()), EntryKind::File]);
+    let kinds: Vec<_> = entries
+        .iter()
+        .map(|(entry, _)| entry.kind.clone())
+        .collect();
+    assert_eq!(
+        kinds,
+        [
+            EntryKind::Directory,
+            EntryKind::Symlink(b"../target".to_vec()),
+            EntryKind::File
+        ]
+    );
     assert_eq!(entries[2].0.abspath.as_deref(), Some("/tmp/d/f"));
 }
 
@@ -169,7 +238,10 @@ async fn kinds_come_from_the_content_type() {
 async fn an_unread_file_is_skipped() {
     let body = format!("--b\r\n{FILE}hello\r\n--b\r\n{FILE}world\r\n--b--\r\n");
     let mut headers = HeaderMap::new();
-    headers.insert(CONTENT_TYPE, "multipart/form-data; boundary=b".parse().unwrap());
+    headers.insert(
+        CONTENT_TYPE,
+        "multipart/form-data; boundary=b".parse().unwrap(),
+    );
     let (mut multipart, mut started) =
         Multipart::new(&headers, http_body_util::Full::new(Bytes::from(body))).unwrap();
     assert!(started.try_recv().is_err());
@@ -189,11 +261,23 @@ fn other_content_types_are_refused_with_go_texts() {
         Multipart::new(&headers, http_body_util::Empty::<Bytes>::new()).err()
     };
     assert_eq!(refused("multipart/form-data"), Some(NO_BOUNDARY));
-    assert_eq!(refused("multipart/form-data; boundary="), Some(NOT_MULTIPART));
-    assert_eq!(refused("multipart/form-data; boundary=b; boundary=c"), Some(NOT_MULTIPART));
-    assert_eq!(refused("multipart/related; boundary=b"), Some(NOT_MULTIPART));
+    assert_eq!(
+        refused("multipart/form-data; boundary="),
+        Some(NOT_MULTIPART)
+    );
+    assert_eq!(
+        refused("multipart/form-data; boundary=b; boundary=c"),
+        Some(NOT_MULTIPART)
+    );
+    assert_eq!(
+        refused("multipart/related; boundary=b"),
+        Some(NOT_MULTIPART)
+    );
     assert_eq!(refused("MULTIPART/FORM-DATA; boundary=b"), None);
-    assert_eq!(refused("multipart/form-data; boundary=b; boundary=b; charset=utf-8"), None);
+    assert_eq!(
+        refused("multipart/form-data; boundary=b; boundary=b; charset=utf-8"),
+        None
+    );
 }
 
 #[tokio::test]

@@ -10,7 +10,8 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, InvalidMessage, SignatureScheme,
+    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, InvalidMessage,
+    SignatureScheme,
 };
 use rustls_platform_verifier::Verifier;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -48,13 +49,20 @@ impl Client {
 
     /// Creates a client that accepts any certificate, for `--no-check-certificate`.
     pub fn unchecking() -> Result<Self, Error> {
-        Self::with(Arc::new(aws_lc_rs::default_provider()), None, OnceLock::new())
+        Self::with(
+            Arc::new(aws_lc_rs::default_provider()),
+            None,
+            OnceLock::new(),
+        )
     }
 
     /// Creates a TLS client that trusts only the first certificate in `pem`.
     #[cfg(test)]
     pub(in crate::http) fn trusting_pem(pem: &[u8]) -> Self {
-        Self::trusting(crate::pem::certificates(pem).remove(0), aws_lc_rs::default_provider())
+        Self::trusting(
+            crate::pem::certificates(pem).remove(0),
+            aws_lc_rs::default_provider(),
+        )
     }
 
     /// Creates a TLS client that trusts only `certificate`.
@@ -67,7 +75,12 @@ impl Client {
             Arc::new(roots),
             Arc::clone(&provider),
         );
-        Self::with(provider, Some(verifier.build().unwrap()), vec![certificate].into()).unwrap()
+        Self::with(
+            provider,
+            Some(verifier.build().unwrap()),
+            vec![certificate].into(),
+        )
+        .unwrap()
     }
 
     fn with(
@@ -75,8 +88,11 @@ impl Client {
         trusted: Option<Arc<dyn ServerCertVerifier>>,
         roots: OnceLock<Vec<CertificateDer<'static>>>,
     ) -> Result<Self, Error> {
-        let verifier =
-            CertVerifier { trusted, roots, algorithms: provider.signature_verification_algorithms };
+        let verifier = CertVerifier {
+            trusted,
+            roots,
+            algorithms: provider.signature_verification_algorithms,
+        };
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .dangerous()
@@ -90,23 +106,39 @@ impl Client {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let name = match host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
+        let name = match host
+            .trim_start_matches('[')
+            .trim_end_matches(']')
+            .parse::<IpAddr>()
+        {
             Ok(ip) => ServerName::from(ip),
             Err(_) => ServerName::try_from(host.to_owned()).map_err(io::Error::other)?,
         };
-        TlsConnector::from(Arc::clone(&self.0)).connect(name, stream).await
+        TlsConnector::from(Arc::clone(&self.0))
+            .connect(name, stream)
+            .await
     }
 }
 
 /// Returns whether a handshake failed because the server's data was not a TLS record.
 pub(super) fn is_not_tls(error: &io::Error) -> bool {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
-    matches!(cause, Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)))
+    let cause = error
+        .get_ref()
+        .and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    matches!(
+        cause,
+        Some(rustls::Error::InvalidMessage(
+            InvalidMessage::InvalidContentType
+        ))
+    )
 }
 
 /// Describes a failed TLS handshake, using Go's message if there is an equivalent.
 pub fn error_text(error: &io::Error) -> String {
-    let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) else {
+    let Some(cause) = error
+        .get_ref()
+        .and_then(|cause| cause.downcast_ref::<rustls::Error>())
+    else {
         return match error.kind() {
             io::ErrorKind::UnexpectedEof => "EOF".into(),
             _ => error.to_string(),
@@ -114,7 +146,10 @@ pub fn error_text(error: &io::Error) -> String {
     };
     match cause {
         rustls::Error::InvalidCertificate(cause) => {
-            format!("tls: failed to verify certificate: x509: {}", certificate_error_text(cause))
+            format!(
+                "tls: failed to verify certificate: x509: {}",
+                certificate_error_text(cause)
+            )
         }
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "http: server gave HTTP response to HTTPS client".into()
@@ -131,16 +166,24 @@ pub fn error_text(error: &io::Error) -> String {
 
 fn certificate_error_text(cause: &CertificateError) -> String {
     match cause {
-        CertificateError::NotValidForNameContext { expected: ServerName::IpAddress(ip), presented } => {
+        CertificateError::NotValidForNameContext {
+            expected: ServerName::IpAddress(ip),
+            presented,
+        } => {
             let ip = IpAddr::from(*ip);
             let ips = names_of_kind(presented, "IpAddress(");
             if ips.is_empty() {
-                format!("cannot validate certificate for {ip} because it doesn't contain any IP SANs")
+                format!(
+                    "cannot validate certificate for {ip} because it doesn't contain any IP SANs"
+                )
             } else {
                 format!("certificate is valid for {ips}, not {ip}")
             }
         }
-        CertificateError::NotValidForNameContext { expected, presented } => {
+        CertificateError::NotValidForNameContext {
+            expected,
+            presented,
+        } => {
             let name = expected.to_str();
             let names = names_of_kind(presented, "DnsName(");
             if names.is_empty() {
@@ -162,7 +205,9 @@ fn certificate_error_text(cause: &CertificateError) -> String {
 
 /// Extracts the names of one kind from rustls's list of a certificate's names, and joins them with commas.
 fn names_of_kind(presented: &[String], kind: &str) -> String {
-    let of_kind = presented.iter().filter_map(|name| name.strip_prefix(kind)?.strip_suffix(')'));
+    let of_kind = presented
+        .iter()
+        .filter_map(|name| name.strip_prefix(kind)?.strip_suffix(')'));
     let plain = of_kind.map(|name| match name.parse::<IpAddr>() {
         Ok(ip) => ip.to_string(),
         Err(_) => name.trim_matches('"').to_owned(),
@@ -189,7 +234,9 @@ impl ServerCertVerifier for CertVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
+        let Some(trusted) = &self.trusted else {
+            return Ok(ServerCertVerified::assertion());
+        };
         // As in Go, the name is checked before the chain, because the name error is more useful if both checks fail.
         verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
         match trusted.verify_server_cert(certificate, chain, name, ocsp, now) {
@@ -198,8 +245,13 @@ impl ServerCertVerifier for CertVerifier {
             Err(rustls::Error::InvalidCertificate(CertificateError::Other(cause)))
                 if cause.0.to_string() == "CaUsedAsEndEntity" =>
             {
-                let roots = self.roots.get_or_init(|| rustls_native_certs::load_native_certs().certs);
-                match roots.iter().any(|root| root.as_ref() == certificate.as_ref()) {
+                let roots = self
+                    .roots
+                    .get_or_init(|| rustls_native_certs::load_native_certs().certs);
+                match roots
+                    .iter()
+                    .any(|root| root.as_ref() == certificate.as_ref())
+                {
                     true => Ok(ServerCertVerified::assertion()),
                     false => Err(CertificateError::UnknownIssuer.into()),
                 }

@@ -20,10 +20,19 @@ const NO_TLS: &str = "tls: first record does not look like a TLS handshake";
 /// Performs a TLS handshake with the server `host`. Errors are Go's messages.
 pub(crate) async fn dial(tls: &Client, host: &str, stream: Stream) -> Result<Stream, String> {
     let is_http = Arc::new(AtomicBool::new(false));
-    let sniffer = HttpSniffer { stream, has_read: false, is_http: Arc::clone(&is_http) };
-    match tls.connect(host, Stream::Given(Given(Box::new(sniffer)))).await {
+    let sniffer = HttpSniffer {
+        stream,
+        has_read: false,
+        is_http: Arc::clone(&is_http),
+    };
+    match tls
+        .connect(host, Stream::Given(Given(Box::new(sniffer))))
+        .await
+    {
         Ok(stream) => Ok(Stream::Tls(Box::new(stream))),
-        Err(error) if is_not_tls(&error) && !is_http.load(Ordering::Relaxed) => Err(NO_TLS.to_owned()),
+        Err(error) if is_not_tls(&error) && !is_http.load(Ordering::Relaxed) => {
+            Err(NO_TLS.to_owned())
+        }
         Err(error) => Err(error_text(&error)),
     }
 }
@@ -47,7 +56,8 @@ impl AsyncRead for HttpSniffer {
         if !self.has_read && !piece.is_empty() {
             self.has_read = true;
             let n = piece.len().min(HTTP.len());
-            self.is_http.store(piece[..n] == HTTP[..n], Ordering::Relaxed);
+            self.is_http
+                .store(piece[..n] == HTTP[..n], Ordering::Relaxed);
         }
         Poll::Ready(Ok(()))
     }

@@ -56,7 +56,9 @@ const LINGER: Duration = Duration::from_millis(500);
 const PLAIN_HTTP: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 /// Prefixes that identify a plain HTTP request: those of Go's `tlsRecordHeaderLooksLikeHTTP`, plus DELETE and PATCH.
-const REQUESTS: [&[u8; HEADER]; 7] = [b"GET /", b"HEAD ", b"POST ", b"PUT /", b"OPTIO", b"DELET", b"PATCH"];
+const REQUESTS: [&[u8; HEADER]; 7] = [
+    b"GET /", b"HEAD ", b"POST ", b"PUT /", b"OPTIO", b"DELET", b"PATCH",
+];
 /// Length of a TLS record header.
 const HEADER: usize = 5;
 /// Length of the start of a ClientHello: message type, length and protocol version.
@@ -150,15 +152,28 @@ impl Server {
                 return refused("client offered only unsupported versions");
             }
         }
-        let rewound = Rewound { start, length, n_replayed: 0, stream };
+        let rewound = Rewound {
+            start,
+            length,
+            n_replayed: 0,
+            stream,
+        };
         TlsAcceptor::from(Arc::clone(&self.0)).accept(rewound).await
     }
 }
 
 /// Returns the TLS handshake timeout: as in Go, the shortest of the configured read and write timeouts.
 fn limit(options: &ConnOptions) -> Duration {
-    let limits = [options.read_header_timeout, options.read_timeout, options.write_timeout];
-    limits.into_iter().filter(|limit| !limit.is_zero()).min().unwrap_or(HANDSHAKE_TIMEOUT)
+    let limits = [
+        options.read_header_timeout,
+        options.read_timeout,
+        options.write_timeout,
+    ];
+    limits
+        .into_iter()
+        .filter(|limit| !limit.is_zero())
+        .min()
+        .unwrap_or(HANDSHAKE_TIMEOUT)
 }
 
 /// Returns whether a header can start a TLS connection: a handshake or alert record with a major version below 16.

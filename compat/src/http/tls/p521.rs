@@ -1,6 +1,8 @@
 //! Key exchange on P-521, which is the Go implementation's preferred group but is not provided by rustls.
 
-use aws_lc_rs::agreement::{ECDH_P521, EphemeralPrivateKey, PublicKey, UnparsedPublicKey, agree_ephemeral};
+use aws_lc_rs::agreement::{
+    ECDH_P521, EphemeralPrivateKey, PublicKey, UnparsedPublicKey, agree_ephemeral,
+};
 use aws_lc_rs::rand::SystemRandom;
 use rustls::crypto::{ActiveKeyExchange, GetRandomFailed, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
@@ -38,9 +40,12 @@ impl ActiveKeyExchange for Exchange {
         if peer.first() != Some(&UNCOMPRESSED) {
             return Err(refused());
         }
-        agree_ephemeral(self.private, UnparsedPublicKey::new(&ECDH_P521, peer), refused(), |secret| {
-            Ok(SharedSecret::from(secret))
-        })
+        agree_ephemeral(
+            self.private,
+            UnparsedPublicKey::new(&ECDH_P521, peer),
+            refused(),
+            |secret| Ok(SharedSecret::from(secret)),
+        )
     }
 
     fn pub_key(&self) -> &[u8] {

@@ -11,7 +11,9 @@ use super::*;
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn file(name: &str) -> std::path::PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../fixtures/tls")
+        .join(name)
 }
 
 fn load(certificate: &str, key: &str) -> Result<Server, Error> {
@@ -44,7 +46,10 @@ fn serving(server: &Server, options: ConnOptions) -> (DuplexStream, JoinSet<Opti
 }
 
 /// Exchanges a message over TLS. Returns the negotiated TLS version, key exchange group and ALPN protocol.
-async fn greet(server: &Server, client: &Client) -> io::Result<(ProtocolVersion, NamedGroup, Vec<u8>)> {
+async fn greet(
+    server: &Server,
+    client: &Client,
+) -> io::Result<(ProtocolVersion, NamedGroup, Vec<u8>)> {
     let (here, mut serving) = serving(server, ConnOptions::default());
     let greeting = async {
         let mut stream = client.connect("localhost", here).await?;
@@ -57,8 +62,13 @@ async fn greet(server: &Server, client: &Client) -> io::Result<(ProtocolVersion,
         let alpn = session.alpn_protocol().unwrap_or_default().to_vec();
         io::Result::Ok((session.protocol_version().unwrap(), group, alpn))
     };
-    let greeted = tokio::time::timeout(TEST_TIMEOUT, greeting).await.expect("no greeting")?;
-    assert_eq!(serving.join_next().await.unwrap().unwrap().as_deref(), Some("hello"));
+    let greeted = tokio::time::timeout(TEST_TIMEOUT, greeting)
+        .await
+        .expect("no greeting")?;
+    assert_eq!(
+        serving.join_next().await.unwrap().unwrap().as_deref(),
+        Some("hello")
+    );
     Ok(greeted)
 }
 
@@ -73,25 +83,60 @@ async fn every_kind_of_key_that_go_loads_is_served() {
     ] {
         let server = load(certificate, key).unwrap();
         let (version, _, alpn) = greet(&server, &client(certificate, |_| ())).await.unwrap();
-        assert_eq!((version, alpn), (ProtocolVersion::TLSv1_3, vec![]), "{certificate} {key}");
+        assert_eq!(
+            (version, alpn),
+            (ProtocolVersion::TLSv1_3, vec![]),
+            "{certificate} {key}"
+        );
     }
 }
 
 #[test]
 fn keys_that_cannot_be_served_are_refused_with_the_reason() {
     for (certificate, key, expected) in [
-        ("rsa.crt", "rsa-encrypted.key", "tls: failed to parse private key: it is encrypted"),
-        ("rsa.crt", "rsa-legacy.key", "tls: failed to parse private key: it is encrypted"),
-        ("rsa.crt", "p256.key", "tls: private key does not match public key"),
-        ("p256.crt", "rsa.key", "tls: private key does not match public key"),
-        ("rsa1024.crt", "rsa1024.key", "tls: failed to parse private key: it is no RSA key of 2048"),
-        ("rsa.key", "rsa.crt", "tls: failed to find certificate PEM data in certificate input, but did"),
-        ("rsa.crt", "rsa.crt", "tls: found a certificate rather than a key"),
+        (
+            "rsa.crt",
+            "rsa-encrypted.key",
+            "tls: failed to parse private key: it is encrypted",
+        ),
+        (
+            "rsa.crt",
+            "rsa-legacy.key",
+            "tls: failed to parse private key: it is encrypted",
+        ),
+        (
+            "rsa.crt",
+            "p256.key",
+            "tls: private key does not match public key",
+        ),
+        (
+            "p256.crt",
+            "rsa.key",
+            "tls: private key does not match public key",
+        ),
+        (
+            "rsa1024.crt",
+            "rsa1024.key",
+            "tls: failed to parse private key: it is no RSA key of 2048",
+        ),
+        (
+            "rsa.key",
+            "rsa.crt",
+            "tls: failed to find certificate PEM data in certificate input, but did",
+        ),
+        (
+            "rsa.crt",
+            "rsa.crt",
+            "tls: found a certificate rather than a key",
+        ),
         ("rsa.crt", "none.key", "open "),
     ] {
         let refusal = load(certificate, key).err().unwrap().to_string();
         let expected = format!("error loading TLS certificate/key: {expected}");
-        assert!(refusal.starts_with(&expected), "{certificate} {key}: {refusal}");
+        assert!(
+            refusal.starts_with(&expected),
+            "{certificate} {key}: {refusal}"
+        );
     }
 }
 
@@ -108,10 +153,16 @@ async fn go_key_exchange_groups_work_in_tls_12_and_13() {
         for is_old in [false, true] {
             let client = client("rsa.crt", |provider| {
                 provider.kx_groups = vec![group];
-                provider.cipher_suites.retain(|suite| suite.tls13().is_none() == is_old);
+                provider
+                    .cipher_suites
+                    .retain(|suite| suite.tls13().is_none() == is_old);
             });
             let (version, agreed, _) = greet(&server, &client).await.unwrap();
-            let expected = if is_old { ProtocolVersion::TLSv1_2 } else { ProtocolVersion::TLSv1_3 };
+            let expected = if is_old {
+                ProtocolVersion::TLSv1_2
+            } else {
+                ProtocolVersion::TLSv1_3
+            };
             assert_eq!((version, agreed), (expected, group.name()));
         }
     }
@@ -126,7 +177,11 @@ async fn cipher_suites_not_offered_by_go_are_refused() {
     ] {
         let client = client("rsa.crt", |provider| provider.cipher_suites = vec![suite]);
         let (here, mut serving) = serving(&server, ConnOptions::default());
-        let refusal = client.connect("localhost", here).await.unwrap_err().to_string();
+        let refusal = client
+            .connect("localhost", here)
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(refusal.contains("HandshakeFailure"), "{refusal}");
         assert_eq!(serving.join_next().await.unwrap().unwrap(), None);
     }
@@ -137,36 +192,81 @@ async fn an_untrusted_certificate_is_refused_unless_verification_is_off() {
     let server = load("rsa.crt", "rsa.key").unwrap();
     for (host, expected) in [
         ("localhost", "certificate signed by unknown authority"),
-        ("example.org", "certificate is valid for localhost, not example.org"),
-        ("10.0.0.1", "certificate is valid for 127.0.0.1, ::1, not 10.0.0.1"),
+        (
+            "example.org",
+            "certificate is valid for localhost, not example.org",
+        ),
+        (
+            "10.0.0.1",
+            "certificate is valid for 127.0.0.1, ::1, not 10.0.0.1",
+        ),
     ] {
         let (here, _serving) = serving(&server, ConnOptions::default());
-        let refusal = client("other.crt", |_| ()).connect(host, here).await.unwrap_err();
-        assert_eq!(error_text(&refusal), format!("tls: failed to verify certificate: x509: {expected}"));
+        let refusal = client("other.crt", |_| ())
+            .connect(host, here)
+            .await
+            .unwrap_err();
+        assert_eq!(
+            error_text(&refusal),
+            format!("tls: failed to verify certificate: x509: {expected}")
+        );
     }
     let bare = load("rsa-bare.crt", "rsa.key").unwrap();
     let (here, _serving) = serving(&bare, ConnOptions::default());
-    let refusal = client("other.crt", |_| ()).connect("127.0.0.1", here).await.unwrap_err();
+    let refusal = client("other.crt", |_| ())
+        .connect("127.0.0.1", here)
+        .await
+        .unwrap_err();
     assert!(
         error_text(&refusal).ends_with("for 127.0.0.1 because it doesn't contain any IP SANs"),
         "{refusal}"
     );
-    greet(&server, &Client::unchecking().unwrap()).await.unwrap();
+    greet(&server, &Client::unchecking().unwrap())
+        .await
+        .unwrap();
     greet(&bare, &Client::unchecking().unwrap()).await.unwrap();
     Client::checking().unwrap();
 }
 
 #[tokio::test]
 async fn self_signed_ca_certificate_is_accepted_only_if_trusted_current_and_for_the_host() {
-    greet(&load("p256-ca.crt", "p256.key").unwrap(), &client("p256-ca.crt", |_| ())).await.unwrap();
+    greet(
+        &load("p256-ca.crt", "p256.key").unwrap(),
+        &client("p256-ca.crt", |_| ()),
+    )
+    .await
+    .unwrap();
     for (served, trusted, host, expected) in [
-        ("p256-ca.crt", "other.crt", "localhost", "certificate signed by unknown authority"),
-        ("p256-ca.crt", "p256-ca.crt", "example.org", "certificate is valid for localhost, not example.org"),
-        ("p256-ca-expired.crt", "p256-ca-expired.crt", "localhost", "certificate has expired"),
+        (
+            "p256-ca.crt",
+            "other.crt",
+            "localhost",
+            "certificate signed by unknown authority",
+        ),
+        (
+            "p256-ca.crt",
+            "p256-ca.crt",
+            "example.org",
+            "certificate is valid for localhost, not example.org",
+        ),
+        (
+            "p256-ca-expired.crt",
+            "p256-ca-expired.crt",
+            "localhost",
+            "certificate has expired",
+        ),
     ] {
         let (here, _serving) = serving(&load(served, "p256.key").unwrap(), ConnOptions::default());
-        let refusal = error_text(&client(trusted, |_| ()).connect(host, here).await.unwrap_err());
-        assert!(refusal.contains(expected), "{served} {trusted} {host}: {refusal}");
+        let refusal = error_text(
+            &client(trusted, |_| ())
+                .connect(host, here)
+                .await
+                .unwrap_err(),
+        );
+        assert!(
+            refusal.contains(expected),
+            "{served} {trusted} {host}: {refusal}"
+        );
     }
 }
 
@@ -176,7 +276,10 @@ async fn server_output(bytes: &[u8], options: ConnOptions) -> Vec<u8> {
     let (mut here, mut serving) = serving(&server, options);
     here.write_all(bytes).await.unwrap();
     let mut text = Vec::new();
-    tokio::time::timeout(TEST_TIMEOUT, here.read_to_end(&mut text)).await.expect("not closed").unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, here.read_to_end(&mut text))
+        .await
+        .expect("not closed")
+        .unwrap();
     drop(here);
     assert_eq!(serving.join_next().await.unwrap().unwrap(), None);
     text
@@ -184,23 +287,53 @@ async fn server_output(bytes: &[u8], options: ConnOptions) -> Vec<u8> {
 
 #[tokio::test]
 async fn plain_http_gets_an_error_and_anything_else_is_closed_silently() {
-    for start in ["GET / HTTP/1.1\r\n\r\n", "POST /", "PUT /x", "HEAD /", "OPTIONS *", "DELETE /", "PATCH /"]
-    {
-        assert_eq!(server_output(start.as_bytes(), ConnOptions::default()).await, PLAIN_HTTP, "{start}");
+    for start in [
+        "GET / HTTP/1.1\r\n\r\n",
+        "POST /",
+        "PUT /x",
+        "HEAD /",
+        "OPTIONS *",
+        "DELETE /",
+        "PATCH /",
+    ] {
+        assert_eq!(
+            server_output(start.as_bytes(), ConnOptions::default()).await,
+            PLAIN_HTTP,
+            "{start}"
+        );
     }
-    for start in [&b"hello\r\n"[..], b"\0\0\0\0\0\0", b"\x16\xff\xff\xff\xff", b"GET x"] {
-        assert_eq!(server_output(start, ConnOptions::default()).await, b"", "{start:?}");
+    for start in [
+        &b"hello\r\n"[..],
+        b"\0\0\0\0\0\0",
+        b"\x16\xff\xff\xff\xff",
+        b"GET x",
+    ] {
+        assert_eq!(
+            server_output(start, ConnOptions::default()).await,
+            b"",
+            "{start:?}"
+        );
     }
     // Clients of TLS 1.1 and older get a `protocol_version` alert.
-    let old = server_output(b"\x16\x03\x01\x00\x30\x01\x00\x00\x2c\x03\x02", ConnOptions::default()).await;
+    let old = server_output(
+        b"\x16\x03\x01\x00\x30\x01\x00\x00\x2c\x03\x02",
+        ConnOptions::default(),
+    )
+    .await;
     assert_eq!(old, [21, 3, 1, 0, 2, 2, 70]);
     let older = server_output(b"\x80\x2e\x01\x03\x01\x00\x15", ConnOptions::default()).await;
     assert_eq!(older, [21, 3, 1, 0, 2, 2, 70]);
     // Malformed TLS records get at most an alert.
-    for start in [&b"\x16\x03\x01\x00\x05hello"[..], b"\x16\x03\x01\xff\xff", b"\x15\x03\x01\x00\x02\x02\x28"]
-    {
+    for start in [
+        &b"\x16\x03\x01\x00\x05hello"[..],
+        b"\x16\x03\x01\xff\xff",
+        b"\x15\x03\x01\x00\x02\x02\x28",
+    ] {
         assert!(
-            matches!(server_output(start, ConnOptions::default()).await[..], [] | [21, 3, ..]),
+            matches!(
+                server_output(start, ConnOptions::default()).await[..],
+                [] | [21, 3, ..]
+            ),
             "{start:?}"
         );
     }
@@ -223,7 +356,12 @@ async fn stalled_handshake_ends_with_shortest_timeout() {
         assert_eq!(limit(&options), expected);
     }
     // The client stalls after sending nothing, a partial record header, or a partial record.
-    for start in [&b""[..], b"\x16\x03", b"\x16\x03\x01\x02\x00\x01", b"\x16\x03\x01\x00\x01\x01"] {
+    for start in [
+        &b""[..],
+        b"\x16\x03",
+        b"\x16\x03\x01\x02\x00\x01",
+        b"\x16\x03\x01\x00\x01\x01",
+    ] {
         assert_eq!(server_output(start, of(30, 0, 0)).await, b"", "{start:?}");
     }
 }

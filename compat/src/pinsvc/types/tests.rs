@@ -12,7 +12,9 @@ fn query(text: &str) -> Result<ListOptions, String> {
 #[test]
 fn body_parsing_matches_go() {
     let wrong = |word: &str, field: &str, wanted: &str| {
-        Err(format!("json: cannot unmarshal {word} into Go struct field Pin.{field} of type {wanted}"))
+        Err(format!(
+            "json: cannot unmarshal {word} into Go struct field Pin.{field} of type {wanted}"
+        ))
     };
     let long = "n".repeat(256);
     let cases: Vec<(String, Result<String, String>)> = vec![
@@ -60,7 +62,11 @@ fn body_parsing_matches_go() {
         ),
     ];
     for (body, expected) in cases {
-        assert_eq!(Pin::from_body(&body).map(|pin| json::to_string(&pin)), expected, "{body}");
+        assert_eq!(
+            Pin::from_body(&body).map(|pin| json::to_string(&pin)),
+            expected,
+            "{body}"
+        );
     }
 }
 
@@ -70,11 +76,26 @@ fn query_errors_have_go_precedence() {
     let cases = [
         ("cid=x", "error decoding cid x: invalid cid: cid too short"),
         ("cid=,", "error decoding cid : invalid cid: cid too short"),
-        ("cid=x&limit=x", "error decoding cid x: invalid cid: cid too short"),
-        (&format!("name={long}&status=x"), "error in 'name' query param: longer than 255 chars"),
-        ("status=bogus&before=x", "error decoding 'status' query param: no valid filter"),
-        ("status=undefined", "error decoding 'status' query param: no valid filter"),
-        ("status=,", "error decoding 'status' query param: no valid filter"),
+        (
+            "cid=x&limit=x",
+            "error decoding cid x: invalid cid: cid too short",
+        ),
+        (
+            &format!("name={long}&status=x"),
+            "error in 'name' query param: longer than 255 chars",
+        ),
+        (
+            "status=bogus&before=x",
+            "error decoding 'status' query param: no valid filter",
+        ),
+        (
+            "status=undefined",
+            "error decoding 'status' query param: no valid filter",
+        ),
+        (
+            "status=,",
+            "error decoding 'status' query param: no valid filter",
+        ),
         (
             "before=2020-01-01&after=x",
             r#"error decoding 'before' query param: 2020-01-01: parsing time "2020-01-01" as "2006-01-02T15:04:05Z07:00": cannot parse "" as "T""#,
@@ -99,7 +120,10 @@ fn query_errors_have_go_precedence() {
             "meta=x",
             "error unmarshalling 'meta' query param: x: invalid character 'x' looking for beginning of value",
         ),
-        ("meta={", "error unmarshalling 'meta' query param: {: unexpected end of JSON input"),
+        (
+            "meta={",
+            "error unmarshalling 'meta' query param: {: unexpected end of JSON input",
+        ),
         (
             "meta=[]",
             "error unmarshalling 'meta' query param: []: json: cannot unmarshal array into Go value of type map[string]string",
@@ -117,9 +141,19 @@ fn query_errors_have_go_precedence() {
 #[test]
 fn omitted_query_parameters_use_defaults() -> Result<(), String> {
     let options = query("match=exact&unknown=1&before=&meta=null")?;
-    assert_eq!((options.limit, options.filters.status, options.before.is_zero()), (10, Status::ANY, true));
+    assert_eq!(
+        (
+            options.limit,
+            options.filters.status,
+            options.before.is_zero()
+        ),
+        (10, Status::ANY, true)
+    );
     let options = query("limit=18446744073709551615&status=pinned,%20fail%20ed,x")?;
-    assert_eq!((options.limit, options.filters.status), (u64::MAX, Status(10)));
+    assert_eq!(
+        (options.limit, options.filters.status),
+        (u64::MAX, Status(10))
+    );
     Ok(())
 }
 
@@ -143,7 +177,11 @@ fn names_are_matched_by_each_strategy() -> Result<(), String> {
         ("name=&match=exact", "x", true),
     ];
     for (text, name, expected) in cases {
-        assert_eq!(query(text)?.filters.match_pin(name, None), expected, "{text} {name}");
+        assert_eq!(
+            query(text)?.filters.match_pin(name, None),
+            expected,
+            "{text} {name}"
+        );
     }
     Ok(())
 }
@@ -155,26 +193,52 @@ fn index_query_covers_all_matching_pins() -> Result<(), String> {
         let lower = to_lower(&letter.to_string());
         lower.chars().map(folded).ne([folded(*letter)])
     };
-    assert_eq!(('\0'..=char::MAX).filter(differs).collect::<String>(), "\u{130}");
+    assert_eq!(
+        ('\0'..=char::MAX).filter(differs).collect::<String>(),
+        "\u{130}"
+    );
     let found_by = |text: &str, before| query(text).map(|options| options.filters.to_query(before));
-    let names = [("Alpha", "alpha"), ("wikipedia", "ped"), ("I", ""), ("\u{130}STANBUL", "stanbul")];
+    let names = [
+        ("Alpha", "alpha"),
+        ("wikipedia", "ped"),
+        ("I", ""),
+        ("\u{130}STANBUL", "stanbul"),
+    ];
     for (name, expected) in names {
         let found = found_by(&format!("match=ipartial&name={name}"), Time::ZERO)?;
         let expected = (!expected.is_empty()).then(|| (expected.to_owned(), NameMatch::Ipartial));
-        assert_eq!(found.map(|query| (query.name, query.matching)), expected, "{name}");
+        assert_eq!(
+            found.map(|query| (query.name, query.matching)),
+            expected,
+            "{name}"
+        );
     }
     let at = |seconds| Time::from_unix(seconds, 0);
-    let in_time = found_by("after=2023-11-14T22:13:20.5Z", Time::from_unix(1_700_000_007, 9))?;
-    let in_time = in_time.map(|query| (query.after == at(1_700_000_000), query.before == at(1_700_000_008)));
+    let in_time = found_by(
+        "after=2023-11-14T22:13:20.5Z",
+        Time::from_unix(1_700_000_007, 9),
+    )?;
+    let in_time = in_time.map(|query| {
+        (
+            query.after == at(1_700_000_000),
+            query.before == at(1_700_000_008),
+        )
+    });
     assert_eq!(in_time, Some((true, true)));
-    assert_eq!(found_by("limit=3", at(5))?.map(|query| query.before), Some(at(6)));
+    assert_eq!(
+        found_by("limit=3", at(5))?.map(|query| query.before),
+        Some(at(6))
+    );
     assert_eq!(found_by("limit=3", Time::ZERO)?, None);
     Ok(())
 }
 
 #[test]
 fn metadata_filter_requires_all_pairs() -> Result<(), String> {
-    let meta = BTreeMap::from([("a".to_owned(), "1".to_owned()), ("b".to_owned(), String::new())]);
+    let meta = BTreeMap::from([
+        ("a".to_owned(), "1".to_owned()),
+        ("b".to_owned(), String::new()),
+    ]);
     let cases = [
         ("{}", true),
         (r#"{"a":"1"}"#, true),

@@ -56,7 +56,9 @@ async fn blocks_below(api: &dyn ClusterApi, pin: &Pin) -> Result<Items<Cid>> {
 
 /// Lists the recursive pins that are not sharded.
 fn recursive_pins(api: &Arc<dyn ClusterApi>) -> Items<Pin> {
-    paged_pins(Arc::clone(api)).try_filter(|pin| future::ready(is_walkable(pin))).boxed()
+    paged_pins(Arc::clone(api))
+        .try_filter(|pin| future::ready(is_walkable(pin)))
+        .boxed()
 }
 
 /// Returns whether a pin is visible to Kubo's clients, and is recursive in the daemons that hold it.
@@ -69,9 +71,16 @@ pub(super) fn paged_pins(api: Arc<dyn ClusterApi>) -> Items<Pin> {
     let pages = stream::try_unfold(Some(String::new()), move |cursor| {
         let api = Arc::clone(&api);
         async move {
-            let Some(cursor) = cursor else { return Ok(None) };
-            let page =
-                api.find_pins(PinQuery { cursor, types: PinTypes::ALL, ..PinQuery::default() }).await?;
+            let Some(cursor) = cursor else {
+                return Ok(None);
+            };
+            let page = api
+                .find_pins(PinQuery {
+                    cursor,
+                    types: PinTypes::ALL,
+                    ..PinQuery::default()
+                })
+                .await?;
             Ok::<_, Error>(Some((stream::iter(page.items).map(Ok), page.next)))
         }
     });
@@ -80,8 +89,11 @@ pub(super) fn paged_pins(api: Arc<dyn ClusterApi>) -> Items<Pin> {
 
 /// Lists each block that is below a recursive pin and has no pin of its own.
 pub(super) fn indirect_pins(api: Arc<dyn ClusterApi>) -> Items<Cid> {
-    let (walker, hashers, mut seen) =
-        (Arc::clone(&api), [RandomState::new(), RandomState::new()], HashSet::new());
+    let (walker, hashers, mut seen) = (
+        Arc::clone(&api),
+        [RandomState::new(), RandomState::new()],
+        HashSet::new(),
+    );
     let walks = recursive_pins(&api).and_then(move |pin| {
         let api = Arc::clone(&walker);
         async move { blocks_below(&*api, &pin).await }
@@ -110,7 +122,10 @@ pub(super) async fn pinned_through(api: &Arc<dyn ClusterApi>, cid: Cid) -> Resul
     let (mut pins, mut best) = (recursive_pins(api), None);
     while let Some(pin) = pins.try_next().await? {
         if best.is_none_or(|best| kubo_order(&pin.cid) < kubo_order(&best))
-            && blocks_below(&**api, &pin).await?.try_any(|below| future::ready(below == cid)).await?
+            && blocks_below(&**api, &pin)
+                .await?
+                .try_any(|below| future::ready(below == cid))
+                .await?
         {
             best = Some(pin.cid);
         }
@@ -122,20 +137,33 @@ pub(super) async fn pinned_through(api: &Arc<dyn ClusterApi>, cid: Cid) -> Resul
 /// if the answers prove nothing, because a daemon is silent or names a pin that Kubo's clients do not see.
 async fn ask_daemons(api: &dyn ClusterApi, cid: Cid) -> Option<Vec<Cid>> {
     // A daemon does not report a block as indirect if it has its own recursive pin.
-    if api.allocation(cid).await.is_ok_and(|pin| is_recursive(&pin)) {
+    if api
+        .allocation(cid)
+        .await
+        .is_ok_and(|pin| is_recursive(&pin))
+    {
         return None;
     }
-    let (daemons, command) = (Daemons::all(api), format!("pin/ls?arg={cid}&type=indirect&stream=true"));
+    let (daemons, command) = (
+        Daemons::all(api),
+        format!("pin/ls?arg={cid}&type=indirect&stream=true"),
+    );
     let mut roots = Vec::new();
     for answer in future::join_all(
-        daemons.peers.iter().map(|peer| timeout(LOOKUP_TIMEOUT, daemons.document::<Listed>(*peer, &command))),
+        daemons
+            .peers
+            .iter()
+            .map(|peer| timeout(LOOKUP_TIMEOUT, daemons.document::<Listed>(*peer, &command))),
     )
     .await
     {
         match answer.ok()? {
             Ok(Listed { kind }) => {
                 let root = parse_cid(kind.strip_prefix("indirect through ")?).ok()?;
-                api.allocation(root).await.ok().filter(|pin| is_visible(pin) && is_recursive(pin))?;
+                api.allocation(root)
+                    .await
+                    .ok()
+                    .filter(|pin| is_visible(pin) && is_recursive(pin))?;
                 roots.push(root);
             }
             Err(cause) if cause.message.ends_with("is not pinned") => {}

@@ -59,26 +59,46 @@ impl Listing {
 
     /// Returns the row of a pin if it has the requested type.
     fn row(&self, pin: Pin) -> Option<Row> {
-        let kind = if is_recursive(&pin) { "recursive" } else { "direct" };
-        let name = if self.shows_names { pin.options.name } else { String::new() };
-        self.wants(kind).then(|| Row { cid: self.format.encoder.text(&pin.cid), name, kind: kind.to_owned() })
+        let kind = if is_recursive(&pin) {
+            "recursive"
+        } else {
+            "direct"
+        };
+        let name = if self.shows_names {
+            pin.options.name
+        } else {
+            String::new()
+        };
+        self.wants(kind).then(|| Row {
+            cid: self.format.encoder.text(&pin.cid),
+            name,
+            kind: kind.to_owned(),
+        })
     }
 
     fn indirect_row(&self, cid: &Cid, kind: String) -> Row {
-        Row { cid: self.format.encoder.text(cid), name: String::new(), kind }
+        Row {
+            cid: self.format.encoder.text(cid),
+            name: String::new(),
+            kind,
+        }
     }
 
     fn all(self) -> Rows {
         // Indirect pins have no names, so a name never matches them.
-        let indirect =
-            (self.wants("indirect") && self.name.is_empty()).then(|| indirect_pins(Arc::clone(&self.api)));
+        let indirect = (self.wants("indirect") && self.name.is_empty())
+            .then(|| indirect_pins(Arc::clone(&self.api)));
         let listing = self.clone();
-        let indirect =
-            stream::iter(indirect).flatten().map_ok(move |cid| listing.indirect_row(&cid, "indirect".into()));
-        let pins = self.api.allocations(PinTypes::ALL).try_filter_map(move |pin| {
-            let is_wanted = is_visible(&pin) && pin.options.name.contains(&self.name);
-            future::ok(is_wanted.then(|| self.row(pin)).flatten())
-        });
+        let indirect = stream::iter(indirect)
+            .flatten()
+            .map_ok(move |cid| listing.indirect_row(&cid, "indirect".into()));
+        let pins = self
+            .api
+            .allocations(PinTypes::ALL)
+            .try_filter_map(move |pin| {
+                let is_wanted = is_visible(&pin) && pin.options.name.contains(&self.name);
+                future::ok(is_wanted.then(|| self.row(pin)).flatten())
+            });
         pins.chain(indirect).map_err(Failure::from).boxed()
     }
 
@@ -97,9 +117,10 @@ impl Listing {
                 && may_be_indirect
                 && let Some(root) = pinned_through(&self.api, cid).await?
             {
-                row = Some(
-                    self.indirect_row(&cid, format!("indirect through {}", self.format.encoder.text(&root))),
-                );
+                row = Some(self.indirect_row(
+                    &cid,
+                    format!("indirect through {}", self.format.encoder.text(&root)),
+                ));
             }
             let is_missing = row.is_none();
             rows.push(row.ok_or_else(|| Failure::new(format!("path '{arg}' is not pinned"))));
@@ -120,7 +141,13 @@ pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<
         )));
     }
     let shows_names = call.flag("names") || !name.is_empty();
-    let listing = Listing { api: context.api, format, kind, name, shows_names };
+    let listing = Listing {
+        api: context.api,
+        format,
+        kind,
+        name,
+        shows_names,
+    };
     let rows = if call.args.is_empty() {
         listing.all()
     } else {
@@ -141,7 +168,14 @@ pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<
             (0, _) => Ok(Reply::One(Bytes::from_static(b"{}\n"))),
             (_, rows) => {
                 let members = rows.map_ok(|Row { cid, name, kind }| {
-                    [json::to_vec(&cid), json::to_vec(&Value { kind: &kind, name: &name })].join(&b':')
+                    [
+                        json::to_vec(&cid),
+                        json::to_vec(&Value {
+                            kind: &kind,
+                            name: &name,
+                        }),
+                    ]
+                    .join(&b':')
                 });
                 Reply::document(enclosed("{\"Keys\":{", members, "}}\n")).await
             }
@@ -157,5 +191,10 @@ async fn sorted(rows: Rows) -> Result<(usize, Rows), Failure> {
     {
         by_cid.insert(row.cid.clone(), row);
     }
-    Ok((by_cid.len(), stream::iter(by_cid.into_values().map(Ok)).chain(rows).boxed()))
+    Ok((
+        by_cid.len(),
+        stream::iter(by_cid.into_values().map(Ok))
+            .chain(rows)
+            .boxed(),
+    ))
 }

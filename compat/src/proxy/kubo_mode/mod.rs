@@ -37,12 +37,19 @@ impl Format {
         if !is_text {
             call.require_json()?;
         }
-        Ok(Self { encoder: call.encoder()?, is_text })
+        Ok(Self {
+            encoder: call.encoder()?,
+            is_text,
+        })
     }
 
     /// Encodes one output value as a line of JSON, or as its `text`.
     fn encode<T: Serialize>(self, value: &T, text: impl FnOnce(&T) -> String) -> Bytes {
-        if self.is_text { text(value).into() } else { reply::line(value) }
+        if self.is_text {
+            text(value).into()
+        } else {
+            reply::line(value)
+        }
     }
 }
 
@@ -57,13 +64,23 @@ pub(super) async fn handle(
         Ok(call) => call,
         Err(message) => return reply::plain(StatusCode::BAD_REQUEST, &message),
     };
-    let Ok(timeout) = call.timeout() else { return reply::empty() };
+    let Ok(timeout) = call.timeout() else {
+        return reply::empty();
+    };
     call.deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
     // These commands apply the deadline only to fetching, so that a failure never leaves a new pin behind.
-    let deadline = call.deadline.filter(|_| !matches!(command, Command::PinAdd | Command::PinUpdate));
+    let deadline = call
+        .deadline
+        .filter(|_| !matches!(command, Command::PinAdd | Command::PinUpdate));
     let is_text = call.text("encoding") == "text";
-    let reply = within(deadline, run(context, command, call)).await.unwrap_or_else(Reply::Failure);
-    if is_text { reply.into_text_response(deadline).await } else { reply.into_response(deadline).await }
+    let reply = within(deadline, run(context, command, call))
+        .await
+        .unwrap_or_else(Reply::Failure);
+    if is_text {
+        reply.into_text_response(deadline).await
+    } else {
+        reply.into_response(deadline).await
+    }
 }
 
 async fn run(context: Context, command: Command, call: Call) -> Result<Reply, Failure> {
@@ -85,7 +102,9 @@ pub(super) async fn within<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     match deadline {
-        Some(deadline) => timeout_at(deadline, work).await.unwrap_or_else(|_| Err(Failure::deadline())),
+        Some(deadline) => timeout_at(deadline, work)
+            .await
+            .unwrap_or_else(|_| Err(Failure::deadline())),
         None => work.await,
     }
 }
@@ -128,9 +147,10 @@ fn found(lookup: crate::api::Result<Pin>) -> Result<Option<Pin>, Failure> {
 /// Returns the value of the option `name`, which is a pin name.
 fn pin_name(call: &Call) -> Result<String, Failure> {
     match call.text("name") {
-        name if name.len() > MAX_PIN_NAME_BYTES => {
-            Err(Failure::new(format!("pin name is {} bytes (max {MAX_PIN_NAME_BYTES} bytes)", name.len())))
-        }
+        name if name.len() > MAX_PIN_NAME_BYTES => Err(Failure::new(format!(
+            "pin name is {} bytes (max {MAX_PIN_NAME_BYTES} bytes)",
+            name.len()
+        ))),
         name => Ok(name.to_owned()),
     }
 }

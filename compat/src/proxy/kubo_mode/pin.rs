@@ -49,13 +49,24 @@ fn is_zero(number: &u64) -> bool {
 /// Encodes the result of a command. `text` formats the CIDs for `encoding=text`.
 fn pins_line(format: Format, cids: &[Cid], text: impl FnOnce(&[String]) -> String) -> Bytes {
     let pins = cids.iter().map(|cid| format.encoder.text(cid)).collect();
-    format.encode(&Line { pins, ..Line::default() }, |line| text(&line.pins))
+    format.encode(
+        &Line {
+            pins,
+            ..Line::default()
+        },
+        |line| text(&line.pins),
+    )
 }
 
 fn progress_line(format: Format, progress: FetchProgress) -> Bytes {
-    format.encode(&Line { progress: progress.n_blocks, bytes: progress.n_bytes, ..Line::default() }, |_| {
-        String::new()
-    })
+    format.encode(
+        &Line {
+            progress: progress.n_blocks,
+            bytes: progress.n_bytes,
+            ..Line::default()
+        },
+        |_| String::new(),
+    )
 }
 
 /// The limits of one request, and its progress so far.
@@ -68,7 +79,11 @@ struct Fetch {
 
 impl Fetch {
     fn new(call: &Call) -> Self {
-        Self { is_offline: call.is_offline(), deadline: call.deadline, progress: Mutex::default() }
+        Self {
+            is_offline: call.is_offline(),
+            deadline: call.deadline,
+            progress: Mutex::default(),
+        }
     }
 
     async fn resolve(&self, context: &Context, arg: &str) -> Result<Cid, Failure> {
@@ -77,10 +92,17 @@ impl Fetch {
 
     /// Returns once a replica of `pin` is complete and the pin is in the pinset.
     async fn pin(&self, context: &Context, pin: Pin) -> Result<(), Failure> {
-        let timeout = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-        let limits = FetchLimits { is_offline: self.is_offline, timeout };
+        let timeout = self
+            .deadline
+            .map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let limits = FetchLimits {
+            is_offline: self.is_offline,
+            timeout,
+        };
         let before = *self.progress.lock();
-        let reports = context.api.fetch_and_pin(PinRequest::new(pin, context.requester), limits);
+        let reports = context
+            .api
+            .fetch_and_pin(PinRequest::new(pin, context.requester), limits);
         let mut reports = crate::api::space::explained_items(Arc::clone(&context.api), reports);
         while let Some(report) = reports.try_next().await? {
             *self.progress.lock() = FetchProgress {
@@ -93,12 +115,20 @@ impl Fetch {
 }
 
 /// Handles `pin/add`.
-pub(super) async fn add(context: Context, mut call: Call, format: Format) -> Result<Reply, Failure> {
+pub(super) async fn add(
+    context: Context,
+    mut call: Call,
+    format: Format,
+) -> Result<Reply, Failure> {
     let (mode, adverb) = match call.flag("recursive") {
         true => (PinMode::Recursive, "recursively"),
         false => (PinMode::Direct, "directly"),
     };
-    let options = PinOptions { mode, name: pin_name(&call)?, ..PinOptions::default() };
+    let options = PinOptions {
+        mode,
+        name: pin_name(&call)?,
+        ..PinOptions::default()
+    };
     let (args, provide) = (call.take_args().await?, Provide::of(&context.query));
     let fetch = Arc::new(Fetch::new(&call));
     let state = Arc::clone(&fetch);
@@ -108,16 +138,24 @@ pub(super) async fn add(context: Context, mut call: Call, format: Format) -> Res
             let cid = fetch.resolve(&context, arg).await?;
             if mode == PinMode::Direct
                 && context.requester == Requester::User
-                && visible_pin(&*context.api, cid).await?.is_some_and(|pin| is_recursive(&pin))
+                && visible_pin(&*context.api, cid)
+                    .await?
+                    .is_some_and(|pin| is_recursive(&pin))
             {
-                return Err(Failure::new(format!("pin: {cid} already pinned recursively")));
+                return Err(Failure::new(format!(
+                    "pin: {cid} already pinned recursively"
+                )));
             }
-            fetch.pin(&context, Pin::with_options(cid, options.clone())).await?;
+            fetch
+                .pin(&context, Pin::with_options(cid, options.clone()))
+                .await?;
             cids.push(cid);
         }
         provide.announce(&context, &cids).await;
         Ok(pins_line(format, &cids, |pins| {
-            pins.iter().map(|cid| format!("pinned {cid} {adverb}\n")).collect()
+            pins.iter()
+                .map(|cid| format!("pinned {cid} {adverb}\n"))
+                .collect()
         }))
     };
     if !call.flag("progress") {
@@ -126,13 +164,21 @@ pub(super) async fn add(context: Context, mut call: Call, format: Format) -> Res
     let lines = stream::try_unfold(Some(Box::pin(pin_all)), move |running| {
         let state = Arc::clone(&state);
         async move {
-            let Some(mut running) = running else { return Ok(None) };
-            let ended = timeout(PROGRESS_EVERY, &mut running).await.ok().transpose()?;
+            let Some(mut running) = running else {
+                return Ok(None);
+            };
+            let ended = timeout(PROGRESS_EVERY, &mut running)
+                .await
+                .ok()
+                .transpose()?;
             let progress = *state.progress.lock();
             Ok(Some(match ended {
                 None => (progress_line(format, progress), Some(running)),
                 Some(pins) if progress.n_blocks == 0 => (pins, None),
-                Some(pins) => ([progress_line(format, progress), pins].concat().into(), None),
+                Some(pins) => (
+                    [progress_line(format, progress), pins].concat().into(),
+                    None,
+                ),
             }))
         }
     });
@@ -140,11 +186,17 @@ pub(super) async fn add(context: Context, mut call: Call, format: Format) -> Res
 }
 
 /// Handles `pin/rm`.
-pub(super) async fn rm(context: &Context, mut call: Call, format: Format) -> Result<Reply, Failure> {
+pub(super) async fn rm(
+    context: &Context,
+    mut call: Call,
+    format: Format,
+) -> Result<Reply, Failure> {
     let mut cids = Vec::new();
     for arg in call.take_args().await? {
         let cid = resolve(&*context.api, &arg, call.is_offline()).await?;
-        let pin = visible_pin(&*context.api, cid).await?.ok_or_else(|| Failure::new(NOT_PINNED))?;
+        let pin = visible_pin(&*context.api, cid)
+            .await?
+            .ok_or_else(|| Failure::new(NOT_PINNED))?;
         if is_recursive(&pin) && !call.flag("recursive") {
             return Err(Failure::new(format!("{cid} is pinned recursively")));
         }
@@ -160,44 +212,75 @@ pub(super) async fn rm(context: &Context, mut call: Call, format: Format) -> Res
 /// collection that follows frees the blocks.
 async fn release(context: &Context, pin: &Pin) -> Result<(), Failure> {
     let api = &*context.api;
-    claims::release(context, pin.cid).await.map_err(|cause| match cause.kind {
-        ErrorKind::NotFound => Failure::new(NOT_PINNED),
-        _ => cause.into(),
-    })?;
+    claims::release(context, pin.cid)
+        .await
+        .map_err(|cause| match cause.kind {
+            ErrorKind::NotFound => Failure::new(NOT_PINNED),
+            _ => cause.into(),
+        })?;
     if context.requester == Requester::User && api.allocation_for_write(pin.cid).await.is_err() {
-        let command = format!("pin/ls?arg={}&type={}", pin.cid, PinMode::from_depth(pin.max_depth).as_str());
+        let command = format!(
+            "pin/ls?arg={}&type={}",
+            pin.cid,
+            PinMode::from_depth(pin.max_depth).as_str()
+        );
         let wait = async |peer: PeerId| {
             while let Ok(DaemonResponse::Output { .. }) = api.query_daemon(peer, &command).await {
                 sleep(UNPIN_POLL_EVERY).await;
             }
         };
         // A daemon that is slower drops the pin later, so a timeout is not an error.
-        let _ = timeout(UNPIN_TIMEOUT, future::join_all(api.daemon_peers().into_iter().map(wait))).await;
+        let _ = timeout(
+            UNPIN_TIMEOUT,
+            future::join_all(api.daemon_peers().into_iter().map(wait)),
+        )
+        .await;
     }
     Ok(())
 }
 
 /// Handles `pin/update`. The new pin gets the options of the old one.
-pub(super) async fn update(context: &Context, call: &Call, format: Format) -> Result<Reply, Failure> {
+pub(super) async fn update(
+    context: &Context,
+    call: &Call,
+    format: Format,
+) -> Result<Reply, Failure> {
     let [from, to] = &call.args[..] else {
-        return Err(Failure::request(format!("expected 2 argument(s), got {}", call.args.len())));
+        return Err(Failure::request(format!(
+            "expected 2 argument(s), got {}",
+            call.args.len()
+        )));
     };
     let (api, fetch) = (&*context.api, Fetch::new(call));
-    let (from, to) = (fetch.resolve(context, from).await?, fetch.resolve(context, to).await?);
+    let (from, to) = (
+        fetch.resolve(context, from).await?,
+        fetch.resolve(context, to).await?,
+    );
     let Some(old) = visible_pin(api, from).await?.filter(is_recursive) else {
-        return Err(Failure::new("'from' cid was not recursively pinned already"));
+        return Err(Failure::new(
+            "'from' cid was not recursively pinned already",
+        ));
     };
     if from != to {
-        if visible_pin(api, to).await?.is_some_and(|pin| is_recursive(&pin)) {
+        if visible_pin(api, to)
+            .await?
+            .is_some_and(|pin| is_recursive(&pin))
+        {
             return Err(Failure::new("'to' cid was already recursively pinned"));
         }
-        let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
+        let options = PinOptions {
+            pin_update: Some(from),
+            ..PinOptions::default()
+        };
         // The daemon may have used `pin/add`, whose errors have another prefix.
         let reword = |failure: Failure| match failure.to_string().strip_prefix("pin: ") {
             Some(cause) => Failure::new(format!("get {to}: {cause}")),
             None => failure,
         };
-        fetch.pin(context, Pin::with_options(to, options)).await.map_err(reword)?;
+        fetch
+            .pin(context, Pin::with_options(to, options))
+            .await
+            .map_err(reword)?;
         if call.flag("unpin") {
             match wait(api, to, REPLICATION_TIMEOUT).await {
                 // A restricted secret may give up its claim only for a successor.
@@ -207,5 +290,7 @@ pub(super) async fn update(context: &Context, call: &Call, format: Format) -> Re
         }
     }
     Provide::of(&context.query).announce(context, &[to]).await;
-    Ok(Reply::One(pins_line(format, &[from, to], |pins| format!("updated {}\n", pins.join(" to ")))))
+    Ok(Reply::One(pins_line(format, &[from, to], |pins| {
+        format!("updated {}\n", pins.join(" to "))
+    })))
 }

@@ -17,17 +17,34 @@ use crate::types::kubo::{Link, RemovedBlock, RepoStat};
 pub(super) async fn stat(context: &Context, call: &Call, format: Format) -> Result<Reply, Failure> {
     let wants_sizes_only = call.flag("size-only");
     let stat = sum(&context.shared, wants_sizes_only, None, &call.headers).await?;
-    let size = |n_bytes: u64| if call.flag("human") { size::bytes(n_bytes) } else { n_bytes.to_string() };
-    Ok(Reply::One(format.encode(&stat, |RepoStat { repo_size, storage_max, details }| {
-        let sizes = format!("RepoSize:   {}\nStorageMax: {}\n", size(*repo_size), size(*storage_max));
-        match wants_sizes_only {
-            true => sizes,
-            false => format!(
-                "NumObjects: {}\n{sizes}RepoPath:   {}\nVersion:    {}\n",
-                details.num_objects, details.repo_path, details.version
-            ),
+    let size = |n_bytes: u64| {
+        if call.flag("human") {
+            size::bytes(n_bytes)
+        } else {
+            n_bytes.to_string()
         }
-    })))
+    };
+    Ok(Reply::One(format.encode(
+        &stat,
+        |RepoStat {
+             repo_size,
+             storage_max,
+             details,
+         }| {
+            let sizes = format!(
+                "RepoSize:   {}\nStorageMax: {}\n",
+                size(*repo_size),
+                size(*storage_max)
+            );
+            match wants_sizes_only {
+                true => sizes,
+                false => format!(
+                    "NumObjects: {}\n{sizes}RepoPath:   {}\nVersion:    {}\n",
+                    details.num_objects, details.repo_path, details.version
+                ),
+            }
+        },
+    )))
 }
 
 /// Handles `repo/gc`. A block that several daemons removed is listed once. A daemon that fails is an error.
@@ -52,16 +69,28 @@ pub(super) async fn gc(context: &Context, call: &Call, format: Format) -> Result
         true => Some(Failure::new("encountered errors during gc run")),
         false => Some(Failure::new(std::mem::take(&mut errors).join("; "))),
     };
-    let removed = removed
-        .into_iter()
-        .map(|cid| RemovedBlock { key: Some(Link { cid: cid.to_string() }), error: String::new() });
-    let lines =
-        removed.chain(errors.into_iter().map(|error| RemovedBlock { key: None, error })).map(move |block| {
-            Ok(format.encode(&block, |RemovedBlock { key, error }| match key {
-                _ if is_silent => String::new(),
-                Some(Link { cid }) => format!("{prefix}{cid}\n"),
-                None => format!("Error: {error}\n"),
-            }))
+    let removed = removed.into_iter().map(|cid| RemovedBlock {
+        key: Some(Link {
+            cid: cid.to_string(),
+        }),
+        error: String::new(),
+    });
+    let lines = removed
+        .chain(
+            errors
+                .into_iter()
+                .map(|error| RemovedBlock { key: None, error }),
+        )
+        .map(move |block| {
+            Ok(
+                format.encode(&block, |RemovedBlock { key, error }| match key {
+                    _ if is_silent => String::new(),
+                    Some(Link { cid }) => format!("{prefix}{cid}\n"),
+                    None => format!("Error: {error}\n"),
+                }),
+            )
         });
-    Ok(Reply::Many(stream::iter(lines.chain(failure.map(Err))).boxed()))
+    Ok(Reply::Many(
+        stream::iter(lines.chain(failure.map(Err))).boxed(),
+    ))
 }

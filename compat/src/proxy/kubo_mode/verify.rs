@@ -37,16 +37,23 @@ struct BadNode {
 pub(super) fn verify(context: Context, call: &Call, format: Format) -> Result<Reply, Failure> {
     let (is_verbose, is_quiet) = (call.flag("verbose"), call.flag("quiet"));
     if is_verbose && is_quiet {
-        return Err(Failure::new("the --verbose and --quiet options can not be used at the same time"));
+        return Err(Failure::new(
+            "the --verbose and --quiet options can not be used at the same time",
+        ));
     }
     let pins = paged_pins(Arc::clone(&context.api));
-    let pins = pins.try_filter(|pin| future::ready(pin.pin_type == PinType::Shard || is_walkable(pin)));
+    let pins =
+        pins.try_filter(|pin| future::ready(pin.pin_type == PinType::Shard || is_walkable(pin)));
     let verdicts = pins.and_then(move |pin| {
         let api = Arc::clone(&context.api);
         async move {
             let bad_nodes = check(&*api, &pin, format).await;
             let (cid, ok) = (format.encoder.text(&pin.cid), bad_nodes.is_empty());
-            Ok(Verdict { cid, ok, bad_nodes: if is_quiet { Vec::new() } else { bad_nodes } })
+            Ok(Verdict {
+                cid,
+                ok,
+                bad_nodes: if is_quiet { Vec::new() } else { bad_nodes },
+            })
         }
     });
     let shown = verdicts.try_filter(move |verdict| future::ready(is_verbose || !verdict.ok));
@@ -55,8 +62,10 @@ pub(super) fn verify(context: Context, call: &Call, format: Format) -> Result<Re
             true => format!("{cid} ok\n"),
             false if is_quiet => format!("{cid}\n"),
             false => {
-                let details: String =
-                    bad_nodes.iter().map(|node| format!("  {}: {}\n", node.cid, node.err)).collect();
+                let details: String = bad_nodes
+                    .iter()
+                    .map(|node| format!("  {}: {}\n", node.cid, node.err))
+                    .collect();
                 format!("{cid} broken\n{details}")
             }
         })
@@ -74,14 +83,32 @@ async fn check(api: &dyn ClusterApi, pin: &Pin, format: Format) -> Vec<BadNode> 
     if holders.is_empty() {
         let err = "no replica can be checked: no trusted ipfs-cluster-rs peer that is online has pinned it"
             .to_owned();
-        return vec![BadNode { cid: format.encoder.text(&pin.cid), err }];
+        return vec![BadNode {
+            cid: format.encoder.text(&pin.cid),
+            err,
+        }];
     }
     let daemons = &daemons;
     let walk = |peer: PeerId| async move {
-        let walked = async { refs(daemons, peer, pin.cid).await?.try_for_each(|_| future::ok(())).await };
+        let walked = async {
+            refs(daemons, peer, pin.cid)
+                .await?
+                .try_for_each(|_| future::ok(()))
+                .await
+        };
         let message = walked.await.err()?.message;
-        let missing = message.rsplit(' ').find_map(|word| parse_cid(word).ok()).unwrap_or(pin.cid);
-        Some(BadNode { cid: format.encoder.text(&missing), err: format!("{message} (on peer {peer})") })
+        let missing = message
+            .rsplit(' ')
+            .find_map(|word| parse_cid(word).ok())
+            .unwrap_or(pin.cid);
+        Some(BadNode {
+            cid: format.encoder.text(&missing),
+            err: format!("{message} (on peer {peer})"),
+        })
     };
-    future::join_all(holders.into_iter().map(walk)).await.into_iter().flatten().collect()
+    future::join_all(holders.into_iter().map(walk))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
 }

@@ -54,12 +54,21 @@ impl Output {
     /// Returns the name and CID of the root that `event` reports, if it reports one. The name of an unnamed root is
     /// empty.
     pub fn root(event: &ImportEvent) -> Option<(String, Cid)> {
-        event.output.cid.filter(|_| event.is_root).map(|cid| (event.output.name.clone(), cid))
+        event
+            .output
+            .cid
+            .filter(|_| event.is_root)
+            .map(|cid| (event.output.name.clone(), cid))
     }
 
     /// Returns Kubo's form of an event, or `None` if `silent` suppresses it.
     pub fn event(&self, event: ImportEvent) -> Option<AddEvent> {
-        let ImportEvent { output, subject, root_metadata, .. } = event;
+        let ImportEvent {
+            output,
+            subject,
+            root_metadata,
+            ..
+        } = event;
         if self.is_silent && subject == Imported::File {
             return None;
         }
@@ -83,8 +92,12 @@ impl Output {
     /// Returns the failure that Kubo reports for an error of the importer.
     pub fn failure(&self, error: &api::Error) -> Failure {
         Failure::new(match error.message.as_str() {
-            "nothing to add: the multipart body has no file parts" => "expected a file argument".to_owned(),
-            "hash function name not known" => format!("unrecognized hash function: {}", quote(&self.hash)),
+            "nothing to add: the multipart body has no file parts" => {
+                "expected a file argument".to_owned()
+            }
+            "hash function name not known" => {
+                format!("unrecognized hash function: {}", quote(&self.hash))
+            }
             other => other.to_owned(),
         })
     }

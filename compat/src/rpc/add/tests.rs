@@ -14,15 +14,33 @@ fn invalid_options_are_refused_by_name() {
         ("nocopy", "nocopy is not supported"),
         ("fscache=true", "fscache is not supported"),
         ("inline&inline-limit=65", "inline-limit 65 is not supported"),
-        ("inline&inline-limit=129", "inline-limit 129 exceeds maximum allowed size of 128 bytes"),
+        (
+            "inline&inline-limit=129",
+            "inline-limit 129 exceeds maximum allowed size of 128 bytes",
+        ),
         ("max-file-links=1", "max-file-links is 1"),
-        ("max-hamt-fanout=12", "HAMT fanout must be a power of 2, between 8 and 1024 (got 12)"),
-        ("raw-leaves&mode=420", "raw-leaves can't be used with UnixFS metadata"),
-        ("raw-leaves&mode=420&mtime-nsecs=1&cid-version=2", "raw-leaves can't be used"),
+        (
+            "max-hamt-fanout=12",
+            "HAMT fanout must be a power of 2, between 8 and 1024 (got 12)",
+        ),
+        (
+            "raw-leaves&mode=420",
+            "raw-leaves can't be used with UnixFS metadata",
+        ),
+        (
+            "raw-leaves&mode=420&mtime-nsecs=1&cid-version=2",
+            "raw-leaves can't be used",
+        ),
         ("mtime-nsecs=1", r#"option "mtime-nsecs" requires "mtime""#),
-        ("mtime=1&mtime-nsecs=1000000000", "mtime nanoseconds must be in range"),
+        (
+            "mtime=1&mtime-nsecs=1000000000",
+            "mtime nanoseconds must be in range",
+        ),
         ("n&pin-name=a", "pin-name option requires pin to be set"),
-        ("w&to-files=/a", "wrap-with-directory and to-files options are not compatible"),
+        (
+            "w&to-files=/a",
+            "wrap-with-directory and to-files options are not compatible",
+        ),
         ("hash=sha1&cid-version=0", "CIDv0 only supports sha2-256"),
         ("cid-version=2", "unknown CID version: 2"),
     ] {
@@ -41,14 +59,27 @@ fn options_override_the_import_section() {
         "UnixFSDAGLayout": "trickle",
     });
     let defaults = ImportDefaults::parse(&section).unwrap();
-    let changed = ["Import.CidVersion", "Import.UnixFSHAMTDirectorySizeThreshold", "Import.UnixFSDAGLayout"];
+    let changed = [
+        "Import.CidVersion",
+        "Import.UnixFSHAMTDirectorySizeThreshold",
+        "Import.UnixFSDAGLayout",
+    ];
     assert_eq!(defaults.changed_keys(), changed);
     let (params, import) = resolve("", &defaults).unwrap();
-    assert_eq!((params.cid_version, params.raw_leaves, params.layout), (1, true, Layout::Trickle));
+    assert_eq!(
+        (params.cid_version, params.raw_leaves, params.layout),
+        (1, true, Layout::Trickle)
+    );
     assert_eq!(import.directories.hamt_threshold, 1536);
     let (params, import) = resolve("t=false&mode=0644", &defaults).unwrap();
-    assert_eq!((params.raw_leaves, params.layout, import.metadata.mode), (false, Layout::Balanced, 0o644));
-    assert_eq!(ImportDefaults::parse(&json!(null)), Ok(ImportDefaults::default()));
+    assert_eq!(
+        (params.raw_leaves, params.layout, import.metadata.mode),
+        (false, Layout::Balanced, 0o644)
+    );
+    assert_eq!(
+        ImportDefaults::parse(&json!(null)),
+        Ok(ImportDefaults::default())
+    );
     let error = ImportDefaults::parse(&json!({"CidVersion": 2})).unwrap_err();
     assert_eq!(error, "Import.CidVersion has the invalid value 2");
 }
@@ -58,6 +89,13 @@ fn rest_api_tells_a_file_mode_from_a_pin_mode() {
     let parse = |query: &str| rest_options(&Query::parse(query), &mut AddParams::default());
     assert_eq!(parse("mode=direct&n=1&w=1"), Ok(ImportOptions::default()));
     assert_eq!(parse("mode=0755").unwrap().metadata.mode, 0o755);
-    assert!(parse("to-files=/a").unwrap_err().starts_with("to-files is not supported"));
-    assert_eq!(resolve("", &ImportDefaults::default()).unwrap().1, ImportOptions::default());
+    assert!(
+        parse("to-files=/a")
+            .unwrap_err()
+            .starts_with("to-files is not supported")
+    );
+    assert_eq!(
+        resolve("", &ImportDefaults::default()).unwrap().1,
+        ImportOptions::default()
+    );
 }

@@ -3,8 +3,8 @@
 use super::FakeCluster;
 use crate::api::Error;
 use crate::types::{
-    Alert, Bandwidths, Cid, GlobalPinInfo, HealthSummary, Id, IpfsRepoStat, Metric, Orphan, Pin, PinAtRisk,
-    PinMove, Summary, Why,
+    Alert, Bandwidths, Cid, GlobalPinInfo, HealthSummary, Id, IpfsRepoStat, Metric, Orphan, Pin,
+    PinAtRisk, PinMove, Summary, Why,
 };
 
 impl FakeCluster {
@@ -94,7 +94,8 @@ impl FakeCluster {
 
     /// Makes all write operations fail, as on a peer in follower mode.
     pub fn set_follower(&self) {
-        let refusal = "this peer is configured to be in follower mode. Write operations are disabled";
+        let refusal =
+            "this peer is configured to be in follower mode. Write operations are disabled";
         for method in ["add", "peer_add", "pin", "pin_path", "unpin", "unpin_path"] {
             self.fail(method, Error::internal(refusal));
         }

@@ -40,15 +40,20 @@ pub struct Difference {
 impl std::fmt::Display for Difference {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}", self.title)?;
-        for (sign, lines, others) in
-            [('-', &self.expected, &self.actual), ('+', &self.actual, &self.expected)]
-        {
+        for (sign, lines, others) in [
+            ('-', &self.expected, &self.actual),
+            ('+', &self.actual, &self.expected),
+        ] {
             for line in lines.iter().filter(|line| !others.contains(line)) {
                 write!(f, "\n    {sign} {line}")?;
             }
         }
         if self.expected.iter().all(|line| self.actual.contains(line)) {
-            write!(f, "\n    expected {:?}\n    actual {:?}", self.expected, self.actual)?;
+            write!(
+                f,
+                "\n    expected {:?}\n    actual {:?}",
+                self.expected, self.actual
+            )?;
         }
         Ok(())
     }
@@ -69,7 +74,12 @@ pub fn difference(step: &Step, expected: &Answer, actual: &Answer) -> Option<Dif
         (left, right) = (lines(&expected), lines(&actual));
     }
     let title = step.title();
-    (left != right).then_some(Difference { no: step.no, title, expected: left, actual: right })
+    (left != right).then_some(Difference {
+        no: step.no,
+        title,
+        expected: left,
+        actual: right,
+    })
 }
 
 /// Converts the actual response to the form of the expected one: hashes data for which the fixture stores only a hash,
@@ -95,7 +105,13 @@ fn shape(expected: &Answer, actual: &mut Answer, any_chunks: bool) {
 /// Normalises a response to lines with volatile values masked, so that equivalent responses compare equal. If
 /// `any_order` is set, body lines and chunks are sorted.
 pub fn comparable(response: &Answer, any_order: bool) -> Vec<String> {
-    lines(response, &Step { any_order, ..Step::default() })
+    lines(
+        response,
+        &Step {
+            any_order,
+            ..Step::default()
+        },
+    )
 }
 
 fn lines(response: &Answer, step: &Step) -> Vec<String> {
@@ -108,13 +124,27 @@ fn lines(response: &Answer, step: &Step) -> Vec<String> {
         return lines;
     }
     let mut lines = vec![
-        format!("status: {} {} {}", response.version, response.status, response.reason),
+        format!(
+            "status: {} {} {}",
+            response.version, response.status, response.reason
+        ),
         format!("framing: {}", response.framing),
     ];
-    for (kind, list) in [("header", &response.headers), ("trailer", &response.trailers)] {
-        let is_ignored = |name: &str| step.any_header.iter().any(|free| free.eq_ignore_ascii_case(name));
-        let kept = list.iter().filter(|(name, _)| !is_uncompared(name) && !is_ignored(name));
-        let mut kept: Vec<_> = kept.map(|(name, value)| format!("{kind}: {name}: {}", mask(value))).collect();
+    for (kind, list) in [
+        ("header", &response.headers),
+        ("trailer", &response.trailers),
+    ] {
+        let is_ignored = |name: &str| {
+            step.any_header
+                .iter()
+                .any(|free| free.eq_ignore_ascii_case(name))
+        };
+        let kept = list
+            .iter()
+            .filter(|(name, _)| !is_uncompared(name) && !is_ignored(name));
+        let mut kept: Vec<_> = kept
+            .map(|(name, value)| format!("{kind}: {name}: {}", mask(value)))
+            .collect();
         kept.sort();
         lines.extend(kept);
     }
@@ -124,7 +154,11 @@ fn lines(response: &Answer, step: &Step) -> Vec<String> {
     let mut rows: Vec<_> = if step.any_chunks {
         Vec::new()
     } else {
-        response.chunks.iter().map(|chunk| format!("chunk: {}", text(chunk, step))).collect()
+        response
+            .chunks
+            .iter()
+            .map(|chunk| format!("chunk: {}", text(chunk, step)))
+            .collect()
     };
     let body = text(&response.body, step);
     let mut body: Vec<_> = body.split('\n').map(|row| format!("body: {row}")).collect();
@@ -152,7 +186,11 @@ fn raw_lines(text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut head: Option<usize> = None;
     for line in text.split('\n') {
-        let line = if line.starts_with("Date: ") { "Date: <date>\r" } else { line };
+        let line = if line.starts_with("Date: ") {
+            "Date: <date>\r"
+        } else {
+            line
+        };
         if line.starts_with("HTTP/1.") {
             head = Some(lines.len() + 1);
         } else if line == "\r"
@@ -254,10 +292,16 @@ fn mask(text: &str) -> String {
         out.push_str(&rest[..at]);
         rest = &rest[at..];
         for name in COUNTERS {
-            let Some(number) = rest[1..].strip_prefix(name).and_then(|rest| rest.strip_prefix("\":")) else {
+            let Some(number) = rest[1..]
+                .strip_prefix(name)
+                .and_then(|rest| rest.strip_prefix("\":"))
+            else {
                 continue;
             };
-            let n_digits = number.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'-').count();
+            let n_digits = number
+                .bytes()
+                .take_while(|byte| byte.is_ascii_digit() || *byte == b'-')
+                .count();
             if n_digits > 0 {
                 out.push_str(&rest[..name.len() + 3]);
                 out.push_str("<int>");
@@ -290,11 +334,16 @@ pub(super) fn mask_times(text: &str) -> String {
             out.push_str("<time>");
             at += SHAPE.len();
             if bytes.get(at) == Some(&b'.') {
-                at += 1 + bytes[at + 1..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+                at += 1 + bytes[at + 1..]
+                    .iter()
+                    .take_while(|byte| byte.is_ascii_digit())
+                    .count();
             }
             continue;
         }
-        let Some(c) = text[at..].chars().next() else { break };
+        let Some(c) = text[at..].chars().next() else {
+            break;
+        };
         out.push(c);
         at += c.len_utf8();
     }
@@ -316,13 +365,22 @@ mod tests {
     fn json_values_of_any_type_are_masked() {
         let text = r#"{"a":"x\"y","b":[1,{"a":2}],"c":true}"#;
         let names = ["a".to_owned(), "c".to_owned()];
-        assert_eq!(mask_names(text, &names), r#"{"a":<masked>,"b":[1,{"a":<masked>}],"c":<masked>}"#);
-        assert_eq!(mask_names(text, &["b".to_owned()]), r#"{"a":"x\"y","b":<masked>,"c":true}"#);
+        assert_eq!(
+            mask_names(text, &names),
+            r#"{"a":<masked>,"b":[1,{"a":<masked>}],"c":<masked>}"#
+        );
+        assert_eq!(
+            mask_names(text, &["b".to_owned()]),
+            r#"{"a":"x\"y","b":<masked>,"c":true}"#
+        );
     }
 
     #[test]
     fn array_order_matters_unless_disabled() {
-        let response = |body: &str| Answer { body: Data::Text(body.into()), ..Answer::default() };
+        let response = |body: &str| Answer {
+            body: Data::Text(body.into()),
+            ..Answer::default()
+        };
         let (one, other) = (response("{\"a\":[2,1]}\n"), response("{\"a\":[1,2]}\n"));
         let mut step = Step::default();
         assert!(difference(&step, &one, &other).is_some());
@@ -334,7 +392,13 @@ mod tests {
     #[test]
     fn header_order_of_raw_responses_is_ignored() {
         let one = raw_lines("HTTP/1.1 200 OK\r\nB: 1\r\nA: 2\r\n\r\nbody");
-        assert_eq!(one, raw_lines("HTTP/1.1 200 OK\r\nA: 2\r\nB: 1\r\n\r\nbody"));
-        assert_ne!(one, raw_lines("HTTP/1.1 200 OK\r\nA: 2\r\nB: 2\r\n\r\nbody"));
+        assert_eq!(
+            one,
+            raw_lines("HTTP/1.1 200 OK\r\nA: 2\r\nB: 1\r\n\r\nbody")
+        );
+        assert_ne!(
+            one,
+            raw_lines("HTTP/1.1 200 OK\r\nA: 2\r\nB: 2\r\n\r\nbody")
+        );
     }
 }

@@ -30,14 +30,25 @@ pub(super) fn expand_ports(step: &Step, ports: &Ports) -> Step {
 /// Replaces the port numbers in a response with placeholders, and optionally masks timestamps.
 pub(super) fn mask_ports(mut response: Answer, ports: &Ports, without_times: bool) -> Answer {
     let name = |text: &str| {
-        let text = ports.iter().fold(text.to_owned(), |text, (port, name)| replace_port(&text, *port, name));
-        if without_times { mask_times(&text) } else { text }
+        let text = ports.iter().fold(text.to_owned(), |text, (port, name)| {
+            replace_port(&text, *port, name)
+        });
+        if without_times {
+            mask_times(&text)
+        } else {
+            text
+        }
     };
     for (_, value) in response.headers.iter_mut().chain(&mut response.trailers) {
         *value = name(value);
     }
     let bytes = response.bytes.iter_mut();
-    for data in response.chunks.iter_mut().chain([&mut response.body]).chain(bytes) {
+    for data in response
+        .chunks
+        .iter_mut()
+        .chain([&mut response.body])
+        .chain(bytes)
+    {
         if let Data::Text(text) = data {
             *text = name(text);
         }
@@ -52,8 +63,8 @@ fn replace_port(text: &str, port: u16, name: &str) -> String {
     let mut rest = text;
     while let Some(at) = rest.find(&number) {
         let (before, after) = (&rest[..at], &rest[at + number.len()..]);
-        let is_part =
-            before.ends_with(|c: char| c.is_ascii_digit()) || after.starts_with(|c: char| c.is_ascii_digit());
+        let is_part = before.ends_with(|c: char| c.is_ascii_digit())
+            || after.starts_with(|c: char| c.is_ascii_digit());
         out.push_str(before);
         if is_part {
             out.push_str(&number);

@@ -25,8 +25,8 @@ pub async fn record(
         };
         step.no = no;
         let response = exchange(*addr, &expand_ports(step, ports)).await;
-        let response =
-            response.map_err(|error| io::Error::new(error.kind(), format!("step {no}: {error}")))?;
+        let response = response
+            .map_err(|error| io::Error::new(error.kind(), format!("step {no}: {error}")))?;
         step.answer = mask_ports(response, ports, true);
     }
     let today = Time::now().to_string();
@@ -39,16 +39,28 @@ pub async fn record(
 async fn version(apis: &Apis) -> String {
     let probes = [
         (Api::Rest, "GET", "/version", "version", "ipfs-cluster"),
-        (Api::Proxy, "POST", "/api/v0/version", "Version", "Kubo behind a proxy"),
+        (
+            Api::Proxy,
+            "POST",
+            "/api/v0/version",
+            "Version",
+            "Kubo behind a proxy",
+        ),
     ];
     let mut versions = Vec::new();
     for (api, method, target, key, program) in probes {
         let Some(addr) = apis.get(&api) else { continue };
-        let Ok(response) = exchange(*addr, &Step::request(method, target)).await else { continue };
+        let Ok(response) = exchange(*addr, &Step::request(method, target)).await else {
+            continue;
+        };
         let document: Value = serde_json::from_str(response.body.text()).unwrap_or_default();
         if let Some(version) = document[key].as_str() {
             versions.push(format!("{program} {version}"));
         }
     }
-    if versions.is_empty() { "a server that tells no version".into() } else { versions.join(", ") }
+    if versions.is_empty() {
+        "a server that tells no version".into()
+    } else {
+        versions.join(", ")
+    }
 }

@@ -69,7 +69,13 @@ impl Replay {
     /// Loads a recording for replay against the given APIs.
     pub fn load(path: &Path, apis: Apis) -> io::Result<Self> {
         let (recording, ports) = (Recording::load(path)?, Ports::new());
-        Ok(Self { path: path.to_owned(), recording, apis, ports, is_real_peer: false })
+        Ok(Self {
+            path: path.to_owned(),
+            recording,
+            apis,
+            ports,
+            is_real_peer: false,
+        })
     }
 
     /// Declares that the server is a real peer, so that the steps that a fake cluster cannot serve are replayed too.
@@ -96,7 +102,9 @@ impl Replay {
         let mut outcome = Outcome::default();
         for i in 0..self.recording.steps.len() {
             let step = self.recording.steps[i].clone();
-            let Some(addr) = self.apis.get(&step.to).copied() else { continue };
+            let Some(addr) = self.apis.get(&step.to).copied() else {
+                continue;
+            };
             if !step.whole.is_empty() && !self.is_real_peer {
                 continue;
             }
@@ -114,7 +122,10 @@ impl Replay {
             }
             if let Some(daemon) = daemon.filter(|_| !step.daemon.is_empty()) {
                 daemon.set_recorded_rules(Vec::new());
-                outcome.differences.extend(daemon_request_difference(&step, &daemon.requests()[before..]));
+                outcome.differences.extend(daemon_request_difference(
+                    &step,
+                    &daemon.requests()[before..],
+                ));
             }
         }
         if blesses && let Err(error) = self.recording.save(&self.path) {
@@ -130,10 +141,18 @@ impl Replay {
     pub async fn check(self, daemon: Option<&FakeKubo>) {
         let name = self.path.display().to_string();
         let outcome = self.run(daemon).await;
-        let texts: Vec<String> = outcome.differences.iter().map(ToString::to_string).collect();
+        let texts: Vec<String> = outcome
+            .differences
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let (n, n_compared) = (texts.len(), outcome.n_compared);
         assert!(n_compared > 0, "{name}: no step was compared");
-        assert!(n == 0, "{name}: {n} differences in {n_compared} steps\n{}", texts.join("\n"));
+        assert!(
+            n == 0,
+            "{name}: {n} differences in {n_compared} steps\n{}",
+            texts.join("\n")
+        );
     }
 }
 
@@ -150,7 +169,9 @@ async fn run_step(
     loop {
         let response = match tokio::time::timeout(TIMEOUT, exchange(addr, &request)).await {
             Ok(Ok(response)) => mask_ports(response, ports, false),
-            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => no_response("refused"),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                no_response("refused")
+            }
             Ok(Err(_)) => no_response("closed"),
             Err(_) => no_response(&format!("none within {TIMEOUT:?}")),
         };
@@ -163,7 +184,10 @@ async fn run_step(
 }
 
 fn no_response(reason: &str) -> Answer {
-    Answer { no_reply: Some(reason.to_owned()), ..Answer::default() }
+    Answer {
+        no_reply: Some(reason.to_owned()),
+        ..Answer::default()
+    }
 }
 
 /// Converts the daemon responses recorded in a step into rules for the fake daemon.
@@ -174,7 +198,11 @@ fn rules(step: &Step) -> Vec<Rule> {
             let method_and_path = exchange.request.split('?').next().unwrap_or_default();
             let rule = Rule::new(method_and_path, vec![Part::Bytes(exchange.reply())]);
             // The proxy may ask the daemon any number of times for the response headers that it copies.
-            if is_header_probe(&exchange.request, step) { rule } else { rule.times(1) }
+            if is_header_probe(&exchange.request, step) {
+                rule
+            } else {
+                rule.times(1)
+            }
         })
         .collect()
 }
@@ -186,7 +214,11 @@ fn daemon_request_difference(step: &Step, seen: &[Seen]) -> Option<Difference> {
         return None;
     }
     let mut expected = Vec::new();
-    for exchange in step.daemon.iter().filter(|exchange| !is_header_probe(&exchange.request, step)) {
+    for exchange in step
+        .daemon
+        .iter()
+        .filter(|exchange| !is_header_probe(&exchange.request, step))
+    {
         expected.push(exchange.request.clone());
         let mut sent: Vec<String> = exchange.sent.iter().map(|line| canonical(line)).collect();
         sent.sort();
@@ -194,7 +226,10 @@ fn daemon_request_difference(step: &Step, seen: &[Seen]) -> Option<Difference> {
         expected.extend(exchange.body_sent.as_ref().map(body_line));
     }
     let mut actual = Vec::new();
-    for seen in seen.iter().filter(|seen| !is_header_probe(&seen.line, step)) {
+    for seen in seen
+        .iter()
+        .filter(|seen| !is_header_probe(&seen.line, step))
+    {
         actual.push(seen.line.clone());
         let skipped = ["host", "content-length"];
         let lines = seen.head.lines().skip(1);
@@ -209,7 +244,12 @@ fn daemon_request_difference(step: &Step, seen: &[Seen]) -> Option<Difference> {
         }
     }
     let title = format!("{}: what the daemon was asked", step.title());
-    (expected != actual).then_some(Difference { no: step.no, title, expected, actual })
+    (expected != actual).then_some(Difference {
+        no: step.no,
+        title,
+        expected,
+        actual,
+    })
 }
 
 /// Returns whether the proxy sent a daemon request only to copy the response headers, rather than to forward the step's

@@ -13,8 +13,15 @@ use super::{Answer, Data, Step};
 pub fn request(step: &Step) -> Vec<u8> {
     let body = step.body.as_ref().map(Data::bytes).unwrap_or_default();
     let host = step.host.as_deref().unwrap_or("127.0.0.1");
-    let mut head = format!("{} {} HTTP/1.1\r\nHost: {host}\r\n", step.method, step.target);
-    let has = |name: &str| step.headers.iter().any(|(key, _)| key.eq_ignore_ascii_case(name));
+    let mut head = format!(
+        "{} {} HTTP/1.1\r\nHost: {host}\r\n",
+        step.method, step.target
+    );
+    let has = |name: &str| {
+        step.headers
+            .iter()
+            .any(|(key, _)| key.eq_ignore_ascii_case(name))
+    };
     for (name, value) in &step.headers {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
@@ -29,7 +36,10 @@ pub fn request(step: &Step) -> Vec<u8> {
     }
     head.push_str("\r\n");
     // Recordings store header bytes as Latin-1, one character per byte.
-    let mut request: Vec<u8> = head.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect();
+    let mut request: Vec<u8> = head
+        .chars()
+        .map(|c| u8::try_from(c).unwrap_or(b'?'))
+        .collect();
     match &step.chunked_body {
         None => request.extend(body),
         Some(chunks) => {
@@ -85,13 +95,22 @@ pub fn parse(reply: &[u8], method: &str) -> Option<Answer> {
         let line = reader.line()?;
         let (version, rest) = line.split_once(' ')?;
         let (status, reason) = rest.split_once(' ').unwrap_or((rest, ""));
-        let head = (version.to_string(), status.parse::<u16>().ok()?, reason.to_string(), reader.headers()?);
+        let head = (
+            version.to_string(),
+            status.parse::<u16>().ok()?,
+            reason.to_string(),
+            reader.headers()?,
+        );
         if head.1 >= 200 || head.1 == 101 {
             break head;
         }
     };
-    let find =
-        |name: &str| headers.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value);
+    let find = |name: &str| {
+        headers
+            .iter()
+            .find(|(key, _)| key.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value)
+    };
     let (mut chunks, mut trailers) = (Vec::new(), Vec::new());
     let (framing, body) = if method == "HEAD" || matches!(status, 204 | 304) {
         ("none", Vec::new())
@@ -110,12 +129,25 @@ pub fn parse(reply: &[u8], method: &str) -> Option<Answer> {
         }
         ("chunked", body)
     } else if let Some(length) = find("content-length") {
-        ("content-length", reader.exactly(length.parse().ok()?)?.to_vec())
+        (
+            "content-length",
+            reader.exactly(length.parse().ok()?)?.to_vec(),
+        )
     } else {
         ("until-close", reader.rest.to_vec())
     };
     let (framing, body) = (framing.to_string(), Data::from_bytes(body));
-    Some(Answer { version, status, reason, headers, framing, chunks, body, trailers, ..Answer::default() })
+    Some(Answer {
+        version,
+        status,
+        reason,
+        headers,
+        framing,
+        chunks,
+        body,
+        trailers,
+        ..Answer::default()
+    })
 }
 
 struct Reader<'a> {
@@ -159,7 +191,14 @@ mod tests {
             b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nA: b\r\nTransfer-Encoding: chunked\r\n\r\n\
                       3\r\nabc\r\n1\r\nd\r\n0\r\nX-Stream-Error: \r\nX-Stream-Error: e\r\n\r\n";
         let response = parse(reply, "GET").unwrap();
-        assert_eq!((response.status, response.framing.as_str(), response.chunks.len()), (200, "chunked", 2));
+        assert_eq!(
+            (
+                response.status,
+                response.framing.as_str(),
+                response.chunks.len()
+            ),
+            (200, "chunked", 2)
+        );
         assert_eq!(response.body, Data::Text("abcd".into()));
         assert_eq!(response.trailers.len(), 2);
         assert!(parse(&reply[..reply.len() - 3], "GET").is_none());

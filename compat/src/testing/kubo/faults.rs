@@ -44,11 +44,13 @@ impl Faults {
     pub(super) fn response(&mut self, command: &str, cid: &str) -> Option<Vec<u8>> {
         let success = |body: &str| Some(single_chunk_response(format!("{body}\n")));
         match (command, &mut self.damaged) {
-            ("pin/add" | "pin/rm", _) => self.failing.get(cid).map(|message| error_response(message)),
-            ("pin/ls", _) => self.list_error.as_deref().map(error_response),
-            ("dag/stat", Some(damaged)) if damaged.contains(cid) => {
-                Some(error_response("block was not found locally (offline): ipld: could not find QmX"))
+            ("pin/add" | "pin/rm", _) => {
+                self.failing.get(cid).map(|message| error_response(message))
             }
+            ("pin/ls", _) => self.list_error.as_deref().map(error_response),
+            ("dag/stat", Some(damaged)) if damaged.contains(cid) => Some(error_response(
+                "block was not found locally (offline): ipld: could not find QmX",
+            )),
             ("dag/stat", Some(_)) => success("{}"),
             ("refs", Some(damaged)) => {
                 damaged.remove(cid);
@@ -82,15 +84,28 @@ impl Stall {
         let (command, query) = request.line.split_once("/api/v0/")?.1.split_once('?')?;
         let (subject, n_lines) = match (command, query_values(query, "arg").pop()) {
             ("pin/add" | "pin/rm", Some(cid)) if faults.stalled.contains(&cid) => (cid, None),
-            ("pin/ls", None) => (query_values(query, "type").pop()?, Some(faults.list_stalls_after?)),
+            ("pin/ls", None) => (
+                query_values(query, "type").pop()?,
+                Some(faults.list_stalls_after?),
+            ),
             _ => return None,
         };
-        Some(Self { command: command.to_owned(), subject, n_lines, released: faults.released.clone() })
+        Some(Self {
+            command: command.to_owned(),
+            subject,
+            n_lines,
+            released: faults.released.clone(),
+        })
     }
 
     /// Serves a request that a fault stalls. A pin or unpin takes effect after the stall; a pin listing is computed
     /// before it.
-    pub(super) async fn serve<S>(self, socket: &mut S, shared: &Shared, request: &Seen) -> io::Result<()>
+    pub(super) async fn serve<S>(
+        self,
+        socket: &mut S,
+        shared: &Shared,
+        request: &Seen,
+    ) -> io::Result<()>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -112,13 +127,24 @@ impl Stall {
     async fn wait(&self, socket: &mut (impl AsyncRead + Unpin), shared: &Shared) -> io::Result<()> {
         {
             let mut state = shared.state();
-            let (current, peak) = state.faults.n_running.entry(self.command.clone()).or_default();
+            let (current, peak) = state
+                .faults
+                .n_running
+                .entry(self.command.clone())
+                .or_default();
             *current += 1;
             *peak = (*peak).max(*current);
         }
-        let is_aborted = self.released.run_until_cancelled(socket.read_u8()).await.is_some();
+        let is_aborted = self
+            .released
+            .run_until_cancelled(socket.read_u8())
+            .await
+            .is_some();
         let faults = &mut shared.state().faults;
-        faults.n_running.entry(self.command.clone()).and_modify(|(current, _)| *current -= 1);
+        faults
+            .n_running
+            .entry(self.command.clone())
+            .and_modify(|(current, _)| *current -= 1);
         if is_aborted {
             faults.aborted.push(self.subject.clone());
             return Err(io::ErrorKind::ConnectionAborted.into());

@@ -36,7 +36,11 @@ pub(super) enum Action {
 
 /// Builds a chunked HTTP response like Kubo's, with one chunk per non-empty string.
 fn chunked_response(status: &str, is_stream: bool, chunks: &[String]) -> Vec<u8> {
-    let stream = if is_stream { "X-Chunked-Output: 1\r\n" } else { "" };
+    let stream = if is_stream {
+        "X-Chunked-Output: 1\r\n"
+    } else {
+        ""
+    };
     let mut response =
         format!("HTTP/1.1 {status}\r\n{CHUNKED_HEADERS}{stream}Transfer-Encoding: chunked\r\n\r\n");
     for chunk in chunks.iter().filter(|chunk| !chunk.is_empty()) {
@@ -59,8 +63,7 @@ pub(super) fn error_response(message: &str) -> Vec<u8> {
 
 fn bad_request(text: &str) -> Vec<u8> {
     let length = text.len();
-    let head =
-        "Content-Type: text/plain; charset=utf-8\r\nVary: Origin\r\nX-Content-Type-Options: nosniff\r\n";
+    let head = "Content-Type: text/plain; charset=utf-8\r\nVary: Origin\r\nX-Content-Type-Options: nosniff\r\n";
     format!("HTTP/1.1 400 Bad Request\r\n{head}Content-Length: {length}\r\n\r\n{text}").into_bytes()
 }
 
@@ -68,13 +71,17 @@ impl State {
     /// Logs a request and decides how to respond to it. Scripted responses have priority over injected faults.
     pub(super) fn dispatch(&mut self, seen: &Seen) -> Action {
         self.seen.push(seen.clone());
-        if let Some(rule) =
-            self.recorded.iter_mut().chain(&mut self.rules).find(|rule| rule.is_match(&seen.line))
+        if let Some(rule) = self
+            .recorded
+            .iter_mut()
+            .chain(&mut self.rules)
+            .find(|rule| rule.is_match(&seen.line))
         {
             rule.times = rule.times.map(|times| times - 1);
             return Action::Script(rule.send.clone());
         }
-        Stall::of(&self.faults, seen).map_or_else(|| Action::Respond(self.execute(seen)), Action::Stall)
+        Stall::of(&self.faults, seen)
+            .map_or_else(|| Action::Respond(self.execute(seen)), Action::Stall)
     }
 
     /// Executes an RPC request and returns the HTTP response that Kubo would send.
@@ -86,7 +93,9 @@ impl State {
         let arg = raw_arg.trim_start_matches("/ipfs/").to_owned();
         let not_found =
             || b"HTTP/1.1 404 Not Found\r\nContent-Length: 19\r\n\r\n404 page not found\n".to_vec();
-        let Some(command) = path.strip_prefix("/api/v0/") else { return not_found() };
+        let Some(command) = path.strip_prefix("/api/v0/") else {
+            return not_found();
+        };
         if seen.line.starts_with("OPTIONS ") {
             return b"HTTP/1.1 204 No Content\r\n\r\n".to_vec();
         }
@@ -179,11 +188,17 @@ impl State {
 
     fn collect_garbage(&mut self) -> Vec<u8> {
         let pins = &self.pins;
-        let removed: Vec<String> =
-            self.blocks.keys().filter(|cid| !pins.contains_key(*cid)).cloned().collect();
+        let removed: Vec<String> = self
+            .blocks
+            .keys()
+            .filter(|cid| !pins.contains_key(*cid))
+            .cloned()
+            .collect();
         self.blocks.retain(|cid, _| pins.contains_key(cid));
-        let lines: Vec<String> =
-            removed.iter().map(|cid| format!("{{\"Key\":{{\"/\":\"{cid}\"}}}}\n")).collect();
+        let lines: Vec<String> = removed
+            .iter()
+            .map(|cid| format!("{{\"Key\":{{\"/\":\"{cid}\"}}}}\n"))
+            .collect();
         chunked_response("200 OK", true, &lines)
     }
 
@@ -193,44 +208,77 @@ impl State {
         let mut rest = find(body, b"gversion\x01").map_or(body, |end| &body[..end]);
         while let Some(at) = find(rest, b"\xd8\x2a\x58") {
             let length = rest.get(at + 3).copied().map_or(0, usize::from);
-            let cid = rest.get(at + 5..at + 4 + length).and_then(|bytes| Cid::try_from(bytes).ok());
-            let Some(cid) = cid else { return error_response("invalid CAR header") };
+            let cid = rest
+                .get(at + 5..at + 4 + length)
+                .and_then(|bytes| Cid::try_from(bytes).ok());
+            let Some(cid) = cid else {
+                return error_response("invalid CAR header");
+            };
             self.pins.insert(cid.to_string(), "recursive");
-            lines.push(format!("{{\"Root\":{{\"Cid\":{{\"/\":\"{cid}\"}},\"PinErrorMsg\":\"\"}}}}\n"));
+            lines.push(format!(
+                "{{\"Root\":{{\"Cid\":{{\"/\":\"{cid}\"}},\"PinErrorMsg\":\"\"}}}}\n"
+            ));
             rest = &rest[at + 4 + length..];
         }
         chunked_response("200 OK", true, &lines)
     }
 
     fn pin_ls(&self, query: &str) -> Vec<u8> {
-        let is_set = |name: &str| query_values(query, name).first().is_some_and(|value| value == "true");
-        let kind = query_values(query, "type").into_iter().next().unwrap_or_else(|| "all".into());
+        let is_set = |name: &str| {
+            query_values(query, name)
+                .first()
+                .is_some_and(|value| value == "true")
+        };
+        let kind = query_values(query, "type")
+            .into_iter()
+            .next()
+            .unwrap_or_else(|| "all".into());
         if !["all", "direct", "indirect", "recursive"].contains(&kind.as_str()) {
             let known = "must be one of {direct, indirect, recursive, all}";
             return error_response(&format!("invalid type '{kind}', {known}"));
         }
         let is_selected = |pin_type: &str| kind == "all" || kind == pin_type;
         let args = query_values(query, "arg");
-        let cids: Vec<_> =
-            args.iter().map(|arg| arg.trim_start_matches("/ipfs/")).filter(|cid| !cid.is_empty()).collect();
+        let cids: Vec<_> = args
+            .iter()
+            .map(|arg| arg.trim_start_matches("/ipfs/"))
+            .filter(|cid| !cid.is_empty())
+            .collect();
         let selected: Vec<_> = if cids.is_empty() {
-            self.pins.iter().filter(|(_, pin_type)| is_selected(pin_type)).collect()
+            self.pins
+                .iter()
+                .filter(|(_, pin_type)| is_selected(pin_type))
+                .collect()
         } else {
             // Indirect and unknown pin types match every filter, so that tests can check how clients treat them.
-            let is_shown =
-                |pin_type: &str| is_selected(pin_type) || !["recursive", "direct"].contains(&pin_type);
+            let is_shown = |pin_type: &str| {
+                is_selected(pin_type) || !["recursive", "direct"].contains(&pin_type)
+            };
             cids.iter()
-                .map_while(|cid| self.pins.get_key_value(*cid).filter(|(_, kind)| is_shown(kind)))
+                .map_while(|cid| {
+                    self.pins
+                        .get_key_value(*cid)
+                        .filter(|(_, kind)| is_shown(kind))
+                })
                 .collect()
         };
         // Kubo stops at the first CID that is not pinned. If it has already sent output, it reports the error in a
         // trailer.
-        let error = cids.get(selected.len()).map(|cid| format!("path '{cid}' is not pinned"));
-        if let Some(message) = error.as_ref().filter(|_| selected.is_empty() || !is_set("stream")) {
+        let error = cids
+            .get(selected.len())
+            .map(|cid| format!("path '{cid}' is not pinned"));
+        if let Some(message) = error
+            .as_ref()
+            .filter(|_| selected.is_empty() || !is_set("stream"))
+        {
             return error_response(message);
         }
         if is_set("stream") {
-            let statuses = self.faults.cluster_statuses.as_ref().filter(|_| is_set("cluster-status"));
+            let statuses = self
+                .faults
+                .cluster_statuses
+                .as_ref()
+                .filter(|_| is_set("cluster-status"));
             let line = |(cid, pin_type): &(&String, &&str)| match statuses {
                 Some(statuses) => {
                     let (status, error) = statuses.get(*cid).unwrap_or(&("pinned", ""));
@@ -240,8 +288,12 @@ impl State {
                 None => format!("{{\"Cid\":\"{cid}\",\"Type\":\"{pin_type}\"}}\n"),
             };
             let lines: Vec<_> = selected.iter().map(line).collect();
-            return Rule::stream("", &lines.iter().map(String::as_str).collect::<Vec<_>>(), error.as_deref())
-                .bytes();
+            return Rule::stream(
+                "",
+                &lines.iter().map(String::as_str).collect::<Vec<_>>(),
+                error.as_deref(),
+            )
+            .bytes();
         }
         let key = |(cid, pin_type): &(&String, &&str)| {
             format!("\"{cid}\":{{\"Type\":\"{pin_type}\",\"Name\":\"\"}}")
@@ -262,8 +314,12 @@ impl State {
 
     fn pin_update(&mut self, query: &str) -> Vec<u8> {
         let mut args = query_values(query, "arg").into_iter();
-        let Some(from) = args.next() else { return bad_request("argument \"from-path\" is required\n") };
-        let Some(to) = args.next() else { return bad_request("argument \"to-path\" is required\n") };
+        let Some(from) = args.next() else {
+            return bad_request("argument \"from-path\" is required\n");
+        };
+        let Some(to) = args.next() else {
+            return bad_request("argument \"to-path\" is required\n");
+        };
         if self.pins.get(&from) != Some(&"recursive") {
             return error_response("'from' cid was not recursively pinned already");
         }
@@ -288,9 +344,14 @@ impl State {
         };
         let mut lines = Vec::new();
         for (name, content) in multipart_files(body) {
-            let Ok(cid) = parse_cid(&name) else { return error_response(&format!("invalid cid: {name}")) };
+            let Ok(cid) = parse_cid(&name) else {
+                return error_response(&format!("invalid cid: {name}"));
+            };
             let key = Cid::new_v1(code, *cid.hash());
-            lines.push(format!("{{\"Key\":\"{key}\",\"Size\":{}}}\n", content.len()));
+            lines.push(format!(
+                "{{\"Key\":\"{key}\",\"Size\":{}}}\n",
+                content.len()
+            ));
             self.blocks.insert(name, content);
         }
         if lines.is_empty() {
@@ -305,22 +366,35 @@ pub(super) fn query_values(query: &str, name: &str) -> Vec<String> {
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let found = pairs.filter(|(key, _)| *key == name);
     found
-        .map(|(_, value)| percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned())
+        .map(|(_, value)| {
+            percent_decode_str(&value.replace('+', " "))
+                .decode_utf8_lossy()
+                .into_owned()
+        })
         .collect()
 }
 
 /// Returns the file name and content of each part of a multipart body.
 fn multipart_files(body: &[u8]) -> Vec<(String, Vec<u8>)> {
-    let Some(end) = find(body, b"\r\n") else { return Vec::new() };
+    let Some(end) = find(body, b"\r\n") else {
+        return Vec::new();
+    };
     let delimiter = [b"\r\n", &body[..end]].concat();
     let mut rest = &body[end..];
     let mut files = Vec::new();
     while let Some(head_end) = find(rest, b"\r\n\r\n") {
         let head = String::from_utf8_lossy(&rest[..head_end]).into_owned();
         let content = &rest[head_end + 4..];
-        let Some(end) = find(content, &delimiter) else { break };
-        let name = head.split_once("filename=\"").and_then(|(_, rest)| rest.split_once('"'));
-        files.push((name.map_or("", |(name, _)| name).to_owned(), content[..end].to_vec()));
+        let Some(end) = find(content, &delimiter) else {
+            break;
+        };
+        let name = head
+            .split_once("filename=\"")
+            .and_then(|(_, rest)| rest.split_once('"'));
+        files.push((
+            name.map_or("", |(name, _)| name).to_owned(),
+            content[..end].to_vec(),
+        ));
         rest = &content[end + delimiter.len()..];
     }
     files

@@ -9,12 +9,28 @@ use super::output::{Failure, Output};
 use super::request::Request;
 use crate::answer::{Cell, Rows};
 
-const COLUMNS: [&str; 11] =
-    ["peer", "cid", "name", "blocks", "per second", "since", "new", "retries", "unpins", "failed", "error"];
+const COLUMNS: [&str; 11] = [
+    "peer",
+    "cid",
+    "name",
+    "blocks",
+    "per second",
+    "since",
+    "new",
+    "retries",
+    "unpins",
+    "failed",
+    "error",
+];
 
 /// Runs the `activity` command.
-pub(super) async fn activity(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    output.stream(request.client.activity(&request.arg(0))).await
+pub(super) async fn activity(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    output
+        .stream(request.client.activity(&request.arg(0)))
+        .await
 }
 
 fn name(activity: &Activity) -> String {
@@ -33,7 +49,12 @@ impl Text for Activity {
             put_line!(out, "{name} | ERROR: {}", self.error);
             return;
         }
-        let Waiting { new, retries, unpins, failed } = self.waiting;
+        let Waiting {
+            new,
+            retries,
+            unpins,
+            failed,
+        } = self.waiting;
         put!(
             out,
             "{name} | Fetching: {} | Waiting: {new} new, {retries} retries, {unpins} unpins | Failed: {failed}",
@@ -58,7 +79,12 @@ impl Text for Activity {
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        let Waiting { new, retries, unpins, failed } = self.waiting;
+        let Waiting {
+            new,
+            retries,
+            unpins,
+            failed,
+        } = self.waiting;
         let mut rows = Rows::one(
             &COLUMNS,
             vec![

@@ -70,16 +70,30 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         let cause = "only a single CAR file can be added and wrap-with-directory is not supported";
         return Err(Failure::new("", cause));
     }
-    let options = FileOptions { recursive: params.recursive, hidden: params.hidden, no_copy: params.no_copy };
-    let name = Some(flags.string("stdin-name")).filter(|name| !name.is_empty()).map(Into::into);
-    let stdin = Stdin { name, reader: Box::new(BufReader::new(tokio::io::stdin())) };
+    let options = FileOptions {
+        recursive: params.recursive,
+        hidden: params.hidden,
+        no_copy: params.no_copy,
+    };
+    let name = Some(flags.string("stdin-name"))
+        .filter(|name| !name.is_empty())
+        .map(Into::into);
+    let stdin = Stdin {
+        name,
+        reader: Box::new(BufReader::new(tokio::io::stdin())),
+    };
     let files = Files::new(request.args, options, stdin).await;
     let mut files = files.map_err(|error| Failure::new("", error))?;
     let is_car = flags.string("format") == "car";
     let joins_cars = is_car && request.args.len() > 1;
     if !joins_cars {
-        files.check_names().map_err(|error| Failure::new("", error))?;
-        for warning in files.link_warnings().map_err(|error| Failure::new("", error))? {
+        files
+            .check_names()
+            .map_err(|error| Failure::new("", error))?;
+        for warning in files
+            .link_warnings()
+            .map_err(|error| Failure::new("", error))?
+        {
             output.note(&warning);
         }
     }
@@ -104,7 +118,9 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let mut result = Ok(());
     let tally = std::sync::Arc::clone(&files.tally);
     let (upload, car_names) = match joins_cars {
-        true => car_files::join(request.args, bar.clone()).await.map_err(|error| Failure::new("", error))?,
+        true => car_files::join(request.args, bar.clone())
+            .await
+            .map_err(|error| Failure::new("", error))?,
         false => (Box::new(files) as Box<dyn Upload>, HashMap::new()),
     };
     let mut outputs = request.client.add(&query, upload);
@@ -115,13 +131,19 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
                 if let Some(name) = item.cid.and_then(|cid| car_names.get(&cid)) {
                     item.name.clone_from(name);
                 }
-                let is_shard_metadata = params.shard && is_shard_metadata(&item, &params.options.name);
+                let is_shard_metadata =
+                    params.shard && is_shard_metadata(&item, &params.options.name);
                 match item.cid {
-                    Some(cid) if is_shard_metadata || (is_car && !params.shard) => awaited.push(cid),
+                    Some(cid) if is_shard_metadata || (is_car && !params.shard) => {
+                        awaited.push(cid)
+                    }
                     Some(cid) if !params.shard => awaited = vec![cid],
                     _ => {}
                 }
-                let added = Added { output: item, quiet };
+                let added = Added {
+                    output: item,
+                    quiet,
+                };
                 if is_last_only {
                     // Only the root of the added content is to be printed, so ignore shards, which the peer may still
                     // report after the root.
@@ -146,7 +168,10 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         let wanted = params.options.user_allocations.as_deref();
         super::peer_names::warn_unallocated(wanted, &root.output.allocations, output);
     }
-    if let Some(root) = buffered.last().filter(|_| !params.options.expire_at.is_zero()) {
+    if let Some(root) = buffered
+        .last()
+        .filter(|_| !params.options.expire_at.is_zero())
+    {
         warn_shared_expiry(request, &root.output, output).await;
     }
     let (expire_at, factors) = (params.options.expire_at, params.options.factors());
@@ -166,15 +191,25 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         let wait_for = |cid| async move {
             let stored = client.allocation(cid).await;
             let limit = stored.map_or(requested, |pin| pin.options.replication_factor_min);
-            Wait { cid, target: TrackerStatus::PINNED, limit, every: POLL_INTERVAL, timeout }
+            Wait {
+                cid,
+                target: TrackerStatus::PINNED,
+                limit,
+                every: POLL_INTERVAL,
+                timeout,
+            }
         };
         if let [cid] = awaited[..] {
             return wait(request, output, wait_for(cid).await).await.map(|_| ());
         }
-        let waits =
-            stream::iter(awaited).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_WAITS, |cid| async move {
-                super::wait::wait_quietly(client, wait_for(cid).await).await.map(|_| ())
-            });
+        let waits = stream::iter(awaited).map(Ok).try_for_each_concurrent(
+            MAX_CONCURRENT_WAITS,
+            |cid| async move {
+                super::wait::wait_quietly(client, wait_for(cid).await)
+                    .await
+                    .map(|_| ())
+            },
+        );
         waits.await?;
     }
     Ok(())
@@ -184,8 +219,13 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 async fn warn_shared_expiry(request: &Request<'_>, root: &AddedOutput, output: &mut Output<'_>) {
     let Some(cid) = root.cid else { return };
     // The upload has succeeded, and a peer that knows no file names cannot tell.
-    let Ok(found) = request.client.file(cid).await else { return };
-    let other = found.file.names().find(|name| *name != root.name && *name != found.pin.options.name);
+    let Ok(found) = request.client.file(cid).await else {
+        return;
+    };
+    let other = found
+        .file
+        .names()
+        .find(|name| *name != root.name && *name != found.pin.options.name);
     if let Some(other) = other.filter(|_| !found.pin.options.expire_at.is_zero()) {
         output.note(&format!(
             "{other:?} has the same content, so it shares the pin and expires too. To keep it, run \
@@ -196,7 +236,10 @@ async fn warn_shared_expiry(request: &Request<'_>, root: &AddedOutput, output: &
 
 /// Returns whether an item in the `add` response describes a shard or a cluster DAG (the node that links all shards).
 pub(super) fn is_shard_metadata(output: &AddedOutput, name: &str) -> bool {
-    let is_numbered = output.name.strip_prefix("shard-").is_some_and(|n| n.parse::<u64>().is_ok());
+    let is_numbered = output
+        .name
+        .strip_prefix("shard-")
+        .is_some_and(|n| n.parse::<u64>().is_ok());
     output.cid.is_some_and(|cid| cid.codec() == DAG_CBOR)
         && (is_numbered || output.name.strip_suffix("-clusterDAG") == Some(name))
 }
@@ -209,7 +252,11 @@ pub(super) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Fa
     let defaults = AddParams::default();
     let no_copy = flags.bool("nocopy");
     let shard_size = flags.size("shard-size");
-    let cid_version = if flags.string("hash") == DEFAULT_HASH { flags.int("cid-version") } else { 1 };
+    let cid_version = if flags.string("hash") == DEFAULT_HASH {
+        flags.int("cid-version")
+    } else {
+        1
+    };
     let params = AddParams {
         options: PinOptions {
             replication_factor_min: flags.int("replication-min"),
@@ -247,8 +294,11 @@ pub(super) fn progress_bar(total: Option<u64>) -> ProgressBar {
         Some(_) => "{bar:30} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left",
         None => "{spinner} {bytes} sent, {bytes_per_sec}",
     };
-    let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner());
-    let bar = total.map_or_else(ProgressBar::no_length, ProgressBar::new).with_style(style);
+    let style =
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner());
+    let bar = total
+        .map_or_else(ProgressBar::no_length, ProgressBar::new)
+        .with_style(style);
     bar.enable_steady_tick(REDRAW_INTERVAL);
     bar
 }

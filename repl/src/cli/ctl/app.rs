@@ -62,7 +62,12 @@ pub fn app() -> App {
             group(
                 "peers",
                 "List and manage IPFS Cluster peers",
-                [peers(), moves::peers_subcommands(), super::maintenance::commands()].concat(),
+                [
+                    peers(),
+                    moves::peers_subcommands(),
+                    super::maintenance::commands(),
+                ]
+                .concat(),
             ),
             add(),
             group(
@@ -97,8 +102,18 @@ With --local, only the contacted peer retries.
                 vec![],
             ),
             group("health", "Cluster monitoring information", health()),
-            group("ipfs", "Manage IPFS daemon", vec![gc(), super::mfs::restore_command()]),
-            hidden(command("commands", " ", "List the commands that the Go implementation has", "", vec![])),
+            group(
+                "ipfs",
+                "Manage IPFS daemon",
+                vec![gc(), super::mfs::restore_command()],
+            ),
+            hidden(command(
+                "commands",
+                " ",
+                "List the commands that the Go implementation has",
+                "",
+                vec![],
+            )),
             command(
                 "why",
                 "CID",
@@ -192,7 +207,13 @@ Each event has an ID. Use --after to resume where an earlier run ended.
             group(
                 "member",
                 "Deprecated: use peers",
-                vec![command("ls", " ", "Deprecated: use peers ls", "\nThe same as \"peers ls\".\n", vec![])],
+                vec![command(
+                    "ls",
+                    " ",
+                    "Deprecated: use peers ls",
+                    "\nThe same as \"peers ls\".\n",
+                    vec![],
+                )],
             ),
         ],
         needs_command: false,
@@ -205,7 +226,11 @@ Each event has an ID. Use --after to resume where an earlier run ended.
 pub(crate) fn script_flags() -> Vec<Flag> {
     vec![
         Flag::string("c", "run these `COMMANDS` and exit", ""),
-        Flag::string("file, f", "run the commands of a `FILE` and exit; further arguments are $1, $2, …", ""),
+        Flag::string(
+            "file, f",
+            "run the commands of a `FILE` and exit; further arguments are $1, $2, …",
+            "",
+        ),
         Flag::bool("keep-going, k", "continue after a command fails"),
         Flag::bool("yes, y", "answer yes to all confirmation prompts"),
     ]
@@ -233,8 +258,16 @@ fn globals() -> Vec<Flag> {
             "no-check-certificate",
             "do not verify server TLS certificate. only valid with --https flag, credentials or an https:// host",
         ),
-        Flag::string("encoding, enc", "output format encoding [text, json]", "text"),
-        Flag::int("timeout, t", "number of seconds to wait before timing out a request", 0),
+        Flag::string(
+            "encoding, enc",
+            "output format encoding [text, json]",
+            "text",
+        ),
+        Flag::int(
+            "timeout, t",
+            "number of seconds to wait before timing out a request",
+            0,
+        ),
         Flag::bool("debug, d", "set debug log level"),
         Flag::string(
             "basic-auth",
@@ -243,15 +276,22 @@ requires authorization. implies --https, which you can disable with --force-http
             "",
         )
         .env("CLUSTER_CREDENTIALS"),
-        Flag::bool("force-http, f", "force HTTP. only valid when using BasicAuth or a token"),
+        Flag::bool(
+            "force-http, f",
+            "force HTTP. only valid when using BasicAuth or a token",
+        ),
         Flag::string(
             "token",
             "bearer token, from \"token create\" or POST /token. implies --https like --basic-auth",
             "",
         )
         .env("CLUSTER_TOKEN"),
-        Flag::string("token-file", "file that holds the token, to keep it out of the process list", "")
-            .env("CLUSTER_TOKEN_FILE"),
+        Flag::string(
+            "token-file",
+            "file that holds the token, to keep it out of the process list",
+            "",
+        )
+        .env("CLUSTER_TOKEN_FILE"),
     ]
 }
 
@@ -305,7 +345,10 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
             Flag::bool("recursive, r", "Add directory paths recursively"),
             Flag::bool("quiet, q", "Write only hashes to output (one per line)"),
             Flag::bool("quieter, Q", "Write only final hash to output"),
-            Flag::bool("no-stream", "Buffer output locally. Produces a valid JSON array with --enc=json."),
+            Flag::bool(
+                "no-stream",
+                "Buffer output locally. Produces a valid JSON array with --enc=json.",
+            ),
             Flag::bool("local", "Add to local peer but pin normally"),
             Flag::string("name, n", "Sets a name for this pin", ""),
             Flag::int(
@@ -318,25 +361,69 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
                 "Sets the maximum replication factor for pinning this file",
                 0,
             ),
-            Flag::string("expire-in", "Duration after which the pin should be unpinned automatically", ""),
+            Flag::string(
+                "expire-in",
+                "Duration after which the pin should be unpinned automatically",
+                "",
+            ),
             Flag::list("metadata", METADATA),
             Flag::string("allocations, allocs", ALLOCATIONS, ""),
             Flag::bool("no-pin", "Do not pin after adding"),
             Flag::bool("wait", WAIT),
             Flag::duration("wait-timeout, wt", WAIT_TIMEOUT, Duration::ZERO),
             Flag::bool("wrap-with-directory, w", "Wrap a with a directory object"),
-            Flag::string("format", "'unixfs' (add as unixfs DAG), 'car' (import CAR file)", "unixfs"),
-            Flag::string("layout", "Dag layout to use for dag generation: balanced or trickle", ""),
-            Flag::bool("hidden, H", "Include files that are hidden.  Only takes effect on recursive add"),
-            Flag::string("chunker, s", "'size-<size>' or 'rabin-<min>-<avg>-<max>'", "size-262144"),
+            Flag::string(
+                "format",
+                "'unixfs' (add as unixfs DAG), 'car' (import CAR file)",
+                "unixfs",
+            ),
+            Flag::string(
+                "layout",
+                "Dag layout to use for dag generation: balanced or trickle",
+                "",
+            ),
+            Flag::bool(
+                "hidden, H",
+                "Include files that are hidden.  Only takes effect on recursive add",
+            ),
+            Flag::string(
+                "chunker, s",
+                "'size-<size>' or 'rabin-<min>-<avg>-<max>'",
+                "size-262144",
+            ),
             Flag::bool("raw-leaves", "Use raw blocks for leaves (experimental)"),
-            Flag::int("cid-version", "CID version. Non default implies raw-leaves", 0),
-            Flag::string("hash", "Hash function to use. Implies cid-version=1", "sha2-256"),
-            Flag::bool("nocopy", "Add the URL using filestore. Implies raw-leaves. (experimental)"),
-            Flag::bool("progress, p", "Show on standard error how much has been sent"),
-            Flag::string("stdin-name", "File name for the content of standard input (path -)", ""),
-            Flag::bool("shard", "Spread the content over shards, each allocated on its own (experimental)"),
-            Flag::size("shard-size", "Maximum size of a shard, such as 100MiB", DEFAULT_SHARD_SIZE),
+            Flag::int(
+                "cid-version",
+                "CID version. Non default implies raw-leaves",
+                0,
+            ),
+            Flag::string(
+                "hash",
+                "Hash function to use. Implies cid-version=1",
+                "sha2-256",
+            ),
+            Flag::bool(
+                "nocopy",
+                "Add the URL using filestore. Implies raw-leaves. (experimental)",
+            ),
+            Flag::bool(
+                "progress, p",
+                "Show on standard error how much has been sent",
+            ),
+            Flag::string(
+                "stdin-name",
+                "File name for the content of standard input (path -)",
+                "",
+            ),
+            Flag::bool(
+                "shard",
+                "Spread the content over shards, each allocated on its own (experimental)",
+            ),
+            Flag::size(
+                "shard-size",
+                "Maximum size of a shard, such as 100MiB",
+                DEFAULT_SHARD_SIZE,
+            ),
         ],
     )
 }
@@ -352,16 +439,39 @@ fn wait_flags(wait: &'static str, no_status: &'static str) -> [Flag; 4] {
 
 fn pin() -> Vec<Command> {
     let mut add = vec![
-        Flag::int("replication, r", "Sets a custom replication factor (overrides -rmax and -rmin)", 0),
-        Flag::int("replication-min, rmin", "Sets the minimum replication factor for this pin", 0),
-        Flag::int("replication-max, rmax", "Sets the maximum replication factor for this pin", 0),
+        Flag::int(
+            "replication, r",
+            "Sets a custom replication factor (overrides -rmax and -rmin)",
+            0,
+        ),
+        Flag::int(
+            "replication-min, rmin",
+            "Sets the minimum replication factor for this pin",
+            0,
+        ),
+        Flag::int(
+            "replication-max, rmax",
+            "Sets the maximum replication factor for this pin",
+            0,
+        ),
         Flag::string("allocations, allocs", ALLOCATIONS, ""),
         Flag::string("name, n", "Sets a name for this pin", ""),
-        Flag::string("mode", "Select a way to pin: recursive or direct", "recursive"),
-        Flag::string("expire-in", "Duration after which pin should be unpinned automatically", ""),
+        Flag::string(
+            "mode",
+            "Select a way to pin: recursive or direct",
+            "recursive",
+        ),
+        Flag::string(
+            "expire-in",
+            "Duration after which pin should be unpinned automatically",
+            "",
+        ),
         Flag::list("metadata", METADATA),
     ];
-    add.extend(wait_flags(WAIT, "Prevents fetching pin status after pinning (faster, quieter)"));
+    add.extend(wait_flags(
+        WAIT,
+        "Prevents fetching pin status after pinning (faster, quieter)",
+    ));
     let mut update = vec![
         Flag::string("name, n", "Sets a name for this updated pin", ""),
         Flag::string(
@@ -370,7 +480,10 @@ fn pin() -> Vec<Command> {
             "",
         ),
     ];
-    update.extend(wait_flags(WAIT, "Prevents fetching pin status after updating (faster, quieter)"));
+    update.extend(wait_flags(
+        WAIT,
+        "Prevents fetching pin status after updating (faster, quieter)",
+    ));
     vec![
         command(
             "add",
@@ -397,7 +510,11 @@ The pin is removed even if a token, an upper cluster or an MFS needs it; \"why\"
 shows who does. \"pin restore\" restores the pin, but not content that garbage
 collection has deleted in the meantime.
 ",
-            wait_flags(WAIT_RM, "Prevents fetching pin status after unpinning (faster, quieter)").into(),
+            wait_flags(
+                WAIT_RM,
+                "Prevents fetching pin status after unpinning (faster, quieter)",
+            )
+            .into(),
         ),
         command(
             "update",
@@ -427,7 +544,11 @@ Types for --filter, without effect on a single CID:
   - shard-pin (their shards)
 ",
             [
-                vec![Flag::string("filter", "Comma separated list of pin types. See help above.", "all")],
+                vec![Flag::string(
+                    "filter",
+                    "Comma separated list of pin types. See help above.",
+                    "all",
+                )],
                 query::flags(),
                 super::file_info::flags(),
             ]
@@ -443,13 +564,28 @@ pin. If the replication factor is lowered, some peers release their replicas.
 ",
             vec![
                 Flag::string("name, n", "New name; \"\" removes the name", ""),
-                Flag::string("file-name", "New file name; \"\" removes the file names", ""),
-                Flag::int("replication, r", "New replication factor (overrides -rmax and -rmin)", 0),
+                Flag::string(
+                    "file-name",
+                    "New file name; \"\" removes the file names",
+                    "",
+                ),
+                Flag::int(
+                    "replication, r",
+                    "New replication factor (overrides -rmax and -rmin)",
+                    0,
+                ),
                 Flag::int("replication-min, rmin", "New minimum replication factor", 0),
                 Flag::int("replication-max, rmax", "New maximum replication factor", 0),
-                Flag::string("expire-in", "Duration after which the pin expires, or \"never\"", ""),
+                Flag::string(
+                    "expire-in",
+                    "Duration after which the pin expires, or \"never\"",
+                    "",
+                ),
                 Flag::list("metadata", METADATA),
-                Flag::list("remove-metadata", "Metadata key to remove. Can be specified multiple times"),
+                Flag::list(
+                    "remove-metadata",
+                    "Metadata key to remove. Can be specified multiple times",
+                ),
             ],
         ),
     ]
@@ -481,8 +617,14 @@ With --filter, items are shown that have one of these statuses on some peer:
   - unpinned
   - unpinning
 ",
-        [vec![local(), Flag::string("filter", "comma-separated list of filters", "")], query::flags()]
-            .concat(),
+        [
+            vec![
+                local(),
+                Flag::string("filter", "comma-separated list of filters", ""),
+            ],
+            query::flags(),
+        ]
+        .concat(),
     )
 }
 
@@ -494,7 +636,11 @@ fn health() -> Vec<Command> {
             "create a graph displaying connectivity of cluster peers",
             "\nWrites the connections among peers and IPFS daemons in the DOT language.\n",
             vec![
-                Flag::string("file, f", "sets an output dot-file for the connectivity graph", ""),
+                Flag::string(
+                    "file, f",
+                    "sets an output dot-file for the connectivity graph",
+                    "",
+                ),
                 Flag::bool(
                     "all-ipfs-peers",
                     "causes the graph to mark nodes for ipfs peers not directly in the cluster",
@@ -537,7 +683,11 @@ ping can make the cluster allocate that peer's pins to other peers.
 Adds up the storage limits of the trusted peers that are online and not drained.
 Usable capacity is the content that fits if each replica is on another peer.
 ",
-            vec![Flag::int("replication, r", "number of replicas; by default that of a new pin", 0)],
+            vec![Flag::int(
+                "replication, r",
+                "number of replicas; by default that of a new pin",
+                0,
+            )],
         ),
         command(
             "summary",

@@ -45,8 +45,8 @@ const SWITCH: Argument = Argument::Word(&["on", "off"]);
 /// Returns the kinds of a command's arguments. The last kind also applies to all further arguments.
 pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
     use Argument::{
-        Cid, Command, Condition, Connection, Content, Local, Locals, Peer, PeerName, Pin, Published, Removed,
-        Text, Token, Unpinned, Word,
+        Cid, Command, Condition, Connection, Content, Local, Locals, Peer, PeerName, Pin,
+        Published, Removed, Text, Token, Unpinned, Word,
     };
     match path {
         ["status" | "recover" | "sync" | "why" | "repin"]
@@ -63,7 +63,10 @@ pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
         ["names", _] => &[Published, Text],
         ["token", "revoke"] => &[Token],
         ["peers", "maintenance"] => &[SWITCH, Peer],
-        ["peers", "rm" | "drain" | "undrain" | "replace" | "safe-to-stop"]
+        [
+            "peers",
+            "rm" | "drain" | "undrain" | "replace" | "safe-to-stop",
+        ]
         | ["activity"]
         | ["ipfs", "restore-mfs"] => &[Peer],
         ["diff"] => &[PeerName],

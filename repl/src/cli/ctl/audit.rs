@@ -37,12 +37,23 @@ impl Totals {
 
     /// Formats the summary line. It includes the total number of pins only if all pins were listed.
     fn line(&self, lists_all: bool) -> String {
-        let all = if lists_all { format!(" of {}", self.n_pins) } else { String::new() };
+        let all = if lists_all {
+            format!(" of {}", self.n_pins)
+        } else {
+            String::new()
+        };
         let zones = match self.n_shared_zone {
             0 => String::new(),
-            n => format!(" | Pins with replicas in one failure domain: {n} (rebalance spreads them)"),
+            n => {
+                format!(" | Pins with replicas in one failure domain: {n} (rebalance spreads them)")
+            }
         };
-        let Self { n_unhealthy, missing, surplus, .. } = self;
+        let Self {
+            n_unhealthy,
+            missing,
+            surplus,
+            ..
+        } = self;
         format!(
             "Pins with missing or surplus copies: {n_unhealthy}{all} | Missing: {missing} | Surplus: {surplus}{zones}"
         )
@@ -64,7 +75,8 @@ pub(super) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
         0 => Ok(()),
         n => {
             let replicas = if n == 1 { "replica is" } else { "replicas are" };
-            let failure = exit::Failure::new("auditing the pins", format!("{n} {replicas} missing"));
+            let failure =
+                exit::Failure::new("auditing the pins", format!("{n} {replicas} missing"));
             Err(Failure::Line(failure.with_code(COPIES_ARE_MISSING)))
         }
     }
@@ -72,13 +84,20 @@ pub(super) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
 
 /// Formats the replication factor, for example `2` or `2 to 3`.
 fn replication_factor(row: &AuditRow) -> String {
-    if row.min == row.max { row.min.to_string() } else { format!("{} to {}", row.min, row.max) }
+    if row.min == row.max {
+        row.min.to_string()
+    } else {
+        format!("{} to {}", row.min, row.max)
+    }
 }
 
 /// Formats the peers of an audit row, each with the problem found on that peer.
 fn peers(row: &AuditRow) -> String {
     let name_of = |id: &PeerId| {
-        let named = row.peers.iter().find(|peer| peer.peer == *id && !peer.peername.is_empty());
+        let named = row
+            .peers
+            .iter()
+            .find(|peer| peer.peer == *id && !peer.peername.is_empty());
         named.map_or_else(|| id.to_string(), |peer| peer.peername.clone())
     };
     let peer = |peer: &AuditPeer| {
@@ -94,19 +113,32 @@ fn peers(row: &AuditRow) -> String {
 
 impl Text for AuditRow {
     fn text(&self, _: Time, out: &mut Lines) {
-        let Self { cid, name, held, missing, surplus, .. } = self;
+        let Self {
+            cid,
+            name,
+            held,
+            missing,
+            surplus,
+            ..
+        } = self;
         put_line!(
             out,
             "{cid} | {name} | Wanted: {} | Held: {held} | Missing: {missing} | Surplus: {surplus} | Peers: [{}]{}",
             replication_factor(self),
             peers(self),
-            if self.shared_zone { format!(" | {SHARED_ZONE}") } else { String::new() }
+            if self.shared_zone {
+                format!(" | {SHARED_ZONE}")
+            } else {
+                String::new()
+            }
         );
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
         Some(Rows::one(
-            &["cid", "name", "wanted", "held", "missing", "surplus", "peers"],
+            &[
+                "cid", "name", "wanted", "held", "missing", "surplus", "peers",
+            ],
             vec![
                 Cell::Cid(self.cid),
                 Cell::text(&self.name),

@@ -40,7 +40,10 @@ a majority of the peers, the backup is saved with a warning on standard error.
 
 Restore it with \"ipfs-cluster-service state import <file>\".
 ",
-        vec![Flag::bool("allow-empty", "replace the file even if the pinset is empty")],
+        vec![Flag::bool(
+            "allow-empty",
+            "replace the file even if the pinset is empty",
+        )],
     )
 }
 
@@ -50,8 +53,12 @@ pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         [path] if !path.is_empty() && path != "-" => Path::new(path),
         _ => return Err(Failure::new("", "backup takes the name of one file")),
     };
-    let unwritable =
-        |cause| Failure::new(ERROR_CONTEXT, format!("writing {}: {}", path.display(), error_text(&cause)));
+    let unwritable = |cause| {
+        Failure::new(
+            ERROR_CONTEXT,
+            format!("writing {}: {}", path.display(), error_text(&cause)),
+        )
+    };
     let mut file = AtomicFile::create_private(path).map_err(unwritable)?;
     let (mut lines, mut verifier) = (request.client.backup(), Verifier::default());
     while let Some(line) = lines.next().await {
@@ -59,10 +66,16 @@ pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
             404 => Failure::new(ERROR_CONTEXT, UNSUPPORTED),
             _ => error.into(),
         })?;
-        verifier.check(line.as_bytes()).map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?;
-        file.write_all(line.as_bytes()).and_then(|()| file.write_all(b"\n")).map_err(unwritable)?;
+        verifier
+            .check(line.as_bytes())
+            .map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?;
+        file.write_all(line.as_bytes())
+            .and_then(|()| file.write_all(b"\n"))
+            .map_err(unwritable)?;
     }
-    let summary = verifier.finish().map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?;
+    let summary = verifier
+        .finish()
+        .map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?;
     if summary.n_pins == 0 && !request.flags.bool("allow-empty") && may_hold_pins(path) {
         let cause = format!(
             "the pinset is empty, so {} was not replaced; choose another file, or use --allow-empty",
@@ -72,9 +85,16 @@ pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
     }
     file.commit().map_err(unwritable)?;
     if !summary.warning.is_empty() {
-        output.note(&format!("Warning: {}", cluster_compat::text::one_line(&summary.warning)));
+        output.note(&format!(
+            "Warning: {}",
+            cluster_compat::text::one_line(&summary.warning)
+        ));
     }
     output.note(NO_CONTENT);
     let pins = if summary.n_pins == 1 { "pin" } else { "pins" };
-    output.print_summary(&format!("Saved {} {pins} to {}", summary.n_pins, path.display()))
+    output.print_summary(&format!(
+        "Saved {} {pins} to {}",
+        summary.n_pins,
+        path.display()
+    ))
 }

@@ -34,14 +34,21 @@ impl CarUpload {
             car::put_section(&mut piece, &[], &section);
             piece.freeze()
         });
-        Self { name: Some(name.to_vec()), pieces: pieces.fuse().boxed() }
+        Self {
+            name: Some(name.to_vec()),
+            pieces: pieces.fuse().boxed(),
+        }
     }
 }
 
 #[async_trait]
 impl Upload for CarUpload {
     async fn next_entry(&mut self) -> api::Result<Option<Entry>> {
-        Ok(self.name.take().map(|path| Entry { path, kind: EntryKind::File, abspath: None }))
+        Ok(self.name.take().map(|path| Entry {
+            path,
+            kind: EntryKind::File,
+            abspath: None,
+        }))
     }
 
     async fn read(&mut self) -> api::Result<Option<Bytes>> {
@@ -52,17 +59,29 @@ impl Upload for CarUpload {
 /// Opens a CAR file, and returns its roots and the reader of its sections.
 pub(super) async fn open(path: &Path) -> Result<(Vec<Cid>, Sections<'static>), String> {
     // A pipe cannot be read a second time.
-    if !tokio::fs::metadata(path).await.map_err(|cause| cause.to_string())?.is_file() {
+    if !tokio::fs::metadata(path)
+        .await
+        .map_err(|cause| cause.to_string())?
+        .is_file()
+    {
         return Err("it is not a regular file".to_owned());
     }
-    let file = tokio::fs::File::open(path).await.map_err(|cause| cause.to_string())?;
+    let file = tokio::fs::File::open(path)
+        .await
+        .map_err(|cause| cause.to_string())?;
     let pieces = stream::try_unfold(file, |mut file| async move {
         let mut piece = BytesMut::with_capacity(READ_BYTES);
-        let n = file.read_buf(&mut piece).await.map_err(|cause| api::Error::internal(cause.to_string()))?;
+        let n = file
+            .read_buf(&mut piece)
+            .await
+            .map_err(|cause| api::Error::internal(cause.to_string()))?;
         Ok::<_, api::Error>((n > 0).then(|| (piece.freeze(), file)))
     });
     let mut sections = Sections::new(pieces.boxed(), car::MAX_SECTION_BYTES);
-    let mut roots = sections.roots().await.map_err(|cause| format!("it is not a CAR file: {cause}"))?;
+    let mut roots = sections
+        .roots()
+        .await
+        .map_err(|cause| format!("it is not a CAR file: {cause}"))?;
     // Some programs name the empty identity CID in a file that has no root.
     roots.retain(|root| root.hash().size() > 0);
     Ok((roots, sections))
@@ -78,20 +97,35 @@ pub(super) async fn join(
     let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
     let (mut roots, mut file_names, mut name) = (Vec::new(), HashMap::new(), None);
     for path in &paths {
-        let (own, _) = open(path).await.map_err(|cause| format!("{}: {cause}", path.display()))?;
+        let (own, _) = open(path)
+            .await
+            .map_err(|cause| format!("{}: {cause}", path.display()))?;
         name = name.or(path.file_name().filter(|_| !own.is_empty()));
         for root in own {
             if let hash_map::Entry::Vacant(slot) = file_names.entry(root) {
-                slot.insert(path.file_name().unwrap_or_default().to_string_lossy().into_owned());
+                slot.insert(
+                    path.file_name()
+                        .unwrap_or_default()
+                        .to_string_lossy()
+                        .into_owned(),
+                );
                 roots.push(root);
             }
         }
     }
-    let name = name.ok_or("none of the CAR files names a root; give all files of the upload")?.to_owned();
-    let sections = stream::iter(paths).flat_map(sections_of).inspect_ok(move |section| {
-        bar.iter().for_each(|bar| bar.inc(section.len() as u64));
-    });
-    let upload: Box<dyn Upload> = Box::new(CarUpload::new(name.as_encoded_bytes(), &roots, sections.boxed()));
+    let name = name
+        .ok_or("none of the CAR files names a root; give all files of the upload")?
+        .to_owned();
+    let sections = stream::iter(paths)
+        .flat_map(sections_of)
+        .inspect_ok(move |section| {
+            bar.iter().for_each(|bar| bar.inc(section.len() as u64));
+        });
+    let upload: Box<dyn Upload> = Box::new(CarUpload::new(
+        name.as_encoded_bytes(),
+        &roots,
+        sections.boxed(),
+    ));
     Ok((upload, file_names))
 }
 
@@ -103,5 +137,8 @@ fn sections_of(path: PathBuf) -> SectionStream {
             Ok::<_, String>(section.map(|section| (section, sections)))
         })
     });
-    opened.try_flatten().map_err(move |cause| format!("{place}: {cause}")).boxed()
+    opened
+        .try_flatten()
+        .map_err(move |cause| format!("{place}: {cause}"))
+        .boxed()
 }

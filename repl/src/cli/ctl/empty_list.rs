@@ -31,7 +31,10 @@ pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> R
         false => client.peers(),
     };
     let members = members.take_until(Box::pin(tokio::time::sleep(TIMEOUT)));
-    let members: Vec<Id> = members.filter_map(|member| async { member.ok() }).collect().await;
+    let members: Vec<Id> = members
+        .filter_map(|member| async { member.ok() })
+        .collect()
+        .await;
     let failures: Vec<String> = members.iter().filter_map(failure).collect();
     if failures.is_empty() {
         return Ok(());
@@ -50,7 +53,9 @@ pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> R
 
 /// Returns the error that prevents a member from querying its IPFS daemon, if any.
 fn failure(member: &Id) -> Option<String> {
-    let cause = [&member.error, &member.ipfs.error].into_iter().find(|cause| !cause.is_empty())?;
+    let cause = [&member.error, &member.ipfs.error]
+        .into_iter()
+        .find(|cause| !cause.is_empty())?;
     let name = match (&member.peername[..], member.id) {
         ("", Some(id)) => id.to_string(),
         (name, _) => name.to_owned(),

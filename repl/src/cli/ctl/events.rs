@@ -18,8 +18,12 @@ pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
     let after = match flag("after") {
         "" => None,
         text => {
-            let refused =
-                |_| Failure::new("reading --after", format!("\"{}\" is not an event ID", excerpt(text, 40)));
+            let refused = |_| {
+                Failure::new(
+                    "reading --after",
+                    format!("\"{}\" is not an event ID", excerpt(text, 40)),
+                )
+            };
             Some(text.parse().map_err(refused)?)
         }
     };
@@ -46,7 +50,12 @@ pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
 fn names(peers: Option<&Vec<PeerId>>) -> String {
     match peers {
         Some(peers) if peers.is_empty() => "everywhere".to_owned(),
-        peers => peers.into_iter().flatten().map(PeerId::to_string).collect::<Vec<_>>().join(","),
+        peers => peers
+            .into_iter()
+            .flatten()
+            .map(PeerId::to_string)
+            .collect::<Vec<_>>()
+            .join(","),
     }
 }
 
@@ -60,11 +69,17 @@ impl Text for Event {
             self.cid.map(|cid| cid.to_string()).unwrap_or_default(),
             self.name.clone(),
             peer,
-            self.status.map(|status| status.to_string()).unwrap_or_default(),
+            self.status
+                .map(|status| status.to_string())
+                .unwrap_or_default(),
             self.error.clone(),
             self.metric.clone(),
             names(self.allocations.as_ref()),
-            if self.token.is_empty() { String::new() } else { format!("token {}", self.token) },
+            if self.token.is_empty() {
+                String::new()
+            } else {
+                format!("token {}", self.token)
+            },
         ];
         put!(out, "{} | {} | {}", self.id, self.at, self.kind);
         for part in parts.iter().filter(|part| !part.is_empty()) {
@@ -86,7 +101,11 @@ impl Text for Event {
                 }),
                 self.peer.map_or(Cell::Empty, Cell::Peer),
                 self.status.map_or(Cell::Empty, Cell::State),
-                Cell::error(if self.metric.is_empty() { &self.error } else { &self.metric }),
+                Cell::error(if self.metric.is_empty() {
+                    &self.error
+                } else {
+                    &self.metric
+                }),
             ],
         ))
     }

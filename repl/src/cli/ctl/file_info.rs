@@ -2,7 +2,9 @@
 
 use cluster_compat::go::query::Query;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinQuery, PinTypes};
+use cluster_compat::types::{
+    Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinQuery, PinTypes,
+};
 use cluster_compat::values::format_size;
 use futures::{StreamExt as _, TryStreamExt as _};
 
@@ -18,10 +20,25 @@ use crate::cli::table::{Flag, Values};
 /// Declares the flags that `pin ls` has beside the query flags.
 pub(super) fn flags() -> Vec<Flag> {
     vec![
-        Flag::bool("long, l", "show kind, size and file name; --sort also takes size, kind and file-name"),
-        Flag::string("file-name", "only pins that were added under this file name", ""),
-        Flag::string("kind", "only pins of this kind: file, directory, symlink or other", ""),
-        Flag::size("min-size", "only pins of at least this size, such as 10MB", 0),
+        Flag::bool(
+            "long, l",
+            "show kind, size and file name; --sort also takes size, kind and file-name",
+        ),
+        Flag::string(
+            "file-name",
+            "only pins that were added under this file name",
+            "",
+        ),
+        Flag::string(
+            "kind",
+            "only pins of this kind: file, directory, symlink or other",
+            "",
+        ),
+        Flag::size(
+            "min-size",
+            "only pins of at least this size, such as 10MB",
+            0,
+        ),
         Flag::size("max-size", "only pins of at most this size", 0),
     ]
 }
@@ -39,7 +56,10 @@ pub(super) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<FileQ
     }
     let mut query = FileQuery::from_query(&parameters).map_err(|cause| Failure::new("", cause))?;
     query.pins.types = types;
-    Ok((flags.bool("long") || query.has_file_conditions() || query.sort.is_some()).then_some(query))
+    Ok(
+        (flags.bool("long") || query.has_file_conditions() || query.sort.is_some())
+            .then_some(query),
+    )
 }
 
 /// Lists the pins that match a query, with `--long` together with their sizes, kinds and file names.
@@ -52,7 +72,14 @@ pub(super) async fn list(
     if query.pins.limit.is_none() {
         return match is_long {
             true => output.stream(client.every_file(query)).await,
-            false => request.stream(client.every_file(query).map_ok(|found| found.pin).boxed(), output).await,
+            false => {
+                request
+                    .stream(
+                        client.every_file(query).map_ok(|found| found.pin).boxed(),
+                        output,
+                    )
+                    .await
+            }
         };
     }
     let page = client.find_files(query).await?;
@@ -61,19 +88,29 @@ pub(super) async fn list(
     }
     request
         .page(
-            Page { items: page.items.into_iter().map(|found| found.pin).collect(), next: page.next },
+            Page {
+                items: page.items.into_iter().map(|found| found.pin).collect(),
+                next: page.next,
+            },
             output,
         )
         .await
 }
 
 /// Lists everything that is stored, the oldest first, without the parts of sharded pins.
-pub(super) async fn list_stored(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(super) async fn list_stored(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let mut parameters = Query::default();
     parameters.set("sort", "created");
-    let query =
-        PinQuery::from_query(&parameters).map_err(|cause| Failure::new("", cause))?.unwrap_or_default();
-    let query = PinQuery { types: PinTypes::parse("pin,meta-pin").unwrap_or_default(), ..query };
+    let query = PinQuery::from_query(&parameters)
+        .map_err(|cause| Failure::new("", cause))?
+        .unwrap_or_default();
+    let query = PinQuery {
+        types: PinTypes::parse("pin,meta-pin").unwrap_or_default(),
+        ..query
+    };
     output.stream(labels::pins(&request.client, &query)).await?;
     if !output.has_items() && !output.is_shell() {
         output.note("Nothing is stored yet. \"add -r PATH\" stores a file or a directory.");
@@ -84,17 +121,32 @@ pub(super) async fn list_stored(request: &Request<'_>, output: &mut Output<'_>) 
 /// Returns the name of a pin if it has one, and then the file names that differ from it.
 pub(super) fn all_names<'a>(pin: &'a Pin, file: Option<&'a FileInfo>) -> Vec<&'a str> {
     let own = pin.options.name.as_str();
-    let others = file.into_iter().flat_map(FileInfo::names).filter(|name| *name != own);
-    Some(own).filter(|name| !name.is_empty()).into_iter().chain(others).collect()
+    let others = file
+        .into_iter()
+        .flat_map(FileInfo::names)
+        .filter(|name| *name != own);
+    Some(own)
+        .filter(|name| !name.is_empty())
+        .into_iter()
+        .chain(others)
+        .collect()
 }
 
 impl Text for FilePin {
     fn text(&self, _: Time, out: &mut Lines) {
         let kind = self.file.kind.map_or("unknown", |kind| kind.as_str());
-        let size = self.file.size.map_or_else(|| "unknown".to_owned(), format_size);
+        let size = self
+            .file
+            .size
+            .map_or_else(|| "unknown".to_owned(), format_size);
         let written_at = self.pin.timestamp.truncate_to_secs();
         let names = all_names(&self.pin, Some(&self.file));
-        put_line!(out, "{} | {kind} | {size} | {written_at} | {}", self.pin.cid, names.join(", "));
+        put_line!(
+            out,
+            "{} | {kind} | {size} | {written_at} | {}",
+            self.pin.cid,
+            names.join(", ")
+        );
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -102,17 +154,25 @@ impl Text for FilePin {
             Cell::Cid(self.pin.cid),
             Cell::text(&self.pin.options.name),
             Cell::text(&self.file.name),
-            self.file.kind.map_or(Cell::Empty, |kind| Cell::text(kind.as_str())),
+            self.file
+                .kind
+                .map_or(Cell::Empty, |kind| Cell::text(kind.as_str())),
             self.file.size.map_or(Cell::Empty, Cell::Bytes),
             Cell::text(replication_factor(&self.pin)),
             Cell::time(self.pin.timestamp),
         ];
-        Some(Rows::one(&["cid", "name", "file", "kind", "size", "copies", "added"], row))
+        Some(Rows::one(
+            &["cid", "name", "file", "kind", "size", "copies", "added"],
+            row,
+        ))
     }
 }
 
 /// Runs the `health capacity` command.
-pub(super) async fn capacity(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(super) async fn capacity(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let factor = request.flags.int("replication");
     let replicas = u64::try_from(factor).ok().filter(|n| *n > 0);
     if request.flags.is_set("replication") && replicas.is_none() {
@@ -136,6 +196,10 @@ impl Text for Capacity {
             space(self.usable_free_bytes, self.usable_total_bytes),
         );
         put_line!(out, "Raw:    {raw} on {}", count(self.peers, "peer"));
-        put_line!(out, "Usable: {usable} with {}", count(self.replicas, "replica"));
+        put_line!(
+            out,
+            "Usable: {usable} with {}",
+            count(self.replicas, "replica")
+        );
     }
 }

@@ -74,8 +74,13 @@ pub(super) struct Tally {
 impl Tally {
     fn skip(&mut self, path: &[u8]) {
         self.n_hidden += 1;
-        let at = if path.ends_with(b"/.well-known") { 0 } else { self.hidden.len() };
-        self.hidden.insert(at, format!("{:?}", String::from_utf8_lossy(path)));
+        let at = if path.ends_with(b"/.well-known") {
+            0
+        } else {
+            self.hidden.len()
+        };
+        self.hidden
+            .insert(at, format!("{:?}", String::from_utf8_lossy(path)));
         self.hidden.truncate(MAX_NAMED);
     }
 
@@ -86,7 +91,8 @@ impl Tally {
             n_more => format!(" and {n_more} more"),
         };
         let named = self.hidden.join(", ");
-        (self.n_hidden > 0).then(|| format!("Skipped hidden files: {named}{more}. --hidden includes them."))
+        (self.n_hidden > 0)
+            .then(|| format!("Skipped hidden files: {named}{more}. --hidden includes them."))
     }
 }
 
@@ -128,22 +134,35 @@ impl Files {
         let mut pending = Vec::with_capacity(arguments.len());
         for argument in arguments {
             pending.push(match argument.to_str() {
-                Some(url) if has_http_scheme(url) => {
-                    Source::Web { url: url.to_owned(), name: url_base(url).into_bytes() }
-                }
+                Some(url) if has_http_scheme(url) => Source::Web {
+                    url: url.to_owned(),
+                    name: url_base(url).into_bytes(),
+                },
                 _ if options.no_copy => return Err("nocopy option is only valid for URLs".into()),
                 Some(STDIN) if stdin.is_selected().await => {
-                    if pending.iter().any(|source| matches!(source, Source::Stdin { .. })) {
+                    if pending
+                        .iter()
+                        .any(|source| matches!(source, Source::Stdin { .. }))
+                    {
                         return Err("standard input can be added once".into());
                     }
                     let name = stdin.name.as_deref().unwrap_or(STDIN_NAME);
-                    Source::Stdin { name: name.as_bytes().to_vec() }
+                    Source::Stdin {
+                        name: name.as_bytes().to_vec(),
+                    }
                 }
                 _ => local(argument, options)?,
             });
         }
         pending.reverse();
-        Ok(Self { options, pending, stdin, current: Content::None, progress: None, tally: Arc::default() })
+        Ok(Self {
+            options,
+            pending,
+            stdin,
+            current: Content::None,
+            progress: None,
+            tally: Arc::default(),
+        })
     }
 
     /// Fails if different files would get the same name, because the peer would keep only the last of them.
@@ -166,7 +185,10 @@ impl Files {
     /// Returns a warning for each argument that is a symbolic link. Fails for a link that stands for an open file, such
     /// as the shell passes for `<(command)`.
     pub(super) fn link_warnings(&self) -> Result<Vec<String>, String> {
-        let warn = |path: &Path| match DESCRIPTOR_PATHS.into_iter().any(|start| path.starts_with(start)) {
+        let warn = |path: &Path| match DESCRIPTOR_PATHS
+            .into_iter()
+            .any(|start| path.starts_with(start))
+        {
             true => Err(format!(
                 "{path:?} is a link to an open file; pass the content on standard input, with the path -"
             )),
@@ -174,7 +196,11 @@ impl Files {
                 "Warning: {path:?} is a symbolic link, so only the link is stored. To store the content, give the path that it points to."
             )),
         };
-        self.local_roots().map(|(path, _)| path).filter(|path| path.is_symlink()).map(warn).collect()
+        self.local_roots()
+            .map(|(path, _)| path)
+            .filter(|path| path.is_symlink())
+            .map(warn)
+            .collect()
     }
 
     /// Replaces each argument that is a symbolic link by its target. Links inside directories stay links.
@@ -184,7 +210,11 @@ impl Files {
                 && path.is_symlink()
             {
                 *path = std::fs::canonicalize(&*path).map_err(|error| {
-                    format!("cannot follow the link {}: {}", path.display(), error_text(&error))
+                    format!(
+                        "cannot follow the link {}: {}",
+                        path.display(),
+                        error_text(&error)
+                    )
                 })?;
             }
         }
@@ -205,7 +235,9 @@ impl Files {
         let (mut total, mut n_seen) = (0, 0);
         let mut paths: Vec<PathBuf> = Vec::new();
         for source in &self.pending {
-            let Source::Local { path, .. } = source else { return None };
+            let Source::Local { path, .. } = source else {
+                return None;
+            };
             paths.push(path.clone());
         }
         while let Some(path) = paths.pop() {
@@ -234,18 +266,24 @@ impl Files {
     async fn open(&mut self, path: PathBuf, name: Vec<u8>) -> api::Result<Entry> {
         let file_metadata = file_metadata(&path).map_err(api::Error::internal)?;
         let kind = if file_metadata.is_symlink() {
-            let target = std::fs::read_link(&path).map_err(|error| io_error("readlink", &path, &error))?;
+            let target =
+                std::fs::read_link(&path).map_err(|error| io_error("readlink", &path, &error))?;
             self.tally.lock().n_links += 1;
             EntryKind::Symlink(target.as_os_str().as_bytes().to_vec())
         } else if file_metadata.is_dir() {
             let mut names = list(&path, true).map_err(|error| io_error("open", &path, &error))?;
             names.sort();
             for hidden in names.extract_if(.., |entry| !self.options.hidden && is_hidden(entry)) {
-                self.tally.lock().skip(&[&name[..], b"/", hidden.as_bytes()].concat());
+                self.tally
+                    .lock()
+                    .skip(&[&name[..], b"/", hidden.as_bytes()].concat());
             }
             self.pending.extend(names.into_iter().rev().map(|entry| {
                 let name = [&name[..], b"/", entry.as_bytes()].concat();
-                Source::Local { path: path.join(entry), name }
+                Source::Local {
+                    path: path.join(entry),
+                    name,
+                }
             }));
             EntryKind::Directory
         } else {
@@ -253,7 +291,11 @@ impl Files {
             self.tally.lock().n_files += 1;
             EntryKind::File
         };
-        Ok(Entry { path: name, kind, abspath: None })
+        Ok(Entry {
+            path: name,
+            kind,
+            abspath: None,
+        })
     }
 }
 
@@ -261,7 +303,12 @@ impl Stdin {
     /// Returns whether `-` selects standard input: no file is named `-`, and the input has a name or some content.
     async fn is_selected(&mut self) -> bool {
         std::fs::symlink_metadata(STDIN).is_err()
-            && (self.name.is_some() || self.reader.fill_buf().await.is_ok_and(|bytes| !bytes.is_empty()))
+            && (self.name.is_some()
+                || self
+                    .reader
+                    .fill_buf()
+                    .await
+                    .is_ok_and(|bytes| !bytes.is_empty()))
     }
 }
 
@@ -271,7 +318,8 @@ impl Upload for Files {
         self.current = Content::None;
         match self.pending.pop() {
             None => {
-                if let (Some(bar), Ok(style)) = (&self.progress, ProgressStyle::with_template(SENT_TEMPLATE))
+                if let (Some(bar), Ok(style)) =
+                    (&self.progress, ProgressStyle::with_template(SENT_TEMPLATE))
                 {
                     bar.set_style(style);
                 }
@@ -281,12 +329,20 @@ impl Upload for Files {
             Some(Source::Web { url, name }) => {
                 self.current = Content::Web { url: url.clone() };
                 self.tally.lock().n_files += 1;
-                Ok(Some(Entry { path: name, kind: EntryKind::File, abspath: Some(url) }))
+                Ok(Some(Entry {
+                    path: name,
+                    kind: EntryKind::File,
+                    abspath: Some(url),
+                }))
             }
             Some(Source::Stdin { name }) => {
                 self.current = Content::Stdin;
                 self.tally.lock().n_files += 1;
-                Ok(Some(Entry { path: name, kind: EntryKind::File, abspath: None }))
+                Ok(Some(Entry {
+                    path: name,
+                    kind: EntryKind::File,
+                    abspath: None,
+                }))
             }
         }
     }
@@ -306,7 +362,11 @@ impl Upload for Files {
                 let n = n.map_err(|error| io_error("read", Path::new("/dev/stdin"), &error))?;
                 (n > 0).then(|| chunk.freeze())
             }
-            Content::Body(body) => body.next().await.transpose().map_err(api::Error::internal)?,
+            Content::Body(body) => body
+                .next()
+                .await
+                .transpose()
+                .map_err(api::Error::internal)?,
         };
         self.tally.lock().n_bytes += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
         if let (Some(bar), Some(chunk)) = (&self.progress, &chunk) {
@@ -326,7 +386,10 @@ fn local(argument: &OsStr, options: FileOptions) -> Result<Source, String> {
         clean(Path::new(argument))
     };
     if file_metadata(&path)?.is_dir() && !options.recursive {
-        return Err(format!("{} is a directory, but Recursive option is not set", path.display()));
+        return Err(format!(
+            "{} is a directory, but Recursive option is not set",
+            path.display()
+        ));
     }
     let name = match path.components().next_back() {
         Some(Component::Normal(name)) => name.as_bytes().to_vec(),
@@ -355,7 +418,9 @@ fn file_metadata(path: &Path) -> Result<Metadata, String> {
 pub(super) fn list(directory: &Path, hidden: bool) -> io::Result<Vec<OsString>> {
     let names = std::fs::read_dir(directory)?.map(|entry| entry.map(|entry| entry.file_name()));
     let is_wanted = |name: &OsString| hidden || !is_hidden(name);
-    names.filter(|name| name.as_ref().map_or(true, is_wanted)).collect()
+    names
+        .filter(|name| name.as_ref().map_or(true, is_wanted))
+        .collect()
 }
 
 fn is_hidden(name: &OsStr) -> bool {
@@ -378,7 +443,11 @@ pub(super) fn clean(path: &Path) -> PathBuf {
             other => out.push(other),
         }
     }
-    if out.as_os_str().is_empty() { PathBuf::from(".") } else { out }
+    if out.as_os_str().is_empty() {
+        PathBuf::from(".")
+    } else {
+        out
+    }
 }
 
 pub(super) fn io_error(what: &str, path: &Path, error: &io::Error) -> api::Error {
@@ -389,7 +458,9 @@ pub(super) fn io_error(what: &str, path: &Path, error: &io::Error) -> api::Error
 fn has_http_scheme(argument: &str) -> bool {
     argument.split_once(':').is_some_and(|(scheme, _)| {
         scheme.to_ascii_lowercase().starts_with("http")
-            && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
+            && scheme
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
     })
 }
 
@@ -401,30 +472,47 @@ fn url_base(url: &str) -> String {
     match path.trim_end_matches('/').rsplit('/').next() {
         _ if path.is_empty() => ".".into(),
         None | Some("") => "/".into(),
-        Some(name) => percent_encoding::percent_decode_str(name).decode_utf8_lossy().into_owned(),
+        Some(name) => percent_encoding::percent_decode_str(name)
+            .decode_utf8_lossy()
+            .into_owned(),
     }
 }
 
 /// Requests a URL and returns the response body as a stream. Like Go's HTTP client, it removes a gzip content encoding,
 /// which object stores apply even if the request does not ask for it.
 async fn fetch(url: &str) -> Result<BoxStream<'static, Result<Bytes, String>>, String> {
-    let response = reqwest::get(url).await.map_err(|error| web_error(url, &error))?;
+    let response = reqwest::get(url)
+        .await
+        .map_err(|error| web_error(url, &error))?;
     if !response.status().is_success() {
-        return Err(format!("got non-2XX status code {}: {url}", response.status().as_u16()));
+        return Err(format!(
+            "got non-2XX status code {}: {url}",
+            response.status().as_u16()
+        ));
     }
     let encoding = response.headers().get(reqwest::header::CONTENT_ENCODING);
     let is_compressed = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"))
         && response.content_length() != Some(0);
     let url = url.to_owned();
-    let body =
-        response.bytes_stream().map(move |chunk| chunk.map_err(|error| web_error(&url, &error))).boxed();
-    Ok(if is_compressed { decompress(body) } else { body })
+    let body = response
+        .bytes_stream()
+        .map(move |chunk| chunk.map_err(|error| web_error(&url, &error)))
+        .boxed();
+    Ok(if is_compressed {
+        decompress(body)
+    } else {
+        body
+    })
 }
 
 /// Decodes a gzip stream. A truncated or damaged stream ends with an error.
-fn decompress(body: BoxStream<'static, Result<Bytes, String>>) -> BoxStream<'static, Result<Bytes, String>> {
+fn decompress(
+    body: BoxStream<'static, Result<Bytes, String>>,
+) -> BoxStream<'static, Result<Bytes, String>> {
     futures::stream::try_unfold(Some((body, Inflate::default())), |state| async move {
-        let Some((mut body, mut inflate)) = state else { return Ok::<_, String>(None) };
+        let Some((mut body, mut inflate)) = state else {
+            return Ok::<_, String>(None);
+        };
         loop {
             let chunk = inflate.decode()?;
             if !chunk.is_empty() {
@@ -445,16 +533,23 @@ fn web_error(url: &str, error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(found) = cause.source() {
         cause = found;
-        let Some(io) = found.downcast_ref::<io::Error>() else { continue };
+        let Some(io) = found.downcast_ref::<io::Error>() else {
+            continue;
+        };
         // An I/O error can wrap a TLS error, so continue with the inner error.
         if io.get_ref().is_some() {
             continue;
         }
         let parsed = reqwest::Url::parse(url).ok();
-        let host = parsed.as_ref().and_then(|url| Some((url.host_str()?, url.port_or_known_default()?)));
+        let host = parsed
+            .as_ref()
+            .and_then(|url| Some((url.host_str()?, url.port_or_known_default()?)));
         return match host {
             Some((host, port)) if error.is_connect() => {
-                format!("Get \"{url}\": dial tcp {host}:{port}: connect: {}", error_text(io))
+                format!(
+                    "Get \"{url}\": dial tcp {host}:{port}: connect: {}",
+                    error_text(io)
+                )
             }
             _ => format!("Get \"{url}\": {}", error_text(io)),
         };

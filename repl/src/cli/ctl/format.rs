@@ -9,8 +9,8 @@ use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
 use cluster_compat::text::one_line;
 use cluster_compat::types::{
-    AddedOutput, Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, Multiaddr, PeerId, Pin, PinMode,
-    RaftHealth, Version,
+    AddedOutput, Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, Multiaddr, PeerId, Pin,
+    PinMode, RaftHealth, Version,
 };
 
 use super::rows;
@@ -37,7 +37,9 @@ impl Lines {
     /// Formats a list of responses as text.
     pub(crate) fn of<T: Text>(responses: &[T], now: Time) -> String {
         let mut lines = Self::default();
-        responses.iter().for_each(|response| response.text(now, &mut lines));
+        responses
+            .iter()
+            .for_each(|response| response.text(now, &mut lines));
         lines.0
     }
 
@@ -84,7 +86,11 @@ impl<T: Text> Text for Option<T> {
 }
 
 fn sorted(addresses: Option<&Vec<Multiaddr>>) -> Vec<String> {
-    let mut texts: Vec<String> = addresses.into_iter().flatten().map(Multiaddr::to_string).collect();
+    let mut texts: Vec<String> = addresses
+        .into_iter()
+        .flatten()
+        .map(Multiaddr::to_string)
+        .collect();
     texts.sort();
     texts
 }
@@ -131,15 +137,31 @@ impl Text for GlobalPinInfo {
         }
         out.line(":");
         for (id, info) in self.peer_map.iter() {
-            let name = if info.peername.is_empty() { id } else { &info.peername };
-            put!(out, "    > {name:<20} : {}", info.status.to_string().to_uppercase());
+            let name = if info.peername.is_empty() {
+                id
+            } else {
+                &info.peername
+            };
+            put!(
+                out,
+                "    > {name:<20} : {}",
+                info.status.to_string().to_uppercase()
+            );
             if !info.error.is_empty() {
                 put!(out, ": {}", info.error);
             }
-            let (time, attempts, priority) = (info.timestamp, info.attempt_count, info.priority_pin);
-            put!(out, " | {time} | Attempts: {attempts} | Priority: {priority}");
+            let (time, attempts, priority) =
+                (info.timestamp, info.attempt_count, info.priority_pin);
+            put!(
+                out,
+                " | {time} | Attempts: {attempts} | Priority: {priority}"
+            );
             if let Some(retained) = &info.retained {
-                put!(out, " | Retained: {}", retained.describe(|peer| rows::name_in(self, peer)));
+                put!(
+                    out,
+                    " | Retained: {}",
+                    retained.describe(|peer| rows::name_in(self, peer))
+                );
             }
             out.end_line();
         }
@@ -161,24 +183,53 @@ pub(super) fn date_and_time(time: Time) -> String {
 
 impl Text for Pin {
     fn text(&self, _: Time, out: &mut Lines) {
-        let direct = if self.options.mode == PinMode::Direct { "-DIRECT" } else { "" };
+        let direct = if self.options.mode == PinMode::Direct {
+            "-DIRECT"
+        } else {
+            ""
+        };
         let kind = self.pin_type.as_str().to_uppercase();
-        put!(out, "{} | {} | {kind}{direct} | ", self.cid, self.options.name);
+        put!(
+            out,
+            "{} | {} | {kind}{direct} | ",
+            self.cid,
+            self.options.name
+        );
         if self.is_pin_everywhere() {
             out.push("Repl. Factor: -1 | Allocations: [everywhere]");
         } else {
-            let (min, max) = (self.options.replication_factor_min, self.options.replication_factor_max);
-            let mut peers: Vec<String> = self.allocations.iter().flatten().map(PeerId::to_string).collect();
+            let (min, max) = (
+                self.options.replication_factor_min,
+                self.options.replication_factor_max,
+            );
+            let mut peers: Vec<String> = self
+                .allocations
+                .iter()
+                .flatten()
+                .map(PeerId::to_string)
+                .collect();
             peers.sort();
-            put!(out, "Repl. Factor: {min}--{max} | Allocations: [{}]", peers.join(" "));
+            put!(
+                out,
+                "Repl. Factor: {min}--{max} | Allocations: [{}]",
+                peers.join(" ")
+            );
         }
         match self.max_depth {
             0 => out.push(" | Direct"),
             -1 => out.push(" | Recursive"),
             depth => put!(out, " | Recursive-{depth}"),
         }
-        let has_metadata = self.options.metadata.as_ref().is_some_and(|metadata| !metadata.is_empty());
-        put!(out, " | Metadata: {}", if has_metadata { "yes" } else { "no" });
+        let has_metadata = self
+            .options
+            .metadata
+            .as_ref()
+            .is_some_and(|metadata| !metadata.is_empty());
+        put!(
+            out,
+            " | Metadata: {}",
+            if has_metadata { "yes" } else { "no" }
+        );
         let expires = match self.options.expire_at {
             never if never.is_zero() => "∞".into(),
             time => date_and_time(time),
@@ -229,7 +280,12 @@ impl Text for Metric {
             _ => self.value.clone(),
         };
         let expires = relative(now, Time::from_unix_nanos(self.expire));
-        put_line!(out, "{} | {}: {value} | Expires in: {expires}", peer(self.peer), self.name);
+        put_line!(
+            out,
+            "{} | {}: {value} | Expires in: {expires}",
+            peer(self.peer),
+            self.name
+        );
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -243,7 +299,11 @@ impl Text for Alert {
         let expired = relative(now, Time::from_unix_nanos(metric.expire));
         let triggered = relative(now, self.triggered_at);
         let peer = peer(metric.peer);
-        put_line!(out, "{peer}: {}. Expired at: {expired}. Triggered at: {triggered}", metric.name);
+        put_line!(
+            out,
+            "{peer}: {}. Expired at: {expired}. Triggered at: {triggered}",
+            metric.name
+        );
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -255,8 +315,18 @@ impl Text for BTreeMap<String, Bandwidth> {
     fn text(&self, _: Time, out: &mut Lines) {
         for (protocol, stat) in self {
             let bytes = |total: i64| size::bytes(total as u64);
-            put!(out, "{protocol:>25}: In: {:>7}. Out: {:>7}. ", bytes(stat.total_in), bytes(stat.total_out));
-            put_line!(out, "RateIn: {:.2}B/s. RateOut: {:.2}B/s", stat.rate_in, stat.rate_out);
+            put!(
+                out,
+                "{protocol:>25}: In: {:>7}. Out: {:>7}. ",
+                bytes(stat.total_in),
+                bytes(stat.total_out)
+            );
+            put_line!(
+                out,
+                "RateIn: {:.2}B/s. RateOut: {:.2}B/s",
+                stat.rate_in,
+                stat.rate_out
+            );
         }
     }
 
@@ -267,13 +337,27 @@ impl Text for BTreeMap<String, Bandwidth> {
 
 impl Text for RaftHealth {
     fn text(&self, _: Time, out: &mut Lines) {
-        let leader = self.leader.map_or_else(|| "none".into(), |leader| leader.to_string());
+        let leader = self
+            .leader
+            .map_or_else(|| "none".into(), |leader| leader.to_string());
         let (applied, last) = (self.applied_index, self.last_index);
-        put!(out, "{} | {} | Term: {} | Leader: {leader}", self.peer, self.state, self.term);
+        put!(
+            out,
+            "{} | {} | Term: {} | Leader: {leader}",
+            self.peer,
+            self.state,
+            self.term
+        );
         put_line!(out, " | Applied: {applied} of {last}");
         out.line("  > Members:");
         for member in &self.members {
-            put!(out, "    - {} | {} | {}", member.peer, member.peername, rows::role(self, member));
+            put!(
+                out,
+                "    - {} | {} | {}",
+                member.peer,
+                member.peername,
+                rows::role(self, member)
+            );
             match member.lag {
                 Some(lag) => put_line!(out, " | Behind: {lag}"),
                 None => out.line(" | Behind: unknown"),
@@ -289,7 +373,11 @@ impl Text for RaftHealth {
 impl Text for GlobalRepoGc {
     fn text(&self, _: Time, out: &mut Lines) {
         for (id, item) in self.peer_map.iter() {
-            let name = if item.peername.is_empty() { id } else { &item.peername };
+            let name = if item.peername.is_empty() {
+                id
+            } else {
+                &item.peername
+            };
             if item.error.is_empty() {
                 put_line!(out, "{name:<15}");
             } else {
@@ -302,9 +390,17 @@ impl Text for GlobalRepoGc {
                     _ => put_line!(out, "    - ERROR: {}", key.error),
                 }
             }
-            let n_removed = item.keys.iter().flatten().filter(|key| key.error.is_empty()).count();
+            let n_removed = item
+                .keys
+                .iter()
+                .flatten()
+                .filter(|key| key.error.is_empty())
+                .count();
             if n_removed == rows::MAX_LISTED_GC_BLOCKS {
-                put_line!(out, "  > Only the first {n_removed} removed blocks are listed.");
+                put_line!(
+                    out,
+                    "  > Only the first {n_removed} removed blocks are listed."
+                );
             }
         }
     }
@@ -459,7 +555,10 @@ mod tests {
             (86400 * 360 * 3, "3 years from now"),
             (86400 * 360 * 40, "a long while from now"),
         ] {
-            assert_eq!(relative(Time::from_unix(NOW, 0), Time::from_unix(NOW + seconds, 0)), expected);
+            assert_eq!(
+                relative(Time::from_unix(NOW, 0), Time::from_unix(NOW + seconds, 0)),
+                expected
+            );
         }
     }
 }

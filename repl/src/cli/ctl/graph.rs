@@ -13,11 +13,31 @@ struct NodeStyle {
     is_self: bool,
 }
 
-const SELF: NodeStyle = NodeStyle { colour: "orange", shape: "box3d", is_self: true };
-const TRUSTED: NodeStyle = NodeStyle { colour: "orange", shape: "box3d", is_self: false };
-const OTHER: NodeStyle = NodeStyle { colour: "darkorange3", shape: "box3d", is_self: false };
-const IPFS: NodeStyle = NodeStyle { colour: "turquoise3", shape: "cylinder", is_self: false };
-const ERRORED: NodeStyle = NodeStyle { colour: "firebrick1", shape: "cylinder", is_self: false };
+const SELF: NodeStyle = NodeStyle {
+    colour: "orange",
+    shape: "box3d",
+    is_self: true,
+};
+const TRUSTED: NodeStyle = NodeStyle {
+    colour: "orange",
+    shape: "box3d",
+    is_self: false,
+};
+const OTHER: NodeStyle = NodeStyle {
+    colour: "darkorange3",
+    shape: "box3d",
+    is_self: false,
+};
+const IPFS: NodeStyle = NodeStyle {
+    colour: "turquoise3",
+    shape: "cylinder",
+    is_self: false,
+};
+const ERRORED: NodeStyle = NodeStyle {
+    colour: "firebrick1",
+    shape: "cylinder",
+    is_self: false,
+};
 
 /// Renders the graph as DOT. With `all_ipfs_peers`, IPFS nodes outside the cluster are included.
 pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
@@ -29,7 +49,9 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
                 swarm.entry(peer.clone()).or_default();
             }
         }
-        let shown = peers.into_iter().filter(|peer| all_ipfs_peers || graph.ipfs_links.contains_key(peer));
+        let shown = peers
+            .into_iter()
+            .filter(|peer| all_ipfs_peers || graph.ipfs_links.contains_key(peer));
         swarm.insert(id.clone(), shown.collect());
     }
     let mut out = String::from(
@@ -59,7 +81,11 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
         write_node(&mut out, &node, "IPFS", &shorten(id), id, &IPFS);
         ipfs_nodes.insert(id, node);
     }
-    for id in graph.cluster_links.keys().filter(|id| !graph.cluster_to_ipfs.contains_key(*id)) {
+    for id in graph
+        .cluster_links
+        .keys()
+        .filter(|id| !graph.cluster_to_ipfs.contains_key(*id))
+    {
         let node = format!("I{}", ipfs_nodes.len());
         write_node(&mut out, &node, "IPFS", "Errored", id, &ERRORED);
         ipfs_nodes.insert(id, node);
@@ -81,14 +107,29 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
     for id in graph.cluster_links.keys() {
         let from = cluster_nodes.get(id.as_str());
         match graph.cluster_to_ipfs.get(id) {
-            Some(ipfs) => write_edge(&mut out, from, ipfs_nodes.get(ipfs.to_string().as_str()), ""),
-            None => write_edge(&mut out, from, ipfs_nodes.get(id.as_str()), " [ style=\"dotted\" ]"),
+            Some(ipfs) => write_edge(
+                &mut out,
+                from,
+                ipfs_nodes.get(ipfs.to_string().as_str()),
+                "",
+            ),
+            None => write_edge(
+                &mut out,
+                from,
+                ipfs_nodes.get(id.as_str()),
+                " [ style=\"dotted\" ]",
+            ),
         }
     }
     out.push_str("\n/* The swarm peer connections among ipfs daemons in the cluster */\n");
     for (id, peers) in &swarm {
         for peer in peers {
-            write_edge(&mut out, ipfs_nodes.get(id.as_str()), ipfs_nodes.get(peer.as_str()), "");
+            write_edge(
+                &mut out,
+                ipfs_nodes.get(id.as_str()),
+                ipfs_nodes.get(peer.as_str()),
+                "",
+            );
         }
     }
     out.push('}');
@@ -103,7 +144,11 @@ fn write_edge(out: &mut String, from: Option<&String>, to: Option<&String>, attr
 }
 
 fn write_node(out: &mut String, node: &str, name: &str, short: &str, id: &str, style: &NodeStyle) {
-    let NodeStyle { colour, shape, is_self } = style;
+    let NodeStyle {
+        colour,
+        shape,
+        is_self,
+    } = style;
     let (name, short) = (escape(name), escape(short));
     // In a quoted attribute, a backslash could escape the closing quote.
     let id = escape(id).replace('\\', "&#92;");
@@ -117,12 +162,19 @@ fn write_node(out: &mut String, node: &str, name: &str, short: &str, id: &str, s
 
 /// Escapes a text for an HTML-like label, where markup could add attributes or load a local file as an image.
 fn escape(text: &str) -> String {
-    one_line(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    one_line(text)
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
 }
 
 /// Abbreviates a peer ID to its first two and last six characters.
 fn shorten(id: &str) -> String {
-    match (id.get(..2), id.len().checked_sub(6).and_then(|at| id.get(at..))) {
+    match (
+        id.get(..2),
+        id.len().checked_sub(6).and_then(|at| id.get(at..)),
+    ) {
         (Some(first), Some(last)) => format!("{first}*{last}"),
         _ => id.to_owned(),
     }
@@ -179,7 +231,14 @@ T1 -> I1 [ style=\"dotted\" ]
     #[test]
     fn peer_names_are_escaped_in_labels() {
         let mut out = String::new();
-        write_node(&mut out, "C0", "</B>> ]\nx [image=\"f\"] &\x1b", "<", "\" x=\\", &OTHER);
+        write_node(
+            &mut out,
+            "C0",
+            "</B>> ]\nx [image=\"f\"] &\x1b",
+            "<",
+            "\" x=\\",
+            &OTHER,
+        );
         let expected = r#"C0 [label=< <B> &lt;/B&gt;&gt; ]\nx [image=&quot;f&quot;] &amp;\u{1b} </B> <BR/> <B> &lt; </B> > group="&quot; x=&#92;" "#;
         assert!(out.starts_with(expected), "{out}");
     }

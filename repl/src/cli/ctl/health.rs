@@ -33,7 +33,10 @@ pub(super) async fn alerts(request: &Request<'_>, output: &mut Output<'_>) -> Re
 }
 
 /// Runs the `health bandwidth` command.
-pub(super) async fn bandwidth(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(super) async fn bandwidth(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     output.show(&request.client.bandwidth().await?)
 }
 
@@ -43,7 +46,10 @@ pub(super) async fn raft(request: &Request<'_>, output: &mut Output<'_>) -> Resu
 }
 
 /// Runs the `health assume-synced` command.
-pub(super) async fn assume_synced(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(super) async fn assume_synced(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     if !request.args.is_empty() {
         let cause = format!(
             "health assume-synced takes no argument, but got {:?}; choose the peer with --host",
@@ -70,10 +76,9 @@ pub(super) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result
 
 /// Fails if the garbage collection failed on a peer, entirely or for some blocks.
 fn check_gc(gc: &GlobalRepoGc) -> Result<(), Failure> {
-    let failed = gc
-        .peer_map
-        .values()
-        .filter(|peer| !peer.error.is_empty() || peer.keys.iter().flatten().any(|key| !key.error.is_empty()));
+    let failed = gc.peer_map.values().filter(|peer| {
+        !peer.error.is_empty() || peer.keys.iter().flatten().any(|key| !key.error.is_empty())
+    });
     match failed.count() {
         0 => Ok(()),
         n => Err(Failure::new(
@@ -87,5 +92,10 @@ fn check_gc(gc: &GlobalRepoGc) -> Result<(), Failure> {
 fn write_file(path: &str, content: &[u8]) -> Result<(), Failure> {
     std::fs::File::create(path)
         .and_then(|mut file| file.write_all(content))
-        .map_err(|error| Failure::new("creating output file", format!("open {path}: {}", error_text(&error))))
+        .map_err(|error| {
+            Failure::new(
+                "creating output file",
+                format!("open {path}: {}", error_text(&error)),
+            )
+        })
 }

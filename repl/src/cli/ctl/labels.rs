@@ -5,7 +5,8 @@ use std::collections::HashMap;
 
 use cluster_compat::client::{self, Items, RestClient};
 use cluster_compat::types::{
-    Cid, FileInfo, FilePin, FileQuery, GlobalPinInfo, Pin, PinMove, PinQuery, RemovedPin, RestoredPin, Why,
+    Cid, FileInfo, FilePin, FileQuery, GlobalPinInfo, Pin, PinMove, PinQuery, RemovedPin,
+    RestoredPin, Why,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 
@@ -50,13 +51,20 @@ impl Named for Why {
 
 /// Returns every name that stands for a pin: its own, its file names, and the published names that it is a version of.
 pub(crate) fn every_name(pin: &Pin, file: Option<&FileInfo>) -> Vec<String> {
-    let names = super::file_info::all_names(pin, file).into_iter().map(str::to_owned);
-    names.chain(pin.version_claims().map(|version| version.name)).collect()
+    let names = super::file_info::all_names(pin, file)
+        .into_iter()
+        .map(str::to_owned);
+    names
+        .chain(pin.version_claims().map(|version| version.name))
+        .collect()
 }
 
 /// Returns a removed pin with what is known about its content.
 pub(crate) fn of_removed(record: RemovedPin) -> FilePin {
-    FilePin { pin: record.pin, file: record.file.unwrap_or_default() }
+    FilePin {
+        pin: record.pin,
+        file: record.file.unwrap_or_default(),
+    }
 }
 
 /// Streams the pins that match a query. A peer that knows no file names lists them without.
@@ -67,8 +75,16 @@ pub(crate) fn pins(client: &RestClient, query: &PinQuery) -> Items<FilePin> {
         match files.next().await {
             Some(Err(error)) if error.is_files_unsupported() => {
                 let is_all = query == PinQuery::default();
-                let pins = if is_all { client.allocations("all") } else { client.every_pin(&query) };
-                pins.map_ok(|pin| FilePin { pin, file: FileInfo::default() }).boxed()
+                let pins = if is_all {
+                    client.allocations("all")
+                } else {
+                    client.every_pin(&query)
+                };
+                pins.map_ok(|pin| FilePin {
+                    pin,
+                    file: FileInfo::default(),
+                })
+                .boxed()
             }
             Some(first) => stream::iter([first]).chain(files).boxed(),
             None => stream::empty().boxed(),
@@ -86,7 +102,10 @@ pub(crate) async fn pins_of(client: &RestClient, cids: &[Cid]) -> client::Result
                 for cid in some {
                     match client.allocation(*cid).await {
                         Err(error) if error.code == 404 => {}
-                        pin => found.push(FilePin { pin: pin?, file: FileInfo::default() }),
+                        pin => found.push(FilePin {
+                            pin: pin?,
+                            file: FileInfo::default(),
+                        }),
                     }
                 }
             }
@@ -144,15 +163,28 @@ pub(crate) async fn describe(
     let found: Vec<FilePin> = match are_removed {
         true => {
             let removed = client.removed_files(None).map_ok(of_removed);
-            removed.try_filter(|found| future::ready(cids.contains(&found.pin.cid))).try_collect().await?
+            removed
+                .try_filter(|found| future::ready(cids.contains(&found.pin.cid)))
+                .try_collect()
+                .await?
         }
         false => pins_of(client, cids).await?,
     };
     let quoted = |found: &FilePin| {
         let names = super::file_info::all_names(&found.pin, Some(&found.file));
-        names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(" = ")
+        names
+            .iter()
+            .map(|name| format!("{name:?}"))
+            .collect::<Vec<_>>()
+            .join(" = ")
     };
-    let mut names: HashMap<Cid, String> = found.iter().map(|found| (found.pin.cid, quoted(found))).collect();
+    let mut names: HashMap<Cid, String> = found
+        .iter()
+        .map(|found| (found.pin.cid, quoted(found)))
+        .collect();
     names.retain(|_, name| !name.is_empty());
-    Ok(cids.iter().map(|cid| names.get(cid).cloned().unwrap_or_else(|| cid.to_string())).collect())
+    Ok(cids
+        .iter()
+        .map(|cid| names.get(cid).cloned().unwrap_or_else(|| cid.to_string()))
+        .collect())
 }

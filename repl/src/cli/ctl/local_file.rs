@@ -22,21 +22,40 @@ pub(super) struct LocalFile {
 
 impl LocalFile {
     pub(super) async fn open(path: PathBuf) -> api::Result<Self> {
-        let file = File::open(&path).await.map_err(|error| io_error("open", &path, &error))?;
-        let opened = file.metadata().await.map_err(|error| io_error("stat", &path, &error))?;
-        Ok(Self { file, path, opened, n_read: 0, checksum: Hasher::new() })
+        let file = File::open(&path)
+            .await
+            .map_err(|error| io_error("open", &path, &error))?;
+        let opened = file
+            .metadata()
+            .await
+            .map_err(|error| io_error("stat", &path, &error))?;
+        Ok(Self {
+            file,
+            path,
+            opened,
+            n_read: 0,
+            checksum: Hasher::new(),
+        })
     }
 
     /// Returns the next piece. At the end, it fails if the pieces are cut off or mix two versions of the file.
     pub(super) async fn read(&mut self) -> api::Result<Option<Bytes>> {
         let mut chunk = BytesMut::with_capacity(READ_BYTES);
-        let n = self.file.read_buf(&mut chunk).await.map_err(|error| io_error("read", &self.path, &error))?;
+        let n = self
+            .file
+            .read_buf(&mut chunk)
+            .await
+            .map_err(|error| io_error("read", &self.path, &error))?;
         if n > 0 {
             self.n_read += n as u64;
             self.checksum.update(&chunk);
             return Ok(Some(chunk.freeze()));
         }
-        if self.is_consistent().await.map_err(|error| io_error("read", &self.path, &error))? {
+        if self
+            .is_consistent()
+            .await
+            .map_err(|error| io_error("read", &self.path, &error))?
+        {
             return Ok(None);
         }
         Err(api::Error::internal(format!(
@@ -59,7 +78,10 @@ impl LocalFile {
         let mut checksum = Hasher::new();
         loop {
             match start.read(&mut buffer).await? {
-                0 => return Ok(start.limit() == 0 && checksum.finalize() == self.checksum.clone().finalize()),
+                0 => {
+                    return Ok(start.limit() == 0
+                        && checksum.finalize() == self.checksum.clone().finalize());
+                }
                 n => checksum.update(&buffer[..n]),
             }
         }

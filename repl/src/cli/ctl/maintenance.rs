@@ -57,20 +57,42 @@ pub(super) async fn set(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let is_on = match request.arg(0).as_str() {
         "on" => true,
         "off" => false,
-        other => return Err(Failure::new("", format!("peers maintenance takes on or off, not {other:?}"))),
+        other => {
+            return Err(Failure::new(
+                "",
+                format!("peers maintenance takes on or off, not {other:?}"),
+            ));
+        }
     };
     let peer = match request.args.len() {
-        1 => request.client.id().await?.id.map(|id| id.to_string()).unwrap_or_default(),
+        1 => request
+            .client
+            .id()
+            .await?
+            .id
+            .map(|id| id.to_string())
+            .unwrap_or_default(),
         2 => peer(request, 1)?,
-        _ => return Err(Failure::new("", "peers maintenance takes one peer at a time")),
+        _ => {
+            return Err(Failure::new(
+                "",
+                "peers maintenance takes one peer at a time",
+            ));
+        }
     };
     output.show(&request.client.set_maintenance(&peer, is_on).await?)
 }
 
 /// Runs the `peers safe-to-stop` command.
-pub(super) async fn safe_to_stop(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(super) async fn safe_to_stop(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     if request.args.len() > 1 {
-        return Err(Failure::new("", "peers safe-to-stop takes one peer at a time"));
+        return Err(Failure::new(
+            "",
+            "peers safe-to-stop takes one peer at a time",
+        ));
     }
     let (peer, allows_shortfall) = (peer(request, 0)?, request.flags.bool("allow-shortfall"));
     let (mut n_pins, mut are_all_tolerable) = (0_u64, true);
@@ -99,14 +121,22 @@ pub(super) async fn safe_to_stop(request: &Request<'_>, output: &mut Output<'_>)
 
 fn state(maintenance: &Maintenance) -> String {
     match maintenance.on {
-        true => format!("in maintenance since {}", maintenance.since.truncate_to_secs()),
+        true => format!(
+            "in maintenance since {}",
+            maintenance.since.truncate_to_secs()
+        ),
         false => "not in maintenance".to_owned(),
     }
 }
 
 /// Formats a peer and its maintenance state as one line.
 pub(super) fn line(maintenance: &Maintenance) -> String {
-    format!("{} | {} | {}", maintenance.id, maintenance.peername, state(maintenance))
+    format!(
+        "{} | {} | {}",
+        maintenance.id,
+        maintenance.peername,
+        state(maintenance)
+    )
 }
 
 impl Text for Maintenance {
@@ -115,15 +145,27 @@ impl Text for Maintenance {
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        let cells = vec![Cell::text(&self.peername), Cell::Id(self.id), Cell::text(state(self))];
+        let cells = vec![
+            Cell::text(&self.peername),
+            Cell::Id(self.id),
+            Cell::text(state(self)),
+        ];
         Some(Rows::one(&["name", "id", "state"], cells))
     }
 }
 
 impl Text for PinAtRisk {
     fn text(&self, _: Time, out: &mut Lines) {
-        let Self { cid, name, min, remaining } = self;
-        put_line!(out, "{cid} | {name} | Minimum: {min} | Remaining: {remaining}");
+        let Self {
+            cid,
+            name,
+            min,
+            remaining,
+        } = self;
+        put_line!(
+            out,
+            "{cid} | {name} | Minimum: {min} | Remaining: {remaining}"
+        );
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {

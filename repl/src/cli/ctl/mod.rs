@@ -70,10 +70,18 @@ pub use self::tokens::from_env as token_from_env;
 use crate::cli::table::{Command, Run, Values};
 
 /// Runs a parsed ctl command against the peer that `client` connects to.
-pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
+pub async fn run_command(
+    client: RestClient,
+    run: &Run,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let run = &peer_names::resolve_peers(&client, run, output).await?;
     let args = Box::pin(names::resolve_pins(&client, run, output)).await?;
-    let request = Request { client, flags: &run.flags, args: &args };
+    let request = Request {
+        client,
+        flags: &run.flags,
+        args: &args,
+    };
     match run.path[..] {
         ["id"] => peers::id(&request, output).await,
         ["peers" | "member", "ls"] => peers::ls(&request, output).await,
@@ -128,16 +136,26 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["backup"] => backup::backup(&request, output).await,
         // A listing holds no lock, so it can be dropped at any point.
         ["archive", "ls"] => {
-            Box::pin(archive::run::execute(Some(&request.client), run, Default::default(), output)).await
+            Box::pin(archive::run::execute(
+                Some(&request.client),
+                run,
+                Default::default(),
+                output,
+            ))
+            .await
         }
         ["archive", _] => {
-            let command = async |stop| archive::run::execute(Some(&request.client), run, stop, output).await;
+            let command =
+                async |stop| archive::run::execute(Some(&request.client), run, stop, output).await;
             Box::pin(archive::interrupt::stoppable(command)).await
         }
         ["events"] => events::events(&request, output).await,
         ["why"] => why::why(&request, output).await,
         ["commands"] => output.raw(&commands()),
-        _ => Err(Failure::new("", format!("{} does nothing yet", run.path.join(" ")))),
+        _ => Err(Failure::new(
+            "",
+            format!("{} does nothing yet", run.path.join(" ")),
+        )),
     }
 }
 
@@ -146,8 +164,8 @@ pub type DialerOf<'a> = &'a (dyn Fn(Option<[u8; 32]>) -> Dialer + Sync);
 
 /// Creates an API client from the global flags. The flags are validated in the same order as in the Go implementation.
 pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClient, Failure> {
-    let secret =
-        hex_secret(globals.string("secret")).map_err(|error| Failure::new("parsing secret", error))?;
+    let secret = hex_secret(globals.string("secret"))
+        .map_err(|error| Failure::new("parsing secret", error))?;
     let (username, password) = match globals.string("basic-auth").split_once(':') {
         Some((username, password)) => (username, password),
         None => (globals.string("basic-auth"), ""),
@@ -165,7 +183,8 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
             (true, false) => Some(tls::Client::checking()),
             (true, true) => Some(tls::Client::unchecking()),
         };
-        tls.transpose().map_err(|error| Failure::new("creating API client", error))
+        tls.transpose()
+            .map_err(|error| Failure::new("creating API client", error))
     };
     let mut hosts = Vec::new();
     let list = match globals.string("host") {
@@ -174,10 +193,17 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
         list => list,
     };
     // A comma in a password splits the URL, and an error about one of the pieces would quote the password.
-    let may_split_password = list.split_once(',').is_some_and(|(_, rest)| rest.contains('@'));
+    let may_split_password = list
+        .split_once(',')
+        .is_some_and(|(_, rest)| rest.contains('@'));
     let invalid = |failure: Failure| {
-        let cause = "one of the hosts is invalid; percent-encode the password, for example a comma as %2C";
-        if may_split_password { Failure::new("parsing host", cause) } else { failure }
+        let cause =
+            "one of the hosts is invalid; percent-encode the password, for example a comma as %2C";
+        if may_split_password {
+            Failure::new("parsing host", cause)
+        } else {
+            failure
+        }
     };
     for text in list.split(',') {
         // Text that is neither a URL nor host:port gets the error of the Go implementation.
@@ -186,7 +212,8 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
                 .map_err(|error| invalid(Failure::new("parsing host multiaddress", error)))?;
             hosts.push(Host::Multiaddr(address));
         } else {
-            let url = ApiUrl::parse(text).map_err(|error| invalid(Failure::new("parsing host", error)))?;
+            let url = ApiUrl::parse(text)
+                .map_err(|error| invalid(Failure::new("parsing host", error)))?;
             let by_flags = https || (url.has_credentials() && !globals.bool("force-http"));
             let tls = tls_for(url.is_https().unwrap_or(by_flags))?;
             hosts.push(Host::Url(Box::new(url), tls));
@@ -194,7 +221,9 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
     }
     let mut has_multiaddr = false;
     for host in &hosts {
-        let Host::Multiaddr(address) = host else { continue };
+        let Host::Multiaddr(address) = host else {
+            continue;
+        };
         has_multiaddr = true;
         if let Some(cause) = libp2p_endpoint_error(address, secret.len()) {
             return Err(Failure::new("creating API client", cause));
@@ -215,7 +244,9 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
         .map_err(|error| Failure::new("creating configs", error))?;
     match token.as_str() {
         "" => Ok(client),
-        token => client.with_token(token).map_err(|error| Failure::new("reading the token", error)),
+        token => client
+            .with_token(token)
+            .map_err(|error| Failure::new("reading the token", error)),
     }
 }
 
@@ -226,7 +257,9 @@ fn libp2p_endpoint_error(host: &Multiaddr, secret_len: usize) -> Option<String> 
         return None;
     }
     if multiaddr_peer(host).is_none() {
-        Some(format!("{host}: a /dnsaddr has to end in /p2p/ and a peer id"))
+        Some(format!(
+            "{host}: a /dnsaddr has to end in /p2p/ and a peer id"
+        ))
     } else if text.matches('/').count() == 2 {
         Some("APIAddr only includes a Peer ID".into())
     } else if secret_len != 0 && secret_len != 32 {
@@ -239,15 +272,37 @@ fn libp2p_endpoint_error(host: &Multiaddr, secret_len: usize) -> Option<String> 
 /// Decodes a hexadecimal secret. Error messages match Go's `encoding/hex`.
 fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
     if let Some(bad) = text.chars().find(|c| !c.is_ascii_hexdigit()) {
-        return Err(format!("encoding/hex: invalid byte: U+{:04X} '{bad}'", u32::from(bad)));
+        return Err(format!(
+            "encoding/hex: invalid byte: U+{:04X} '{bad}'",
+            u32::from(bad)
+        ));
     }
     hex::decode(text).map_err(|_| "encoding/hex: odd length hex string".into())
 }
 
 /// Returns whether the Go implementation lacks the command or subcommand `name`.
 pub(crate) fn is_extension(name: &str) -> bool {
-    let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token", "summary"];
-    let repair = ["raft", "audit", "edit", "activity", "orphans", "backup", "restore-mfs", "assume-synced"];
+    let session = [
+        "sync",
+        "member",
+        "completion",
+        "man",
+        "why",
+        "shell",
+        "events",
+        "token",
+        "summary",
+    ];
+    let repair = [
+        "raft",
+        "audit",
+        "edit",
+        "activity",
+        "orphans",
+        "backup",
+        "restore-mfs",
+        "assume-synced",
+    ];
     session.contains(&name)
         || name == "archive"
         || name == "capacity"
@@ -261,7 +316,10 @@ pub(crate) fn is_extension(name: &str) -> bool {
 /// Lists the full name of every command that the Go implementation has, one per line.
 fn commands() -> String {
     fn walk(parent: &str, commands: &[Command], out: &mut String) {
-        for command in commands.iter().filter(|command| !is_extension(command.name)) {
+        for command in commands
+            .iter()
+            .filter(|command| !is_extension(command.name))
+        {
             // The Go implementation has subcommands with some of these names.
             if !parent.contains(' ') && content::NAMES.contains(&command.name) {
                 continue;

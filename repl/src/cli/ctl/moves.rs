@@ -14,8 +14,16 @@ use crate::cli::declare::{command, group};
 use crate::cli::table::{Command, Flag};
 
 /// Names of the move and maintenance commands, which the Go implementation does not have.
-pub(super) const NAMES: [&str; 8] =
-    ["drain", "undrain", "replace", "move", "rebalance", "moves", "maintenance", "safe-to-stop"];
+pub(super) const NAMES: [&str; 8] = [
+    "drain",
+    "undrain",
+    "replace",
+    "move",
+    "rebalance",
+    "moves",
+    "maintenance",
+    "safe-to-stop",
+];
 
 /// Declares the `drain`, `undrain` and `replace` subcommands of `peers`.
 pub(super) fn peers_subcommands() -> Vec<Command> {
@@ -65,7 +73,11 @@ the pin changes. Peers can be given by name or id.
 ",
         vec![
             Flag::string("to", "the peer that receives the replica", ""),
-            Flag::string("from", "the peer that releases its replica; required if there are several", ""),
+            Flag::string(
+                "from",
+                "the peer that releases its replica; required if there are several",
+                "",
+            ),
         ],
     )]
 }
@@ -83,7 +95,11 @@ replication factor -1 stay. \"moves ls\" shows the progress, \"moves cancel\" st
 ",
         vec![
             Flag::bool("dry-run", "list the moves without making them"),
-            Flag::size("max-bytes", "maximum size to move, such as 50GB. Default: no limit", 0),
+            Flag::size(
+                "max-bytes",
+                "maximum size to move, such as 50GB. Default: no limit",
+                0,
+            ),
         ],
     )
 }
@@ -104,7 +120,11 @@ pub(super) fn moves_command() -> Command {
         "\nFinished moves stay as they are. Unfinished ones leave the replica on its old peer.\n",
         vec![],
     );
-    group("moves", "Follow or cancel pin moves and a rebalance", vec![ls, cancel])
+    group(
+        "moves",
+        "Follow or cancel pin moves and a rebalance",
+        vec![ls, cancel],
+    )
 }
 
 /// Runs the `moves ls` command.
@@ -118,7 +138,11 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 /// Runs the `moves cancel` command.
 pub(super) async fn cancel(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cids = request.cids()?;
-    let mut members = if cids.is_empty() { request.client.cancel_moves(None).await? } else { Vec::new() };
+    let mut members = if cids.is_empty() {
+        request.client.cancel_moves(None).await?
+    } else {
+        Vec::new()
+    };
     for cid in cids {
         members.extend(request.client.cancel_moves(Some(cid)).await?);
     }
@@ -144,23 +168,38 @@ pub(super) async fn replace(request: &Request<'_>, output: &mut Output<'_>) -> R
 }
 
 /// Runs the `pin move` command.
-pub(super) async fn move_pin(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(super) async fn move_pin(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let cid = cid(&request.arg(0))?;
     let to = request.flags.string("to");
     if to.is_empty() {
-        return Err(Failure::new("", "--to is missing: the peer that receives the replica"));
+        return Err(Failure::new(
+            "",
+            "--to is missing: the peer that receives the replica",
+        ));
     }
     let from = Some(request.flags.string("from")).filter(|from| !from.is_empty());
-    request.show(request.client.move_pin(cid, to, from).await?, output).await
+    request
+        .show(request.client.move_pin(cid, to, from).await?, output)
+        .await
 }
 
 /// Runs the `rebalance` command.
-pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(super) async fn rebalance(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let max_bytes = Some(request.flags.size("max-bytes")).filter(|limit| *limit > 0);
     let is_dry_run = request.flags.bool("dry-run");
     let (mut n_moves, mut n_bytes) = (0_u64, 0_u64);
     let moves = request.client.rebalance(is_dry_run, max_bytes);
-    let moves = if output.is_json() { moves } else { super::labels::named(&request.client, moves) };
+    let moves = if output.is_json() {
+        moves
+    } else {
+        super::labels::named(&request.client, moves)
+    };
     let moves = futures::StreamExt::inspect(moves, |item| {
         if let Ok(found) = item {
             n_moves += 1;
@@ -170,7 +209,10 @@ pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) ->
     output.stream(moves).await?;
     let verb = if is_dry_run { "would move" } else { "move" };
     let pins = if n_moves == 1 { "copy" } else { "copies" };
-    output.print_summary(&format!("{n_moves} {pins} {verb}, {}", size::bytes(n_bytes)))
+    output.print_summary(&format!(
+        "{n_moves} {pins} {verb}, {}",
+        size::bytes(n_bytes)
+    ))
 }
 
 /// Returns the required peer name or ID at argument index `n`.
@@ -187,7 +229,13 @@ pub(super) fn line(drain: &Drain) -> String {
 }
 
 fn progress(drain: &Drain) -> String {
-    let pins = |n: u64| if n == 1 { "1 pin".to_owned() } else { format!("{n} pins") };
+    let pins = |n: u64| {
+        if n == 1 {
+            "1 pin".to_owned()
+        } else {
+            format!("{n} pins")
+        }
+    };
     // Scripts, including those of released Helm charts, search this line for "drained".
     let mut text = match drain.left {
         None => "being drained, its pins are being counted".to_owned(),
@@ -204,7 +252,11 @@ fn progress(drain: &Drain) -> String {
         let _ = write!(text, ": {}", drain.reason);
     }
     if drain.everywhere > 0 {
-        let _ = write!(text, "; {} on every peer (replication factor -1)", pins(drain.everywhere));
+        let _ = write!(
+            text,
+            "; {} on every peer (replication factor -1)",
+            pins(drain.everywhere)
+        );
     }
     text
 }
@@ -231,8 +283,16 @@ impl Text for Drain {
 
 impl Text for PinMove {
     fn text(&self, _: Time, out: &mut Lines) {
-        let Self { cid, name, from, to, bytes } = self;
-        let size = bytes.map(|bytes| format!(" | {}", size::bytes(bytes))).unwrap_or_default();
+        let Self {
+            cid,
+            name,
+            from,
+            to,
+            bytes,
+        } = self;
+        let size = bytes
+            .map(|bytes| format!(" | {}", size::bytes(bytes)))
+            .unwrap_or_default();
         put_line!(out, "{cid} | {name} | from {from} to {to}{size}");
     }
 
@@ -252,7 +312,16 @@ impl Text for PinMove {
 
 impl Text for MoveProgress {
     fn text(&self, now: Time, out: &mut Lines) {
-        let Self { peer, peername, left, done, failed, cancelled, reason, moves } = self;
+        let Self {
+            peer,
+            peername,
+            left,
+            done,
+            failed,
+            cancelled,
+            reason,
+            moves,
+        } = self;
         put_line!(
             out,
             "{peer} | {peername} | Left: {left} | Done: {done} | Failed: {failed} | Cancelled: {cancelled}"
@@ -268,7 +337,20 @@ impl Text for MoveProgress {
 
     fn rows(&self, _: bool) -> Option<Rows> {
         let counts = [self.left, self.done, self.failed, self.cancelled].map(Cell::number);
-        let cells = [Cell::Peer(self.peer)].into_iter().chain(counts).chain([Cell::error(&self.reason)]);
-        Some(Rows::one(&["peer", "left", "done", "failed", "cancelled", "last failure"], cells.collect()))
+        let cells = [Cell::Peer(self.peer)]
+            .into_iter()
+            .chain(counts)
+            .chain([Cell::error(&self.reason)]);
+        Some(Rows::one(
+            &[
+                "peer",
+                "left",
+                "done",
+                "failed",
+                "cancelled",
+                "last failure",
+            ],
+            cells.collect(),
+        ))
     }
 }

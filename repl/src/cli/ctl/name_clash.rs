@@ -16,7 +16,12 @@ pub(super) type NamedOrigin = (Vec<u8>, OsString);
 pub(super) fn entries_of(directory: &Path, hidden: bool) -> Result<Vec<NamedOrigin>, String> {
     let names = list(directory, hidden)
         .map_err(|error| format!("open {}: {}", directory.display(), error_text(&error)))?;
-    let entry = |name: OsString| (name.as_bytes().to_vec(), clean(&directory.join(name)).into_os_string());
+    let entry = |name: OsString| {
+        (
+            name.as_bytes().to_vec(),
+            clean(&directory.join(name)).into_os_string(),
+        )
+    };
     Ok(names.into_iter().map(entry).collect())
 }
 
@@ -32,7 +37,9 @@ pub(super) fn check(entries: Vec<NamedOrigin>, hidden: bool) -> Result<(), Strin
     let is_directory =
         |origin: &OsString| std::fs::symlink_metadata(origin).is_ok_and(|found| found.is_dir());
     for (name, origins) in by_name {
-        let [first, second, ..] = origins.as_slice() else { continue };
+        let [first, second, ..] = origins.as_slice() else {
+            continue;
+        };
         if !origins.iter().all(is_directory) {
             return Err(format!(
                 "{first:?} and {second:?} would both be stored as {:?}; upload them separately, or upload a directory \

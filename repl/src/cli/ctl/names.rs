@@ -5,7 +5,9 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use cluster_compat::api::ClusterApi;
 use cluster_compat::client::{self, RestClient, parse_path};
-use cluster_compat::types::{Cid, Claim, ContentPath, FilePin, FileQuery, PinQuery, cid_begins, parse_cid};
+use cluster_compat::types::{
+    Cid, Claim, ContentPath, FilePin, FileQuery, PinQuery, cid_begins, parse_cid,
+};
 use cluster_compat::values::format_size;
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
@@ -46,7 +48,9 @@ impl Lookup {
             Argument::Pin if sets_expiry() => Self::Removal,
             Argument::Pin => Self::Pin,
             Argument::Unpinned if parse_path(text).is_err() => Self::Removal,
-            Argument::Cid if text.contains('…') && command == ["pin", "update"] => Self::Abbreviation,
+            Argument::Cid if text.contains('…') && command == ["pin", "update"] => {
+                Self::Abbreviation
+            }
             _ => return None,
         };
         parse_cid(text).is_err().then_some(lookup)
@@ -65,9 +69,13 @@ pub(super) async fn resolve_pins(
     let mut args = run.args.clone();
     for (n, arg) in args.iter_mut().enumerate() {
         let text = arg.to_string_lossy().into_owned();
-        let Some(lookup) = Lookup::of(run, n, &text).filter(|_| !text.is_empty()) else { continue };
+        let Some(lookup) = Lookup::of(run, n, &text).filter(|_| !text.is_empty()) else {
+            continue;
+        };
         match find_pin(client, &text, lookup, output).await {
-            Ok(None) if text.contains('…') => output.note(&format!("no pinned CID matches {text:?}")),
+            Ok(None) if text.contains('…') => {
+                output.note(&format!("no pinned CID matches {text:?}"))
+            }
             Ok(None) => output.note(&format!("no pin has the name {text:?}")),
             Ok(Some(cid)) => {
                 output.use_names();
@@ -92,7 +100,11 @@ pub(crate) async fn find_pin(
     match matching_pins(client, text, lookup).await?[..] {
         [] => Ok(None),
         [cid] => Ok(Some(cid)),
-        ref several => Err(ambiguous(text, labels::pins_of(client, several).await?, output)),
+        ref several => Err(ambiguous(
+            text,
+            labels::pins_of(client, several).await?,
+            output,
+        )),
     }
 }
 
@@ -104,17 +116,25 @@ pub(crate) async fn content_path(
     output: &mut Output<'_>,
 ) -> Result<(ContentPath, Vec<u8>), Failure> {
     let text = argument.as_bytes();
-    let failure =
-        |cause: &str| Failure::new(ERROR_CONTEXT, format!("{:?} {cause}", argument.to_string_lossy()));
-    let decoded: Option<Vec<u8>> =
-        text.strip_prefix(b"ipfs://").map(|uri| percent_encoding::percent_decode(uri).collect());
+    let failure = |cause: &str| {
+        Failure::new(
+            ERROR_CONTEXT,
+            format!("{:?} {cause}", argument.to_string_lossy()),
+        )
+    };
+    let decoded: Option<Vec<u8>> = text
+        .strip_prefix(b"ipfs://")
+        .map(|uri| percent_encoding::percent_decode(uri).collect());
     let explicit = decoded.as_deref().or_else(|| text.strip_prefix(b"/ipfs/"));
     let text = explicit.unwrap_or(text);
     let parts = || text.split(|byte| *byte == b'/');
     if parts().any(|part| part == b"..") {
         return Err(failure("contains \"..\"; give the path without it"));
     }
-    let name = parts().rfind(|part| !matches!(*part, b"" | b".")).unwrap_or_default().to_vec();
+    let name = parts()
+        .rfind(|part| !matches!(*part, b"" | b"."))
+        .unwrap_or_default()
+        .to_vec();
     let first = parts().next().unwrap_or_default();
     match parse_cid(&String::from_utf8_lossy(first)) {
         Ok(root) => return Ok((ContentPath::below(root, &text[first.len()..]), name)),
@@ -128,8 +148,13 @@ pub(crate) async fn content_path(
     }
     // A name may contain slashes, so each split of the argument into a name and a path is a possible reading.
     let mut readings: Vec<(usize, Vec<Cid>)> = Vec::new();
-    for end in (1..=text.len()).rev().filter(|end| text.get(*end).is_none_or(|byte| *byte == b'/')) {
-        let Ok(prefix) = str::from_utf8(&text[..end]) else { continue };
+    for end in (1..=text.len())
+        .rev()
+        .filter(|end| text.get(*end).is_none_or(|byte| *byte == b'/'))
+    {
+        let Ok(prefix) = str::from_utf8(&text[..end]) else {
+            continue;
+        };
         let roots = stored_pins(client, prefix, Lookup::Pin).await?;
         if !roots.is_empty() {
             readings.push((end, roots));
@@ -152,7 +177,11 @@ pub(crate) async fn content_path(
         [(root, end)] => Ok((ContentPath::below(root, &text[end..]), name)),
         _ => {
             let roots: Vec<Cid> = possible.iter().map(|(root, _)| *root).collect();
-            Err(ambiguous(&argument.to_string_lossy(), labels::pins_of(client, &roots).await?, output))
+            Err(ambiguous(
+                &argument.to_string_lossy(),
+                labels::pins_of(client, &roots).await?,
+                output,
+            ))
         }
     }
 }
@@ -173,7 +202,9 @@ async fn is_in_any(client: &RestClient, roots: &[Cid], path: &[u8]) -> bool {
 
 /// Returns the current version of a published name.
 async fn published(client: &RestClient, name: &str) -> Result<Option<Cid>, Failure> {
-    let Ok(names) = ClusterApi::names(client) else { return Ok(None) };
+    let Ok(names) = ClusterApi::names(client) else {
+        return Ok(None);
+    };
     match names.current(name).await {
         // A token with the scope `own` has no published names.
         Err(cause) if cause.kind == cluster_compat::api::ErrorKind::Unauthorized => Ok(None),
@@ -182,7 +213,11 @@ async fn published(client: &RestClient, name: &str) -> Result<Option<Cid>, Failu
 }
 
 /// Returns the CIDs that `text` stands for.
-async fn matching_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<Vec<Cid>, Failure> {
+async fn matching_pins(
+    client: &RestClient,
+    text: &str,
+    lookup: Lookup,
+) -> Result<Vec<Cid>, Failure> {
     // Shells complete the name of a directory with a slash.
     let bare = text.strip_suffix('/').unwrap_or(text);
     // This request comes first, because its failure shows that the peer cannot be reached.
@@ -192,7 +227,8 @@ async fn matching_pins(client: &RestClient, text: &str, lookup: Lookup) -> Resul
     }
     match (published(client, bare).await?, lookup) {
         (Some(_), Lookup::Removal) => {
-            let cause = format!("{bare:?} is a published name; remove it with \"names rm\", or give a CID");
+            let cause =
+                format!("{bare:?} is a published name; remove it with \"names rm\", or give a CID");
             Err(Failure::new(ERROR_CONTEXT, cause))
         }
         (Some(current), _) => Ok(vec![current]),
@@ -206,9 +242,13 @@ async fn matching_pins(client: &RestClient, text: &str, lookup: Lookup) -> Resul
 /// Returns the pins that have the name or the file name `text`, or whose CID it abbreviates.
 async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<Vec<Cid>, Failure> {
     if text.contains('…') {
-        let query = PinQuery { text: text.to_owned(), ..PinQuery::default() };
+        let query = PinQuery {
+            text: text.to_owned(),
+            ..PinQuery::default()
+        };
         let cids = client.every_pin(&query).map_ok(|pin| pin.cid);
-        let found = first_matches(cids.try_filter(|cid| future::ready(cid_begins(cid, text)))).await?;
+        let found =
+            first_matches(cids.try_filter(|cid| future::ready(cid_begins(cid, text)))).await?;
         if !found.is_empty() {
             return Ok(found);
         }
@@ -216,14 +256,23 @@ async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<
     if lookup == Lookup::Abbreviation || text.is_empty() {
         return Ok(Vec::new());
     }
-    let pins = client.every_pin(&PinQuery { name: text.to_owned(), ..PinQuery::default() });
+    let pins = client.every_pin(&PinQuery {
+        name: text.to_owned(),
+        ..PinQuery::default()
+    });
     let named = pins.try_filter(|pin| future::ready(pin.options.name == text));
     let mut found = first_matches(named.map_ok(|pin| pin.cid)).await?;
-    let files = client.every_file(&FileQuery { file_name: text.to_owned(), ..FileQuery::default() });
+    let files = client.every_file(&FileQuery {
+        file_name: text.to_owned(),
+        ..FileQuery::default()
+    });
     match first_matches(files.map_ok(|file| file.pin.cid)).await {
         Err(error) if error.is_files_unsupported() => {}
         cids => {
-            let others: Vec<Cid> = cids?.into_iter().filter(|cid| !found.contains(cid)).collect();
+            let others: Vec<Cid> = cids?
+                .into_iter()
+                .filter(|cid| !found.contains(cid))
+                .collect();
             found.extend(others);
             if let ([cid], Lookup::Removal) = (&found[..], lookup) {
                 refuse_shared(client, *cid).await?;
@@ -239,13 +288,20 @@ async fn refuse_shared(client: &RestClient, cid: Cid) -> Result<(), Failure> {
     if file.other_names.is_empty() {
         return Ok(());
     }
-    let names = file.names().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(" and ");
-    let cause =
-        format!("{names} have the same content and share one pin; to remove them all, give its CID: {cid}");
+    let names = file
+        .names()
+        .map(|name| format!("{name:?}"))
+        .collect::<Vec<_>>()
+        .join(" and ");
+    let cause = format!(
+        "{names} have the same content and share one pin; to remove them all, give its CID: {cid}"
+    );
     Err(Failure::new(ERROR_CONTEXT, cause))
 }
 
-async fn first_matches(cids: impl futures::Stream<Item = client::Result<Cid>>) -> client::Result<Vec<Cid>> {
+async fn first_matches(
+    cids: impl futures::Stream<Item = client::Result<Cid>>,
+) -> client::Result<Vec<Cid>> {
     cids.take(MAX_CANDIDATES).try_collect().await
 }
 
@@ -255,10 +311,17 @@ async fn first_matches(cids: impl futures::Stream<Item = client::Result<Cid>>) -
 pub(super) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output<'_>) -> Failure {
     found.sort_by_key(|found| std::cmp::Reverse(found.pin.timestamp.unix_nanos()));
     for found in found.iter().take(MAX_LISTED) {
-        let size = found.file.size.map_or_else(|| "unknown size".to_owned(), format_size);
+        let size = found
+            .file
+            .size
+            .map_or_else(|| "unknown size".to_owned(), format_size);
         let owners: Vec<String> = found.pin.claims().iter().map(Claim::describe).collect();
         let (cid, at) = (found.pin.cid, found.pin.timestamp.truncate_to_secs());
-        output.note(&format!("{cid} | {at} | {size} | {} | for {}", found.label(), owners.join(", ")));
+        output.note(&format!(
+            "{cid} | {at} | {size} | {} | for {}",
+            found.label(),
+            owners.join(", ")
+        ));
     }
     let listed = match found.len() > MAX_LISTED {
         true => format!("{MAX_LISTED} of which are listed above"),

@@ -28,7 +28,10 @@ Lists the pins that an IPFS daemon still has although the pinset does not alloca
 them to its peer. An import, a state cleanup or a pending unpin can leave them behind.
 With --all it also lists pins that the cluster did not create and never removes.
 ",
-            vec![Flag::bool("all", "also list pins that the cluster did not create"), local()],
+            vec![
+                Flag::bool("all", "also list pins that the cluster did not create"),
+                local(),
+            ],
         ),
         command(
             "rm",
@@ -49,8 +52,9 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     if !request.flags.bool("all") {
         orphans = orphans
             .filter(|row| {
-                let is_shown =
-                    row.as_ref().map_or(true, |orphan| orphan.from_cluster || orphan.cid.is_none());
+                let is_shown = row
+                    .as_ref()
+                    .map_or(true, |orphan| orphan.from_cluster || orphan.cid.is_none());
                 std::future::ready(is_shown)
             })
             .boxed();
@@ -62,18 +66,25 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let (cids, local) = (request.cids()?, request.local());
     let client = request.client.clone();
-    let selected: Vec<Option<Cid>> =
-        if cids.is_empty() { vec![None] } else { cids.into_iter().map(Some).collect() };
+    let selected: Vec<Option<Cid>> = if cids.is_empty() {
+        vec![None]
+    } else {
+        cids.into_iter().map(Some).collect()
+    };
     let mut n_errors = 0_u64;
     let rows = stream::iter(selected)
         .flat_map(move |cid| client.remove_orphans(cid, local))
-        .inspect(|row| n_errors += u64::from(row.as_ref().is_ok_and(|orphan| !orphan.error.is_empty())));
+        .inspect(|row| {
+            n_errors += u64::from(row.as_ref().is_ok_and(|orphan| !orphan.error.is_empty()))
+        });
     output.stream(rows.boxed()).await?;
     if n_errors == 0 {
         return Ok(());
     }
     let cause = format!("some pins may remain; the errors are in {n_errors} of the rows above");
-    Err(Failure::Line(exit::Failure::new("removing orphans", cause).with_code(NOT_REMOVED)))
+    Err(Failure::Line(
+        exit::Failure::new("removing orphans", cause).with_code(NOT_REMOVED),
+    ))
 }
 
 impl Text for Orphan {
@@ -81,8 +92,16 @@ impl Text for Orphan {
         let peer = super::peer_names::label(&self.peername, self.peer);
         match &self.cid {
             Some(cid) => {
-                let origin = if self.from_cluster { "cluster" } else { "others" };
-                put!(out, "{cid} | {} | Peer: {peer} | Pinned by: {origin}", self.name);
+                let origin = if self.from_cluster {
+                    "cluster"
+                } else {
+                    "others"
+                };
+                put!(
+                    out,
+                    "{cid} | {} | Peer: {peer} | Pinned by: {origin}",
+                    self.name
+                );
             }
             None => out.push(peer),
         }

@@ -100,19 +100,32 @@ const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 impl<'a> Output<'a> {
     /// Creates an output that writes text, or JSON if `is_json` is set.
     pub fn new(is_json: bool, writer: &'a mut dyn Write) -> Self {
-        Self { is_json, to: Destination::Bytes(writer), n_items: 0, has_names: false, bar: None }
+        Self {
+            is_json,
+            to: Destination::Bytes(writer),
+            n_items: 0,
+            has_names: false,
+            bar: None,
+        }
     }
 
     /// Creates an output that passes items to a sink, such as the shell's pipeline.
     pub fn to(sink: &'a mut dyn Sink) -> Self {
-        Self { is_json: false, to: Destination::Sink(sink), n_items: 0, has_names: false, bar: None }
+        Self {
+            is_json: false,
+            to: Destination::Sink(sink),
+            n_items: 0,
+            has_names: false,
+            bar: None,
+        }
     }
 
     /// Returns whether to show a progress bar by default, which requires an interactive terminal.
     pub(super) fn wants_progress(&self) -> bool {
         match &self.to {
             Destination::Bytes(_) => {
-                std::io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
+                std::io::stderr().is_terminal()
+                    && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
             }
             Destination::Sink(sink) => sink.wants_progress(),
         }
@@ -147,10 +160,17 @@ impl<'a> Output<'a> {
 
     /// Prints one line, which is either the JSON of `value` or `text`.
     pub(super) fn record(&mut self, value: &impl Serialize, text: &str) -> Result<(), Failure> {
-        let (json, text) = (json::to_string(value), format!("{}\n", one_line(text).trim_end()));
+        let (json, text) = (
+            json::to_string(value),
+            format!("{}\n", one_line(text).trim_end()),
+        );
         match &mut self.to {
             Destination::Sink(sink) => {
-                if sink.take(Answer { rows: None, text, json }) {
+                if sink.take(Answer {
+                    rows: None,
+                    text,
+                    json,
+                }) {
                     Ok(())
                 } else {
                     Err(Failure::Gone)
@@ -192,14 +212,21 @@ impl<'a> Output<'a> {
         is_alone: bool,
     ) -> Result<(), Failure> {
         let wants = sink.wants();
-        let mut item = Answer { rows: answer.rows(is_alone && wants.cards), ..Answer::default() };
+        let mut item = Answer {
+            rows: answer.rows(is_alone && wants.cards),
+            ..Answer::default()
+        };
         if wants.text || item.rows.is_none() {
             item.text = Lines::of(std::slice::from_ref(answer), Time::now());
         }
         if wants.json {
             item.json = json::to_string(answer);
         }
-        if sink.take(item) { Ok(()) } else { Err(Failure::Gone) }
+        if sink.take(item) {
+            Ok(())
+        } else {
+            Err(Failure::Gone)
+        }
     }
 
     /// Prints a single response.
@@ -215,9 +242,10 @@ impl<'a> Output<'a> {
     /// Prints a list, either as one JSON document or as the text lines of each item.
     pub fn list<T: Text + Serialize>(&mut self, items: Option<&[T]>) -> Result<(), Failure> {
         match &mut self.to {
-            Destination::Sink(sink) => {
-                items.unwrap_or_default().iter().try_for_each(|item| Self::send_to_sink(*sink, item, false))
-            }
+            Destination::Sink(sink) => items
+                .unwrap_or_default()
+                .iter()
+                .try_for_each(|item| Self::send_to_sink(*sink, item, false)),
             Destination::Bytes(_) if self.is_json => self.document(&items),
             Destination::Bytes(_) => self.lines(items.unwrap_or_default()),
         }
@@ -263,7 +291,11 @@ impl<'a> Output<'a> {
     pub fn raw(&mut self, text: &str) -> Result<(), Failure> {
         match &mut self.to {
             Destination::Bytes(writer) => {
-                let mut write = || writer.write_all(text.as_bytes()).and_then(|()| writer.flush());
+                let mut write = || {
+                    writer
+                        .write_all(text.as_bytes())
+                        .and_then(|()| writer.flush())
+                };
                 let written = match &self.bar {
                     Some(bar) => bar.suspend(write),
                     None => write(),
@@ -271,15 +303,26 @@ impl<'a> Output<'a> {
                 written.map_err(|error| write_failure(&error))
             }
             Destination::Sink(sink) => text.lines().try_for_each(|line| {
-                let answer = Answer { text: format!("{line}\n"), ..Answer::default() };
-                if sink.take(answer) { Ok(()) } else { Err(Failure::Gone) }
+                let answer = Answer {
+                    text: format!("{line}\n"),
+                    ..Answer::default()
+                };
+                if sink.take(answer) {
+                    Ok(())
+                } else {
+                    Err(Failure::Gone)
+                }
             }),
         }
     }
 
     /// Prints the next piece of a stored file, or with `None` ends it. A terminal and the shell's stages get escaped text
     /// line by line, so `rest` keeps an unfinished line between calls.
-    pub(super) fn content(&mut self, rest: &mut Vec<u8>, piece: Option<&[u8]>) -> Result<(), Failure> {
+    pub(super) fn content(
+        &mut self,
+        rest: &mut Vec<u8>,
+        piece: Option<&[u8]>,
+    ) -> Result<(), Failure> {
         let bytes = piece.unwrap_or_default();
         let is_open = match &mut self.to {
             Destination::Bytes(_) if std::io::stdout().is_terminal() => None,
@@ -331,13 +374,21 @@ impl<'a> Output<'a> {
                 // identical, the reason goes to standard error.
                 let (message, reason) = split_reason(&error.message);
                 let written = if self.is_json {
-                    self.document(&ErrorResponse { code: error.code, message })
+                    self.document(&ErrorResponse {
+                        code: error.code,
+                        message,
+                    })
                 } else {
                     // A plain-text error response ends in a line feed. Keep it, because the Go implementation prints it
                     // too.
-                    let (text, end) = message.strip_suffix('\n').map_or((message, ""), |text| (text, "\n"));
+                    let (text, end) = message
+                        .strip_suffix('\n')
+                        .map_or((message, ""), |text| (text, "\n"));
                     let message = one_line(text) + end;
-                    self.raw(&format!("An error occurred:\n  Code: {}\n  Message: {message}\n", error.code))
+                    self.raw(&format!(
+                        "An error occurred:\n  Code: {}\n  Message: {message}\n",
+                        error.code
+                    ))
                 };
                 if let Err(Failure::Line(failure)) = written {
                     print_error_line(&failure.line);

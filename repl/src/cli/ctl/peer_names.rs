@@ -47,7 +47,10 @@ pub(crate) struct PeerResolver<'a> {
 
 impl<'a> PeerResolver<'a> {
     pub(crate) fn new(client: &'a RestClient) -> Self {
-        Self { client, names: None }
+        Self {
+            client,
+            names: None,
+        }
     }
 
     /// Returns the peer with this ID, abbreviated ID or name.
@@ -57,7 +60,11 @@ impl<'a> PeerResolver<'a> {
         }
         let names = match &mut self.names {
             Some(names) => names,
-            none => none.insert(Box::pin(all_names(self.client)).await.map_err(Unresolved::Lookup)?),
+            none => none.insert(
+                Box::pin(all_names(self.client))
+                    .await
+                    .map_err(Unresolved::Lookup)?,
+            ),
         };
         find_peer(text, names).map_err(Unresolved::Name)
     }
@@ -67,7 +74,12 @@ impl<'a> PeerResolver<'a> {
     /// and moves are resolved too, so that a confirmation or a dry run can show the peer.
     pub(crate) async fn resolve(&mut self, run: &Run, is_eager: bool) -> Result<Run, Unresolved> {
         let (path, globals) = (run.path.clone(), run.globals.clone());
-        let mut run = Run { path, globals, flags: run.flags.clone(), args: run.args.clone() };
+        let mut run = Run {
+            path,
+            globals,
+            flags: run.flags.clone(),
+            args: run.args.clone(),
+        };
         for flag in LIST_FLAGS {
             let mut ids = Vec::new();
             for text in entries(run.flags.string(flag)) {
@@ -77,7 +89,8 @@ impl<'a> PeerResolver<'a> {
                 run.flags.put(flag, ids.join(","));
             }
         }
-        let is_due = |text: &str, has_names: bool| !text.is_empty() && (has_names || text.contains('…'));
+        let is_due =
+            |text: &str, has_names: bool| !text.is_empty() && (has_names || text.contains('…'));
         let resolves_names = match run.path[..] {
             ["peers", "rm" | "drain" | "undrain" | "replace"] => is_eager,
             ["peers", "maintenance" | "safe-to-stop"] | ["activity"] => false,
@@ -109,7 +122,9 @@ pub(super) async fn resolve_peers(
     output: &mut Output<'_>,
 ) -> Result<Run, Failure> {
     match PeerResolver::new(client).resolve(run, false).await {
-        Err(Unresolved::Name(unknown @ PeerError::Unknown { .. })) if run.path == ["pin", "add"] => {
+        Err(Unresolved::Name(unknown @ PeerError::Unknown { .. }))
+            if run.path == ["pin", "add"] =>
+        {
             output.note(&unknown.to_string());
             Err(undecodable_allocations())
         }
@@ -118,7 +133,9 @@ pub(super) async fn resolve_peers(
 }
 
 fn entries(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|text| !text.is_empty())
+    list.split(',')
+        .map(str::trim)
+        .filter(|text| !text.is_empty())
 }
 
 fn undecodable_allocations() -> Failure {
@@ -128,12 +145,21 @@ fn undecodable_allocations() -> Failure {
 /// Parses the resolved value of `--allocations`. Returns `None` if the flag is empty.
 pub(super) fn ids(list: &str) -> Result<Option<Vec<PeerId>>, Failure> {
     let parse = |text| parse_peer_id(text).map_err(|_| undecodable_allocations());
-    (!list.is_empty()).then(|| list.split(',').map(parse).collect()).transpose()
+    (!list.is_empty())
+        .then(|| list.split(',').map(parse).collect())
+        .transpose()
 }
 
 /// Warns if a pin did not get all the peers of `--allocations`. An empty `allocated` means every peer.
-pub(super) fn warn_unallocated(wanted: Option<&[PeerId]>, allocated: &[PeerId], output: &mut Output<'_>) {
-    let missing = wanted.into_iter().flatten().filter(|peer| !allocated.contains(peer));
+pub(super) fn warn_unallocated(
+    wanted: Option<&[PeerId]>,
+    allocated: &[PeerId],
+    output: &mut Output<'_>,
+) {
+    let missing = wanted
+        .into_iter()
+        .flatten()
+        .filter(|peer| !allocated.contains(peer));
     let missing: Vec<String> = missing.map(PeerId::to_string).collect();
     if !allocated.is_empty() && !missing.is_empty() {
         output.note(&format!(
@@ -146,19 +172,29 @@ pub(super) fn warn_unallocated(wanted: Option<&[PeerId]>, allocated: &[PeerId], 
 
 /// Formats a peer by its escaped name, or by its ID if it has no name.
 pub(crate) fn label(name: &str, id: impl Display) -> String {
-    if name.is_empty() { id.to_string() } else { clean(name).into_owned() }
+    if name.is_empty() {
+        id.to_string()
+    } else {
+        clean(name).into_owned()
+    }
 }
 
 /// Extracts the escaped peer names from ping metrics.
 pub(crate) fn ping_names(pings: &[Metric]) -> HashMap<PeerId, String> {
-    names_in_pings(pings).map(|(id, name)| (id, clean(&name).into_owned())).collect()
+    names_in_pings(pings)
+        .map(|(id, name)| (id, clean(&name).into_owned()))
+        .collect()
 }
 
 /// Returns the escaped names of the peers whose ping metric has expired.
 pub(crate) async fn expired_names(client: &RestClient) -> HashMap<PeerId, String> {
     let alerts = client.alerts().await.ok().flatten().unwrap_or_default();
     let metrics = alerts.into_iter().map(|alert| alert.metric);
-    ping_names(&metrics.filter(|metric| metric.name == "ping").collect::<Vec<_>>())
+    ping_names(
+        &metrics
+            .filter(|metric| metric.name == "ping")
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// Returns the escaped names of all members, including offline ones. The result is empty for a Go peer.
@@ -175,16 +211,23 @@ pub(crate) async fn member_names(client: &RestClient) -> HashMap<PeerId, String>
         members.extend(summary.peers.into_iter().map(|peer| (peer.id, peer.name)));
     }
     let named = members.into_iter().filter(|(_, name)| !name.is_empty());
-    named.map(|(id, name)| (id, clean(&name).into_owned())).collect()
+    named
+        .map(|(id, name)| (id, clean(&name).into_owned()))
+        .collect()
 }
 
 /// Returns the names that a user may type. A member's name is not made ambiguous by a peer that is no member, such as
 /// the one that it replaced.
 async fn all_names(client: &RestClient) -> client::Result<HashMap<PeerId, String>> {
-    let (mut names, pings, expired) =
-        tokio::join!(member_names(client), client.metrics("ping"), expired_names(client));
+    let (mut names, pings, expired) = tokio::join!(
+        member_names(client),
+        client.metrics("ping"),
+        expired_names(client)
+    );
     for mut others in [ping_names(&pings?.unwrap_or_default()), expired] {
-        others.retain(|id, name| !names.contains_key(id) && !names.values().any(|known| known == name));
+        others.retain(|id, name| {
+            !names.contains_key(id) && !names.values().any(|known| known == name)
+        });
         names.extend(others);
     }
     Ok(names)

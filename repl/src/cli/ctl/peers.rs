@@ -32,7 +32,10 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     // endpoints.
     for missing in request.client.missing_peers().await.unwrap_or_default() {
         let since = missing.missing_since.to_string();
-        output.note(&format!("{} | {} | missing since {since}", missing.id, missing.peername));
+        output.note(&format!(
+            "{} | {} | missing since {since}",
+            missing.id, missing.peername
+        ));
     }
     for drain in request.client.drains().await.unwrap_or_default() {
         output.note(&super::moves::line(&drain));
@@ -48,18 +51,27 @@ pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
     let text = request.arg(0);
     let peer = match parse_peer_id(&text) {
         Err(error) if text.is_empty() => return Err(Failure::new("parsing peer ID", error)),
-        _ => PeerResolver::new(&request.client).find(&text).await.map_err(|error| match error {
-            Unresolved::Name(unknown @ PeerError::Unknown { .. }) => {
-                output.note(&unknown.to_string());
-                Failure::new("parsing peer ID", parse_peer_id(&text).err().unwrap_or_default())
-            }
-            other => other.into(),
-        })?,
+        _ => PeerResolver::new(&request.client)
+            .find(&text)
+            .await
+            .map_err(|error| match error {
+                Unresolved::Name(unknown @ PeerError::Unknown { .. }) => {
+                    output.note(&unknown.to_string());
+                    Failure::new(
+                        "parsing peer ID",
+                        parse_peer_id(&text).err().unwrap_or_default(),
+                    )
+                }
+                other => other.into(),
+            })?,
     };
     let mut found = LastReplicas::default();
-    let failure = match tokio::time::timeout(LAST_REPLICA_TIMEOUT, found.count(request, peer)).await {
+    let failure = match tokio::time::timeout(LAST_REPLICA_TIMEOUT, found.count(request, peer)).await
+    {
         Ok(counted) => counted.err().map(|error| error.message),
-        Err(_) => Some(format!("the check did not finish within {LAST_REPLICA_TIMEOUT:?}")),
+        Err(_) => Some(format!(
+            "the check did not finish within {LAST_REPLICA_TIMEOUT:?}"
+        )),
     };
     let name = one_line(&text);
     if let Some(example) = found.example {

@@ -4,7 +4,9 @@ use std::time::Duration as StdDuration;
 
 use cluster_compat::client::{Wait, parse_path};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, parse_cid};
+use cluster_compat::types::{
+    Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, parse_cid,
+};
 use cluster_compat::values::parse_duration;
 
 use super::output::{Failure, Output};
@@ -69,7 +71,8 @@ pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
 
 /// Runs the `pin update` command.
 pub(super) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let from = parse_cid(&request.arg(0)).map_err(|error| Failure::new("parsing from Cid", error))?;
+    let from =
+        parse_cid(&request.arg(0)).map_err(|error| Failure::new("parsing from Cid", error))?;
     let options = PinOptions {
         name: request.flags.string("name").into(),
         expire_at: expire_at(request.flags.string("expire-in"))?,
@@ -95,7 +98,11 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             query::warn_ignored(request.flags, output);
             match request.flags.bool("long") {
                 true => output.show(&request.client.file(cid).await?),
-                false => request.show(request.client.allocation(cid).await?, output).await,
+                false => {
+                    request
+                        .show(request.client.allocation(cid).await?, output)
+                        .await
+                }
             }
         }
     }
@@ -109,10 +116,20 @@ async fn list(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Fail
     }
     match query::from_flags(request.flags, pin_types)? {
         Some(query) if query.limit.is_some() => {
-            request.page(request.client.find_pins(&query).await?, output).await
+            request
+                .page(request.client.find_pins(&query).await?, output)
+                .await
         }
-        Some(query) => request.stream(request.client.every_pin(&query), output).await,
-        None => request.stream(request.client.allocations(&types(filter)), output).await,
+        Some(query) => {
+            request
+                .stream(request.client.every_pin(&query), output)
+                .await
+        }
+        None => {
+            request
+                .stream(request.client.allocations(&types(filter)), output)
+                .await
+        }
     }
 }
 
@@ -121,7 +138,11 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
     let flags = request.flags;
     let cid = cid(&request.arg(0))?;
     let factor = |name: &str| {
-        let name = if flags.is_set("replication") { "replication" } else { name };
+        let name = if flags.is_set("replication") {
+            "replication"
+        } else {
+            name
+        };
         flags.is_set(name).then(|| flags.int(name))
     };
     let expire_at = match flags.string("expire-in") {
@@ -129,10 +150,17 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
         "never" => Some(Time::ZERO),
         span => Some(expire_at(span)?),
     };
-    let set = metadata(flags.list("metadata"))?.into_iter().map(|(key, value)| (key, Some(value)));
-    let removed = flags.list("remove-metadata").iter().map(|key| (key.clone(), None));
+    let set = metadata(flags.list("metadata"))?
+        .into_iter()
+        .map(|(key, value)| (key, Some(value)));
+    let removed = flags
+        .list("remove-metadata")
+        .iter()
+        .map(|key| (key.clone(), None));
     let edit = PinEdit {
-        name: flags.is_set("name").then(|| flags.string("name").to_owned()),
+        name: flags
+            .is_set("name")
+            .then(|| flags.string("name").to_owned()),
         replication_factor_min: factor("replication-min"),
         replication_factor_max: factor("replication-max"),
         expire_at,
@@ -146,10 +174,18 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
                 "--file-name cannot be combined with other changes; run two commands",
             ));
         }
-        return output.show(&request.client.set_file_names(cid, &[flags.string("file-name")]).await?);
+        return output.show(
+            &request
+                .client
+                .set_file_names(cid, &[flags.string("file-name")])
+                .await?,
+        );
     }
     if edit.is_empty() {
-        return Err(Failure::new("", "no change was requested; \"pin edit --help\" lists the options"));
+        return Err(Failure::new(
+            "",
+            "no change was requested; \"pin edit --help\" lists the options",
+        ));
     }
     let (pin, (expire_at, factors)) = (request.client.edit(cid, &edit).await?, edit.requested());
     warn_overruled(&pin, expire_at, factors, output);
@@ -157,7 +193,12 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
 }
 
 /// Says which of the requested options have no effect, and whose claim is the reason.
-pub(super) fn warn_overruled(pin: &Pin, expire_at: Time, factors: (i64, i64), output: &mut Output<'_>) {
+pub(super) fn warn_overruled(
+    pin: &Pin,
+    expire_at: Time,
+    factors: (i64, i64),
+    output: &mut Output<'_>,
+) {
     for overruled in pin.overruled(expire_at, factors) {
         output.note(&format!("{}.", overruled.message));
     }
@@ -165,7 +206,9 @@ pub(super) fn warn_overruled(pin: &Pin, expire_at: Time, factors: (i64, i64), ou
 
 /// Normalizes a pin type filter for the API, dropping unknown type names.
 fn types(filter: &str) -> String {
-    PinTypes::parse(filter).map(|types| types.to_string()).unwrap_or_default()
+    PinTypes::parse(filter)
+        .map(|types| types.to_string())
+        .unwrap_or_default()
 }
 
 /// Converts a CID or path argument to the path that the API expects.
@@ -190,7 +233,13 @@ async fn finish_write(
             () => 0,
         };
         let timeout = flags.duration("wait-timeout").to_std();
-        let wait = Wait { cid: pin.cid, target, limit, every: POLL_INTERVAL, timeout };
+        let wait = Wait {
+            cid: pin.cid,
+            target,
+            limit,
+            every: POLL_INTERVAL,
+            timeout,
+        };
         status = Some(super::wait::wait(request, output, wait).await?);
     }
     if flags.bool("no-status") {
@@ -217,7 +266,8 @@ pub(super) fn expire_at(expire_in: &str) -> Result<Time, Failure> {
     if expire_in.is_empty() {
         return Ok(Time::ZERO);
     }
-    let span = parse_duration(expire_in).map_err(|error| Failure::new("parsing expire-in", error))?;
+    let span =
+        parse_duration(expire_in).map_err(|error| Failure::new("parsing expire-in", error))?;
     Ok(Time::now().add(span))
 }
 

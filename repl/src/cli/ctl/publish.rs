@@ -9,7 +9,9 @@ use std::time::Duration;
 use cluster_compat::go::query::Query;
 use cluster_compat::go::size;
 use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{AddParams, NameVersion, PublishedName, VersionState, check_published_name};
+use cluster_compat::types::{
+    AddParams, NameVersion, PublishedName, VersionState, check_published_name,
+};
 use tokio::io::BufReader;
 use tokio::time::{Instant, sleep};
 
@@ -24,11 +26,25 @@ use crate::cli::exit;
 use crate::cli::table::{Command, Flag};
 
 /// The flags of `add` that describe how files are imported.
-const IMPORT_FLAGS: [&str; 8] =
-    ["wrap-with-directory", "format", "layout", "hidden", "chunker", "raw-leaves", "cid-version", "hash"];
+const IMPORT_FLAGS: [&str; 8] = [
+    "wrap-with-directory",
+    "format",
+    "layout",
+    "hidden",
+    "chunker",
+    "raw-leaves",
+    "cid-version",
+    "hash",
+];
 
 /// The other flags of `add` that `publish` has too.
-const PIN_FLAGS: [&str; 5] = ["quieter", "replication-min", "replication-max", "allocations", "metadata"];
+const PIN_FLAGS: [&str; 5] = [
+    "quieter",
+    "replication-min",
+    "replication-max",
+    "allocations",
+    "metadata",
+];
 
 /// The pause between two requests for a pending version grows to this limit.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,12 +66,24 @@ fn wait_flags() -> Vec<Flag> {
 /// Declares the `publish` command, which shares some flags with `add`.
 pub(super) fn publish_command(add: Command) -> Command {
     let mut flags = vec![
-        Flag::int("keep", "Versions to keep, including the current one. Default: as before, or 5", 0),
-        Flag::string("cid", "Publish content that the cluster has or can fetch, in place of a path", ""),
-        Flag::bool("force", "Publish even if the build is empty or its _redirects is unusable"),
+        Flag::int(
+            "keep",
+            "Versions to keep, including the current one. Default: as before, or 5",
+            0,
+        ),
+        Flag::string(
+            "cid",
+            "Publish content that the cluster has or can fetch, in place of a path",
+            "",
+        ),
+        Flag::bool(
+            "force",
+            "Publish even if the build is empty or its _redirects is unusable",
+        ),
     ];
     flags.extend(wait_flags());
-    let is_shared = |flag: &Flag| IMPORT_FLAGS.contains(&flag.name()) || PIN_FLAGS.contains(&flag.name());
+    let is_shared =
+        |flag: &Flag| IMPORT_FLAGS.contains(&flag.name()) || PIN_FLAGS.contains(&flag.name());
     flags.extend(add.flags.into_iter().filter(is_shared));
     command(
         "publish",
@@ -104,17 +132,28 @@ that was current before, and each further rollback goes one version further back
         "\nThe content is unpinned unless another name or party needs it.\n",
         vec![],
     );
-    group("names", "List, roll back and remove published names", vec![ls, rollback, rm])
+    group(
+        "names",
+        "List, roll back and remove published names",
+        vec![ls, rollback, rm],
+    )
 }
 
 /// Runs the `publish` command.
 pub(super) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let (flags, paths) = (request.flags, request.args.get(1..).unwrap_or_default());
     if request.args.is_empty() || paths.is_empty() != flags.is_set("cid") {
-        return Err(Failure::new("", "usage: publish NAME PATH, or publish NAME --cid CID"));
+        return Err(Failure::new(
+            "",
+            "usage: publish NAME PATH, or publish NAME --cid CID",
+        ));
     }
     let name = name(request)?;
-    let (params, mut query) = parameters(&Request { client: request.client.clone(), flags, args: paths })?;
+    let (params, mut query) = parameters(&Request {
+        client: request.client.clone(),
+        flags,
+        args: paths,
+    })?;
     if flags.is_set("keep") {
         query.set("keep", flags.int("keep").to_string());
     }
@@ -140,8 +179,12 @@ pub(super) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
 
 /// Returns what follows `/ipfs/` or `ipfs://`, unless the text names a local file, as on a mounted `/ipfs`.
 fn without_scheme(text: &str) -> Option<&str> {
-    let rest = text.strip_prefix("/ipfs/").or_else(|| text.strip_prefix("ipfs://"))?;
-    std::fs::symlink_metadata(text).is_err().then(|| rest.trim_end_matches('/'))
+    let rest = text
+        .strip_prefix("/ipfs/")
+        .or_else(|| text.strip_prefix("ipfs://"))?;
+    std::fs::symlink_metadata(text)
+        .is_err()
+        .then(|| rest.trim_end_matches('/'))
 }
 
 /// Creates a version of content that needs no upload. Returns it with a sentence about its size, if that is known.
@@ -152,12 +195,21 @@ async fn publish_cid(
     mut query: Query,
     text: &str,
 ) -> Result<(NameVersion, Option<String>), Failure> {
-    if let Some(flag) = IMPORT_FLAGS.into_iter().find(|flag| request.flags.is_set(flag)) {
-        return Err(Failure::new("", format!("--{flag} applies to an upload, not to --cid")));
+    if let Some(flag) = IMPORT_FLAGS
+        .into_iter()
+        .find(|flag| request.flags.is_set(flag))
+    {
+        return Err(Failure::new(
+            "",
+            format!("--{flag} applies to an upload, not to --cid"),
+        ));
     }
     let root = without_scheme(text).unwrap_or(text);
     if root.contains('/') {
-        return Err(Failure::new("", format!("{text:?} has a path; give the CID of that file or directory")));
+        return Err(Failure::new(
+            "",
+            format!("{text:?} has a path; give the CID of that file or directory"),
+        ));
     }
     let root = cid(root)?;
     let checked = check::stored(&request.client, root).await;
@@ -169,7 +221,12 @@ async fn publish_cid(
     if let Err(cause) = &checked {
         output.note(&format!("The content of {root} was not checked: {cause}"));
     }
-    Ok((version, checked.ok().map(|(n_bytes, _)| format!("Published {}.", size::bytes(n_bytes)))))
+    Ok((
+        version,
+        checked
+            .ok()
+            .map(|(n_bytes, _)| format!("Published {}.", size::bytes(n_bytes))),
+    ))
 }
 
 /// Uploads a version. Returns it with a sentence about its files.
@@ -181,19 +238,39 @@ async fn publish_files(
     params: &AddParams,
     paths: &[OsString],
 ) -> Result<(NameVersion, Option<String>), Failure> {
-    let options = FileOptions { recursive: true, hidden: params.hidden, no_copy: false };
-    let stdin = Stdin { name: None, reader: Box::new(BufReader::new(tokio::io::stdin())) };
-    let mut files = Files::new(paths, options, stdin).await.map_err(|error| Failure::new("", error))?;
-    files.check_names().map_err(|error| Failure::new("", error))?;
-    files.follow_links().map_err(|error| Failure::new("", error))?;
-    refuse_unless_forced(request, output, check::upload(&files, params.wrap_with_directory).as_deref())?;
+    let options = FileOptions {
+        recursive: true,
+        hidden: params.hidden,
+        no_copy: false,
+    };
+    let stdin = Stdin {
+        name: None,
+        reader: Box::new(BufReader::new(tokio::io::stdin())),
+    };
+    let mut files = Files::new(paths, options, stdin)
+        .await
+        .map_err(|error| Failure::new("", error))?;
+    files
+        .check_names()
+        .map_err(|error| Failure::new("", error))?;
+    files
+        .follow_links()
+        .map_err(|error| Failure::new("", error))?;
+    refuse_unless_forced(
+        request,
+        output,
+        check::upload(&files, params.wrap_with_directory).as_deref(),
+    )?;
     let (tally, mut bar) = (Arc::clone(&files.tally), None);
     if output.wants_progress() && !request.flags.bool("quieter") {
         let bar = bar.insert(progress_bar(files.local_bytes()));
         output.show_progress(bar);
         files = files.with_progress(bar.clone());
     }
-    let version = request.client.publish_version(name, query, Some(Box::new(files))).await;
+    let version = request
+        .client
+        .publish_version(name, query, Some(Box::new(files)))
+        .await;
     if let Some(bar) = bar {
         bar.finish_and_clear();
     }
@@ -209,7 +286,9 @@ async fn publish_files(
     }
     let (n_files, size) = (tally.n_files, size::bytes(tally.n_bytes));
     let summary = match n_files {
-        _ if request.flags.string("format") == "car" => format!("Published a CAR file of {size}, unchecked."),
+        _ if request.flags.string("format") == "car" => {
+            format!("Published a CAR file of {size}, unchecked.")
+        }
         1 => format!("Published 1 file, {size}."),
         _ => format!("Published {n_files} files, {size}."),
     };
@@ -223,7 +302,10 @@ fn refuse_unless_forced(
 ) -> Result<(), Failure> {
     let Some(fault) = fault else { return Ok(()) };
     if !request.flags.bool("force") {
-        return Err(Failure::new("", format!("{fault}. Nothing was published; --force publishes it anyway")));
+        return Err(Failure::new(
+            "",
+            format!("{fault}. Nothing was published; --force publishes it anyway"),
+        ));
     }
     output.note(&format!("Warning: {fault}."));
     Ok(())
@@ -233,15 +315,27 @@ fn refuse_unless_forced(
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.args {
         [] => output.list(Some(&request.client.published_names().await?)),
-        [_] => output.list(Some(&request.client.published_name(&name(request)?).await?.versions)),
+        [_] => output.list(Some(
+            &request
+                .client
+                .published_name(&name(request)?)
+                .await?
+                .versions,
+        )),
         _ => Err(Failure::new("", "usage: names ls [NAME]")),
     }
 }
 
 /// Runs the `names rollback` command.
-pub(super) async fn rollback(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(super) async fn rollback(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let (name, version) = name_and_version(request, "rollback")?;
-    let version = request.client.rollback_name(&name, version.as_deref()).await?;
+    let version = request
+        .client
+        .rollback_name(&name, version.as_deref())
+        .await?;
     let version = wait_for_switch(request, output, version).await?;
     output.show(&version)
 }
@@ -249,8 +343,13 @@ pub(super) async fn rollback(request: &Request<'_>, output: &mut Output<'_>) -> 
 /// Runs the `names rm` command.
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let (name, version) = name_and_version(request, "rm")?;
-    let mut removed = request.client.remove_name(&name, version.as_deref()).await?;
-    removed.iter_mut().for_each(|version| version.state = VersionState::Releasing);
+    let mut removed = request
+        .client
+        .remove_name(&name, version.as_deref())
+        .await?;
+    removed
+        .iter_mut()
+        .for_each(|version| version.state = VersionState::Releasing);
     output.list(Some(&removed))
 }
 
@@ -260,10 +359,16 @@ fn name(request: &Request<'_>) -> Result<String, Failure> {
     Ok(name)
 }
 
-fn name_and_version(request: &Request<'_>, verb: &str) -> Result<(String, Option<String>), Failure> {
+fn name_and_version(
+    request: &Request<'_>,
+    verb: &str,
+) -> Result<(String, Option<String>), Failure> {
     match request.args.len() {
         n @ 1..=2 => Ok((name(request)?, (n == 2).then(|| request.arg(1)))),
-        _ => Err(Failure::new("", format!("usage: names {verb} NAME [VERSION]"))),
+        _ => Err(Failure::new(
+            "",
+            format!("usage: names {verb} NAME [VERSION]"),
+        )),
     }
 }
 
@@ -276,7 +381,11 @@ async fn wait_for_switch(
     if request.flags.bool("no-wait") {
         return Ok(wanted);
     }
-    let (name, number, limit) = (&wanted.name, wanted.version, request.flags.duration("wait-timeout"));
+    let (name, number, limit) = (
+        &wanted.name,
+        wanted.version,
+        request.flags.duration("wait-timeout"),
+    );
     let (start, mut seen_at) = (Instant::now(), Instant::now());
     loop {
         let versions = match request.client.published_name(name).await {
@@ -287,8 +396,13 @@ async fn wait_for_switch(
                 return Err(error.into());
             }
         };
-        match versions.into_iter().find(|version| version.is_same(&wanted)) {
-            Some(version) if version.state != VersionState::Pending && version.stamp >= wanted.stamp => {
+        match versions
+            .into_iter()
+            .find(|version| version.is_same(&wanted))
+        {
+            Some(version)
+                if version.state != VersionState::Pending && version.stamp >= wanted.stamp =>
+            {
                 if version.state != VersionState::Current {
                     output.note(&format!(
                         "A later publish or rollback of {name} has replaced version {number}."
@@ -298,7 +412,12 @@ async fn wait_for_switch(
             }
             Some(_) => seen_at = Instant::now(),
             None if seen_at.elapsed() < MAX_LAG => {}
-            None => return Err(Failure::new("", format!("version {number} of {name} has been removed"))),
+            None => {
+                return Err(Failure::new(
+                    "",
+                    format!("version {number} of {name} has been removed"),
+                ));
+            }
         }
         if limit.0 > 0 && start.elapsed() >= limit.to_std() {
             let cause = format!(
@@ -306,7 +425,9 @@ async fn wait_for_switch(
                  has them, and `why {}` explains the delay",
                 wanted.cid
             );
-            return Err(Failure::Line(exit::Failure::new("waiting for the switch", cause).with_code(62)));
+            return Err(Failure::Line(
+                exit::Failure::new("waiting for the switch", cause).with_code(62),
+            ));
         }
         sleep((start.elapsed() / 4).clamp(Duration::from_millis(25), MAX_POLL_INTERVAL)).await;
     }
@@ -325,8 +446,20 @@ impl Text for OnlyCid {
 
 impl Text for NameVersion {
     fn text(&self, _: Time, out: &mut Lines) {
-        let Self { name, version, cid, state, published_at, id, .. } = self;
-        put_line!(out, "{name} | Version {version} | {} | {cid} | {published_at} | ID: {id}", state.as_str());
+        let Self {
+            name,
+            version,
+            cid,
+            state,
+            published_at,
+            id,
+            ..
+        } = self;
+        put_line!(
+            out,
+            "{name} | Version {version} | {} | {cid} | {published_at} | ID: {id}",
+            state.as_str()
+        );
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -338,24 +471,42 @@ impl Text for NameVersion {
             Cell::time(self.published_at),
             Cell::text(&self.id),
         ];
-        Some(Rows::one(&["name", "version", "state", "cid", "published", "id"], cells))
+        Some(Rows::one(
+            &["name", "version", "state", "cid", "published", "id"],
+            cells,
+        ))
     }
 }
 
 impl Text for PublishedName {
     fn text(&self, _: Time, out: &mut Lines) {
-        let Self { name, keep, versions, .. } = self;
-        let current =
-            self.current.as_ref().map(|current| format!("Version {} | {}", current.version, current.cid));
+        let Self {
+            name,
+            keep,
+            versions,
+            ..
+        } = self;
+        let current = self
+            .current
+            .as_ref()
+            .map(|current| format!("Version {} | {}", current.version, current.cid));
         let current = current.as_deref().unwrap_or("No current version");
-        put_line!(out, "{name} | {current} | Versions: {} | Keep: {keep}", versions.len());
+        put_line!(
+            out,
+            "{name} | {current} | Versions: {} | Keep: {keep}",
+            versions.len()
+        );
         let Some(ipns) = &self.ipns else { return };
         let state = match ipns.cid {
             _ if !ipns.error.is_empty() => format!("ERROR: {}", ipns.error),
             Some(cid) => cid.to_string(),
             None => "Not published yet".to_owned(),
         };
-        let path = if ipns.name.is_empty() { "-".to_owned() } else { format!("/ipns/{}", ipns.name) };
+        let path = if ipns.name.is_empty() {
+            "-".to_owned()
+        } else {
+            format!("/ipns/{}", ipns.name)
+        };
         put_line!(out, "  > IPNS: {path} | Key: {} | {state}", ipns.key);
     }
 
@@ -371,6 +522,9 @@ impl Text for PublishedName {
             Cell::number(self.versions.len()),
             Cell::number(self.keep),
         ];
-        Some(Rows::one(&["name", "current", "cid", "versions", "keep"], cells))
+        Some(Rows::one(
+            &["name", "current", "cid", "versions", "keep"],
+            cells,
+        ))
     }
 }

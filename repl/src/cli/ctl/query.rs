@@ -11,12 +11,18 @@ use super::request::metadata;
 use crate::cli::table::{Flag, Values};
 
 /// Flags whose values are passed to the API unchanged.
-const VERBATIM_FLAGS: [&str; 8] = ["name", "match", "text", "peer", "after", "before", "sort", "cursor"];
+const VERBATIM_FLAGS: [&str; 8] = [
+    "name", "match", "text", "peer", "after", "before", "sort", "cursor",
+];
 
 /// Declares the query flags.
 pub(super) fn flags() -> Vec<Flag> {
     vec![
-        Flag::string("name, n", "only pins with this pin name; --text also finds file names", ""),
+        Flag::string(
+            "name, n",
+            "only pins with this pin name; --text also finds file names",
+            "",
+        ),
         Flag::string(
             "match",
             "how --name is compared: exact, prefix or partial; iexact, iprefix and ipartial ignore case",
@@ -28,7 +34,11 @@ pub(super) fn flags() -> Vec<Flag> {
             "",
         ),
         Flag::list("metadata", "only pins with this metadata: key=value"),
-        Flag::string("peer", "only pins that are allocated to this peer (ID or name)", ""),
+        Flag::string(
+            "peer",
+            "only pins that are allocated to this peer (ID or name)",
+            "",
+        ),
         Flag::bool("everywhere", "only pins that are allocated to all peers"),
         Flag::string(
             "after",
@@ -36,15 +46,24 @@ pub(super) fn flags() -> Vec<Flag> {
             "",
         ),
         Flag::string("before", "only pins written before this time", ""),
-        Flag::string("sort", "sort by cid, name, created or expires; a leading - reverses the order", ""),
+        Flag::string(
+            "sort",
+            "sort by cid, name, created or expires; a leading - reverses the order",
+            "",
+        ),
         Flag::int("limit", "maximum number of pins to show", 0),
-        Flag::string("cursor", "show the next page; a list with --limit prints the value", ""),
+        Flag::string(
+            "cursor",
+            "show the next page; a list with --limit prints the value",
+            "",
+        ),
     ]
 }
 
 /// Builds the pin query from the flags. Returns `None` if no query flag is set.
 pub(super) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<PinQuery>, Failure> {
-    let query = PinQuery::from_query(&parameters(flags)?).map_err(|cause| Failure::new("", cause))?;
+    let query =
+        PinQuery::from_query(&parameters(flags)?).map_err(|cause| Failure::new("", cause))?;
     Ok(query.map(|query| PinQuery { types, ..query }))
 }
 
@@ -68,11 +87,17 @@ pub(super) fn parameters(flags: &Values) -> Result<Query, Failure> {
 
 /// Warns about query flags that were given together with a CID and therefore have no effect.
 pub(super) fn warn_ignored(given: &Values, output: &mut Output<'_>) {
-    let names = flags().into_iter().chain(super::file_info::flags()).map(|flag| flag.name());
+    let names = flags()
+        .into_iter()
+        .chain(super::file_info::flags())
+        .map(|flag| flag.name());
     let names = names.filter(|name| *name != "long" && given.is_set(name));
     let ignored: Vec<String> = names.map(|name| format!("--{name}")).collect();
     if !ignored.is_empty() {
-        output.note(&format!("ignored because a CID is given: {}", ignored.join(", ")));
+        output.note(&format!(
+            "ignored because a CID is given: {}",
+            ignored.join(", ")
+        ));
     }
 }
 
@@ -83,18 +108,28 @@ pub(super) fn warn_of_file_names(flags: &Values, output: &mut Output<'_>) {
     }
     if !flags.string("name").is_empty() {
         if !output.has_items() {
-            output.note("--name compares only pin names; --text also finds the names of added files");
+            output
+                .note("--name compares only pin names; --text also finds the names of added files");
         }
     } else if matches!(flags.string("sort"), "name" | "-name") {
-        output.note("--sort name leaves out pins that have only a file name; \"ls\" lists everything");
+        output.note(
+            "--sort name leaves out pins that have only a file name; \"ls\" lists everything",
+        );
     }
 }
 
 /// Prints one page of results, followed by the cursor for the next page.
-pub(super) async fn show<T: Text + Serialize>(page: Page<T>, output: &mut Output<'_>) -> Result<(), Failure> {
-    output.stream(stream::iter(page.items.into_iter().map(Ok))).await?;
+pub(super) async fn show<T: Text + Serialize>(
+    page: Page<T>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    output
+        .stream(stream::iter(page.items.into_iter().map(Ok)))
+        .await?;
     if let Some(next) = page.next {
-        output.note(&format!("for the next page, repeat the command with --cursor {next}"));
+        output.note(&format!(
+            "for the next page, repeat the command with --cursor {next}"
+        ));
     }
     Ok(())
 }

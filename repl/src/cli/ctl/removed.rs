@@ -41,7 +41,11 @@ Lists the removed and expired pins that the contacted peer remembers, the most r
 first. The peer's configuration limits how many it remembers, and for how long.
 ",
             vec![
-                Flag::string("since", "list only pins removed within this `DURATION`, such as 1h", ""),
+                Flag::string(
+                    "since",
+                    "list only pins removed within this `DURATION`, such as 1h",
+                    "",
+                ),
                 Flag::bool("long, l", "show all file names"),
             ],
         ),
@@ -67,7 +71,11 @@ Garbage collection may have deleted the content, so each line shows its state:
 Exit codes: 0 (success), 4 (content is missing), 5 (a pin could not be restored),
 1 (the peer cannot be reached), 2 (the peer refused the whole request).
 ",
-            vec![Flag::string("since", "restore all pins removed within this `DURATION`, such as 1h", "")],
+            vec![Flag::string(
+                "since",
+                "restore all pins removed within this `DURATION`, such as 1h",
+                "",
+            )],
         ),
         command(
             "forget",
@@ -97,12 +105,18 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
         (false, true) => output.stream(client.removed_pins(since)).await,
         (false, false) => {
             let with_one_name = |mut record: RemovedPin| {
-                if let Some(file) = record.file.take().filter(|_| record.pin.options.name.is_empty()) {
+                if let Some(file) = record
+                    .file
+                    .take()
+                    .filter(|_| record.pin.options.name.is_empty())
+                {
                     record.pin.options.name = file.name;
                 }
                 record
             };
-            output.stream(client.removed_files(since).map_ok(with_one_name)).await
+            output
+                .stream(client.removed_files(since).map_ok(with_one_name))
+                .await
         }
     }
 }
@@ -113,23 +127,33 @@ pub(super) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
         (Some(since), true) => request.client.restore_pins(since),
         (None, false) => restore_each(request.client.clone(), cids(request, output).await?),
         (Some(_), false) => {
-            return Err(Failure::new("", "pin restore takes either CIDs or --since, not both"));
+            return Err(Failure::new(
+                "",
+                "pin restore takes either CIDs or --since, not both",
+            ));
         }
         (None, true) => {
-            let usage =
-                "pin restore needs CIDs or a duration such as --since 1h; \"pin removed\" lists the pins";
+            let usage = "pin restore needs CIDs or a duration such as --since 1h; \"pin removed\" lists the pins";
             return Err(Failure::new("", usage));
         }
     };
-    let results = if output.is_json() { results } else { labels::named(&request.client, results) };
+    let results = if output.is_json() {
+        results
+    } else {
+        labels::named(&request.client, results)
+    };
     let mut totals = Totals::default();
     let results = results.inspect_ok(|result| totals.count(result)).boxed();
     output.stream(results).await?;
     if !output.has_items() {
         let since = request.flags.string("since");
-        output.note(&format!("nothing to restore among the pins that were removed in the last {since}"));
+        output.note(&format!(
+            "nothing to restore among the pins that were removed in the last {since}"
+        ));
     }
-    totals.failure().map_or(Ok(()), |failure| Err(Failure::Line(failure)))
+    totals
+        .failure()
+        .map_or(Ok(()), |failure| Err(Failure::Line(failure)))
 }
 
 /// Restores the pins one after another. An error that concerns only one CID becomes the result for that CID.
@@ -138,7 +162,9 @@ fn restore_each(client: client::RestClient, cids: Vec<Cid>) -> client::Items<Res
         let client = client.clone();
         async move {
             match client.restore_pin(cid).await {
-                Err(error) if !affects_all(&error) => Ok(RestoredPin::failed(Pin::new(cid), error.message)),
+                Err(error) if !affects_all(&error) => {
+                    Ok(RestoredPin::failed(Pin::new(cid), error.message))
+                }
                 result => result,
             }
         }
@@ -150,7 +176,10 @@ fn restore_each(client: client::RestClient, cids: Vec<Cid>) -> client::Items<Res
 pub(super) async fn forget(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cids = cids(request, output).await?;
     if cids.is_empty() {
-        return Err(Failure::new("", "pin forget needs a CID; \"pin removed\" lists the pins"));
+        return Err(Failure::new(
+            "",
+            "pin forget needs a CID; \"pin removed\" lists the pins",
+        ));
     }
     let mut n_failed = 0;
     for &cid in &cids {
@@ -166,7 +195,10 @@ pub(super) async fn forget(request: &Request<'_>, output: &mut Output<'_>) -> Re
     if n_failed == 0 {
         return Ok(());
     }
-    let failure = exit::Failure::new("forgetting pins", format!("{} could not be forgotten", pins(n_failed)));
+    let failure = exit::Failure::new(
+        "forgetting pins",
+        format!("{} could not be forgotten", pins(n_failed)),
+    );
     Err(Failure::Line(failure.with_code(NOT_FORGOTTEN)))
 }
 
@@ -193,13 +225,17 @@ fn since(request: &Request<'_>) -> Result<Option<Duration>, Failure> {
 /// Resolves the arguments, which are CIDs, or the names or abbreviated CIDs of removed pins.
 async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>, Failure> {
     let texts: Vec<String> = (0..request.args.len()).map(|n| request.arg(n)).collect();
-    let mut sought: Vec<(&str, Vec<FilePin>)> =
-        texts.iter().filter(|text| cid(text).is_err()).map(|text| (text.as_str(), Vec::new())).collect();
+    let mut sought: Vec<(&str, Vec<FilePin>)> = texts
+        .iter()
+        .filter(|text| cid(text).is_err())
+        .map(|text| (text.as_str(), Vec::new()))
+        .collect();
     if !sought.is_empty() {
         let mut listed = request.client.removed_files(None);
         while let Some(record) = listed.try_next().await? {
             for (text, found) in &mut sought {
-                let is_new = |found: &[FilePin]| found.iter().all(|known| known.pin.cid != record.pin.cid);
+                let is_new =
+                    |found: &[FilePin]| found.iter().all(|known| known.pin.cid != record.pin.cid);
                 if found.len() < MAX_CANDIDATES && is_meant(&record, text) && is_new(found) {
                     found.push(labels::of_removed(record.clone()));
                 }
@@ -207,7 +243,11 @@ async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>
         }
     }
     let resolve = |text: &String| {
-        let cause = match sought.iter().find(|(name, _)| name == text).map(|(_, found)| &found[..]) {
+        let cause = match sought
+            .iter()
+            .find(|(name, _)| name == text)
+            .map(|(_, found)| &found[..])
+        {
             None => return cid(text),
             Some([only]) => return Ok(only.pin.cid),
             Some([]) => {
@@ -225,12 +265,18 @@ async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>
 /// Returns whether `text` is a name of the removed pin, or its CID as the shell's tables abbreviate it.
 fn is_meant(record: &RemovedPin, text: &str) -> bool {
     let is_named = |name: &&str| *name == text || Some(*name) == text.strip_suffix('/');
-    all_names(&record.pin, record.file.as_ref()).iter().any(is_named)
+    all_names(&record.pin, record.file.as_ref())
+        .iter()
+        .any(is_named)
         || text.contains('…') && cid_begins(&record.pin.cid, text)
 }
 
 fn pins(n: usize) -> String {
-    if n == 1 { "1 pin".to_owned() } else { format!("{n} pins") }
+    if n == 1 {
+        "1 pin".to_owned()
+    } else {
+        format!("{n} pins")
+    }
 }
 
 /// The numbers of results that make `pin restore` fail.
@@ -251,8 +297,10 @@ impl Totals {
 
     fn failure(&self) -> Option<exit::Failure> {
         let failed = format!("{} could not be restored", pins(self.n_failed));
-        let missing =
-            format!("the content of {} is missing; add it again with add --no-pin", pins(self.n_missing));
+        let missing = format!(
+            "the content of {} is missing; add it again with add --no-pin",
+            pins(self.n_missing)
+        );
         let (cause, code) = match (self.n_failed, self.n_missing) {
             (0, 0) => return None,
             (0, _) => (missing, CONTENT_IS_MISSING),
@@ -278,12 +326,21 @@ fn describe(content: ContentState) -> (&'static str, &'static str) {
 impl Text for RemovedPin {
     fn text(&self, _: Time, out: &mut Lines) {
         let names = all_names(&self.pin, self.file.as_ref()).join(", ");
-        put_line!(out, "{} | {names} | Removed: {}", self.pin.cid, date_and_time(self.removed_at));
+        put_line!(
+            out,
+            "{} | {names} | Removed: {}",
+            self.pin.cid,
+            date_and_time(self.removed_at)
+        );
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
         let names = all_names(&self.pin, self.file.as_ref()).join(", ");
-        let row = vec![Cell::Cid(self.pin.cid), Cell::text(&names), Cell::time(self.removed_at)];
+        let row = vec![
+            Cell::Cid(self.pin.cid),
+            Cell::text(&names),
+            Cell::time(self.removed_at),
+        ];
         Some(Rows::one(&["cid", "name", "removed"], row))
     }
 }
@@ -308,7 +365,11 @@ impl Text for RestoredPin {
 
     fn rows(&self, _: bool) -> Option<Rows> {
         let is_restored = self.error.is_empty();
-        let (state, meaning) = if is_restored { describe(self.content) } else { ("", "") };
+        let (state, meaning) = if is_restored {
+            describe(self.content)
+        } else {
+            ("", "")
+        };
         Some(Rows::one(
             &["cid", "name", "restored", "content", "expiry", "note"],
             vec![
@@ -317,7 +378,11 @@ impl Text for RestoredPin {
                 Cell::text(if is_restored { "yes" } else { "no" }),
                 Cell::text(state),
                 Cell::text(if self.was_expired { "removed" } else { "" }),
-                if is_restored { Cell::text(meaning) } else { Cell::error(&self.error) },
+                if is_restored {
+                    Cell::text(meaning)
+                } else {
+                    Cell::error(&self.error)
+                },
             ],
         ))
     }
@@ -352,8 +417,16 @@ mod tests {
     fn restored_pin_shows_its_content_and_expiry() {
         for (content, was_expired, expected) in [
             (ContentState::Present, false, "present"),
-            (ContentState::Present, true, "present | Expiry: removed, because it had passed"),
-            (ContentState::Unknown, false, "unknown (some daemons could not be checked)"),
+            (
+                ContentState::Present,
+                true,
+                "present | Expiry: removed, because it had passed",
+            ),
+            (
+                ContentState::Unknown,
+                false,
+                "unknown (some daemons could not be checked)",
+            ),
             (
                 ContentState::Missing,
                 false,
@@ -361,10 +434,16 @@ mod tests {
             ),
         ] {
             let expected = format!("{CID} | site | Restored | Content: {expected}\n");
-            assert_eq!(text(RestoredPin::new(pin("site"), content, was_expired)), expected);
+            assert_eq!(
+                text(RestoredPin::new(pin("site"), content, was_expired)),
+                expected
+            );
         }
         let failed = RestoredPin::failed(pin("site"), "no\u{1b}[2J".to_owned());
-        assert_eq!(text(failed), format!("{CID} | site | ERROR: no\\u{{1b}}[2J\n"));
+        assert_eq!(
+            text(failed),
+            format!("{CID} | site | ERROR: no\\u{{1b}}[2J\n")
+        );
     }
 
     #[test]
@@ -378,17 +457,32 @@ mod tests {
         totals.count(&RestoredPin::failed(pin(""), "no".to_owned()));
         let failure = totals.failure().unwrap();
         assert_eq!(failure.code, NOT_RESTORED);
-        assert!(failure.line.contains("1 pin could not be restored, and the content of 1 pin is missing"));
+        assert!(
+            failure
+                .line
+                .contains("1 pin could not be restored, and the content of 1 pin is missing")
+        );
     }
 
     #[test]
     fn removed_pin_is_found_by_its_names_and_its_abbreviated_cid() {
         let mut record = RemovedPin::new(pin(""), Time::ZERO);
         assert!(is_meant(&record, "QmZULk…LiXEN"));
-        assert!(!["QmZULk…x", "QmZULk", ""].iter().any(|text| is_meant(&record, text)));
+        assert!(
+            !["QmZULk…x", "QmZULk", ""]
+                .iter()
+                .any(|text| is_meant(&record, text))
+        );
         record.pin = pin("site");
-        record.file =
-            Some(FileInfo { name: "a".into(), other_names: vec!["b".into()], ..FileInfo::default() });
-        assert!(["site", "a", "b"].iter().all(|text| is_meant(&record, text)));
+        record.file = Some(FileInfo {
+            name: "a".into(),
+            other_names: vec!["b".into()],
+            ..FileInfo::default()
+        });
+        assert!(
+            ["site", "a", "b"]
+                .iter()
+                .all(|text| is_meant(&record, text))
+        );
     }
 }

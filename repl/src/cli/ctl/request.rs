@@ -23,7 +23,10 @@ pub(super) struct Request<'a> {
 impl Request<'_> {
     /// Returns the positional argument at index `n`, or an empty string if there is none.
     pub(super) fn arg(&self, n: usize) -> String {
-        self.args.get(n).map(|arg| arg.to_string_lossy().into_owned()).unwrap_or_default()
+        self.args
+            .get(n)
+            .map(|arg| arg.to_string_lossy().into_owned())
+            .unwrap_or_default()
     }
 
     /// Parses all positional arguments as CIDs.
@@ -37,7 +40,11 @@ impl Request<'_> {
         item: T,
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
-        let item = if output.is_verbatim() { item } else { labels::name(&self.client, item).await };
+        let item = if output.is_verbatim() {
+            item
+        } else {
+            labels::name(&self.client, item).await
+        };
         output.show(&item)
     }
 
@@ -47,7 +54,11 @@ impl Request<'_> {
         items: Items<T>,
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
-        let items = if output.is_verbatim() { items } else { labels::named(&self.client, items) };
+        let items = if output.is_verbatim() {
+            items
+        } else {
+            labels::named(&self.client, items)
+        };
         output.stream(items).await
     }
 
@@ -57,8 +68,16 @@ impl Request<'_> {
         page: Page<T>,
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
-        self.stream(stream::iter(page.items).map(Ok).boxed(), output).await?;
-        super::query::show(Page::<T> { items: Vec::new(), next: page.next }, output).await
+        self.stream(stream::iter(page.items).map(Ok).boxed(), output)
+            .await?;
+        super::query::show(
+            Page::<T> {
+                items: Vec::new(),
+                next: page.next,
+            },
+            output,
+        )
+        .await
     }
 
     /// Returns whether the `--local` flag is set.
@@ -72,7 +91,12 @@ pub(super) fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Fai
     let split = |pair: &String| {
         pair.split_once('=')
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .ok_or_else(|| Failure::new("parsing metadata", "metadata were not in the format key=value"))
+            .ok_or_else(|| {
+                Failure::new(
+                    "parsing metadata",
+                    "metadata were not in the format key=value",
+                )
+            })
     };
     pairs.iter().map(split).collect()
 }

@@ -21,13 +21,27 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
             if filter == TrackerStatus::UNDEFINED && !text.is_empty() {
                 return Err(Failure::new("parsing filter flag", "invalid filter name"));
             }
-            let (client, filter, is_local) = (&request.client, status_filter(filter), request.local());
+            let (client, filter, is_local) =
+                (&request.client, status_filter(filter), request.local());
             match query::from_flags(request.flags, PinTypes::ALL)? {
                 Some(query) if query.limit.is_some() => {
-                    request.page(client.find_statuses(&query, &filter, is_local).await?, output).await?;
+                    request
+                        .page(
+                            client.find_statuses(&query, &filter, is_local).await?,
+                            output,
+                        )
+                        .await?;
                 }
-                Some(query) => request.stream(client.every_status(&query, &filter, is_local), output).await?,
-                None => request.stream(client.status_all(&filter, is_local), output).await?,
+                Some(query) => {
+                    request
+                        .stream(client.every_status(&query, &filter, is_local), output)
+                        .await?
+                }
+                None => {
+                    request
+                        .stream(client.status_all(&filter, is_local), output)
+                        .await?
+                }
             }
             query::warn_of_file_names(request.flags, output);
             if !text.is_empty() && !is_local {
@@ -35,8 +49,16 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
             }
             empty_list::explain(request, output).await
         }
-        [cid] => request.show(request.client.status(cid, request.local()).await?, output).await,
-        _ => request.stream(request.client.status_cids(&cids, request.local()), output).await,
+        [cid] => {
+            request
+                .show(request.client.status(cid, request.local()).await?, output)
+                .await
+        }
+        _ => {
+            request
+                .stream(request.client.status_cids(&cids, request.local()), output)
+                .await
+        }
     }
 }
 
@@ -44,10 +66,19 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
 pub(super) async fn recover(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.arg(0).as_str() {
         "" => {
-            request.stream(request.client.recover_all(request.local()), output).await?;
+            request
+                .stream(request.client.recover_all(request.local()), output)
+                .await?;
             empty_list::explain(request, output).await
         }
-        text => request.show(request.client.recover(cid(text)?, request.local()).await?, output).await,
+        text => {
+            request
+                .show(
+                    request.client.recover(cid(text)?, request.local()).await?,
+                    output,
+                )
+                .await
+        }
     }
 }
 
@@ -58,7 +89,9 @@ pub(super) async fn sync(request: &Request<'_>, output: &mut Output<'_>) -> Resu
         while let Some(item) = queued.next().await {
             item?;
         }
-        request.stream(request.client.status_all("", request.local()), output).await?;
+        request
+            .stream(request.client.status_all("", request.local()), output)
+            .await?;
         empty_list::explain(request, output).await
     } else {
         recover(request, output).await

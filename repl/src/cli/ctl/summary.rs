@@ -39,7 +39,10 @@ pub(super) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> R
         HealthState::Degraded => 5,
         HealthState::Unknown => 6,
     };
-    Err(Failure::Line(exit::Failure { line: format!("cluster health: {}", health.state), code }))
+    Err(Failure::Line(exit::Failure {
+        line: format!("cluster health: {}", health.state),
+        code,
+    }))
 }
 
 /// Warns on standard error if pins are unavailable, because a status filter cannot match a replica on an offline peer.
@@ -47,28 +50,51 @@ pub(super) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> R
 pub(super) async fn hint_at_unavailable_pins(request: &Request<'_>, output: &mut Output<'_>) {
     let has_matches = output.has_items();
     if let Some(message) = unavailable_pins_message(&request.client, has_matches).await {
-        let advice = "The filter may hide such pins. Run \"ipfs-cluster-ctl health summary\" for details.";
+        let advice =
+            "The filter may hide such pins. Run \"ipfs-cluster-ctl health summary\" for details.";
         output.note(&format!("{message} {advice}"));
     }
 }
 
 /// Returns the health summary's message about unavailable pins, if a status filter may have hidden them.
-pub(crate) async fn unavailable_pins_message(client: &RestClient, has_matches: bool) -> Option<String> {
-    let health = timeout(HINT_TIMEOUT, client.health_summary()).await.ok()?.ok()?;
-    let has_outage = health.peers.iter().any(|peer| !peer.online || peer.daemon_up == Some(false));
-    let problem = health.problems.into_iter().find(|problem| problem.kind == ProblemKind::PinsUnavailable)?;
+pub(crate) async fn unavailable_pins_message(
+    client: &RestClient,
+    has_matches: bool,
+) -> Option<String> {
+    let health = timeout(HINT_TIMEOUT, client.health_summary())
+        .await
+        .ok()?
+        .ok()?;
+    let has_outage = health
+        .peers
+        .iter()
+        .any(|peer| !peer.online || peer.daemon_up == Some(false));
+    let problem = health
+        .problems
+        .into_iter()
+        .find(|problem| problem.kind == ProblemKind::PinsUnavailable)?;
     (has_outage || !has_matches).then_some(problem.message)
 }
 
 impl Text for HealthSummary {
     fn text(&self, _: Time, out: &mut Lines) {
         let n_online = self.peers.iter().filter(|peer| peer.online).count();
-        put!(out, "Health: {} | Peers online: {n_online} of {}", self.state, self.peers.len());
+        put!(
+            out,
+            "Health: {} | Peers online: {n_online} of {}",
+            self.state,
+            self.peers.len()
+        );
         if let Some(pins) = self.pins {
             put!(out, " | Pins: {pins}");
         }
         if let (Some(used), Some(total)) = (self.used_bytes, self.total_bytes) {
-            put!(out, " | Used: {} of {}", size::bytes(used), size::bytes(total));
+            put!(
+                out,
+                " | Used: {} of {}",
+                size::bytes(used),
+                size::bytes(total)
+            );
         }
         out.end_line();
         for problem in &self.problems {

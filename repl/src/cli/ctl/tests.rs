@@ -1,5 +1,8 @@
 //! Runs complete ctl command lines against the REST API of an in-memory cluster.
-#![expect(clippy::disallowed_methods, reason = "each test stops its server with a drop guard")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "each test stops its server with a drop guard"
+)]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +14,9 @@ use cluster_compat::http::listen::Listener;
 use cluster_compat::rest::Rest;
 use cluster_compat::testing::cluster::{FakeCluster, PEER};
 use cluster_compat::text::is_control;
-use cluster_compat::types::{Event, EventKind, Id, Metric, Orphan, Pin, PinAtRisk, PinMove, parse_cid};
+use cluster_compat::types::{
+    Event, EventKind, Id, Metric, Orphan, Pin, PinAtRisk, PinMove, parse_cid,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::output::{Failure, Output};
@@ -25,7 +30,9 @@ const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
 /// Serves the REST API of `cluster` and returns its address. The server stops when the guard is dropped.
 pub(super) async fn serve(cluster: &FakeCluster) -> (String, tokio_util::sync::DropGuard) {
-    let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
+    let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap())
+        .await
+        .unwrap();
     let address = listener.local_addr().to_string();
     let rest = Rest::new(&HttpApi::rest(), Path::new("/"), Arc::new(cluster.clone())).unwrap();
     let stop = CancellationToken::new();
@@ -40,7 +47,11 @@ fn failing_dialer() -> Dialer {
 
 /// Runs a ctl command line and returns its exit code and output.
 pub(super) async fn ctl(host: &str, line: &[&str]) -> (u8, String) {
-    let args = ["--host", host].iter().chain(line).map(Into::into).collect();
+    let args = ["--host", host]
+        .iter()
+        .chain(line)
+        .map(Into::into)
+        .collect();
     let run = match app().parse(args, &|_| None) {
         Parsed::Run(run) => run,
         Parsed::Done(done) => return (done.code, done.stdout + &done.stderr),
@@ -62,16 +73,30 @@ async fn pin_can_be_added_shown_listed_and_removed() {
     let (host, _guard) = serve(&cluster).await;
     let (code, text) = ctl(&host, &["pin", "add", "--ns", "-n", "my pin", CID]).await;
     assert_eq!(code, 0, "{text}");
-    assert!(text.starts_with(&format!("{CID} | my pin | PIN | Repl. Factor: ")), "{text}");
+    assert!(
+        text.starts_with(&format!("{CID} | my pin | PIN | Repl. Factor: ")),
+        "{text}"
+    );
     let (code, text) = ctl(&host, &["status", CID]).await;
     assert_eq!(code, 0);
-    assert!(text.starts_with(&format!("{CID} | my pin:\n    > peer0                : PINNED | ")), "{text}");
+    assert!(
+        text.starts_with(&format!(
+            "{CID} | my pin:\n    > peer0                : PINNED | "
+        )),
+        "{text}"
+    );
     assert_eq!(ctl(&host, &["pin", "ls"]).await.1.lines().count(), 1);
     let (code, text) = ctl(&host, &["--enc", "json", "pin", "ls", CID]).await;
     assert_eq!(code, 0);
-    assert!(text.starts_with("{\n    \"replication_factor_min\""), "{text}");
+    assert!(
+        text.starts_with("{\n    \"replication_factor_min\""),
+        "{text}"
+    );
     assert_eq!(ctl(&host, &["pin", "rm", "--ns", CID]).await.0, 0);
-    let refused = (2, "An error occurred:\n  Code: 404\n  Message: pin is not part of the pinset\n".into());
+    let refused = (
+        2,
+        "An error occurred:\n  Code: 404\n  Message: pin is not part of the pinset\n".into(),
+    );
     assert_eq!(ctl(&host, &["pin", "ls", CID]).await, refused);
     assert!(cluster.pins().is_empty());
 }
@@ -80,17 +105,39 @@ async fn pin_can_be_added_shown_listed_and_removed() {
 async fn pins_are_found_by_name_and_by_abbreviated_cid() {
     let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
-    assert_eq!(ctl(&host, &["pin", "add", "--ns", "-n", "my pin", CID]).await.0, 0);
+    assert_eq!(
+        ctl(&host, &["pin", "add", "--ns", "-n", "my pin", CID])
+            .await
+            .0,
+        0
+    );
     for command in [&["status"][..], &["pin", "ls"][..]] {
         let (code, text) = ctl(&host, &[command, &["my pin"][..]].concat()).await;
-        assert!(code == 0 && text.starts_with(&format!("{CID} | my pin")), "{text}");
+        assert!(
+            code == 0 && text.starts_with(&format!("{CID} | my pin")),
+            "{text}"
+        );
     }
     assert_eq!(ctl(&host, &["status", CID, "my"]).await, (1, String::new()));
 
-    assert_eq!(ctl(&host, &["pin", "add", "--ns", "-n", "my pin", "bafkqabdsnuqgc"]).await.0, 0);
+    assert_eq!(
+        ctl(
+            &host,
+            &["pin", "add", "--ns", "-n", "my pin", "bafkqabdsnuqgc"]
+        )
+        .await
+        .0,
+        0
+    );
     assert_eq!(ctl(&host, &["status", "my pin"]).await, (1, String::new()));
-    assert_eq!(ctl(&host, &["pin", "rm", "--ns", "my pin"]).await, (1, String::new()));
-    assert_eq!(ctl(&host, &["pin", "rm", "--ns", "QmZULk…LiXEN"]).await.0, 0);
+    assert_eq!(
+        ctl(&host, &["pin", "rm", "--ns", "my pin"]).await,
+        (1, String::new())
+    );
+    assert_eq!(
+        ctl(&host, &["pin", "rm", "--ns", "QmZULk…LiXEN"]).await.0,
+        0
+    );
     assert_eq!(cluster.pins().len(), 1);
     assert_eq!(ctl(&host, &["pin", "rm", "--ns", "my pin"]).await.0, 0);
     assert!(cluster.pins().is_empty());
@@ -108,19 +155,36 @@ async fn add_supports_text_quiet_and_json_output() {
     assert_eq!(code, 0, "{text}");
     let cid = text.split(' ').nth(1).unwrap().to_owned();
     assert_eq!(text, format!("added {cid} a.txt\n"));
-    assert_eq!(ctl(&host, &["add", "-Q", path]).await, (0, format!("{cid}\n")));
+    assert_eq!(
+        ctl(&host, &["add", "-Q", path]).await,
+        (0, format!("{cid}\n"))
+    );
     let (_, text) = ctl(&host, &["--enc", "json", "add", "--no-stream", "-q", path]).await;
-    assert!(text.starts_with("[\n    {\n        \"name\": \"a.txt\",\n"), "{text}");
+    assert!(
+        text.starts_with("[\n    {\n        \"name\": \"a.txt\",\n"),
+        "{text}"
+    );
     assert_eq!(ctl(&host, &["add"]).await, (1, String::new()));
 }
 
 #[tokio::test]
 async fn untrusted_certificate_error_includes_the_url() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
-    let config =
-        HttpApi { ssl_cert_file: "rsa.crt".into(), ssl_key_file: "rsa.key".into(), ..HttpApi::rest() };
-    let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
-    let port = listener.local_addr().to_string().rsplit('/').next().unwrap().to_owned();
+    let config = HttpApi {
+        ssl_cert_file: "rsa.crt".into(),
+        ssl_key_file: "rsa.key".into(),
+        ..HttpApi::rest()
+    };
+    let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap())
+        .await
+        .unwrap();
+    let port = listener
+        .local_addr()
+        .to_string()
+        .rsplit('/')
+        .next()
+        .unwrap()
+        .to_owned();
     let cluster = FakeCluster::new();
     let web = Rest::new(&config, &directory, Arc::new(cluster.clone())).unwrap();
     let stop = CancellationToken::new();
@@ -130,7 +194,10 @@ async fn untrusted_certificate_error_includes_the_url() {
     let url = format!("https://127.0.0.1:{port}/version");
     let (code, text) = ctl(&host, &["add", &url]).await;
     assert_eq!(code, 1);
-    assert!(text.contains(&format!("Get \"{url}\": invalid peer certificate")), "{text}");
+    assert!(
+        text.contains(&format!("Get \"{url}\": invalid peer certificate")),
+        "{text}"
+    );
 }
 
 #[tokio::test]
@@ -141,10 +208,18 @@ async fn quieter_sharded_add_prints_only_the_content_root() {
     let path = directory.path().join("shard-1");
     std::fs::write(&path, "hello\n").unwrap();
     let path = path.to_str().unwrap();
-    let (code, text) = ctl(&host, &["add", "-Q", "--shard", "--shard-size", "1000", path]).await;
+    let (code, text) = ctl(
+        &host,
+        &["add", "-Q", "--shard", "--shard-size", "1000", path],
+    )
+    .await;
     assert_eq!(code, 0, "{text}");
     assert_eq!(text.lines().count(), 1);
-    assert!(cluster.calls().iter().any(|call| call.contains("add")), "{:?}", cluster.calls());
+    assert!(
+        cluster.calls().iter().any(|call| call.contains("add")),
+        "{:?}",
+        cluster.calls()
+    );
     let (code, _) = ctl(&host, &["add", "--shard-size=-1", path]).await;
     assert_eq!(code, 1);
     let output = |name: &str, cid: &str| {
@@ -170,7 +245,10 @@ async fn stream_error_is_printed_after_the_items() {
     let (code, text) = ctl(&host, &["peers", "ls"]).await;
     assert_eq!(code, 2);
     assert!(text.starts_with(PEER), "{text}");
-    assert!(text.ends_with("An error occurred:\n  Code: 500\n  Message: one peer is gone\n"), "{text}");
+    assert!(
+        text.ends_with("An error occurred:\n  Code: 500\n  Message: one peer is gone\n"),
+        "{text}"
+    );
 }
 
 #[tokio::test]
@@ -189,8 +267,14 @@ async fn legacy_commands_run_their_replacements() {
     ctl(&host, &["pin", "add", "--ns", CID]).await;
     let (code, text) = ctl(&host, &["sync"]).await;
     assert_eq!(code, 0);
-    assert!(text.starts_with(&parse_cid(CID).unwrap().to_string()), "{text}");
-    assert_eq!(ctl(&host, &["member", "ls"]).await, ctl(&host, &["peers", "ls"]).await);
+    assert!(
+        text.starts_with(&parse_cid(CID).unwrap().to_string()),
+        "{text}"
+    );
+    assert_eq!(
+        ctl(&host, &["member", "ls"]).await,
+        ctl(&host, &["peers", "ls"]).await
+    );
     let (_, commands) = ctl(&host, &["commands"]).await;
     assert_eq!(commands.lines().count(), 22);
     assert!(!commands.contains("sync") && !commands.contains("member"));
@@ -223,14 +307,23 @@ async fn audit_lists_unhealthy_pins_and_exits_with_4_if_replicas_are_missing() {
     ctl(&host, &["pin", "add", "--ns", "-n", "docs", CID]).await;
     let sound = "Pins with missing or surplus copies: 0 | Missing: 0 | Surplus: 0\n";
     assert_eq!(ctl(&host, &["audit"]).await, (0, sound.into()));
-    assert_eq!(ctl(&host, &["--enc", "json", "audit"]).await, (0, String::new()));
+    assert_eq!(
+        ctl(&host, &["--enc", "json", "audit"]).await,
+        (0, String::new())
+    );
     let (code, text) = ctl(&host, &["audit", "--all"]).await;
     assert_eq!(code, 0);
     let row = format!("{CID} | docs | Wanted: 1 | Held: 1 | Missing: 0 | Surplus: 0 | Peers: []\n");
-    assert!(text.starts_with(&row) && text.contains("copies: 0 of 1 |"), "{text}");
+    assert!(
+        text.starts_with(&row) && text.contains("copies: 0 of 1 |"),
+        "{text}"
+    );
 
     let mut pin = cluster.pins().remove(0);
-    (pin.options.replication_factor_min, pin.options.replication_factor_max) = (2, 3);
+    (
+        pin.options.replication_factor_min,
+        pin.options.replication_factor_max,
+    ) = (2, 3);
     pin.allocations = Some(vec![PEER.parse().unwrap(), OTHER.parse().unwrap()]);
     cluster.insert_pin(pin);
     let (code, text) = ctl(&host, &["audit"]).await;
@@ -242,21 +335,56 @@ async fn audit_lists_unhealthy_pins_and_exits_with_4_if_replicas_are_missing() {
     assert_eq!(text, expected);
     let (code, text) = ctl(&host, &["--enc", "json", "audit"]).await;
     let row: serde_json::Value = serde_json::from_str(&text).unwrap();
-    assert_eq!((code, &row["missing"], &row["peers"][0]["peer"]), (4, &1.into(), &OTHER.into()));
+    assert_eq!(
+        (code, &row["missing"], &row["peers"][0]["peer"]),
+        (4, &1.into(), &OTHER.into())
+    );
 }
 
 #[tokio::test]
 async fn pin_edit_changes_only_the_given_options() {
     let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
-    ctl(&host, &["pin", "add", "--ns", "-n", "docs", "--metadata", "a=1", "--metadata", "b=2", CID]).await;
-    let edit = ["pin", "edit", "--remove-metadata", "a", "--metadata", "c=3", "--expire-in", "24h", CID];
+    ctl(
+        &host,
+        &[
+            "pin",
+            "add",
+            "--ns",
+            "-n",
+            "docs",
+            "--metadata",
+            "a=1",
+            "--metadata",
+            "b=2",
+            CID,
+        ],
+    )
+    .await;
+    let edit = [
+        "pin",
+        "edit",
+        "--remove-metadata",
+        "a",
+        "--metadata",
+        "c=3",
+        "--expire-in",
+        "24h",
+        CID,
+    ];
     let (code, text) = ctl(&host, &edit).await;
     assert!(code == 0 && text.contains("docs"), "{text}");
     let options = cluster.pins().remove(0).options;
-    assert_eq!(options.metadata.unwrap().into_keys().collect::<String>(), "bc");
+    assert_eq!(
+        options.metadata.unwrap().into_keys().collect::<String>(),
+        "bc"
+    );
     assert!(!options.expire_at.is_zero());
-    ctl(&host, &["pin", "edit", "--expire-in", "never", "-n", "", CID]).await;
+    ctl(
+        &host,
+        &["pin", "edit", "--expire-in", "never", "-n", "", CID],
+    )
+    .await;
     let options = cluster.pins().remove(0).options;
     assert!(options.expire_at.is_zero() && options.name.is_empty());
     assert_eq!(ctl(&host, &["pin", "edit", CID]).await.0, 1);
@@ -278,7 +406,14 @@ async fn orphans_commands_default_to_pins_made_by_the_cluster() {
     }
     let left = format!("{CID} | left | Peer: peer0 | Pinned by: cluster\n");
     assert_eq!(ctl(&host, &["orphans", "ls"]).await, (0, left.clone()));
-    assert_eq!(ctl(&host, &["orphans", "ls", "--all"]).await.1.lines().count(), 2);
+    assert_eq!(
+        ctl(&host, &["orphans", "ls", "--all"])
+            .await
+            .1
+            .lines()
+            .count(),
+        2
+    );
     assert_eq!(ctl(&host, &["orphans", "rm"]).await, (0, left));
     assert_eq!(ctl(&host, &["orphans", "ls"]).await, (0, String::new()));
     cluster.insert_orphan(Orphan {
@@ -299,21 +434,47 @@ async fn orphans_commands_default_to_pins_made_by_the_cluster() {
 async fn peers_are_drained_and_pins_moved_by_name_or_id() {
     let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
-    ctl(&host, &["pin", "add", "--ns", "--allocations", PEER, "-r", "1", CID]).await;
+    ctl(
+        &host,
+        &["pin", "add", "--ns", "--allocations", PEER, "-r", "1", CID],
+    )
+    .await;
     let line = format!("{PEER} |  | being drained, 1 pin left to move\n");
     assert_eq!(ctl(&host, &["peers", "drain", "peer0"]).await, (0, line));
     let line = format!("{PEER} |  | being drained, 1 pin left to move to {OTHER}\n");
-    assert_eq!(ctl(&host, &["peers", "replace", PEER, OTHER]).await, (0, line));
-    assert_eq!(ctl(&host, &["peers", "undrain", "peer0"]).await, (0, String::new()));
+    assert_eq!(
+        ctl(&host, &["peers", "replace", PEER, OTHER]).await,
+        (0, line)
+    );
+    assert_eq!(
+        ctl(&host, &["peers", "undrain", "peer0"]).await,
+        (0, String::new())
+    );
     let refused = "An error occurred:\n  Code: 400\n  Message: no member is called nobody\n";
-    assert_eq!(ctl(&host, &["peers", "drain", "nobody"]).await, (2, refused.into()));
+    assert_eq!(
+        ctl(&host, &["peers", "drain", "nobody"]).await,
+        (2, refused.into())
+    );
     let line = format!("{CID} |  | from {PEER} to {OTHER}\n");
-    assert_eq!(ctl(&host, &["pin", "move", CID, "--to", OTHER]).await, (0, line));
-    for line in [&["pin", "move", CID][..], &["peers", "drain"], &["peers", "replace", PEER]] {
+    assert_eq!(
+        ctl(&host, &["pin", "move", CID, "--to", OTHER]).await,
+        (0, line)
+    );
+    for line in [
+        &["pin", "move", CID][..],
+        &["peers", "drain"],
+        &["peers", "replace", PEER],
+    ] {
         assert_eq!(ctl(&host, line).await, (1, String::new()), "{line:?}");
     }
     let (from, to) = (PEER.parse().unwrap(), OTHER.parse().unwrap());
-    let found = PinMove { cid: parse_cid(CID).unwrap(), name: "n".into(), from, to, bytes: Some(1500) };
+    let found = PinMove {
+        cid: parse_cid(CID).unwrap(),
+        name: "n".into(),
+        from,
+        to,
+        bytes: Some(1500),
+    };
     cluster.set_moves(vec![found]);
     let lines = format!("{CID} | n | from {PEER} to {OTHER} | 1.5 kB\n1 copy would move, 1.5 kB\n");
     assert_eq!(ctl(&host, &["rebalance", "--dry-run"]).await, (0, lines));
@@ -333,15 +494,26 @@ async fn events_are_filtered_and_streamed_until_the_peer_stops() {
         }
         let mut pin = Pin::new(parse_cid(CID).unwrap());
         pin.options.name = "a\u{1b}[2J\nb".into();
-        let pinned = Event { id: 7, ..Event::pinned(&pin) };
-        log.add(vec![pinned, Event { id: 8, ..Event::new(EventKind::PeerUp) }]);
+        let pinned = Event {
+            id: 7,
+            ..Event::pinned(&pin)
+        };
+        log.add(vec![
+            pinned,
+            Event {
+                id: 8,
+                ..Event::new(EventKind::PeerUp)
+            },
+        ]);
         drop(guard);
     };
     let ((code, text), ()) = tokio::join!(ctl(&host, &["events", "--type", "pinned"]), happen);
     assert_eq!((code, text.lines().count()), (1, 1), "{text}");
     assert!(
         text.starts_with("7 | ")
-            && text.ends_with(&format!(" | pinned | {CID} | a\\u{{1b}}[2J\\nb | everywhere\n")),
+            && text.ends_with(&format!(
+                " | pinned | {CID} | a\\u{{1b}}[2J\\nb | everywhere\n"
+            )),
         "{text}"
     );
 }
@@ -355,13 +527,38 @@ async fn text_from_users_and_peers_cannot_control_the_terminal_or_forge_a_line()
     let mut pin = Pin::new(cid);
     pin.options.name = TEXT.into();
     cluster.insert_pin(pin);
-    cluster.insert_member(Id { id: Some(peer), peername: TEXT.into(), ..Id::default() });
-    let metric = Metric { name: "tag".into(), value: TEXT.into(), peer: Some(peer), ..Metric::default() };
+    cluster.insert_member(Id {
+        id: Some(peer),
+        peername: TEXT.into(),
+        ..Id::default()
+    });
+    let metric = Metric {
+        name: "tag".into(),
+        value: TEXT.into(),
+        peer: Some(peer),
+        ..Metric::default()
+    };
     cluster.insert_metric(metric.clone());
-    cluster.insert_metric(Metric { name: TEXT.into(), ..metric });
+    cluster.insert_metric(Metric {
+        name: TEXT.into(),
+        ..metric
+    });
     let (name, peername, error) = (TEXT.into(), TEXT.into(), TEXT.into());
-    cluster.insert_orphan(Orphan { cid: Some(cid), name, peer, peername, from_cluster: true, error });
-    cluster.set_moves(vec![PinMove { cid, name: TEXT.into(), from: peer, to: peer, bytes: None }]);
+    cluster.insert_orphan(Orphan {
+        cid: Some(cid),
+        name,
+        peer,
+        peername,
+        from_cluster: true,
+        error,
+    });
+    cluster.set_moves(vec![PinMove {
+        cid,
+        name: TEXT.into(),
+        from: peer,
+        to: peer,
+        bytes: None,
+    }]);
     cluster.fail("recover", api::Error::bad_request(TEXT));
     let (host, _guard) = serve(&cluster).await;
     for line in [
@@ -383,7 +580,10 @@ async fn text_from_users_and_peers_cannot_control_the_terminal_or_forge_a_line()
         );
     }
     let (_, json) = ctl(&host, &["--enc", "json", "pin", "ls", CID]).await;
-    assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["name"], TEXT);
+    assert_eq!(
+        serde_json::from_str::<serde_json::Value>(&json).unwrap()["name"],
+        TEXT
+    );
 }
 
 #[tokio::test]
@@ -392,10 +592,23 @@ async fn shortfall_of_one_replica_can_be_accepted_but_not_the_loss_of_the_last()
     let (host, _guard) = serve(&cluster).await;
     for (min, remaining, code) in [(2, 1, 0), (3, 2, 0), (3, 1, 4), (2, 0, 4), (1, 0, 4)] {
         let cid = parse_cid(CID).unwrap();
-        cluster.set_pins_at_risk(vec![PinAtRisk { cid, name: String::new(), min, remaining }]);
+        cluster.set_pins_at_risk(vec![PinAtRisk {
+            cid,
+            name: String::new(),
+            min,
+            remaining,
+        }]);
         assert_eq!(ctl(&host, &["peers", "safe-to-stop", OTHER]).await.0, 4);
-        let (actual, text) = ctl(&host, &["peers", "safe-to-stop", "--allow-shortfall", OTHER]).await;
-        assert_eq!((actual, text.contains(CID)), (code, code == 4), "{remaining} of {min}: {text}");
+        let (actual, text) = ctl(
+            &host,
+            &["peers", "safe-to-stop", "--allow-shortfall", OTHER],
+        )
+        .await;
+        assert_eq!(
+            (actual, text.contains(CID)),
+            (code, code == 4),
+            "{remaining} of {min}: {text}"
+        );
     }
 }
 
@@ -415,10 +628,19 @@ fn output_that_cannot_be_written_gives_the_reason_unless_the_pipe_is_closed() {
     let Err(Failure::Line(failure)) = Output::new(false, &mut full).raw("text") else {
         panic!("the failure has no message");
     };
-    assert!(failure.line.starts_with("error writing to standard output: "), "{}", failure.line);
+    assert!(
+        failure
+            .line
+            .starts_with("error writing to standard output: "),
+        "{}",
+        failure.line
+    );
     assert_eq!(failure.code, 1);
 
     let (reader, mut writer) = std::os::unix::net::UnixStream::pair().unwrap();
     reader.shutdown(std::net::Shutdown::Both).unwrap();
-    assert!(matches!(Output::new(false, &mut writer).raw("text"), Err(Failure::Gone)));
+    assert!(matches!(
+        Output::new(false, &mut writer).raw("text"),
+        Err(Failure::Gone)
+    ));
 }

@@ -4,7 +4,9 @@ use std::io::Read as _;
 
 use cluster_compat::go::time::Time;
 use cluster_compat::text;
-use cluster_compat::types::{CreatedToken, ListedToken, TOKEN_PREFIX, Token, TokenRequest, token_id_of};
+use cluster_compat::types::{
+    CreatedToken, ListedToken, TOKEN_PREFIX, Token, TokenRequest, token_id_of,
+};
 
 use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
@@ -36,10 +38,25 @@ A token with the scope own adds pins, and sees and removes only its own.
 A token with --publish can only publish, list and roll back the given names.
 ",
         vec![
-            Flag::string("name, n", "Name of the token in logs and events (required)", ""),
-            Flag::string("scope", "own, read, add, write or admin (required without --publish)", ""),
-            Flag::list("publish", "A name that the token may publish, in place of a scope. Can be repeated"),
-            Flag::string("expire-in", "Lifetime, for example 12h or 30d. Default: until it is revoked", ""),
+            Flag::string(
+                "name, n",
+                "Name of the token in logs and events (required)",
+                "",
+            ),
+            Flag::string(
+                "scope",
+                "own, read, add, write or admin (required without --publish)",
+                "",
+            ),
+            Flag::list(
+                "publish",
+                "A name that the token may publish, in place of a scope. Can be repeated",
+            ),
+            Flag::string(
+                "expire-in",
+                "Lifetime, for example 12h or 30d. Default: until it is revoked",
+                "",
+            ),
         ],
     );
     let ls = command(
@@ -56,7 +73,11 @@ A token with --publish can only publish, list and roll back the given names.
         "\nThe token stops working on running peers within seconds, and on offline peers when they return.\nIts running requests end too.\n",
         vec![],
     );
-    group("token", "Manage scoped API tokens", vec![create, ls, revoke])
+    group(
+        "token",
+        "Manage scoped API tokens",
+        vec![create, ls, revoke],
+    )
 }
 
 /// Runs the `token create` command.
@@ -64,10 +85,17 @@ pub(super) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
     let flag = |name: &str| request.flags.string(name);
     let names = request.flags.list("publish");
     if !names.is_empty() && !flag("scope").is_empty() {
-        return Err(Failure::new("", "a token has either --scope or --publish; give one of them"));
+        return Err(Failure::new(
+            "",
+            "a token has either --scope or --publish; give one of them",
+        ));
     }
     let is_own = flag("scope") == cluster_compat::types::OWN_SCOPE;
-    let scope = if names.is_empty() && !is_own { flag("scope") } else { "read" };
+    let scope = if names.is_empty() && !is_own {
+        flag("scope")
+    } else {
+        "read"
+    };
     if !request.args.is_empty() || flag("name").is_empty() || scope.is_empty() {
         return Err(Failure::new(
             "",
@@ -77,9 +105,19 @@ pub(super) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
     let wanted = TokenRequest::parse(flag("name"), scope, flag("expire-in"));
     let wanted = wanted.map_err(|cause| Failure::new("", cause))?;
     let created = match names {
-        [] if is_own => request.client.create_own_token(&wanted.name, wanted.expire_in).await?,
+        [] if is_own => {
+            request
+                .client
+                .create_own_token(&wanted.name, wanted.expire_in)
+                .await?
+        }
         [] => request.client.create_token(&wanted).await?,
-        names => request.client.create_token_for_names(&wanted.name, names, wanted.expire_in).await?,
+        names => {
+            request
+                .client
+                .create_token_for_names(&wanted.name, names, wanted.expire_in)
+                .await?
+        }
     };
     output.show(&created)?;
     warn(output, &created.warning);
@@ -98,10 +136,16 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 pub(super) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let given = request.arg(0);
     if request.args.len() != 1 || given.is_empty() {
-        return Err(Failure::new("", "token revoke takes the name, the id or the secret of one token"));
+        return Err(Failure::new(
+            "",
+            "token revoke takes the name, the id or the secret of one token",
+        ));
     }
     // If the user gave a secret, send only the token ID in it, because a reverse proxy may log the URL path.
-    let revocation = request.client.revoke_token(token_id_of(&given).unwrap_or(&given)).await?;
+    let revocation = request
+        .client
+        .revoke_token(token_id_of(&given).unwrap_or(&given))
+        .await?;
     output.list(Some(&revocation.revoked))?;
     warn(output, &revocation.warning);
     Ok(())
@@ -110,7 +154,8 @@ pub(super) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Re
 /// Returns the token that `--token` or `--token-file` gives, or an empty string. A flag takes precedence over the
 /// environment variable of the other flag.
 pub(super) fn given(globals: &Values) -> Result<String, String> {
-    let [token, file] = ["token", "token-file"].map(|flag| (globals.string(flag), globals.is_argument(flag)));
+    let [token, file] =
+        ["token", "token-file"].map(|flag| (globals.string(flag), globals.is_argument(flag)));
     choose(token, file)
 }
 
@@ -138,9 +183,13 @@ fn choose(
 /// Reads a token from a file. The errors quote neither the content nor a token that was given as the path.
 pub(super) fn read_file(path: &str) -> Result<String, String> {
     let (mut bytes, limit) = (Vec::new(), MAX_FILE_BYTES as u64 + 1);
-    if let Err(cause) = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
+    if let Err(cause) =
+        std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
+    {
         return Err(match path.starts_with(TOKEN_PREFIX) {
-            true => "a token was given in place of a file name; use --token or CLUSTER_TOKEN".to_owned(),
+            true => {
+                "a token was given in place of a file name; use --token or CLUSTER_TOKEN".to_owned()
+            }
             false => format!("cannot read the token file {path:?}: {cause}"),
         });
     }
@@ -148,7 +197,9 @@ pub(super) fn read_file(path: &str) -> Result<String, String> {
     let bytes = text::to_utf8(bytes);
     let token = bytes.trim_ascii();
     if !is_complete || token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
-        return Err(format!("the token file {path:?} must hold one token and nothing else"));
+        return Err(format!(
+            "the token file {path:?} must hold one token and nothing else"
+        ));
     }
     Ok(String::from_utf8_lossy(token).into_owned())
 }
@@ -160,19 +211,33 @@ fn warn(output: &mut Output<'_>, warning: &str) {
 }
 
 fn expiry(token: &Token) -> String {
-    token.expires_at.map_or("never".to_owned(), |at| at.truncate_to_secs().to_string())
+    token
+        .expires_at
+        .map_or("never".to_owned(), |at| at.truncate_to_secs().to_string())
 }
 
 fn line(token: &Token, scope: &str, now: Time) -> String {
     let Token { id, name, .. } = token;
-    format!("{id} | {name} | {scope} | {} | Expires: {}", token.state(now), expiry(token))
+    format!(
+        "{id} | {name} | {scope} | {} | Expires: {}",
+        token.state(now),
+        expiry(token)
+    )
 }
 
 /// The table columns of a token. Only a [`ListedToken`] has the last one.
 const COLUMNS: [&str; 6] = ["name", "scope", "state", "expires", "id", "creator"];
 
 fn cells(token: &Token, scope: &str) -> Vec<Cell> {
-    [&token.name, scope, token.state(Time::now()), &expiry(token), &token.id].map(Cell::text).into()
+    [
+        &token.name,
+        scope,
+        token.state(Time::now()),
+        &expiry(token),
+        &token.id,
+    ]
+    .map(Cell::text)
+    .into()
 }
 
 fn scope(token: &ListedToken) -> String {
@@ -184,7 +249,11 @@ fn scope(token: &ListedToken) -> String {
 }
 
 fn creator(token: &ListedToken) -> &str {
-    if token.created_by.is_empty() { "unknown" } else { &token.created_by }
+    if token.created_by.is_empty() {
+        "unknown"
+    } else {
+        &token.created_by
+    }
 }
 
 impl Text for Token {
@@ -199,7 +268,12 @@ impl Text for Token {
 
 impl Text for ListedToken {
     fn text(&self, now: Time, out: &mut Lines) {
-        put_line!(out, "{} | Created by: {}", line(&self.details, &scope(self), now), creator(self));
+        put_line!(
+            out,
+            "{} | Created by: {}",
+            line(&self.details, &scope(self), now),
+            creator(self)
+        );
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {

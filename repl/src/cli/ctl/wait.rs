@@ -30,8 +30,8 @@ pub(super) async fn wait(
         return wait_quietly(client, wait).await;
     }
     let style = ProgressStyle::with_template("{spinner} {elapsed} {wide_msg}");
-    let bar =
-        ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+    let bar = ProgressBar::new_spinner()
+        .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     bar.enable_steady_tick(REDRAW_INTERVAL);
     output.show_progress(&bar);
     let waited = tokio::select! {
@@ -43,7 +43,10 @@ pub(super) async fn wait(
 }
 
 /// Waits without a progress line. If the pin fails, the error has the reasons of the peers.
-pub(super) async fn wait_quietly(client: &RestClient, wait: Wait) -> Result<GlobalPinInfo, Failure> {
+pub(super) async fn wait_quietly(
+    client: &RestClient,
+    wait: Wait,
+) -> Result<GlobalPinInfo, Failure> {
     match client.wait(wait).await {
         Ok(status) => Ok(status),
         Err(error @ WaitError::Failed(_)) => Err(with_peer_errors(client, &wait, error).await),
@@ -64,13 +67,27 @@ async fn update_progress(client: &RestClient, wait: &Wait, bar: &ProgressBar) ->
 }
 
 /// Formats the progress line, for example `pinned on 1 of 3 peers; beta: 40%; gamma: pin_queued`.
-fn progress_line(status: &GlobalPinInfo, fetching: &[FetchPercentage], target: TrackerStatus) -> String {
-    let allocated = status.peer_map.iter().filter(|(_, info)| info.status != TrackerStatus::REMOTE);
+fn progress_line(
+    status: &GlobalPinInfo,
+    fetching: &[FetchPercentage],
+    target: TrackerStatus,
+) -> String {
+    let allocated = status
+        .peer_map
+        .iter()
+        .filter(|(_, info)| info.status != TrackerStatus::REMOTE);
     let (done, others): (Vec<_>, Vec<_>) = allocated.partition(|(_, info)| info.status == target);
-    let mut text = format!("{target} on {} of {} peers", done.len(), done.len() + others.len());
+    let mut text = format!(
+        "{target} on {} of {} peers",
+        done.len(),
+        done.len() + others.len()
+    );
     for (id, info) in others.iter().take(MAX_SHOWN) {
         let state = match fetching.iter().find(|peer| peer.peer.to_string() == **id) {
-            Some(FetchPercentage { percent: Some(percent), .. }) => format!("{percent}%"),
+            Some(FetchPercentage {
+                percent: Some(percent),
+                ..
+            }) => format!("{percent}%"),
             Some(FetchPercentage { blocks: 1, .. }) => "1 block".to_owned(),
             Some(FetchPercentage { blocks, .. }) => format!("{blocks} blocks"),
             None => info.status.to_string(),
@@ -83,18 +100,31 @@ fn progress_line(status: &GlobalPinInfo, fetching: &[FetchPercentage], target: T
 /// Appends the error message of each peer on which the pin failed to the error that `--wait` reports.
 async fn with_peer_errors(client: &RestClient, wait: &Wait, error: WaitError) -> Failure {
     let status = client.status(wait.cid, false).await.unwrap_or_default();
-    let failed = status.peer_map.iter().filter(|(_, info)| !info.error.is_empty());
+    let failed = status
+        .peer_map
+        .iter()
+        .filter(|(_, info)| !info.error.is_empty());
     let reasons = failed.take(MAX_SHOWN).map(|(id, info)| {
-        format!("{}: {}", label(&info.peername, id), crate::escape::clean(&essence(&info.error)))
+        format!(
+            "{}: {}",
+            label(&info.peername, id),
+            crate::escape::clean(&essence(&info.error))
+        )
     });
     let reasons: Vec<String> = reasons.collect();
     match reasons.is_empty() {
         false if reasons.iter().any(|reason| is_no_space(reason)) => {
             let advice = no_space_message(client.health_summary().await.ok().as_ref());
-            Failure::new("waiting for pin status", format!("{advice} ({})", reasons.join("; ")))
+            Failure::new(
+                "waiting for pin status",
+                format!("{advice} ({})", reasons.join("; ")),
+            )
         }
         true => error.into(),
-        false => Failure::new("waiting for pin status", format!("{error} ({})", reasons.join("; "))),
+        false => Failure::new(
+            "waiting for pin status",
+            format!("{error} ({})", reasons.join("; ")),
+        ),
     }
 }
 
@@ -111,14 +141,28 @@ mod tests {
             ("3", "", "pin_queued"),
             ("4", "d", "remote"),
         ];
-        let rows =
-            peers.map(|(id, name, status)| format!(r#""{id}":{{"peername":"{name}","status":"{status}"}}"#));
+        let rows = peers.map(|(id, name, status)| {
+            format!(r#""{id}":{{"peername":"{name}","status":"{status}"}}"#)
+        });
         let status: GlobalPinInfo =
             serde_json::from_str(&format!(r#"{{"peer_map":{{{}}}}}"#, rows.join(","))).unwrap();
-        let fetching = [FetchPercentage::new(BETA.parse().unwrap(), 120, Some(40), None)];
+        let fetching = [FetchPercentage::new(
+            BETA.parse().unwrap(),
+            120,
+            Some(40),
+            None,
+        )];
         let expected = "pinned on 1 of 3 peers; beta: 120 blocks; 3: pin_queued";
-        assert_eq!(progress_line(&status, &fetching, TrackerStatus::PINNED), expected);
-        let fetching = [FetchPercentage::new(BETA.parse().unwrap(), 120, Some(40), Some(100))];
+        assert_eq!(
+            progress_line(&status, &fetching, TrackerStatus::PINNED),
+            expected
+        );
+        let fetching = [FetchPercentage::new(
+            BETA.parse().unwrap(),
+            120,
+            Some(40),
+            Some(100),
+        )];
         assert!(progress_line(&status, &fetching, TrackerStatus::PINNED).contains("; beta: 40%; "));
     }
 }

@@ -41,15 +41,29 @@ const PLAIN_WIDTH: usize = 100;
 /// Runs the `why` command.
 pub(super) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cid = cid(&request.arg(0))?;
-    let why = ClusterApi::why(&request.client, cid).await.map_err(|error| Failure::new("", error))?;
-    let why = if output.is_json() { why } else { super::labels::name(&request.client, why).await };
+    let why = ClusterApi::why(&request.client, cid)
+        .await
+        .map_err(|error| Failure::new("", error))?;
+    let why = if output.is_json() {
+        why
+    } else {
+        super::labels::name(&request.client, why).await
+    };
     let progress = progress(&request.client, &why).await;
-    output.show(&Report { why, progress, view: None })
+    output.show(&Report {
+        why,
+        progress,
+        view: None,
+    })
 }
 
 /// Requests the progress of the peers that are fetching the content. The report does without it if that fails.
 pub(crate) async fn progress(client: &RestClient, why: &Why) -> Vec<FetchPercentage> {
-    match why.peers.iter().any(|peer| peer.status == TrackerStatus::PINNING) {
+    match why
+        .peers
+        .iter()
+        .any(|peer| peer.status == TrackerStatus::PINNING)
+    {
         true => client.fetch_percentages(why.cid).await.unwrap_or_default(),
         false => Vec::new(),
     }
@@ -65,9 +79,20 @@ pub(crate) struct Report {
 
 impl Text for Report {
     fn text(&self, now: Time, out: &mut Lines) {
-        let plain = || View { width: None, colour: false, absolute: false, names: Default::default(), now };
-        let view = View { colour: false, ..self.view.clone().unwrap_or_else(plain) };
-        page(&self.why, &self.progress, &view).lines().for_each(|line| out.line(line));
+        let plain = || View {
+            width: None,
+            colour: false,
+            absolute: false,
+            names: Default::default(),
+            now,
+        };
+        let view = View {
+            colour: false,
+            ..self.view.clone().unwrap_or_else(plain)
+        };
+        page(&self.why, &self.progress, &view)
+            .lines()
+            .for_each(|line| out.line(line));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -91,11 +116,19 @@ pub(crate) fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width:
     let mut names = HashMap::clone(&view.names);
     let named = why.peers.iter().filter(|peer| !peer.peername.is_empty());
     names.extend(named.map(|peer| (peer.peer, peer.peername.clone())));
-    let view = &View { names: Arc::new(names), ..view.clone() };
+    let view = &View {
+        names: Arc::new(names),
+        ..view.clone()
+    };
     let mut out = String::new();
     let mut line = |label: &str, text: &str| {
         let _ = write!(out, "{label:LABEL_WIDTH$}");
-        wrap(text, width.saturating_sub(LABEL_WIDTH), &" ".repeat(LABEL_WIDTH), &mut out);
+        wrap(
+            text,
+            width.saturating_sub(LABEL_WIDTH),
+            &" ".repeat(LABEL_WIDTH),
+            &mut out,
+        );
         out.push('\n');
     };
     line("content", &why.cid.to_string());
@@ -112,7 +145,10 @@ pub(crate) fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width:
             line("copies", &replicas_line(why, pin));
             if pin.options.has_marks() {
                 for (n, claim) in pin.claims().iter().enumerate() {
-                    line(if n == 0 { "needed by" } else { "" }, &claim_line(claim, view));
+                    line(
+                        if n == 0 { "needed by" } else { "" },
+                        &claim_line(claim, view),
+                    );
                 }
             }
         }
@@ -128,23 +164,43 @@ pub(crate) fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width:
     for peer in why.peers.iter().filter(|peer| !peer.error.is_empty()) {
         let name = name(peer, view);
         let _ = write!(out, "{}: ", Tone::Bad.paint(&name, view.colour));
-        wrap(&clean(&essence(&peer.error)), width.saturating_sub(name.chars().count() + 2), "  ", &mut out);
+        wrap(
+            &clean(&essence(&peer.error)),
+            width.saturating_sub(name.chars().count() + 2),
+            "  ",
+            &mut out,
+        );
         out.push('\n');
     }
     let mut line = |label: &str, text: &str| {
         let _ = write!(out, "{label:LABEL_WIDTH$}");
-        wrap(text, width.saturating_sub(LABEL_WIDTH), &" ".repeat(LABEL_WIDTH), &mut out);
+        wrap(
+            text,
+            width.saturating_sub(LABEL_WIDTH),
+            &" ".repeat(LABEL_WIDTH),
+            &mut out,
+        );
         out.push('\n');
     };
     for fetch in progress {
         if let (Some(percent), Some(total)) = (fetch.percent, fetch.total_bytes) {
-            line("fetching", &format!("{} has {percent}% of {}", view.peer(&fetch.peer), format_size(total)));
+            line(
+                "fetching",
+                &format!(
+                    "{} has {percent}% of {}",
+                    view.peer(&fetch.peer),
+                    format_size(total)
+                ),
+            );
         }
     }
     for peer in &why.peers {
         if let Some(retained) = &peer.retained {
             let waits_for = retained.describe(|other| view.peer(other));
-            line("retained", &format!("{} keeps its replica: {waits_for}", name(peer, view)));
+            line(
+                "retained",
+                &format!("{} keeps its replica: {waits_for}", name(peer, view)),
+            );
         }
     }
     for (n, text) in chosen(why, view).iter().enumerate() {
@@ -157,16 +213,27 @@ pub(crate) fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width:
 }
 
 fn date_and_age(time: Time, view: &View) -> String {
-    format!("{} ({})", crate::render::view::date(time), relative(view.now, time))
+    format!(
+        "{} ({})",
+        crate::render::view::date(time),
+        relative(view.now, time)
+    )
 }
 
 fn pinset_line(pin: &Pin, view: &View) -> String {
-    let kind = if pin.pin_type == PinType::Data { "" } else { pin.pin_type.as_str() };
+    let kind = if pin.pin_type == PinType::Data {
+        ""
+    } else {
+        pin.pin_type.as_str()
+    };
     match (pin.timestamp.is_zero(), kind) {
         (true, "") => "in it".to_owned(),
         (true, kind) => format!("in it, as {kind}"),
         (false, "") => format!("in it since {}", date_and_age(pin.timestamp, view)),
-        (false, kind) => format!("in it since {}, as {kind}", date_and_age(pin.timestamp, view)),
+        (false, kind) => format!(
+            "in it since {}, as {kind}",
+            date_and_age(pin.timestamp, view)
+        ),
     }
 }
 
@@ -180,10 +247,17 @@ fn claim_line(claim: &Claim, view: &View) -> String {
         details.push(format!("replicas {}", factors(claim.factors())));
     }
     if !claim.options.expire_at.is_zero() {
-        details.push(format!("expires {}", date_and_age(claim.options.expire_at, view)));
+        details.push(format!(
+            "expires {}",
+            date_and_age(claim.options.expire_at, view)
+        ));
     }
     let party = clean(&claim.describe()).into_owned();
-    if details.is_empty() { party } else { format!("{party}: {}", details.join("; ")) }
+    if details.is_empty() {
+        party
+    } else {
+        format!("{party}: {}", details.join("; "))
+    }
 }
 
 /// Formats the current, missing and wanted numbers of replicas.
@@ -194,9 +268,16 @@ fn replicas_line(why: &Why, pin: &Pin) -> String {
     let n_held = why.peers.iter().filter(|peer| is_held(peer)).count();
     let n_allocated = why.peers.iter().filter(|peer| peer.allocated).count();
     let (min, max) = pin.options.factors();
-    let (min, max) = (usize::try_from(min).unwrap_or(1), usize::try_from(max).unwrap_or(n_allocated));
+    let (min, max) = (
+        usize::try_from(min).unwrap_or(1),
+        usize::try_from(max).unwrap_or(n_allocated),
+    );
     let missing = Replica::n_needed(n_allocated, min, max).saturating_sub(n_held);
-    let missing = if missing > 0 { format!("; {missing} missing") } else { String::new() };
+    let missing = if missing > 0 {
+        format!("; {missing} missing")
+    } else {
+        String::new()
+    };
     format!("{n_held} now{missing}; wanted: {}", replication_factor(pin))
 }
 
@@ -205,7 +286,11 @@ fn is_held(peer: &WhyPeer) -> bool {
 }
 
 fn name(peer: &WhyPeer, view: &View) -> String {
-    if peer.peername.is_empty() { view.peer(&peer.peer) } else { clean(&peer.peername).into_owned() }
+    if peer.peername.is_empty() {
+        view.peer(&peer.peer)
+    } else {
+        clean(&peer.peername).into_owned()
+    }
 }
 
 /// Returns a table row for each peer. In a cluster of more than 10 peers, peers unrelated to the pin are omitted.
@@ -222,13 +307,23 @@ fn peers(why: &Why, with_errors: bool) -> Rows {
             (false, _) => Cell::text("no"),
         };
         let mut row = vec![
-            if peer.peername.is_empty() { Cell::Peer(peer.peer) } else { Cell::text(&peer.peername) },
+            if peer.peername.is_empty() {
+                Cell::Peer(peer.peer)
+            } else {
+                Cell::text(&peer.peername)
+            },
             should,
             Cell::State(peer.status),
             Cell::time(peer.timestamp),
-            if peer.attempt_count == 0 { Cell::Empty } else { Cell::number(peer.attempt_count) },
+            if peer.attempt_count == 0 {
+                Cell::Empty
+            } else {
+                Cell::number(peer.attempt_count)
+            },
             peer.next_try.map_or(Cell::Empty, Cell::time),
-            peer.last_seen.filter(|_| !peer.member).map_or(Cell::Empty, Cell::time),
+            peer.last_seen
+                .filter(|_| !peer.member)
+                .map_or(Cell::Empty, Cell::time),
         ];
         if with_errors {
             row.push(Cell::error(&peer.error));
@@ -236,42 +331,90 @@ fn peers(why: &Why, with_errors: bool) -> Rows {
         row
     });
     let columns: &[&str] = if with_errors {
-        &["peer", "should", "state", "since", "tries", "next try", "last seen", "error"]
+        &[
+            "peer",
+            "should",
+            "state",
+            "since",
+            "tries",
+            "next try",
+            "last seen",
+            "error",
+        ]
     } else {
-        &["peer", "should", "state", "since", "tries", "next try", "last seen"]
+        &[
+            "peer",
+            "should",
+            "state",
+            "since",
+            "tries",
+            "next try",
+            "last seen",
+        ]
     };
     Rows::new(columns, rows.collect())
 }
 
 /// Explains the allocation: first the metrics that decided it, then each candidate's metric values.
 fn chosen(why: &Why, view: &View) -> Vec<String> {
-    let Some(pin) = why.pin.as_ref().filter(|pin| !pin.is_pin_everywhere()) else { return Vec::new() };
-    let metrics = why.choice.as_ref().map_or(&why.metrics, |choice| &choice.metrics);
+    let Some(pin) = why.pin.as_ref().filter(|pin| !pin.is_pin_everywhere()) else {
+        return Vec::new();
+    };
+    let metrics = why
+        .choice
+        .as_ref()
+        .map_or(&why.metrics, |choice| &choice.metrics);
     let mut names: Vec<&str> = metrics.iter().map(|metric| metric.name.as_str()).collect();
     names.dedup();
     // Initially, a Go peer may report only its own metrics. Without metrics of an allocated peer, the allocation cannot
     // be explained.
-    let is_known = |peer: &PeerId| metrics.iter().any(|metric| metric.peer.as_ref() == Some(peer));
+    let is_known = |peer: &PeerId| {
+        metrics
+            .iter()
+            .any(|metric| metric.peer.as_ref() == Some(peer))
+    };
     if names.is_empty() || !pin.allocations.iter().flatten().any(is_known) {
         return Vec::new();
     }
-    let of = |name: &str| metrics.iter().filter(|metric| metric.name == name).collect::<Vec<&Metric>>();
+    let of = |name: &str| {
+        metrics
+            .iter()
+            .filter(|metric| metric.name == name)
+            .collect::<Vec<&Metric>>()
+    };
     // A metric with the same value on all peers did not influence the allocation.
     let is_decisive = |name: &&&str| {
-        let mut values = of(name).into_iter().map(|metric| (&metric.value, metric.weight));
+        let mut values = of(name)
+            .into_iter()
+            .map(|metric| (&metric.value, metric.weight));
         let first = values.next();
         values.any(|value| Some(value) != first)
     };
-    let by: Vec<_> = names.iter().filter(is_decisive).map(|name| clean(name)).collect();
-    let by =
-        if by.is_empty() { "peer ID, because all metrics were equal".into() } else { by.join(", then ") };
-    let preferred = why.choice.as_ref().map_or(&[][..], |choice| &choice.preferred);
+    let by: Vec<_> = names
+        .iter()
+        .filter(is_decisive)
+        .map(|name| clean(name))
+        .collect();
+    let by = if by.is_empty() {
+        "peer ID, because all metrics were equal".into()
+    } else {
+        by.join(", then ")
+    };
+    let preferred = why
+        .choice
+        .as_ref()
+        .map_or(&[][..], |choice| &choice.preferred);
     let preferred: Vec<String> = preferred.iter().map(|peer| view.peer(peer)).collect();
     let by = match preferred.len() {
         0 => by,
         _ => format!("request ({}), then {by}", preferred.join(", ")),
     };
-    let is_chosen = |peer: &PeerId| pin.allocations.iter().flatten().any(|chosen| chosen == peer);
+    let is_chosen = |peer: &PeerId| {
+        pin.allocations
+            .iter()
+            .flatten()
+            .any(|chosen| chosen == peer)
+    };
     let mut lines = vec![match &why.choice {
         Some(choice) => {
             format!(
@@ -287,17 +430,26 @@ fn chosen(why: &Why, view: &View) -> Vec<String> {
     lines.extend(names.iter().map(|name| {
         let mut sorted = of(name);
         sorted.sort_by_key(|metric| std::cmp::Reverse(metric.weight));
-        let values: Vec<String> =
-            sorted.iter().take(MAX_VALUES).map(|metric| value(metric, &is_chosen, view)).collect();
+        let values: Vec<String> = sorted
+            .iter()
+            .take(MAX_VALUES)
+            .map(|metric| value(metric, &is_chosen, view))
+            .collect();
         let more = sorted.len().saturating_sub(MAX_VALUES);
-        let more = if more > 0 { format!(", and {more} more") } else { String::new() };
+        let more = if more > 0 {
+            format!(", and {more} more")
+        } else {
+            String::new()
+        };
         format!("{}: {}{more}", clean(name), values.join(", "))
     }));
     lines
 }
 
 fn value(metric: &Metric, is_chosen: &dyn Fn(&PeerId) -> bool, view: &View) -> String {
-    let Some(peer) = &metric.peer else { return String::new() };
+    let Some(peer) = &metric.peer else {
+        return String::new();
+    };
     let mark = if is_chosen(peer) { "*" } else { "" };
     let value = match u64::try_from(metric.weight) {
         Ok(weight) if metric.name == "freespace" && weight > 0 => size::ibytes(weight),
@@ -308,7 +460,11 @@ fn value(metric: &Metric, is_chosen: &dyn Fn(&PeerId) -> bool, view: &View) -> S
 
 /// Returns the suggested next steps. Peers that need the same remedy share one line.
 pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Vec<String> {
-    let cid = if view.is_terminal() { "$_".to_owned() } else { why.cid.to_string() };
+    let cid = if view.is_terminal() {
+        "$_".to_owned()
+    } else {
+        why.cid.to_string()
+    };
     let Some(pin) = &why.pin else {
         let leaving = why.peers.iter().find(|peer| {
             matches!(
@@ -317,8 +473,13 @@ pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Ve
             )
         });
         return vec![match leaving {
-            Some(peer) => format!("{} still has to unpin it; recover {cid} retries now", name(peer, view)),
-            None => format!("pin add {cid} adds it to the pinset; find TEXT searches for other pins"),
+            Some(peer) => format!(
+                "{} still has to unpin it; recover {cid} retries now",
+                name(peer, view)
+            ),
+            None => {
+                format!("pin add {cid} adds it to the pinset; find TEXT searches for other pins")
+            }
         }];
     };
     if pin.pin_type == PinType::Meta {
@@ -326,8 +487,14 @@ pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Ve
     }
     let has_replica = why.peers.iter().any(is_held);
     let mut found: Vec<(String, Vec<String>)> = Vec::new();
-    for peer in why.peers.iter().filter(|peer| peer.allocated && !is_held(peer)) {
-        let has_no_block = progress.iter().any(|fetch| fetch.peer == peer.peer && fetch.blocks == 0);
+    for peer in why
+        .peers
+        .iter()
+        .filter(|peer| peer.allocated && !is_held(peer))
+    {
+        let has_no_block = progress
+            .iter()
+            .any(|fetch| fetch.peer == peer.peer && fetch.blocks == 0);
         let text = match peer.status == TrackerStatus::PINNING && has_no_block {
             true => no_block_remedy(has_replica).to_owned(),
             false => remedy(peer, pin, &cid, has_replica, view),
@@ -347,7 +514,10 @@ pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Ve
     if found.is_empty() {
         return vec!["no action is needed".to_owned()];
     }
-    found.into_iter().map(|(text, names)| format!("{}: {text}", names.join(", "))).collect()
+    found
+        .into_iter()
+        .map(|(text, names)| format!("{}: {text}", names.join(", ")))
+        .collect()
 }
 
 /// Explains a running attempt that has received nothing. `has_replica` says whether another peer holds the pin.
@@ -363,7 +533,8 @@ const fn no_block_remedy(has_replica: bool) -> &'static str {
 
 /// Returns whether the peer's last ping is recent enough to show that the peer is alive.
 fn was_seen_recently(peer: &WhyPeer, view: &View) -> bool {
-    peer.last_seen.is_some_and(|at| view.now.unix().saturating_sub(at.unix()) < RECENT_PING_SECS)
+    peer.last_seen
+        .is_some_and(|at| view.now.unix().saturating_sub(at.unix()) < RECENT_PING_SECS)
 }
 
 /// Suggests a remedy for an allocated peer that does not hold the pin. `has_replica` says whether another peer does.
@@ -372,12 +543,19 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
     let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
     let next = match peer.next_try {
         Some(at) if at.unix() > view.now.unix() => {
-            format!("the next try is in {}", format_duration(at.unix().abs_diff(view.now.unix())))
+            format!(
+                "the next try is in {}",
+                format_duration(at.unix().abs_diff(view.now.unix()))
+            )
         }
         _ => "the pin will be retried".to_owned(),
     };
     // `pin rm` ends all claims, and not only that of the users.
-    let for_whom = if pin.options.has_marks() { " for everybody who needs it" } else { "" };
+    let for_whom = if pin.options.has_marks() {
+        " for everybody who needs it"
+    } else {
+        ""
+    };
     match peer.status {
         TrackerStatus::PIN_QUEUED => format!("is queued; in the shell: watch status {cid} --until pinned"),
         TrackerStatus::PINNING => {

@@ -27,10 +27,15 @@ pub(crate) async fn run(
     let (text, name) = match args {
         [text] => (*text, None),
         [text, "as", name] => (*text, Some((*name).to_owned())),
-        _ => return Err(CommandError::Usage("usage: connect ADDRESS [as NAME]".into())),
+        _ => {
+            return Err(CommandError::Usage(
+                "usage: connect ADDRESS [as NAME]".into(),
+            ));
+        }
     };
-    if let Some(name) =
-        name.as_deref().filter(|name| matches!(*name, "" | "all") || *name != to_host_name(name))
+    if let Some(name) = name
+        .as_deref()
+        .filter(|name| matches!(*name, "" | "all") || *name != to_host_name(name))
     {
         let name = excerpt(name, 40);
         return Err(CommandError::Usage(format!(
@@ -43,7 +48,9 @@ pub(crate) async fn run(
             "{MAX_HOSTS} peers are connected, which is the limit; reuse a name with as NAME"
         )));
     }
-    let client = connector(address.clone()).await.map_err(CommandError::Message)?;
+    let client = connector(address.clone())
+        .await
+        .map_err(CommandError::Message)?;
     let id = client.id().await?;
     rename_first_host(hosts).await;
     let is_free = |name: &str| hosts.iter().all(|host| host.name != name);
@@ -64,7 +71,10 @@ pub(crate) async fn run(
             hosts.len() - 1
         }
     };
-    pipe.print_line(&format!("{name} is peer {}", id.id.map(|id| id.to_string()).unwrap_or_default()));
+    pipe.print_line(&format!(
+        "{name} is peer {}",
+        id.id.map(|id| id.to_string()).unwrap_or_default()
+    ));
     Ok(index)
 }
 
@@ -91,8 +101,19 @@ const MAX_NAME_CHARS: usize = 40;
 
 /// Converts a peer name to a connection name that is safe to use in the prompt and after `@`.
 fn to_host_name(peername: &str) -> String {
-    let plain = |c: char| if c.is_alphanumeric() || "-_.".contains(c) { c } else { '-' };
-    peername.trim().chars().take(MAX_NAME_CHARS).map(plain).collect()
+    let plain = |c: char| {
+        if c.is_alphanumeric() || "-_.".contains(c) {
+            c
+        } else {
+            '-'
+        }
+    };
+    peername
+        .trim()
+        .chars()
+        .take(MAX_NAME_CHARS)
+        .map(plain)
+        .collect()
 }
 
 /// Parses a multiaddress or a URL.
@@ -102,15 +123,28 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
         let multiaddress = parse_multiaddr(text)
             .map_err(|error| format!("{} is not a valid address: {error}", shown()))?
             .to_string();
-        return Ok(Address { multiaddress, ..Address::default() });
+        return Ok(Address {
+            multiaddress,
+            ..Address::default()
+        });
     }
-    let with_scheme = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-    let url: reqwest::Url =
-        with_scheme.parse().map_err(|error| format!("{} is not a valid address: {error}", shown()))?;
+    let with_scheme = if text.contains("://") {
+        text.to_owned()
+    } else {
+        format!("http://{text}")
+    };
+    let url: reqwest::Url = with_scheme
+        .parse()
+        .map_err(|error| format!("{} is not a valid address: {error}", shown()))?;
     let https = match url.scheme() {
         "http" => false,
         "https" => true,
-        other => return Err(format!("{} has the scheme {other}; use http or https", shown())),
+        other => {
+            return Err(format!(
+                "{} has the scheme {other}; use http or https",
+                shown()
+            ));
+        }
     };
     // The parser does not report a port that is the scheme's default, even if it was written.
     let is_port_80 = text.trim_end_matches('/').ends_with(":80");
@@ -119,7 +153,9 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
         (false, true) => 80,
         (false, false) => DEFAULT_PORT,
     });
-    let host = url.host_str().ok_or_else(|| format!("{} names no host", shown()))?;
+    let host = url
+        .host_str()
+        .ok_or_else(|| format!("{} names no host", shown()))?;
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     let kind = match bare.parse::<std::net::IpAddr>() {
         Ok(std::net::IpAddr::V4(_)) => "ip4",
@@ -127,14 +163,23 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
         Err(_) => "dns",
     };
     let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-    let credentials = (!url.username().is_empty())
-        .then(|| format!("{}:{}", decoded(url.username()), decoded(url.password().unwrap_or_default())));
+    let credentials = (!url.username().is_empty()).then(|| {
+        format!(
+            "{}:{}",
+            decoded(url.username()),
+            decoded(url.password().unwrap_or_default())
+        )
+    });
     let multiaddress = match url.path().trim_end_matches('/') {
         "" => format!("/{kind}/{bare}/tcp/{port}"),
         // A path prefix belongs to a reverse proxy, which listens on the scheme's default port.
         prefix => format!("{}{prefix}", url.origin().ascii_serialization()),
     };
-    Ok(Address { multiaddress, https: Some(https), credentials })
+    Ok(Address {
+        multiaddress,
+        https: Some(https),
+        credentials,
+    })
 }
 
 #[cfg(test)]
@@ -151,21 +196,47 @@ mod tests {
     fn urls_and_multiaddresses_parse_to_multiaddresses() {
         for (text, multiaddress, https) in [
             ("/ip4/10.0.0.1/tcp/9094", "/ip4/10.0.0.1/tcp/9094", None),
-            ("http://10.0.0.1:1234", "/ip4/10.0.0.1/tcp/1234", Some(false)),
-            ("https://peer.example.org", "/dns/peer.example.org/tcp/443", Some(true)),
-            ("peer.example.org", "/dns/peer.example.org/tcp/9094", Some(false)),
+            (
+                "http://10.0.0.1:1234",
+                "/ip4/10.0.0.1/tcp/1234",
+                Some(false),
+            ),
+            (
+                "https://peer.example.org",
+                "/dns/peer.example.org/tcp/443",
+                Some(true),
+            ),
+            (
+                "peer.example.org",
+                "/dns/peer.example.org/tcp/9094",
+                Some(false),
+            ),
             ("http://[::1]:9094/", "/ip6/::1/tcp/9094", Some(false)),
             ("http://proxy:80", "/dns/proxy/tcp/80", Some(false)),
-            ("https://me:pw@proxy/cluster/", "https://proxy/cluster", Some(true)),
+            (
+                "https://me:pw@proxy/cluster/",
+                "https://proxy/cluster",
+                Some(true),
+            ),
         ] {
             let found = address(text).unwrap();
-            assert_eq!((found.multiaddress.as_str(), found.https), (multiaddress, https), "{text}");
+            assert_eq!(
+                (found.multiaddress.as_str(), found.https),
+                (multiaddress, https),
+                "{text}"
+            );
         }
         let found = address("https://me:p%40ss@peer:1").unwrap();
         assert_eq!(found.credentials.as_deref(), Some("me:p@ss"));
         for (text, expected) in [
-            ("ftp://u:secret@x", "ftp://x has the scheme ftp; use http or https"),
-            ("me:secret@x:y", "x:y is not a valid address: invalid port number"),
+            (
+                "ftp://u:secret@x",
+                "ftp://x has the scheme ftp; use http or https",
+            ),
+            (
+                "me:secret@x:y",
+                "x:y is not a valid address: invalid port number",
+            ),
             ("/ip4/x", "/ip4/x is not a valid address: "),
             ("http://", "http:// is not a valid address: empty host"),
         ] {

@@ -22,7 +22,12 @@ const MAX_CIDS: usize = 40;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs a ctl command. Commands that accept one CID in ctl are run once for each CID given.
-pub(crate) async fn run(host: &mut Host, screen: &Screen, run: &Run, pipe: &mut Pipe) -> CommandResult {
+pub(crate) async fn run(
+    host: &mut Host,
+    screen: &Screen,
+    run: &Run,
+    pipe: &mut Pipe,
+) -> CommandResult {
     let is_dry_run = catalog::supports_dry_run(&run.path) && run.flags.bool(catalog::DRY_RUN);
     let (client, dry_run) = match is_dry_run {
         true => {
@@ -45,7 +50,11 @@ pub(crate) async fn run(host: &mut Host, screen: &Screen, run: &Run, pipe: &mut 
         _ => usize::MAX,
     };
     let batches = run.args.chunks(batch_size);
-    let batches: Vec<_> = if run.args.is_empty() { vec![&run.args[..]] } else { batches.collect() };
+    let batches: Vec<_> = if run.args.is_empty() {
+        vec![&run.args[..]]
+    } else {
+        batches.collect()
+    };
     screen.start_spinner();
     for args in batches {
         let batch = Run {
@@ -88,12 +97,24 @@ pub(crate) async fn run(host: &mut Host, screen: &Screen, run: &Run, pipe: &mut 
 
 /// Keeps the spinner updated with the number of peers that have pinned the CID.
 async fn show_wait_progress(client: &RestClient, screen: &Screen, cid: &str) -> Infallible {
-    let Ok(cid) = parse_cid(cid) else { return std::future::pending().await };
+    let Ok(cid) = parse_cid(cid) else {
+        return std::future::pending().await;
+    };
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Ok(status) = client.status(cid, false).await else { continue };
-        let wanted = status.peer_map.values().filter(|short| short.status != TrackerStatus::REMOTE).count();
-        let pinned = status.peer_map.values().filter(|short| short.status == TrackerStatus::PINNED).count();
+        let Ok(status) = client.status(cid, false).await else {
+            continue;
+        };
+        let wanted = status
+            .peer_map
+            .values()
+            .filter(|short| short.status != TrackerStatus::REMOTE)
+            .count();
+        let pinned = status
+            .peer_map
+            .values()
+            .filter(|short| short.status == TrackerStatus::PINNED)
+            .count();
         screen.set_status(&format!("pinned on {pinned} of {wanted} peers"));
     }
 }

@@ -32,11 +32,16 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
         (_, true) => client.differing(first.unwrap_or(second)),
         _ => client.status_all("", false),
     };
-    let (first, second) = (first.map(|id| id.to_string()).unwrap_or_default(), second.to_string());
+    let (first, second) = (
+        first.map(|id| id.to_string()).unwrap_or_default(),
+        second.to_string(),
+    );
     let mut n_differing = 0;
     while let Some(item) = items.next().await {
         let info = host.track(item)?;
-        let Some(rows) = difference(&info, &first, &second, &names) else { continue };
+        let Some(rows) = difference(&info, &first, &second, &names) else {
+            continue;
+        };
         n_differing += 1;
         let text = rows.rows.iter().map(|row| {
             let cells: Vec<String> = row.iter().map(Cell::plain).collect();
@@ -44,7 +49,11 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
         });
         let text = text.collect();
         let json = cluster_compat::go::json::to_string(&info);
-        if !pipe.take(Answer { rows: Some(rows), text, json }) {
+        if !pipe.take(Answer {
+            rows: Some(rows),
+            text,
+            json,
+        }) {
             return Err(CommandError::OutputClosed);
         }
     }
@@ -63,13 +72,29 @@ fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) ->
     }
     let of = |peer: &str| info.peer_map.get(peer);
     let row = |peer: &str| {
-        let name = parse_peer_id(peer).ok().and_then(|peer| names.get(&peer)).map_or(peer, String::as_str);
+        let name = parse_peer_id(peer)
+            .ok()
+            .and_then(|peer| names.get(&peer))
+            .map_or(peer, String::as_str);
         let (state, error) = match of(peer) {
             Some(short) => (Cell::State(short.status), Cell::error(&short.error)),
-            None => (Cell::text("unknown"), Cell::text("the peer has not received this pin yet")),
+            None => (
+                Cell::text("unknown"),
+                Cell::text("the peer has not received this pin yet"),
+            ),
         };
-        vec![info.cid.map_or(Cell::Empty, Cell::Cid), Cell::text(&info.name), Cell::text(name), state, error]
+        vec![
+            info.cid.map_or(Cell::Empty, Cell::Cid),
+            Cell::text(&info.name),
+            Cell::text(name),
+            state,
+            error,
+        ]
     };
     let columns = &["cid", "name", "peer", "state", "error"];
-    Some(Rows { columns, rows: vec![row(first), row(second)], n_shared: 2 })
+    Some(Rows {
+        columns,
+        rows: vec![row(first), row(second)],
+        n_shared: 2,
+    })
 }

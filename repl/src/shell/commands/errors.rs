@@ -31,7 +31,8 @@ const MAX_STORED_CIDS: usize = 100_000;
 const MAX_CONCURRENT_RETRIES: usize = 16;
 
 /// Status filter for pins that failed, were unexpectedly unpinned, or whose state is unknown.
-const FAILED: TrackerStatus = TrackerStatus(TrackerStatus::ERROR.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
+const FAILED: TrackerStatus =
+    TrackerStatus(TrackerStatus::ERROR.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
 /// The pins that failed on one peer with the same status and cause.
 #[derive(Debug, Clone, Default)]
@@ -61,7 +62,15 @@ pub(crate) async fn run(
             Ok(())
         }
         ["retry", which @ ..] if which.len() < 2 => {
-            retry(host, groups, confirmer, which.first().copied(), run.flags.bool(DRY_RUN), pipe).await
+            retry(
+                host,
+                groups,
+                confirmer,
+                which.first().copied(),
+                run.flags.bool(DRY_RUN),
+                pipe,
+            )
+            .await
         }
         _ => Err(CommandError::Usage("usage: errors [retry [N]]".into())),
     }
@@ -75,18 +84,28 @@ async fn fetch_groups(host: &mut Host) -> Result<Vec<ErrorGroup>, CommandError> 
     let mut items = client.status_all(&status_filter(FAILED), false);
     while let Some(item) = items.next().await {
         let info = host.track(item)?;
-        for (id, short) in info.peer_map.iter().filter(|(_, short)| short.status.0 & FAILED.0 != 0) {
-            let peer = if short.peername.is_empty() { id } else { &short.peername };
+        for (id, short) in info
+            .peer_map
+            .iter()
+            .filter(|(_, short)| short.status.0 & FAILED.0 != 0)
+        {
+            let peer = if short.peername.is_empty() {
+                id
+            } else {
+                &short.peername
+            };
             let mut key = (peer.clone(), short.status.0, cause(&short.error));
             if groups.len() >= MAX_GROUPS && !groups.contains_key(&key) {
                 key.2 = "other causes".to_owned();
             }
-            let group = groups.entry(key).or_insert_with_key(|(peer, status, cause)| ErrorGroup {
-                peer: peer.clone(),
-                status: TrackerStatus(*status),
-                cause: cause.clone(),
-                ..ErrorGroup::default()
-            });
+            let group = groups
+                .entry(key)
+                .or_insert_with_key(|(peer, status, cause)| ErrorGroup {
+                    peer: peer.clone(),
+                    status: TrackerStatus(*status),
+                    cause: cause.clone(),
+                    ..ErrorGroup::default()
+                });
             group.n_pins += 1;
             if let Some(cid) = info.cid.filter(|_| n_stored < MAX_STORED_CIDS) {
                 group.cids.push(cid);
@@ -102,11 +121,14 @@ async fn fetch_groups(host: &mut Host) -> Result<Vec<ErrorGroup>, CommandError> 
 /// Removes the pin-specific parts of an error message (CIDs, peer IDs and retry counters), so that errors can be
 /// grouped.
 fn cause(error: &str) -> String {
-    static IDS: LazyLock<Option<Regex>> =
-        LazyLock::new(|| Regex::new(r"\b(Qm[1-9A-HJ-NP-Za-km-z]{44}|ba[a-z2-7]{50,}|12D3Koo\w{45,})\b").ok());
+    static IDS: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        Regex::new(r"\b(Qm[1-9A-HJ-NP-Za-km-z]{44}|ba[a-z2-7]{50,}|12D3Koo\w{45,})\b").ok()
+    });
     static TRIES: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r"(, attempt \d+)?(, next at \d\d:\d\d)?$").ok());
-    let error = TRIES.as_ref().map_or(error.into(), |tries| tries.replace(error, ""));
+    let error = TRIES
+        .as_ref()
+        .map_or(error.into(), |tries| tries.replace(error, ""));
     match &*IDS {
         Some(ids) => ids.replace_all(&error, "…").into_owned(),
         None => error.into_owned(),
@@ -134,7 +156,11 @@ fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
             "status": group.status.to_string(),
             "error": group.cause,
         });
-        if !pipe.take(Answer { rows: Some(rows), text, json: json.to_string() }) {
+        if !pipe.take(Answer {
+            rows: Some(rows),
+            text,
+            json: json.to_string(),
+        }) {
             return Err(CommandError::OutputClosed);
         }
     }
@@ -178,20 +204,30 @@ async fn report_without_summary(host: &Host, cause: &str, pipe: &mut Pipe) {
     let mut members = client.peers();
     while let Some(Ok(id)) = members.next().await {
         if id.error.is_empty() && !id.ipfs.error.is_empty() {
-            pipe.warn(&format!("The IPFS daemon of {} is offline. For details: peers", clean(&id.peername)));
+            pipe.warn(&format!(
+                "The IPFS daemon of {} is offline. For details: peers",
+                clean(&id.peername)
+            ));
         }
     }
     let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());
     let pings = pings.ok().flatten().unwrap_or_default();
     let mut reported = BTreeSet::new();
     for alert in alerts.ok().flatten().unwrap_or_default() {
-        let Some(peer) = alert.metric.peer.filter(|_| alert.metric.name == "ping") else { continue };
+        let Some(peer) = alert.metric.peer.filter(|_| alert.metric.name == "ping") else {
+            continue;
+        };
         if pings.iter().any(|ping| ping.peer == Some(peer)) || !reported.insert(peer) {
             continue;
         }
-        let (name, since) = (pipe.view().peer(&peer), relative(pipe.view().now, alert.triggered_at));
+        let (name, since) = (
+            pipe.view().peer(&peer),
+            relative(pipe.view().now, alert.triggered_at),
+        );
         let condition = quote(&format!("peer={name}"));
-        pipe.warn(&format!("{name} is offline (noticed {since}). To list its pins: pins where {condition}"));
+        pipe.warn(&format!(
+            "{name} is offline (noticed {since}). To list its pins: pins where {condition}"
+        ));
     }
 }
 
@@ -211,14 +247,21 @@ async fn retry(
     let selected: Vec<&ErrorGroup> = match which {
         None => groups.iter().collect(),
         Some(text) => {
-            let group = text.parse::<usize>().ok().and_then(|n| groups.get(n.checked_sub(1)?));
+            let group = text
+                .parse::<usize>()
+                .ok()
+                .and_then(|n| groups.get(n.checked_sub(1)?));
             let text = excerpt(text, 40);
-            let missing =
-                || CommandError::Usage(format!("there is no group {text}; errors shows {n_groups}"));
+            let missing = || {
+                CommandError::Usage(format!("there is no group {text}; errors shows {n_groups}"))
+            };
             vec![group.ok_or_else(missing)?]
         }
     };
-    let cids: BTreeSet<Cid> = selected.iter().flat_map(|group| group.cids.iter().copied()).collect();
+    let cids: BTreeSet<Cid> = selected
+        .iter()
+        .flat_map(|group| group.cids.iter().copied())
+        .collect();
     if cids.is_empty() {
         pipe.note("There are no failed pins to retry.");
         return Ok(());
@@ -265,7 +308,10 @@ mod tests {
     #[test]
     fn error_causes_omit_the_cid() {
         let cid = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
-        assert_eq!(cause(&format!("pin/add?arg={cid}: no")), "pin/add?arg=…: no");
+        assert_eq!(
+            cause(&format!("pin/add?arg={cid}: no")),
+            "pin/add?arg=…: no"
+        );
         assert_eq!(cause("no route to host"), "no route to host");
     }
 }

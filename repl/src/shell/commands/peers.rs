@@ -27,11 +27,18 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
         client.drains(),
         client.maintenance()
     );
-    let mut members = listed.into_iter().map(|id| host.track(id)).collect::<Result<Vec<Id>, _>>()?;
+    let mut members = listed
+        .into_iter()
+        .map(|id| host.track(id))
+        .collect::<Result<Vec<Id>, _>>()?;
     let known = summary.map(|summary| summary.peers).unwrap_or_default();
     let (drains, maintenance) = (drains.unwrap_or_default(), maintenance.unwrap_or_default());
     let missing = missing.unwrap_or_default().into_iter().map(|peer| {
-        (peer.id, peer.peername, format!("offline since {}", peer.missing_since.truncate_to_secs()))
+        (
+            peer.id,
+            peer.peername,
+            format!("offline since {}", peer.missing_since.truncate_to_secs()),
+        )
     });
     let offline = known
         .iter()
@@ -40,7 +47,12 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
     let mut seen: BTreeSet<PeerId> = members.iter().filter_map(|member| member.id).collect();
     for (id, peername, error) in missing.chain(offline) {
         if seen.insert(id) {
-            members.push(Id { id: Some(id), peername, error, ..Id::default() });
+            members.push(Id {
+                id: Some(id),
+                peername,
+                error,
+                ..Id::default()
+            });
         }
     }
     let is_plain_csv = pipe.format() == Format::Csv && !pipe.has_columns();
@@ -51,29 +63,62 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
         if let Some(drain) = drains.iter().find(|drain| Some(drain.id) == member.id) {
             // CSV is read by scripts, which know only "drained".
             let is_unfinished = drain.left != Some(0) && pipe.format() == Format::Table;
-            state.push_str(if is_unfinished { ",draining" } else { ",drained" });
+            state.push_str(if is_unfinished {
+                ",draining"
+            } else {
+                ",drained"
+            });
             if let Some(left @ 1..) = drain.left {
                 state.push_str(&format!("({left} left)"));
             }
         }
-        if maintenance.iter().any(|peer| peer.on && Some(peer.id) == member.id) {
+        if maintenance
+            .iter()
+            .any(|peer| peer.on && Some(peer.id) == member.id)
+        {
             state.push_str(",maintenance");
         }
-        let name = details.filter(|_| member.peername.is_empty()).map_or(&member.peername, |peer| &peer.name);
+        let name = details
+            .filter(|_| member.peername.is_empty())
+            .map_or(&member.peername, |peer| &peer.name);
         let mut row = vec![Cell::text(name), member.id.map_or(Cell::Empty, Cell::Id)];
         row.extend(if is_online {
-            let n_others = member.cluster_peers.as_ref().map_or(0, Vec::len).saturating_sub(1);
-            [Cell::number(n_others), Cell::text(if member.ipfs.error.is_empty() { "up" } else { "down" })]
+            let n_others = member
+                .cluster_peers
+                .as_ref()
+                .map_or(0, Vec::len)
+                .saturating_sub(1);
+            [
+                Cell::number(n_others),
+                Cell::text(if member.ipfs.error.is_empty() {
+                    "up"
+                } else {
+                    "down"
+                }),
+            ]
         } else {
             [Cell::Empty, Cell::Empty]
         });
         if !is_plain_csv {
-            let version = details.and_then(|peer| peer.build.as_ref()).unwrap_or(&member.version);
+            let version = details
+                .and_then(|peer| peer.build.as_ref())
+                .unwrap_or(&member.version);
             row.extend([Cell::text(state), Cell::text(version)]);
         }
-        row.push(Cell::error(if is_online { &member.ipfs.error } else { &member.error }));
-        let rows = if is_plain_csv { Rows::one(&CSV_COLUMNS, row) } else { Rows::one(&COLUMNS, row) };
-        if !pipe.take(Answer { rows: Some(rows), ..Answer::default() }) {
+        row.push(Cell::error(if is_online {
+            &member.ipfs.error
+        } else {
+            &member.error
+        }));
+        let rows = if is_plain_csv {
+            Rows::one(&CSV_COLUMNS, row)
+        } else {
+            Rows::one(&COLUMNS, row)
+        };
+        if !pipe.take(Answer {
+            rows: Some(rows),
+            ..Answer::default()
+        }) {
             return Err(CommandError::OutputClosed);
         }
     }

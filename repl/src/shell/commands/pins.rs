@@ -38,8 +38,9 @@ struct Query<'a> {
 
 /// Parses `[where CONDITION] [sort FIELD [desc]] [limit N]`. `words` excludes the command name.
 fn query(words: &[Word]) -> Result<Query<'_>, String> {
-    let is =
-        |word: &Word, name: &str| word.chars.iter().all(|(_, quoted)| !quoted) && word.to_string() == name;
+    let is = |word: &Word, name: &str| {
+        word.chars.iter().all(|(_, quoted)| !quoted) && word.to_string() == name
+    };
     let starts = |words: &[Word]| {
         // After a comparison operator, "sort" and "limit" are values instead of keywords.
         let ends = (0..words.len()).find(|at| {
@@ -61,7 +62,12 @@ fn query(words: &[Word]) -> Result<Query<'_>, String> {
     let mut stages = Vec::new();
     while let Some(first) = rest.first() {
         let n = match first.to_string().as_str() {
-            "sort" => 1 + rest[1..].iter().take_while(|word| !is(word, "limit")).count(),
+            "sort" => {
+                1 + rest[1..]
+                    .iter()
+                    .take_while(|word| !is(word, "limit"))
+                    .count()
+            }
             "limit" if rest.len() > 1 => 2,
             "limit" => return Err("nothing follows limit".into()),
             other => {
@@ -73,7 +79,10 @@ fn query(words: &[Word]) -> Result<Query<'_>, String> {
         };
         let mut stage = rest[..n].to_vec();
         if first.to_string() == "limit" {
-            stage[0] = Word { chars: "head".chars().map(|c| (c, false)).collect(), empty_quotes: Vec::new() };
+            stage[0] = Word {
+                chars: "head".chars().map(|c| (c, false)).collect(),
+                empty_quotes: Vec::new(),
+            };
         }
         stages.push(stage);
         rest = &rest[n..];
@@ -87,12 +96,23 @@ pub(crate) fn stages(words: &[Word]) -> Result<Vec<Vec<Word>>, String> {
 }
 
 /// Runs the `pins` command.
-pub(crate) async fn pins(host: &mut Host, now: Time, words: &[Word], pipe: &mut Pipe) -> CommandResult {
+pub(crate) async fn pins(
+    host: &mut Host,
+    now: Time,
+    words: &[Word],
+    pipe: &mut Pipe,
+) -> CommandResult {
     let query = query(words).map_err(CommandError::Usage)?;
     let client = host.client.clone();
     let names = pipe.view().names.clone();
     if query.condition.is_empty() {
-        return print_scan(host, labels::pins(&client, &PinQuery::default()), pipe, &|_| true).await;
+        return print_scan(
+            host,
+            labels::pins(&client, &PinQuery::default()),
+            pipe,
+            &|_| true,
+        )
+        .await;
     }
     let filter = Filter::parse(query.condition).map_err(CommandError::Usage)?;
     if let Some(error) = filter.peer_error(&names) {
@@ -100,7 +120,10 @@ pub(crate) async fn pins(host: &mut Host, now: Time, words: &[Word], pipe: &mut 
     }
     if filter.needs_size() {
         // This fails if the peer knows no sizes. Without it, a negated condition would match every pin.
-        let one = PinQuery { limit: Some(1), ..PinQuery::default() };
+        let one = PinQuery {
+            limit: Some(1),
+            ..PinQuery::default()
+        };
         host.track(client.find_files(&one.into()).await)?;
     }
     if filter.needs_status() {
@@ -118,9 +141,20 @@ pub(crate) async fn pins(host: &mut Host, now: Time, words: &[Word], pipe: &mut 
     };
     let queries = filter.queries(now, &names);
     if queries.is_empty() {
-        return print_scan(host, labels::pins(&client, &PinQuery::default()), pipe, &matches).await;
+        return print_scan(
+            host,
+            labels::pins(&client, &PinQuery::default()),
+            pipe,
+            &matches,
+        )
+        .await;
     }
-    let pins = stream::iter(queries.into_iter().map(move |query| labels::pins(&client, &query))).flatten();
+    let pins = stream::iter(
+        queries
+            .into_iter()
+            .map(move |query| labels::pins(&client, &query)),
+    )
+    .flatten();
     print_query_result(host, pins.boxed(), pipe, &matches).await
 }
 
@@ -147,7 +181,14 @@ async fn print_by_status(
         let info = item?;
         let Some(cid) = info.cid else { return Ok(None) };
         if !needs_pin
-            && !filter.matches(&Subject { cid, pin: None, file: None, info: Some(&info), names, now })
+            && !filter.matches(&Subject {
+                cid,
+                pin: None,
+                file: None,
+                info: Some(&info),
+                names,
+                now,
+            })
         {
             return Ok(None);
         }
@@ -162,10 +203,22 @@ async fn print_by_status(
     let mut items = Box::pin(with_pins.buffered(MAX_CONCURRENT_READS));
     let mut n_found: u64 = 0;
     while let Some(item) = next(&mut items, pipe).await? {
-        let Some((mut info, found)) = host.track(item)? else { continue };
+        let Some((mut info, found)) = host.track(item)? else {
+            continue;
+        };
         let Some(cid) = info.cid else { continue };
-        let (pin, file) = found.as_ref().map(|found| (&found.pin, &found.file)).unzip();
-        if filter.matches(&Subject { cid, pin, file, info: Some(&info), names, now }) {
+        let (pin, file) = found
+            .as_ref()
+            .map(|found| (&found.pin, &found.file))
+            .unzip();
+        if filter.matches(&Subject {
+            cid,
+            pin,
+            file,
+            info: Some(&info),
+            names,
+            now,
+        }) {
             n_found += 1;
             match found {
                 Some(found) if shows_pins => show_pin(found, pipe)?,
@@ -181,13 +234,19 @@ async fn print_by_status(
     if filter.tests_peer_status()
         && let Some(message) = unavailable_pins_message(client, n_found > 0).await
     {
-        pipe.warn(&format!("{} The condition may hide such pins. For details: errors", clean(&message)));
+        pipe.warn(&format!(
+            "{} The condition may hide such pins. For details: errors",
+            clean(&message)
+        ));
     }
     Ok(())
 }
 
 /// Waits for the next item, flushing the pipeline while the stream is idle. Fails if the output is closed.
-async fn next<S: Stream + Unpin>(items: &mut S, pipe: &mut Pipe) -> Result<Option<S::Item>, CommandError> {
+async fn next<S: Stream + Unpin>(
+    items: &mut S,
+    pipe: &mut Pipe,
+) -> Result<Option<S::Item>, CommandError> {
     loop {
         match tokio::time::timeout(IDLE_FLUSH_DELAY, items.next()).await {
             Ok(item) => return Ok(item),
@@ -212,14 +271,21 @@ fn show_pin(mut found: FilePin, pipe: &mut Pipe) -> CommandResult {
 /// Sends an API response to the output pipeline.
 pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> CommandResult {
     let wants = pipe.wants();
-    let mut given = Answer { rows: answer.rows(false), ..Answer::default() };
+    let mut given = Answer {
+        rows: answer.rows(false),
+        ..Answer::default()
+    };
     if wants.text || given.rows.is_none() {
         given.text = Lines::of(std::slice::from_ref(answer), pipe.view().now);
     }
     if wants.json {
         given.json = cluster_compat::go::json::to_string(answer);
     }
-    if pipe.take(given) { Ok(()) } else { Err(CommandError::OutputClosed) }
+    if pipe.take(given) {
+        Ok(())
+    } else {
+        Err(CommandError::OutputClosed)
+    }
 }
 
 /// Prints the matching pins from a full scan, followed by the numbers of matching and scanned pins.
@@ -288,7 +354,10 @@ pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Com
         };
         return show_pin(found, pipe);
     }
-    let query = PinQuery { text, ..PinQuery::default() };
+    let query = PinQuery {
+        text,
+        ..PinQuery::default()
+    };
     print_query_result(host, labels::pins(&client, &query), pipe, &|_| true).await
 }
 
@@ -301,12 +370,18 @@ async fn wait_for_metric_expiry(screen: &Screen, client: &RestClient, cid: Cid) 
             .await
             .map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
         let counts = |peer: &&WhyPeer| {
-            let is_its_metric = |metric: &Metric| metric.peer == Some(peer.peer) && metric.name != "ping";
+            let is_its_metric =
+                |metric: &Metric| metric.peer == Some(peer.peer) && metric.name != "ping";
             peer.allocated && !peer.member && why.metrics.iter().any(is_its_metric)
         };
-        let Some(offline) = why.peers.iter().find(counts) else { return Ok(()) };
-        let name =
-            if offline.peername.is_empty() { offline.peer.to_string() } else { offline.peername.clone() };
+        let Some(offline) = why.peers.iter().find(counts) else {
+            return Ok(());
+        };
+        let name = if offline.peername.is_empty() {
+            offline.peer.to_string()
+        } else {
+            offline.peername.clone()
+        };
         screen.set_status(&format!("waiting for the metrics of {name} to expire"));
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -340,7 +415,9 @@ pub(crate) async fn repin(
     // Reallocation by an edit was introduced together with the health summary.
     let can_edit = health::fetch(&client).await.is_ok();
     if !can_edit && dry_run.is_none() {
-        pipe.warn("This peer can only reallocate a pin by pinning it again, which resets the pin's date.");
+        pipe.warn(
+            "This peer can only reallocate a pin by pinning it again, which resets the pin's date.",
+        );
     }
     for Pin { cid, options, .. } in pins {
         if dry_run.is_none() {
@@ -351,7 +428,11 @@ pub(crate) async fn repin(
             replication_factor_max: Some(options.replication_factor_max),
             ..PinEdit::default()
         };
-        let written = if can_edit { writer.edit(cid, &edit).await } else { writer.pin(cid, &options).await };
+        let written = if can_edit {
+            writer.edit(cid, &edit).await
+        } else {
+            writer.pin(cid, &options).await
+        };
         match &dry_run {
             Some(dry_run) => _ = pipe.print_line(&dry_run.take().join("\n")),
             None => show(&written?, pipe)?,
@@ -367,10 +448,20 @@ mod tests {
 
     fn read(line: &str) -> Result<String, String> {
         let line = statements(line, &|_| None).unwrap();
-        let join = |words: &[Word]| words.iter().map(Word::to_string).collect::<Vec<_>>().join(" ");
+        let join = |words: &[Word]| {
+            words
+                .iter()
+                .map(Word::to_string)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
         let query = query(&line[0].words[1..])?;
         let stages: Vec<String> = query.stages.iter().map(|stage| join(stage)).collect();
-        Ok(format!("{} | {}", join(query.condition), stages.join(" | ")))
+        Ok(format!(
+            "{} | {}",
+            join(query.condition),
+            stages.join(" | ")
+        ))
     }
 
     #[test]
@@ -380,12 +471,18 @@ mod tests {
             read("pins where name~x and age>3d sort created desc limit 5").unwrap(),
             "name~x and age>3d | sort created desc | head 5"
         );
-        assert_eq!(read("pins where name = sort limit 1").unwrap(), "name = sort | head 1");
+        assert_eq!(
+            read("pins where name = sort limit 1").unwrap(),
+            "name = sort | head 1"
+        );
         assert_eq!(read("pins limit 2").unwrap(), " | head 2");
         for (line, expected) in [
             ("pins where", "nothing follows where"),
             ("pins where sort x", "nothing follows where"),
-            ("pins name~x", "\"name~x\" is not expected here; expected where, sort or limit"),
+            (
+                "pins name~x",
+                "\"name~x\" is not expected here; expected where, sort or limit",
+            ),
             ("pins limit", "nothing follows limit"),
         ] {
             assert!(read(line).unwrap_err().starts_with(expected), "{line}");

@@ -17,7 +17,9 @@ pub(crate) struct RefreshTrigger {
 
 impl RefreshTrigger {
     pub(crate) fn subscribe(client: &RestClient) -> Self {
-        Self { events: Some(client.events(None, &EventFilter::default())) }
+        Self {
+            events: Some(client.events(None, &EventFilter::default())),
+        }
     }
 
     /// Waits for the next event, but no longer than `max_wait`.

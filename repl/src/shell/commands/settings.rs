@@ -11,7 +11,10 @@ use crate::shell::pipe::{Format, Pipe};
 pub(crate) fn parse_format(name: &str) -> Result<Format, CommandError> {
     Format::parse(name).ok_or_else(|| {
         let known = Format::ALL.map(|(name, _)| name).join(", ");
-        CommandError::Usage(format!("there is no format \"{}\"; choose from {known}", excerpt(name, 40)))
+        CommandError::Usage(format!(
+            "there is no format \"{}\"; choose from {known}",
+            excerpt(name, 40)
+        ))
     })
 }
 
@@ -22,7 +25,10 @@ pub(crate) fn set_variable(
     value: &str,
 ) -> CommandResult {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    if name.is_empty() || !name.chars().all(is_name) || name.starts_with(|c: char| c.is_ascii_digit()) {
+    if name.is_empty()
+        || !name.chars().all(is_name)
+        || name.starts_with(|c: char| c.is_ascii_digit())
+    {
         let name = excerpt(name, 40);
         return Err(CommandError::Usage(format!(
             "\"{name}\" is not a valid variable name; use letters, digits and _, and do not start with a digit"
@@ -33,14 +39,21 @@ pub(crate) fn set_variable(
 }
 
 /// Prints or changes the on/off setting called `name`.
-pub(crate) fn switch(name: &str, args: &[&str], value: &mut bool, pipe: &mut Pipe) -> CommandResult {
+pub(crate) fn switch(
+    name: &str,
+    args: &[&str],
+    value: &mut bool,
+    pipe: &mut Pipe,
+) -> CommandResult {
     match args {
         [] => _ = pipe.print_line(if *value { "on" } else { "off" }),
         ["on"] => *value = true,
         ["off"] => *value = false,
         other => {
             let other = excerpt(&other.join(" "), 40);
-            return Err(CommandError::Usage(format!("{name} is on or off, not \"{other}\"")));
+            return Err(CommandError::Usage(format!(
+                "{name} is on or off, not \"{other}\""
+            )));
         }
     }
     Ok(())

@@ -68,9 +68,16 @@ struct PeerRow {
 impl PeerRow {
     fn state(&self) -> (&'static str, Tone) {
         match self {
-            Self { is_online: false, .. } => ("offline", Tone::Bad),
-            Self { is_daemon_down: true, .. } => ("IPFS offline", Tone::Bad),
-            Self { is_drained: true, .. } => ("draining", Tone::Waiting),
+            Self {
+                is_online: false, ..
+            } => ("offline", Tone::Bad),
+            Self {
+                is_daemon_down: true,
+                ..
+            } => ("IPFS offline", Tone::Bad),
+            Self {
+                is_drained: true, ..
+            } => ("draining", Tone::Waiting),
             _ => ("online", Tone::Good),
         }
     }
@@ -103,14 +110,22 @@ async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::E
     );
     let alerts = alerts.ok().flatten().unwrap_or_default();
     // The names of offline peers come from the alerts about their expired ping metrics.
-    let offline = alerts.iter().map(|alert| &alert.metric).filter(|metric| metric.name == "ping");
+    let offline = alerts
+        .iter()
+        .map(|alert| &alert.metric)
+        .filter(|metric| metric.name == "ping");
     let names = ping_names(&pings.iter().chain(offline).cloned().collect::<Vec<_>>());
     let name = |peer: &PeerId| names.get(peer).cloned().unwrap_or_else(|| peer.to_string());
     let mut peers: BTreeMap<String, PeerRow> = BTreeMap::new();
     for ping in &pings {
         let Some(peer) = ping.peer else { continue };
         let seen_at = Time::from_unix_nanos(ping.received_at);
-        let line = PeerRow { name: name(&peer), is_online: true, seen_at, ..PeerRow::default() };
+        let line = PeerRow {
+            name: name(&peer),
+            is_online: true,
+            seen_at,
+            ..PeerRow::default()
+        };
         peers.insert(peer.to_string(), line);
     }
     let weights = |metrics: Result<Option<Vec<cluster_compat::types::Metric>>, _>| {
@@ -118,7 +133,9 @@ async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::E
         metrics.filter_map(|metric| Some((metric.peer?.to_string(), metric.weight.unsigned_abs())))
     };
     for (peer, weight) in weights(free) {
-        peers.entry(peer).and_modify(|line| line.free = Some(weight));
+        peers
+            .entry(peer)
+            .and_modify(|line| line.free = Some(weight));
     }
     for (peer, weight) in weights(queues) {
         peers.entry(peer).and_modify(|line| line.queue = weight);
@@ -126,52 +143,94 @@ async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::E
     let mut problems = match &report {
         Ok(report) => {
             let notes = report.notes.iter().map(|note| vec![note.clone()]);
-            report.problems.iter().map(health::details).chain(notes).collect()
+            report
+                .problems
+                .iter()
+                .map(health::details)
+                .chain(notes)
+                .collect()
         }
         Err(cause) => vec![vec![format!("Health is unknown: {cause}.")]],
     };
     for member in report.iter().flat_map(|report| &report.peers) {
         let row = peers.entry(member.id.to_string()).or_default();
-        row.name = if member.name.is_empty() { name(&member.id) } else { member.name.clone() };
+        row.name = if member.name.is_empty() {
+            name(&member.id)
+        } else {
+            member.name.clone()
+        };
         (row.is_online, row.is_drained) = (member.online, member.drained);
         row.is_daemon_down = member.daemon_up == Some(false);
-        row.details.extend(member.build.iter().map(|build| format!("Version: {build}")));
-        row.details.extend(member.pins.map(|pins| format!("Allocated pins: {pins}")));
+        row.details
+            .extend(member.build.iter().map(|build| format!("Version: {build}")));
+        row.details
+            .extend(member.pins.map(|pins| format!("Allocated pins: {pins}")));
         if let Some((used, total)) = member.used_bytes.zip(member.total_bytes) {
-            row.details.push(format!("Storage: {} of {} used", size::ibytes(used), size::ibytes(total)));
+            row.details.push(format!(
+                "Storage: {} of {} used",
+                size::ibytes(used),
+                size::ibytes(total)
+            ));
         }
         let all = report.iter().flat_map(|report| &report.problems);
-        row.details.extend(all.filter(|problem| problem.peer == Some(member.id)).flat_map(health::details));
+        row.details.extend(
+            all.filter(|problem| problem.peer == Some(member.id))
+                .flat_map(health::details),
+        );
     }
     // Without a health summary, the alerts are the only source for offline peers.
-    for alert in alerts.iter().take(if report.is_ok() { 0 } else { MAX_ALERTS }) {
-        let peer = alert.metric.peer.map(|peer| name(&peer)).unwrap_or_default();
+    for alert in alerts
+        .iter()
+        .take(if report.is_ok() { 0 } else { MAX_ALERTS })
+    {
+        let peer = alert
+            .metric
+            .peer
+            .map(|peer| name(&peer))
+            .unwrap_or_default();
         let since = relative(now, alert.triggered_at);
-        problems.push(vec![format!("The {} metric of {peer} expired {since}.", alert.metric.name)]);
+        problems.push(vec![format!(
+            "The {} metric of {peer} expired {since}.",
+            alert.metric.name
+        )]);
         if let (Some(id), "ping") = (alert.metric.peer, alert.metric.name.as_str()) {
             let seen_at = Time::from_unix_nanos(alert.metric.received_at);
-            let offline = PeerRow { name: peer, seen_at, ..PeerRow::default() };
+            let offline = PeerRow {
+                name: peer,
+                seen_at,
+                ..PeerRow::default()
+            };
             peers.entry(id.to_string()).or_insert(offline);
         }
     }
     let mut states: BTreeMap<String, u64> = BTreeMap::new();
-    let unfinished = client.status_all(&status_filter(UNFINISHED), false).take(MAX_COUNTED);
+    let unfinished = client
+        .status_all(&status_filter(UNFINISHED), false)
+        .take(MAX_COUNTED);
     let mut unfinished = std::pin::pin!(unfinished);
     while let Some(Ok(info)) = unfinished.next().await {
-        for (id, short) in info.peer_map.iter().filter(|(_, short)| short.status.0 & UNFINISHED.0 != 0) {
+        for (id, short) in info
+            .peer_map
+            .iter()
+            .filter(|(_, short)| short.status.0 & UNFINISHED.0 != 0)
+        {
             *states.entry(short.status.to_string()).or_default() += 1;
             if short.status.0 & TrackerStatus::ERROR.0 != 0 {
                 peers.entry(id.clone()).and_modify(|line| line.errors += 1);
             }
         }
     }
-    let traffic = traffic
-        .ok()
-        .flatten()
-        .map(|all| all.values().fold((0.0, 0.0), |(down, up), one| (down + one.rate_in, up + one.rate_out)));
+    let traffic = traffic.ok().flatten().map(|all| {
+        all.values().fold((0.0, 0.0), |(down, up), one| {
+            (down + one.rate_in, up + one.rate_out)
+        })
+    });
     Ok(Sample {
         at: now,
-        peers: peers.into_iter().map(|(id, row)| PeerRow { id, ..row }).collect(),
+        peers: peers
+            .into_iter()
+            .map(|(id, row)| PeerRow { id, ..row })
+            .collect(),
         summary: summary.ok(),
         states,
         rates: traffic,
@@ -221,7 +280,11 @@ impl Controls {
             KeyCode::Down | KeyCode::Char('j') => self.selected = (self.selected + 1).min(last),
             KeyCode::Up | KeyCode::Char('k') => self.selected = self.selected.saturating_sub(1),
             KeyCode::Tab => {
-                self.selected = if self.selected < peers.len() { peers.len().min(last) } else { 0 }
+                self.selected = if self.selected < peers.len() {
+                    peers.len().min(last)
+                } else {
+                    0
+                }
             }
             KeyCode::Enter => {
                 self.opened = match self.selected.checked_sub(peers.len()) {
@@ -243,7 +306,11 @@ impl Controls {
     fn sorted<'a>(&self, peers: &'a [PeerRow]) -> Vec<&'a PeerRow> {
         let mut shown: Vec<&PeerRow> = peers
             .iter()
-            .filter(|peer| peer.name.to_lowercase().contains(&self.filter.to_lowercase()))
+            .filter(|peer| {
+                peer.name
+                    .to_lowercase()
+                    .contains(&self.filter.to_lowercase())
+            })
             .collect();
         shown.sort_by(|a, b| match SORT_COLUMNS[self.order] {
             "queue" => b.queue.cmp(&a.queue),
@@ -287,7 +354,8 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
-    let mut terminal = ratatui::try_init().map_err(|error| CommandError::Message(format!("top: {error}")))?;
+    let mut terminal =
+        ratatui::try_init().map_err(|error| CommandError::Message(format!("top: {error}")))?;
     let _guard = TerminalGuard;
     let mut controls = Controls::default();
     let mut shown = Sample::default();
@@ -299,10 +367,15 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
         drawn.map_err(|error| CommandError::Message(format!("top: {error}")))?;
         // Waiting for a key blocks this thread, but the task that polls the cluster continues on the runtime's worker
         // threads.
-        let key = event::poll(KEY_TIMEOUT).and_then(|has_event| has_event.then(event::read).transpose());
+        let key =
+            event::poll(KEY_TIMEOUT).and_then(|has_event| has_event.then(event::read).transpose());
         match key.map_err(|error| CommandError::Message(format!("top: {error}")))? {
             Some(Event::Key(key)) if key.kind != KeyEventKind::Release => {
-                if !controls.on_key(key.code, key.modifiers.contains(KeyModifiers::CONTROL), &shown) {
+                if !controls.on_key(
+                    key.code,
+                    key.modifiers.contains(KeyModifiers::CONTROL),
+                    &shown,
+                ) {
                     return Ok(());
                 }
             }
@@ -320,7 +393,11 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         Tone::Bad => Style::default().fg(Color::Red),
         Tone::Faint => Style::default().fg(Color::DarkGray),
     };
-    let areas = Layout::vertical([Constraint::Length(2), Constraint::Fill(1), Constraint::Length(1)]);
+    let areas = Layout::vertical([
+        Constraint::Length(2),
+        Constraint::Fill(1),
+        Constraint::Length(1),
+    ]);
     let [top, body, bottom] = areas.areas(frame.area());
 
     let mut pins = vec![Span::raw(match &sample.summary {
@@ -328,8 +405,9 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         None => "… pins".to_owned(),
     })];
     for (state, n) in &sample.states {
-        let tone =
-            TrackerStatus::all().find(|known| known.name() == Some(state)).map_or(Tone::Plain, Tone::of);
+        let tone = TrackerStatus::all()
+            .find(|known| known.name() == Some(state))
+            .map_or(Tone::Plain, Tone::of);
         pins.push(Span::raw(" · "));
         pins.push(Span::styled(format!("{n} {state}"), paint(tone)));
     }
@@ -343,7 +421,11 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
     let mut head = format!(" · {n_online} of {} peers", sample.peers.len());
     if let Some((down, up)) = sample.rates {
         let rate = |rate: f64| size::ibytes(rate.max(0.0) as u64);
-        head.push_str(&format!(" · this peer {}/s in, {}/s out", rate(down), rate(up)));
+        head.push_str(&format!(
+            " · this peer {}/s in, {}/s out",
+            rate(down),
+            rate(up)
+        ));
     }
     let state = match (&sample.failure, controls.is_paused, sample.at.is_zero()) {
         (Some(failure), ..) => Span::styled(format!(" · {}", clean(failure)), paint(Tone::Bad)),
@@ -352,13 +434,18 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         (None, false, false) => Span::raw(""),
     };
     frame.render_widget(
-        Paragraph::new(vec![Line::from(vec![health, Span::raw(head), state]), Line::from(pins)]),
+        Paragraph::new(vec![
+            Line::from(vec![health, Span::raw(head), state]),
+            Line::from(pins),
+        ]),
         top,
     );
 
     if let Some(page) = &controls.opened {
-        let lines: Vec<_> =
-            page_lines(page, sample).iter().map(|line| Line::raw(clean(line).into_owned())).collect();
+        let lines: Vec<_> = page_lines(page, sample)
+            .iter()
+            .map(|line| Line::raw(clean(line).into_owned()))
+            .collect();
         frame.render_widget(Paragraph::new(lines).wrap(Wrap { trim: false }), body);
         frame.render_widget(Line::styled("Esc back  q quit", paint(Tone::Faint)), bottom);
         return;
@@ -370,16 +457,32 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
     let height = usize::from(body.height);
     let reserved = (sample.problems.len().max(1) + 1).min(height / 2);
     let n_rows = u16::try_from((n_peers + 2).min(height - reserved)).unwrap_or(0);
-    let [middle, below] = Layout::vertical([Constraint::Length(n_rows), Constraint::Fill(1)]).areas(body);
-    let selected = controls.selected.min((n_peers + sample.problems.len()).saturating_sub(1));
-    let (bold, reversed) =
-        (Style::default().add_modifier(Modifier::BOLD), Style::default().add_modifier(Modifier::REVERSED));
-    let widest = shown.iter().map(|peer| width(&clean(&peer.name))).max().unwrap_or(0);
+    let [middle, below] =
+        Layout::vertical([Constraint::Length(n_rows), Constraint::Fill(1)]).areas(body);
+    let selected = controls
+        .selected
+        .min((n_peers + sample.problems.len()).saturating_sub(1));
+    let (bold, reversed) = (
+        Style::default().add_modifier(Modifier::BOLD),
+        Style::default().add_modifier(Modifier::REVERSED),
+    );
+    let widest = shown
+        .iter()
+        .map(|peer| width(&clean(&peer.name)))
+        .max()
+        .unwrap_or(0);
     let widest = u16::try_from(widest + 1).unwrap_or(u16::MAX);
-    let state_width = shown.iter().map(|peer| peer.state().0.len()).fold(9, usize::max);
+    let state_width = shown
+        .iter()
+        .map(|peer| peer.state().0.len())
+        .fold(9, usize::max);
     let rows = shown.into_iter().map(|peer| {
         let (state, tone) = peer.state();
-        let errors = if peer.errors > 0 { Tone::Bad } else { Tone::Plain };
+        let errors = if peer.errors > 0 {
+            Tone::Bad
+        } else {
+            Tone::Plain
+        };
         Row::new(vec![
             Span::raw(clean(&peer.name).into_owned()),
             Span::styled(state, paint(tone)),
@@ -402,7 +505,9 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         Constraint::Length(10),
     ];
     let heading = ["PEER", "STATE", "QUEUE", "ERRORS", "FREE", "SEEN"];
-    let table = Table::new(rows, columns).header(Row::new(heading).style(bold)).row_highlight_style(reversed);
+    let table = Table::new(rows, columns)
+        .header(Row::new(heading).style(bold))
+        .row_highlight_style(reversed);
     let mut state = TableState::default().with_selected((selected < n_peers).then_some(selected));
     frame.render_stateful_widget(table, middle, &mut state);
 
@@ -412,7 +517,9 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         .filter_map(|lines| lines.first())
         .map(|line| Row::new([clean(line).into_owned()]));
     let heading = Row::new([format!("PROBLEMS ({})", sample.problems.len())]).style(bold);
-    let table = Table::new(rows, [Constraint::Fill(1)]).header(heading).row_highlight_style(reversed);
+    let table = Table::new(rows, [Constraint::Fill(1)])
+        .header(heading)
+        .row_highlight_style(reversed);
     let mut state = TableState::default().with_selected(selected.checked_sub(n_peers));
     frame.render_stateful_widget(table, below, &mut state);
 
@@ -470,7 +577,10 @@ mod tests {
             at: Time::from_unix(1000, 0),
             peers: vec![peer("alpha", true), peer("beta\x1b[2J", false)],
             health: HealthState::Degraded,
-            problems: vec![vec!["warning: A disk is full.".into(), "  Next: rebalance".into()]],
+            problems: vec![vec![
+                "warning: A disk is full.".into(),
+                "  Next: rebalance".into(),
+            ]],
             ..Sample::default()
         }
     }
@@ -480,9 +590,17 @@ mod tests {
         let sample = cluster();
         assert!(keys.iter().all(|key| controls.on_key(*key, false, &sample)));
         let mut terminal = Terminal::new(TestBackend::new(80, 12)).unwrap();
-        terminal.draw(|frame| draw(frame, &sample, controls, true)).unwrap();
+        terminal
+            .draw(|frame| draw(frame, &sample, controls, true))
+            .unwrap();
         let buffer = terminal.backend().buffer();
-        let line = |y| (0..80).map(|x| buffer[(x, y)].symbol()).collect::<String>().trim_end().to_owned();
+        let line = |y| {
+            (0..80)
+                .map(|x| buffer[(x, y)].symbol())
+                .collect::<String>()
+                .trim_end()
+                .to_owned()
+        };
         (0..12).map(line).collect::<Vec<_>>().join("\n")
     }
 
@@ -490,7 +608,11 @@ mod tests {
     fn peers_and_problems_can_be_selected_and_opened() {
         let mut controls = Controls::default();
         let text = drawn(&mut controls, &[]);
-        for expected in ["Health: degraded · 1 of 2 peers", r"beta\u{1b}[2J", "A disk is full."] {
+        for expected in [
+            "Health: degraded · 1 of 2 peers",
+            r"beta\u{1b}[2J",
+            "A disk is full.",
+        ] {
             assert!(text.contains(expected), "{text}");
         }
         assert!(drawn(&mut controls, &[KeyCode::Down, KeyCode::Enter]).contains("State: offline"));
@@ -501,10 +623,22 @@ mod tests {
     #[test]
     fn keys_sort_filter_pause_and_exit() {
         let mut controls = Controls::default();
-        drawn(&mut controls, &['s', 's', '/', 'b', 'e', 'q'].map(KeyCode::Char));
-        assert_eq!((SORT_COLUMNS[controls.order], controls.filter.as_str()), ("errors", "beq"));
-        let text = drawn(&mut controls, &[KeyCode::Backspace, KeyCode::Enter, KeyCode::Char(' ')]);
-        assert!(!text.contains("alpha") && text.contains("filter (be)") && text.contains("paused"), "{text}");
+        drawn(
+            &mut controls,
+            &['s', 's', '/', 'b', 'e', 'q'].map(KeyCode::Char),
+        );
+        assert_eq!(
+            (SORT_COLUMNS[controls.order], controls.filter.as_str()),
+            ("errors", "beq")
+        );
+        let text = drawn(
+            &mut controls,
+            &[KeyCode::Backspace, KeyCode::Enter, KeyCode::Char(' ')],
+        );
+        assert!(
+            !text.contains("alpha") && text.contains("filter (be)") && text.contains("paused"),
+            "{text}"
+        );
         assert!(!controls.on_key(KeyCode::Char('q'), false, &cluster()));
         assert!(!controls.on_key(KeyCode::Char('c'), true, &cluster()));
     }

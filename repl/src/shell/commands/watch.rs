@@ -35,27 +35,39 @@ struct AlternateScreen(Screen, String);
 
 impl AlternateScreen {
     fn enter(screen: &Screen) -> Option<Self> {
-        execute!(std::io::stdout(), EnterAlternateScreen, DisableLineWrap, cursor::Hide)
-            .ok()
-            .map(|()| Self(screen.clone(), String::new()))
+        execute!(
+            std::io::stdout(),
+            EnterAlternateScreen,
+            DisableLineWrap,
+            cursor::Hide
+        )
+        .ok()
+        .map(|()| Self(screen.clone(), String::new()))
     }
 }
 
 impl Drop for AlternateScreen {
     fn drop(&mut self) {
         // Ignore a failure to restore the screen, which means that the terminal was closed.
-        let _ = execute!(std::io::stdout(), LeaveAlternateScreen, EnableLineWrap, cursor::Show);
+        let _ = execute!(
+            std::io::stdout(),
+            LeaveAlternateScreen,
+            EnableLineWrap,
+            cursor::Show
+        );
         self.0.print(&self.1);
     }
 }
 
 fn parse_duration(name: &str, text: &str) -> Result<Duration, CommandError> {
-    let span = cluster_compat::values::parse_duration(text).map(|span| span.to_std()).map_err(|_| {
-        CommandError::Usage(format!(
-            "watch: \"{}\" is not a duration; --{name} takes values such as 500ms, 2s or 1m",
-            excerpt(text, 40)
-        ))
-    })?;
+    let span = cluster_compat::values::parse_duration(text)
+        .map(|span| span.to_std())
+        .map_err(|_| {
+            CommandError::Usage(format!(
+                "watch: \"{}\" is not a duration; --{name} takes values such as 500ms, 2s or 1m",
+                excerpt(text, 40)
+            ))
+        })?;
     Ok(span)
 }
 
@@ -87,16 +99,29 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// Parses a statement that starts with `watch` and opens the destination of its output.
-    pub(crate) fn start(run: &Run, statement: &Statement, args: WatchArgs<'_>) -> Result<Self, CommandError> {
-        let WatchArgs { client, screen, view, clock } = args;
+    pub(crate) fn start(
+        run: &Run,
+        statement: &Statement,
+        args: WatchArgs<'_>,
+    ) -> Result<Self, CommandError> {
+        let WatchArgs {
+            client,
+            screen,
+            view,
+            clock,
+        } = args;
         let interval = parse_duration("every", run.flags.string("every"))?.max(MIN_INTERVAL);
         let timeout = match run.flags.string("timeout") {
             "" => None,
             text => Some(parse_duration("timeout", text)?),
         };
-        let until = Some(run.flags.string("until")).filter(|until| !until.is_empty()).map(str::to_owned);
+        let until = Some(run.flags.string("until"))
+            .filter(|until| !until.is_empty())
+            .map(str::to_owned);
         if run.args.is_empty() {
-            return Err(CommandError::Usage("usage: watch COMMAND, as in watch peers".into()));
+            return Err(CommandError::Usage(
+                "usage: watch COMMAND, as in watch peers".into(),
+            ));
         }
         let pipe = match statement.program.is_some() || statement.redirect.is_some() {
             true => Some(Pipe::new(PipeArgs {
@@ -114,12 +139,21 @@ impl Watch {
         let redraws = screen.is_full_terminal() && pipe.is_none();
         let words = watched_words(&statement.words, run);
         Ok(Self {
-            statement: Statement { words, program: None, redirect: None, ..statement.clone() },
+            statement: Statement {
+                words,
+                program: None,
+                redirect: None,
+                ..statement.clone()
+            },
             interval,
             timeout,
             until,
             screen: screen.clone(),
-            alternate: if redraws { AlternateScreen::enter(screen) } else { None },
+            alternate: if redraws {
+                AlternateScreen::enter(screen)
+            } else {
+                None
+            },
             pipe,
             trigger: RefreshTrigger::subscribe(client),
             started_at: Instant::now(),
@@ -129,12 +163,18 @@ impl Watch {
 
     /// Displays the output and result of one run of the watched command, then waits until the next run is due. Returns
     /// `Break` with the final result if `watch` should stop.
-    pub(crate) async fn step(&mut self, output: String, result: CommandResult) -> ControlFlow<CommandResult> {
+    pub(crate) async fn step(
+        &mut self,
+        output: String,
+        result: CommandResult,
+    ) -> ControlFlow<CommandResult> {
         if let Err(error @ (CommandError::Usage(_) | CommandError::Exit)) = result {
             return ControlFlow::Break(Err(error));
         }
-        let is_satisfied =
-            self.until.as_ref().is_some_and(|until| result.is_ok() && satisfies_until(&output, until));
+        let is_satisfied = self
+            .until
+            .as_ref()
+            .is_some_and(|until| result.is_ok() && satisfies_until(&output, until));
         let output = match &result {
             Err(CommandError::Message(cause) | CommandError::Finding(cause)) => {
                 format!("{output}{}\n", clean(cause))
@@ -147,11 +187,17 @@ impl Watch {
         if is_satisfied {
             return ControlFlow::Break(Ok(()));
         }
-        if let Some(timeout) =
-            self.timeout.filter(|timeout| self.started_at.elapsed() + self.interval > *timeout)
+        if let Some(timeout) = self
+            .timeout
+            .filter(|timeout| self.started_at.elapsed() + self.interval > *timeout)
         {
-            let Some(until) = &self.until else { return ControlFlow::Break(Ok(())) };
-            let message = format!("watch: {} was not seen within {timeout:?}", excerpt(until, 60));
+            let Some(until) = &self.until else {
+                return ControlFlow::Break(Ok(()));
+            };
+            let message = format!(
+                "watch: {} was not seen within {timeout:?}",
+                excerpt(until, 60)
+            );
             return ControlFlow::Break(Err(CommandError::Message(message)));
         }
         self.trigger.wait(self.interval).await;
@@ -175,7 +221,13 @@ impl Watch {
     fn display(&mut self, output: String) -> bool {
         let mut is_open = true;
         if let Some(AlternateScreen(_, last)) = &mut self.alternate {
-            let title = self.statement.words.iter().map(Word::to_string).collect::<Vec<_>>().join(" ");
+            let title = self
+                .statement
+                .words
+                .iter()
+                .map(Word::to_string)
+                .collect::<Vec<_>>()
+                .join(" ");
             draw(&self.screen, &title, &output, self.previous.as_deref());
             last.clone_from(&output);
         } else if self.previous.as_deref() != Some(&output) {
@@ -208,7 +260,12 @@ fn satisfies_until(text: &str, until: &str) -> bool {
         .collect();
     match TrackerStatus::all().any(|status| status.name() == Some(until)) {
         // `remote` peers are ignored, because the pin is not allocated to them.
-        true => states.contains(until) && states.iter().all(|state| *state == until || *state == "remote"),
+        true => {
+            states.contains(until)
+                && states
+                    .iter()
+                    .all(|state| *state == until || *state == "remote")
+        }
         false => text.contains(until),
     }
 }
@@ -217,27 +274,53 @@ fn satisfies_until(text: &str, until: &str) -> bool {
 fn strip_relative_times(line: &str) -> String {
     static TIMES: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r"\s*\b(now|in \d+ [smhdy]|\d+ [smhdy] ago)\b\s*").ok());
-    TIMES.as_ref().map_or_else(|| line.to_owned(), |times| times.replace_all(line, "").into_owned())
+    TIMES.as_ref().map_or_else(
+        || line.to_owned(),
+        |times| times.replace_all(line, "").into_owned(),
+    )
 }
 
 /// Draws the lines that fit on the screen, and marks with `*` those that the previous output did not have.
 fn draw(screen: &Screen, title: &str, text: &str, before: Option<&str>) {
     let columns = screen.columns().unwrap_or(80);
-    let previous_lines: HashSet<String> = before.unwrap_or(text).lines().map(strip_relative_times).collect();
+    let previous_lines: HashSet<String> = before
+        .unwrap_or(text)
+        .lines()
+        .map(strip_relative_times)
+        .collect();
     let mut out = Vec::new();
-    let head = truncate(&format!("{}   Ctrl-C exits", excerpt(title, columns.saturating_sub(20))), columns);
+    let head = truncate(
+        &format!(
+            "{}   Ctrl-C exits",
+            excerpt(title, columns.saturating_sub(20))
+        ),
+        columns,
+    );
     let _ = queue!(out, cursor::MoveTo(0, 0));
     let _ = write!(out, "{head}");
     let _ = queue!(out, Clear(ClearType::UntilNewLine));
     let max_lines = screen.lines().saturating_sub(2);
     let n_lines = text.lines().count();
     for (n, line) in text.lines().take(max_lines).enumerate() {
-        let _ = queue!(out, cursor::MoveTo(0, u16::try_from(n + 1).unwrap_or(u16::MAX)));
-        let mark = if previous_lines.contains(&strip_relative_times(line)) { " " } else { "*" };
+        let _ = queue!(
+            out,
+            cursor::MoveTo(0, u16::try_from(n + 1).unwrap_or(u16::MAX))
+        );
+        let mark = if previous_lines.contains(&strip_relative_times(line)) {
+            " "
+        } else {
+            "*"
+        };
         let _ = write!(out, "{mark}{line}");
         let _ = queue!(out, Clear(ClearType::UntilNewLine));
     }
-    let _ = queue!(out, cursor::MoveTo(0, u16::try_from(n_lines.min(max_lines) + 1).unwrap_or(u16::MAX)));
+    let _ = queue!(
+        out,
+        cursor::MoveTo(
+            0,
+            u16::try_from(n_lines.min(max_lines) + 1).unwrap_or(u16::MAX)
+        )
+    );
     let _ = queue!(out, Clear(ClearType::FromCursorDown));
     if n_lines > max_lines {
         let _ = write!(out, "{} more lines", n_lines - max_lines);
@@ -251,8 +334,14 @@ mod tests {
 
     #[test]
     fn relative_times_do_not_count_as_changes() {
-        assert_eq!(strip_relative_times("a  9 s ago  x"), strip_relative_times("a  10 s ago x"));
-        assert_ne!(strip_relative_times("a  9 s ago  x"), strip_relative_times("a  9 s ago  y"));
+        assert_eq!(
+            strip_relative_times("a  9 s ago  x"),
+            strip_relative_times("a  10 s ago x")
+        );
+        assert_ne!(
+            strip_relative_times("a  9 s ago  x"),
+            strip_relative_times("a  9 s ago  y")
+        );
     }
 
     #[test]

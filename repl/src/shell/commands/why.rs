@@ -34,14 +34,37 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
     let why = ClusterApi::why(&client, cid).await;
     host.is_reachable = !matches!(&why, Err(error) if error.message.contains("dial "));
     let why = why.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
-    let why = if pipe.format() == Format::Json { why } else { labels::name(&client, why).await };
+    let why = if pipe.format() == Format::Json {
+        why
+    } else {
+        labels::name(&client, why).await
+    };
     let progress = progress(&client, &why).await;
     if pipe.accepts_reports() {
         let page = match pipe.has_stages() {
-            true => lines(&why, &progress, &View { colour: false, ..pipe.view().clone() }, usize::MAX),
+            true => lines(
+                &why,
+                &progress,
+                &View {
+                    colour: false,
+                    ..pipe.view().clone()
+                },
+                usize::MAX,
+            ),
             false => page(&why, &progress, pipe.view()),
         };
-        return if pipe.page(&page, why.cid) { Ok(()) } else { Err(CommandError::OutputClosed) };
+        return if pipe.page(&page, why.cid) {
+            Ok(())
+        } else {
+            Err(CommandError::OutputClosed)
+        };
     }
-    show(&Report { why, progress, view: Some(pipe.view().clone()) }, pipe)
+    show(
+        &Report {
+            why,
+            progress,
+            view: Some(pipe.view().clone()),
+        },
+        pipe,
+    )
 }

@@ -11,7 +11,9 @@ impl Filter {
     pub(crate) fn query(&self, now: Time) -> Option<PinQuery> {
         let mut query = PinQuery::default();
         for node in self.tests() {
-            let Node::Comparison(Comparison { field, op, value }) = node else { continue };
+            let Node::Comparison(Comparison { field, op, value }) = node else {
+                continue;
+            };
             match (field, op, value) {
                 // Only the text search covers both the name of a pin and its file names.
                 (Field::Name, Op::Is, Value::Text(name)) if query.text.is_empty() => {
@@ -26,13 +28,15 @@ impl Filter {
                 (Field::Created, Op::Greater | Op::AtLeast, Value::Nanos(at)) => {
                     query.after = Time::from_unix_nanos(*at).truncate_to_secs();
                 }
-                (Field::Created, Op::Less | Op::AtMost, Value::Nanos(at)) => query.before = next_second(*at),
+                (Field::Created, Op::Less | Op::AtMost, Value::Nanos(at)) => {
+                    query.before = next_second(*at)
+                }
                 (Field::Age, Op::Greater | Op::AtLeast, Value::Nanos(age)) => {
                     query.before = next_second(now.unix_nanos().saturating_sub(*age));
                 }
                 (Field::Age, Op::Less | Op::AtMost, Value::Nanos(age)) => {
-                    query.after =
-                        Time::from_unix_nanos(now.unix_nanos().saturating_sub(*age)).truncate_to_secs();
+                    query.after = Time::from_unix_nanos(now.unix_nanos().saturating_sub(*age))
+                        .truncate_to_secs();
                 }
                 _ => {}
             }
@@ -47,15 +51,26 @@ impl Filter {
             return vec![query];
         }
         let Some(peer) = self.tests().iter().find_map(|node| match node {
-            Node::Comparison(Comparison { field: Field::Peer, op: Op::Is, value: Value::Text(text) }) => {
-                cluster_compat::values::find_peer(text, names).ok()
-            }
+            Node::Comparison(Comparison {
+                field: Field::Peer,
+                op: Op::Is,
+                value: Value::Text(text),
+            }) => cluster_compat::values::find_peer(text, names).ok(),
             _ => None,
         }) else {
             return Vec::new();
         };
-        let own = PinQuery { peer: Some(peer), ..PinQuery::default() };
-        vec![own, PinQuery { is_everywhere: true, ..PinQuery::default() }]
+        let own = PinQuery {
+            peer: Some(peer),
+            ..PinQuery::default()
+        };
+        vec![
+            own,
+            PinQuery {
+                is_everywhere: true,
+                ..PinQuery::default()
+            },
+        ]
     }
 
     /// Returns the conditions that are joined by `and` at the top level. Every matching pin satisfies all of them.

@@ -35,9 +35,22 @@ fn matches(text: &str) -> bool {
     .unwrap();
     let names: Names = std::sync::Arc::new([(peer, "alpha".to_owned())].into());
     let now = Time::parse_rfc3339("2026-05-03T10:00:00Z").unwrap();
-    let file = FileInfo { name: "dump.sql".into(), size: Some(2_000_000), ..FileInfo::default() };
-    let subject = Subject { cid, pin: Some(&pin), file: Some(&file), info: Some(&info), names: &names, now };
-    parse(text).unwrap_or_else(|error| panic!("{text}: {error}")).matches(&subject)
+    let file = FileInfo {
+        name: "dump.sql".into(),
+        size: Some(2_000_000),
+        ..FileInfo::default()
+    };
+    let subject = Subject {
+        cid,
+        pin: Some(&pin),
+        file: Some(&file),
+        info: Some(&info),
+        names: &names,
+        now,
+    };
+    parse(text)
+        .unwrap_or_else(|error| panic!("{text}: {error}"))
+        .matches(&subject)
 }
 
 #[test]
@@ -74,9 +87,14 @@ fn pins_match_by_every_field() {
         assert!(matches(text), "{text}");
         assert!(!matches(&format!("not ({text})")), "not {text}");
     }
-    for text in
-        ["name~^backup", "status=pinned", "peer=beta", "expires<2030-01-01", "name=and", "error!~route"]
-    {
+    for text in [
+        "name~^backup",
+        "status=pinned",
+        "peer=beta",
+        "expires<2030-01-01",
+        "name=and",
+        "error!~route",
+    ] {
         assert!(!matches(text), "{text}");
     }
 }
@@ -90,7 +108,10 @@ fn filter_reports_the_data_it_needs() {
     let all = TrackerStatus::UNDEFINED;
     assert_eq!(needs("copies<2"), (true, false, all));
     assert_eq!(needs("name~x"), (false, false, all));
-    assert_eq!(needs("status=error and name~x"), (true, false, TrackerStatus::ERROR));
+    assert_eq!(
+        needs("status=error and name~x"),
+        (true, false, TrackerStatus::ERROR)
+    );
     assert_eq!(needs("status=pinned or status=queued").2.0, 16 + 1536);
     assert_eq!(needs("status=pinned or name=x"), (true, false, all));
     assert_eq!(needs("not status=pinned and min>1"), (true, true, all));
@@ -100,26 +121,58 @@ fn filter_reports_the_data_it_needs() {
 fn invalid_expressions_have_specific_errors() {
     for (text, expected) in [
         ("", "nothing follows where: try where status=error"),
-        ("nmae=x", "there is no field \"nmae\"; choose from name, size, cid, status"),
-        ("name", "name needs an operator and a value; try name=… or name~…"),
+        (
+            "nmae=x",
+            "there is no field \"nmae\"; choose from name, size, cid, status",
+        ),
+        (
+            "name",
+            "name needs an operator and a value; try name=… or name~…",
+        ),
         ("name=", "name needs a value after the operator"),
-        ("name=x name=y", "\"name\" is not expected here; join conditions with and or with or"),
+        (
+            "name=x name=y",
+            "\"name\" is not expected here; join conditions with and or with or",
+        ),
         ("(name=x", "a parenthesis is not closed"),
-        ("name=x)", ") is not expected here; join conditions with and or with or"),
-        ("name=x and", "the expression ends where a condition is expected"),
+        (
+            "name=x)",
+            ") is not expected here; join conditions with and or with or",
+        ),
+        (
+            "name=x and",
+            "the expression ends where a condition is expected",
+        ),
         ("=x", "= is not expected here; expected a field name"),
-        ("status=eror", "there is no status \"eror\"; choose from cluster_error, pin_error"),
+        (
+            "status=eror",
+            "there is no status \"eror\"; choose from cluster_error, pin_error",
+        ),
         ("status~x", "there is no status \"x\""),
-        ("created<yesterday", "\"yesterday\" is not a date: created takes 2026-01-31"),
+        (
+            "created<yesterday",
+            "\"yesterday\" is not a date: created takes 2026-01-31",
+        ),
         ("age>7", "\"7\" is not a duration: age takes 30m, 12h, 7d"),
         ("min=x", "\"x\" is not a number: min takes an integer"),
-        ("name<x", "name is a text field; compare it with =, !=, ~ or !~"),
-        ("name~'('", "\"(\" is not a valid regular expression: unclosed group"),
+        (
+            "name<x",
+            "name is a text field; compare it with =, !=, ~ or !~",
+        ),
+        (
+            "name~'('",
+            "\"(\" is not a valid regular expression: unclosed group",
+        ),
         ("size>big", "\"big\" is not a size: size takes 4096"),
     ] {
-        let error = parse(text).err().unwrap_or_else(|| panic!("{text} is accepted"));
+        let error = parse(text)
+            .err()
+            .unwrap_or_else(|| panic!("{text} is accepted"));
         assert!(error.starts_with(expected), "{text}: {error}");
     }
     let deep = format!("{}name=x", "not ".repeat(100_000));
-    assert_eq!(parse(&deep).err().unwrap(), "the expression is nested more than 64 deep");
+    assert_eq!(
+        parse(&deep).err().unwrap(),
+        "the expression is nested more than 64 deep"
+    );
 }

@@ -41,22 +41,40 @@ impl Control {
     }
 
     pub(super) fn install(levels: reload::Handle<Levels, Registry>) {
-        CONTROL.get_or_init(|| Self { levels, lines: broadcast::channel(MAX_QUEUED).0 });
+        CONTROL.get_or_init(|| Self {
+            levels,
+            lines: broadcast::channel(MAX_QUEUED).0,
+        });
     }
 
     /// Returns the name of a facility's level. A facility without a level of its own has the default level.
     pub fn level(&self, facility: &str) -> Result<String, String> {
-        let of_facility =
-            |levels: &Levels| levels.facilities.get(facility).copied().unwrap_or(levels.default);
-        let level = self.levels.with_current(of_facility).map_err(|cause| cause.to_string())?;
-        Ok(level.into_level().map_or_else(|| "fatal".to_owned(), |level| level.as_str().to_ascii_lowercase()))
+        let of_facility = |levels: &Levels| {
+            levels
+                .facilities
+                .get(facility)
+                .copied()
+                .unwrap_or(levels.default)
+        };
+        let level = self
+            .levels
+            .with_current(of_facility)
+            .map_err(|cause| cause.to_string())?;
+        Ok(level.into_level().map_or_else(
+            || "fatal".to_owned(),
+            |level| level.as_str().to_ascii_lowercase(),
+        ))
     }
 
     /// Sets the level of some facilities.
     pub fn set_level(&self, facilities: &[&str], level: &str) -> Result<(), String> {
         let level = known_level(level)?;
-        let changed = facilities.iter().map(|facility| ((*facility).to_owned(), level));
-        self.levels.modify(|levels| levels.facilities.extend(changed)).map_err(|cause| cause.to_string())
+        let changed = facilities
+            .iter()
+            .map(|facility| ((*facility).to_owned(), level));
+        self.levels
+            .modify(|levels| levels.facilities.extend(changed))
+            .map_err(|cause| cause.to_string())
     }
 
     /// Yields the lines that `facilities` log from now on at `level` or above, as JSON. If the reader is too slow, a
@@ -70,7 +88,10 @@ impl Control {
         let lines = stream::unfold(self.lines.subscribe(), move |mut lines| async move {
             loop {
                 let json = match lines.recv().await {
-                    Ok(line) if line.level <= threshold && facilities.contains(&line.facility.as_str()) => {
+                    Ok(line)
+                        if line.level <= threshold
+                            && facilities.contains(&line.facility.as_str()) =>
+                    {
                         line.json.clone()
                     }
                     Ok(_) => continue,
@@ -86,13 +107,25 @@ impl Control {
 
 /// Sends an event to the followers of the log, if there are any.
 pub(super) fn publish(labels: &[(String, String)], metadata: &Metadata<'_>, parts: &EventFields) {
-    let Some(control) = Control::get().filter(|control| control.lines.receiver_count() > 0) else { return };
-    let formatter = LineFormatter { format: Format::Json, labels: labels.to_vec() };
+    let Some(control) = Control::get().filter(|control| control.lines.receiver_count() > 0) else {
+        return;
+    };
+    let formatter = LineFormatter {
+        format: Format::Json,
+        labels: labels.to_vec(),
+    };
     let mut json = String::new();
-    if formatter.line(&mut json, Time::now(), metadata, parts).is_ok() {
+    if formatter
+        .line(&mut json, Time::now(), metadata, parts)
+        .is_ok()
+    {
         let facility = facility(metadata.target()).to_owned();
         // An error only means that the last follower has just left.
-        let _ = control.lines.send(Arc::new(Line { facility, level: *metadata.level(), json: json.into() }));
+        let _ = control.lines.send(Arc::new(Line {
+            facility,
+            level: *metadata.level(),
+            json: json.into(),
+        }));
     }
 }
 
@@ -101,7 +134,10 @@ fn known_level(text: &str) -> Result<LevelFilter, String> {
 }
 
 fn gap_warning(n_lines: u64) -> Bytes {
-    let (now, message) =
-        (iso8601(Time::now()), format!("the reader is too slow and missed up to {n_lines} lines"));
-    format!("{{\"level\":\"warn\",\"ts\":\"{now}\",\"logger\":\"log\",\"msg\":\"{message}\"}}\n").into()
+    let (now, message) = (
+        iso8601(Time::now()),
+        format!("the reader is too slow and missed up to {n_lines} lines"),
+    );
+    format!("{{\"level\":\"warn\",\"ts\":\"{now}\",\"logger\":\"log\",\"msg\":\"{message}\"}}\n")
+        .into()
 }

@@ -38,8 +38,14 @@ fn environment_sets_levels_of_other_facilities() {
     levels.apply(Program::Service, "", false).unwrap();
     assert_eq!(levels.default, LevelFilter::WARN);
     assert_eq!(levels.facilities["pubsub"], LevelFilter::DEBUG);
-    assert_eq!(warnings, ["error setting log level \"x=loud\": unrecognized level: \"loud\""]);
-    assert_eq!(Filter::<Registry>::max_level_hint(&levels), Some(LevelFilter::DEBUG));
+    assert_eq!(
+        warnings,
+        ["error setting log level \"x=loud\": unrecognized level: \"loud\""]
+    );
+    assert_eq!(
+        Filter::<Registry>::max_level_hint(&levels),
+        Some(LevelFilter::DEBUG)
+    );
 }
 
 #[test]
@@ -54,9 +60,18 @@ fn module_paths_map_to_go_facilities() {
 fn times_are_iso_8601_with_milliseconds() {
     let time = Time::from_unix(1_778_494_830, 123_456_789);
     assert_eq!(iso8601(time), "2026-05-11T10:20:30.123Z");
-    assert_eq!(iso8601(time.with_offset(7200)), "2026-05-11T12:20:30.123+0200");
-    assert_eq!(iso8601(time.with_offset(-12_600)), "2026-05-11T06:50:30.123-0330");
-    assert_eq!(iso8601(Time::from_unix(951_782_400, 0)), "2000-02-29T00:00:00.000Z");
+    assert_eq!(
+        iso8601(time.with_offset(7200)),
+        "2026-05-11T12:20:30.123+0200"
+    );
+    assert_eq!(
+        iso8601(time.with_offset(-12_600)),
+        "2026-05-11T06:50:30.123-0330"
+    );
+    assert_eq!(
+        iso8601(Time::from_unix(951_782_400, 0)),
+        "2000-02-29T00:00:00.000Z"
+    );
 }
 
 /// A writer that captures log output in memory.
@@ -149,8 +164,13 @@ fn log_file_replaces_stderr() {
     (&output).write_all(b"line\n").unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), b"line\n");
     let missing = |name: &str| (name == "GOLOG_FILE").then(|| format!("{path}/no"));
-    let error = Output::from_env(&missing, &mut Vec::new()).unwrap_err().to_string();
-    assert!(error.starts_with(&format!("unable to open logging output: {path}/no: ")), "{error}");
+    let error = Output::from_env(&missing, &mut Vec::new())
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.starts_with(&format!("unable to open logging output: {path}/no: ")),
+        "{error}"
+    );
 }
 
 #[test]
@@ -163,7 +183,10 @@ fn untrusted_text_cannot_forge_a_line_or_a_column() {
     assert!(!columns.concat().contains(is_control), "{text:?}");
 
     let json = logged(Format::Json, vec![], log);
-    assert!(!json.strip_suffix('\n').unwrap().contains(is_control), "{json:?}");
+    assert!(
+        !json.strip_suffix('\n').unwrap().contains(is_control),
+        "{json:?}"
+    );
     let event: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(event["name"], name);
     assert_eq!(event["msg"], format!("{name} is offline"));

@@ -62,19 +62,32 @@ impl<'a> Plan<'a> {
                 let Ok(source) = source? else { continue };
                 total_bytes += source.n_bytes;
                 if repo.peek_size(&source.cid).is_none() {
-                    *(if source.offset.is_none() { &mut in_files } else { &mut elsewhere }) +=
-                        source.n_bytes + OVERHEAD_BYTES;
+                    *(if source.offset.is_none() {
+                        &mut in_files
+                    } else {
+                        &mut elsewhere
+                    }) += source.n_bytes + OVERHEAD_BYTES;
                 }
             }
-            Ok(kubo.blocks_dir.metadata().map_err(in_file(&kubo.blocks_dir))?.dev())
+            Ok(kubo
+                .blocks_dir
+                .metadata()
+                .map_err(in_file(&kubo.blocks_dir))?
+                .dev())
         })?;
         let shares_disk = repo.dir().metadata().map_err(in_file(repo.dir()))?.dev() == device;
-        let at_once =
-            if deletes && shares_disk { in_files.min(N_THREADS as u64 * BATCH_BYTES) } else { in_files };
+        let at_once = if deletes && shares_disk {
+            in_files.min(N_THREADS as u64 * BATCH_BYTES)
+        } else {
+            in_files
+        };
         let (needed, free) = (at_once + elsewhere, repo.blocks().space());
         if needed > free {
-            let advice =
-                if shares_disk && !deletes { "free some, or pass --delete-blocks" } else { "free some" };
+            let advice = if shares_disk && !deletes {
+                "free some, or pass --delete-blocks"
+            } else {
+                "free some"
+            };
             return Err(format!(
                 "the blocks need {} of free space, but {} has {}; {advice}",
                 size::bytes(needed),
@@ -82,15 +95,35 @@ impl<'a> Plan<'a> {
                 size::bytes(free)
             ));
         }
-        Ok(Self { kubo, repo, deletes, total_bytes })
+        Ok(Self {
+            kubo,
+            repo,
+            deletes,
+            total_bytes,
+        })
     }
 
     /// Copies the blocks. One that cannot be read or verified is recorded in `left`, and its file is kept.
     pub(super) fn copy(self, left: &mut Leftovers) -> Result<(), String> {
-        let Self { kubo, repo, deletes, total_bytes } = self;
-        print_error(&format!("Copying {} of blocks.\n", size::bytes(total_bytes)));
-        let copier = Copier { repo, deletes, left: Mutex::new(left) };
-        let (sources, has_failed) = (Mutex::new(as_caller(|| sources(kubo))?), AtomicBool::new(false));
+        let Self {
+            kubo,
+            repo,
+            deletes,
+            total_bytes,
+        } = self;
+        print_error(&format!(
+            "Copying {} of blocks.\n",
+            size::bytes(total_bytes)
+        ));
+        let copier = Copier {
+            repo,
+            deletes,
+            left: Mutex::new(left),
+        };
+        let (sources, has_failed) = (
+            Mutex::new(as_caller(|| sources(kubo))?),
+            AtomicBool::new(false),
+        );
         let progress = Mutex::new((0, Instant::now()));
         let work = || {
             while !has_failed.load(Ordering::Relaxed) {
@@ -103,12 +136,18 @@ impl<'a> Plan<'a> {
                 *done += batch.iter().map(|source| source.n_bytes).sum::<u64>();
                 if printed_at.elapsed() >= LINE_INTERVAL {
                     *printed_at = Instant::now();
-                    print_error(&format!("Copied {} of {}.\n", size::bytes(*done), size::bytes(total_bytes)));
+                    print_error(&format!(
+                        "Copied {} of {}.\n",
+                        size::bytes(*done),
+                        size::bytes(total_bytes)
+                    ));
                 }
             }
             Ok::<_, String>(())
         };
-        on_threads(N_THREADS, || work().inspect_err(|_| has_failed.store(true, Ordering::Relaxed)))
+        on_threads(N_THREADS, || {
+            work().inspect_err(|_| has_failed.store(true, Ordering::Relaxed))
+        })
     }
 }
 
@@ -120,7 +159,10 @@ struct Copier<'a> {
 }
 
 impl Copier<'_> {
-    fn next_batch(&self, sources: &mut impl Iterator<Item = Listed>) -> Result<Vec<Source>, String> {
+    fn next_batch(
+        &self,
+        sources: &mut impl Iterator<Item = Listed>,
+    ) -> Result<Vec<Source>, String> {
         let (mut batch, mut n_bytes) = (Vec::new(), 0);
         while n_bytes < BATCH_BYTES && batch.len() < BATCH_BLOCKS {
             match sources.next().transpose()? {
@@ -161,7 +203,11 @@ impl Copier<'_> {
             Ok(())
         })?;
         self.repo.put(&blocks).map_err(|cause| cause.to_string())?;
-        as_caller(|| block_files.iter().try_for_each(|path| fs::remove_file(path).map_err(in_file(path))))
+        as_caller(|| {
+            block_files
+                .iter()
+                .try_for_each(|path| fs::remove_file(path).map_err(in_file(path)))
+        })
     }
 }
 
@@ -169,8 +215,8 @@ impl Source {
     /// Reads and verifies the block.
     fn read(&self) -> Result<Block, String> {
         let mut data = vec![0; self.n_bytes as usize];
-        let read =
-            File::open(&self.path).and_then(|file| file.read_exact_at(&mut data, self.offset.unwrap_or(0)));
+        let read = File::open(&self.path)
+            .and_then(|file| file.read_exact_at(&mut data, self.offset.unwrap_or(0)));
         read.map_err(|cause| cause.to_string())?;
         ipld::hash::verify(&self.cid, &data).map_err(|found| match found {
             Some(_) => "its content does not match its hash",
@@ -182,27 +228,43 @@ impl Source {
             Some(0x80..=0xbf) => ipld::DAG_CBOR,
             _ => ipld::RAW,
         };
-        Ok(Block { cid: Cid::new_v1(codec, *self.cid.hash()), data: data.into(), is_spare: false })
+        Ok(Block {
+            cid: Cid::new_v1(codec, *self.cid.hash()),
+            data: data.into(),
+            is_spare: false,
+        })
     }
 }
 
 /// Lists the block files, and then the blocks of the filestore.
 fn sources(kubo: &Repository) -> Result<impl Iterator<Item = Listed> + Send, String> {
-    let shards = fs::read_dir(&kubo.blocks_dir).and_then(|dir| dir.map(|shard| Ok(shard?.path())).collect());
+    let shards =
+        fs::read_dir(&kubo.blocks_dir).and_then(|dir| dir.map(|shard| Ok(shard?.path())).collect());
     let mut shards: Vec<PathBuf> = shards.map_err(in_file::<io::Error>(&kubo.blocks_dir))?;
     // `.temp` has unfinished writes.
-    shards.retain(|shard| shard.is_dir() && !shard.ends_with(".temp") && !shard.ends_with("lost+found"));
-    let files = shards.into_iter().flat_map(|shard| match block_files(&shard) {
-        Ok(files) => files.into_iter().map(Ok).collect::<Vec<Listed>>(),
-        Err(cause) => vec![Err(in_file(&shard)(cause))],
+    shards.retain(|shard| {
+        shard.is_dir() && !shard.ends_with(".temp") && !shard.ends_with("lost+found")
     });
+    let files = shards
+        .into_iter()
+        .flat_map(|shard| match block_files(&shard) {
+            Ok(files) => files.into_iter().map(Ok).collect::<Vec<Listed>>(),
+            Err(cause) => vec![Err(in_file(&shard)(cause))],
+        });
     let root = kubo.dir.parent().unwrap_or(&kubo.dir);
     let references = kubo.data.references.iter().map(move |reference| -> Listed {
         let (cid, path, n_bytes) = (reference.cid, &reference.path, reference.n_bytes);
-        Ok(match path.starts_with("http://") || path.starts_with("https://") {
-            true => Err(format!("block {cid}, which Kubo reads from {path}")),
-            false => bounded(Source { cid, path: root.join(path), n_bytes, offset: Some(reference.offset) }),
-        })
+        Ok(
+            match path.starts_with("http://") || path.starts_with("https://") {
+                true => Err(format!("block {cid}, which Kubo reads from {path}")),
+                false => bounded(Source {
+                    cid,
+                    path: root.join(path),
+                    n_bytes,
+                    offset: Some(reference.offset),
+                }),
+            },
+        )
     });
     Ok(files.chain(references))
 }
@@ -213,9 +275,16 @@ fn block_files(shard: &Path) -> io::Result<Vec<Result<Source, String>>> {
     for file in fs::read_dir(shard)? {
         let file = file?;
         let (name, path) = (file.file_name(), file.path());
-        let Some(key) = name.as_encoded_bytes().strip_suffix(b".data") else { continue };
+        let Some(key) = name.as_encoded_bytes().strip_suffix(b".data") else {
+            continue;
+        };
         files.push(match (raw_cid(key), path.metadata()) {
-            (Some(cid), Ok(found)) => bounded(Source { cid, path, n_bytes: found.len(), offset: None }),
+            (Some(cid), Ok(found)) => bounded(Source {
+                cid,
+                path,
+                n_bytes: found.len(),
+                offset: None,
+            }),
             (None, _) => Err(format!("{}, whose name is not a multihash", path.display())),
             (_, Err(cause)) => Err(in_file(&path)(cause)),
         });
@@ -226,6 +295,9 @@ fn block_files(shard: &Path) -> io::Result<Vec<Result<Source, String>>> {
 fn bounded(source: Source) -> Result<Source, String> {
     match source.n_bytes {
         0..=MAX_BLOCK_BYTES => Ok(source),
-        n => Err(format!("block {}, which has {n} bytes, more than {MAX_BLOCK_BYTES}", source.cid)),
+        n => Err(format!(
+            "block {}, which has {n} bytes, more than {MAX_BLOCK_BYTES}",
+            source.cid
+        )),
     }
 }

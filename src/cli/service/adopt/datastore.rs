@@ -49,14 +49,26 @@ impl Datastore {
 
     /// Returns `None` if the row is needed, but damaged.
     fn add(&mut self, key: &[u8], value: &[u8], names: &[PeerId]) -> Option<()> {
-        let own = |name: &[u8]| PeerId::from_bytes(name).ok().filter(|name| names.contains(name));
+        let own = |name: &[u8]| {
+            PeerId::from_bytes(name)
+                .ok()
+                .filter(|name| names.contains(name))
+        };
         if key.starts_with(b"/pins/pin/") {
             self.add_pin(&ipld::decode_cbor(value, true).ok()?)?;
         } else if key == b"/local/filesroot" {
             self.mfs_root = Some(Cid::try_from(value).ok()?);
         } else if let Some(hash) = key.strip_prefix(b"/filestore/") {
-            let number = |n| if let Some(Field::Varint(number)) = field(value, n) { number } else { 0 };
-            let Field::Bytes(path) = field(value, 1)? else { return None };
+            let number = |n| {
+                if let Some(Field::Varint(number)) = field(value, n) {
+                    number
+                } else {
+                    0
+                }
+            };
+            let Field::Bytes(path) = field(value, 1)? else {
+                return None;
+            };
             let path = String::from_utf8(path.to_vec()).ok()?;
             self.references.push(Reference {
                 cid: raw_cid(hash)?,
@@ -65,7 +77,8 @@ impl Datastore {
                 n_bytes: number(3),
             });
         } else if let Some(name) = key.strip_prefix(b"/ipns/") {
-            self.records.extend(own(&BASE32_NOPAD.decode(name).ok()?).map(|name| (name, value.to_vec())));
+            self.records
+                .extend(own(&BASE32_NOPAD.decode(name).ok()?).map(|name| (name, value.to_vec())));
         } else if let Some(Ok(key)) = key.strip_prefix(b"/").map(|key| BASE32_NOPAD.decode(key))
             && let Some(name) = key.strip_prefix(b"/ipns/").and_then(own)
             && let Some(Field::Bytes(record)) = field(value, 2)
@@ -78,13 +91,21 @@ impl Datastore {
 
     /// Go: boxo `pinning/pinner/dspinner`. A CID can have several pins.
     fn add_pin(&mut self, row: &Value) -> Option<()> {
-        let Value::Bytes(cid) = row.step("cid")? else { return None };
+        let Value::Bytes(cid) = row.step("cid")? else {
+            return None;
+        };
         let kind = match row.step("mode")? {
             Value::Int(0) => PinKind::Recursive,
             Value::Int(1) => PinKind::Direct,
             _ => return None,
         };
-        let pin = self.pins.entry(Cid::try_from(&cid[..]).ok()?).or_insert(Pin { kind, name: String::new() });
+        let pin = self
+            .pins
+            .entry(Cid::try_from(&cid[..]).ok()?)
+            .or_insert(Pin {
+                kind,
+                name: String::new(),
+            });
         if kind == PinKind::Recursive {
             pin.kind = kind;
         }
@@ -98,13 +119,17 @@ impl Datastore {
 /// Returns a field of a protobuf message.
 fn field(message: &[u8], wanted: u32) -> Option<Field<'_>> {
     let mut fields = Fields::new(message);
-    std::iter::from_fn(|| fields.next().ok()?).find(|(number, _)| *number == wanted).map(|(_, value)| value)
+    std::iter::from_fn(|| fields.next().ok()?)
+        .find(|(number, _)| *number == wanted)
+        .map(|(_, value)| value)
 }
 
 /// Converts the key of a block, which is its multihash in base 32.
 pub(super) fn raw_cid(key: &[u8]) -> Option<Cid> {
     let bytes = [&[1, ipld::RAW as u8][..], &BASE32_NOPAD.decode(key).ok()?].concat();
-    Cid::try_from(&bytes[..]).ok().filter(|cid| cid.encoded_len() == bytes.len())
+    Cid::try_from(&bytes[..])
+        .ok()
+        .filter(|cid| cid.encoded_len() == bytes.len())
 }
 
 #[cfg(test)]
@@ -114,12 +139,23 @@ mod tests {
     #[test]
     fn pin_is_decoded_and_a_cut_one_is_reported() {
         let cid = raw_cid(b"CIQFTFEEHEDF6KLBT32BFAGLXEZL4UWFNWM4LFTLMXQBCERZ6CMLX3Y").unwrap();
-        let row = [&b"\xa3ccidX\x24"[..], &cid.to_bytes(), b"dmode\x01dnamecdir"].concat();
+        let row = [
+            &b"\xa3ccidX\x24"[..],
+            &cid.to_bytes(),
+            b"dmode\x01dnamecdir",
+        ]
+        .concat();
         let mut data = Datastore::default();
         for len in 0..row.len() {
             assert_eq!(data.add(b"/pins/pin/1", &row[..len], &[]), None);
         }
         assert_eq!(data.add(b"/pins/pin/1", &row, &[]), Some(()));
-        assert_eq!(data.pins[&cid], Pin { kind: PinKind::Direct, name: "dir".into() });
+        assert_eq!(
+            data.pins[&cid],
+            Pin {
+                kind: PinKind::Direct,
+                name: "dir".into()
+            }
+        );
     }
 }

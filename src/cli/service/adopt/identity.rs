@@ -16,23 +16,34 @@ fn identity_path(config: &Config) -> PathBuf {
 
 /// Returns the node's identity, if it has one that is not Kubo's.
 fn other_identity(kubo: &Repository, path: &Path) -> Result<Option<Identity>, String> {
-    let own = path.exists().then(|| Identity::parse(&read_text(path)?).map_err(in_file(path))).transpose()?;
+    let own = path
+        .exists()
+        .then(|| Identity::parse(&read_text(path)?).map_err(in_file(path)))
+        .transpose()?;
     Ok(own.filter(|own| own.id != kubo.identity.id))
 }
 
 /// Fails if the node cannot become Kubo's successor.
 pub(super) fn check(kubo: &Repository, config: &Config) -> Result<(), String> {
     let node_dir = config.embedded.path(&config.folder);
-    if node_dir.canonicalize().is_ok_and(|own| kubo.dir.canonicalize().is_ok_and(|other| own == other)) {
+    if node_dir
+        .canonicalize()
+        .is_ok_and(|own| kubo.dir.canonicalize().is_ok_and(|other| own == other))
+    {
         return Err(format!(
             "{} is also the directory of the embedded node; move it, or change ipfs_connector.embedded.folder",
             kubo.dir.display()
         ));
     }
-    let own_key = swarm_key::find(&config.embedded, &config.folder).map_err(|cause| cause.to_string())?;
-    if own_key.zip(kubo.swarm_key).is_some_and(|(own, other)| own != other) {
+    let own_key =
+        swarm_key::find(&config.embedded, &config.folder).map_err(|cause| cause.to_string())?;
+    if own_key
+        .zip(kubo.swarm_key)
+        .is_some_and(|(own, other)| own != other)
+    {
         return Err(
-            "the peer and Kubo have different swarm keys; remove the swarm.key that is not wanted".into()
+            "the peer and Kubo have different swarm keys; remove the swarm.key that is not wanted"
+                .into(),
         );
     }
     match other_identity(kubo, &identity_path(config))? {
@@ -59,7 +70,10 @@ pub(super) fn install(
     if let Some(own) = other_identity(kubo, &path)? {
         let kept = path.with_file_name(format!("identity-{}.json", own.id));
         own.save(&kept).map_err(in_file(&kept))?;
-        left.remarks.push(format!("the node's earlier peer ID, whose key is now in {}", kept.display()));
+        left.remarks.push(format!(
+            "the node's earlier peer ID, whose key is now in {}",
+            kept.display()
+        ));
     }
     kubo.identity.save(&path).map_err(in_file(&path))?;
 
@@ -71,14 +85,16 @@ pub(super) fn install(
         });
         match stored {
             Ok(()) => n_keys += 1,
-            Err(cause) => {
-                left.lose(format!("the IPNS key {name:?}: {cause}; rename it with `ipfs key rename`"))
-            }
+            Err(cause) => left.lose(format!(
+                "the IPNS key {name:?}: {cause}; rename it with `ipfs key rename`"
+            )),
         }
     }
     for (name, record) in &kubo.data.records {
         if let Err(cause) = ::node::adopt_record(repo, name, record) {
-            left.lose(format!("the IPNS record of {name} and its sequence number: {cause}"));
+            left.lose(format!(
+                "the IPNS record of {name} and its sequence number: {cause}"
+            ));
         }
     }
     Ok(n_keys)

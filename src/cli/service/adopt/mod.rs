@@ -87,7 +87,10 @@ impl Leftovers {
             .chain(&self.losses)
             .for_each(|line| print(&format!("  - {}\n", line.replace(char::is_control, " "))));
         if self.n_losses > self.losses.len() {
-            print(&format!("  - and {} more\n", self.n_losses - self.losses.len()));
+            print(&format!(
+                "  - and {} more\n",
+                self.n_losses - self.losses.len()
+            ));
         }
     }
 }
@@ -103,13 +106,19 @@ fn as_caller<T>(job: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
 }
 
 /// Runs `work` on several threads, and returns the first error.
-fn on_threads(n_threads: usize, work: impl Fn() -> Result<(), String> + Sync) -> Result<(), String> {
+fn on_threads(
+    n_threads: usize,
+    work: impl Fn() -> Result<(), String> + Sync,
+) -> Result<(), String> {
     std::thread::scope(|scope| {
-        let threads: Vec<_> =
-            (0..n_threads).map(|_| std::thread::Builder::new().spawn_scoped(scope, &work)).collect();
+        let threads: Vec<_> = (0..n_threads)
+            .map(|_| std::thread::Builder::new().spawn_scoped(scope, &work))
+            .collect();
         threads.into_iter().try_for_each(|thread| {
             let thread = thread.map_err(|cause| format!("starting a thread: {cause}"))?;
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            thread
+                .join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     })
 }
@@ -118,9 +127,16 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     let dir = match &run.args[..] {
         [] => std::env::var_os("IPFS_PATH").map_or_else(|| paths::home(".ipfs"), PathBuf::from),
         [dir] => PathBuf::from(dir),
-        _ => return Err(Failure::new(OPERATION, "give one directory, and put the flags before it")),
+        _ => {
+            return Err(Failure::new(
+                OPERATION,
+                "give one directory, and put the flags before it",
+            ));
+        }
     };
-    let dir = std::path::absolute(&dir).map_err(in_file(&dir)).map_err(failed(OPERATION))?;
+    let dir = std::path::absolute(&dir)
+        .map_err(in_file(&dir))
+        .map_err(failed(OPERATION))?;
     let lock = context.lock()?;
     let result = adopt(context, &dir, run.flags.bool("delete-blocks")).await;
     release_lock(lock, result)
@@ -134,7 +150,9 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     let kubo = as_caller(|| Repository::open(dir, &context.folder, &mut left)).map_err(fail)?;
     let node_dir = config.embedded.path(&context.folder);
     identity::check(&kubo, &config).map_err(fail)?;
-    let has_denylists = settings::copy_denylists(&kubo, &context.folder).await.map_err(fail)?;
+    let has_denylists = settings::copy_denylists(&kubo, &context.folder)
+        .await
+        .map_err(fail)?;
 
     make_folder(&node_dir).map_err(fail)?;
     let marker = node_dir.join(UNFINISHED_ADOPTION);
@@ -144,8 +162,11 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     let plan = blocks::Plan::new(&kubo, &repo, deletes).map_err(fail)?;
     write_private(&marker, if is_new { NEW_PEER } else { "" }).map_err(fail)?;
 
-    let unfinished =
-        |cause: String| fail(format!("{cause}. Nothing is lost; repeat the command to continue"));
+    let unfinished = |cause: String| {
+        fail(format!(
+            "{cause}. Nothing is lost; repeat the command to continue"
+        ))
+    };
     let n_keys = identity::install(&kubo, &config, &repo, &mut left).map_err(unfinished)?;
     plan.copy(&mut left).map_err(unfinished)?;
     print_error("Checking the pins.\n");
@@ -158,7 +179,9 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     }
     settings::switch(context, &kubo, stat.n_bytes, has_denylists, &mut left).await?;
     let advice = roots::offer_to_cluster(context, &kubo, is_new).await?;
-    std::fs::remove_file(&marker).map_err(in_file(&marker)).map_err(fail)?;
+    std::fs::remove_file(&marker)
+        .map_err(in_file(&marker))
+        .map_err(fail)?;
 
     print(&format!(
         "Adopted the IPFS node {}.\nBlocks: {} ({}) | Pins: {} | IPNS keys: {n_keys}\n\
@@ -171,21 +194,31 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     left.print();
     match left.n_losses {
         0 => Ok(()),
-        n => Err(fail(format!("{n} of its items were not taken over; keep {}", dir.display()))
-            .with_code(INCOMPLETE)),
+        n => Err(fail(format!(
+            "{n} of its items were not taken over; keep {}",
+            dir.display()
+        ))
+        .with_code(INCOMPLETE)),
     }
 }
 
 /// Opens the node's block store without its limit, which is raised afterwards, and without garbage collection.
 fn open_store(kubo: &Repository, config: &Config) -> Result<Repo, String> {
-    let mut args =
-        RepoArgs::new(&config.embedded, config.blockstore.value.clone(), &config.folder, kubo.identity.id);
+    let mut args = RepoArgs::new(
+        &config.embedded,
+        config.blockstore.value.clone(),
+        &config.folder,
+        kubo.identity.id,
+    );
     args.blockstore.auto_gc = false;
     if args.blockstore.directories.is_empty() {
         args.max_bytes = u64::MAX / 4;
     }
     let repo = Repo::open(&args).map_err(|cause| cause.to_string())?;
-    let is_indexed = repo.blocks().health.wait_for_within(Coverage::Complete, INDEX_TIMEOUT);
+    let is_indexed = repo
+        .blocks()
+        .health
+        .wait_for_within(Coverage::Complete, INDEX_TIMEOUT);
     if is_indexed {
         Ok(repo)
     } else {

@@ -41,7 +41,8 @@ impl RepoLock {
         if rustix::fs::access(dir, Access::WRITE_OK).is_err() {
             return Ok(Self(None));
         }
-        let lock = Lock::take_file(dir, LOCK).map_err(|cause| format!("{cause}; stop Kubo first"))?;
+        let lock =
+            Lock::take_file(dir, LOCK).map_err(|cause| format!("{cause}; stop Kubo first"))?;
         // A kill leaves the file behind, and Kubo's user must be able to open it. Only root needs this and can do it.
         if let Ok(owner) = dir.metadata() {
             let _ = std::os::unix::fs::lchown(dir.join(LOCK), Some(owner.uid()), Some(owner.gid()));
@@ -60,12 +61,18 @@ impl Drop for RepoLock {
 impl Repository {
     /// Locks the repository, and reads everything but its blocks. `scratch` is a directory for temporary files.
     pub(super) fn open(dir: &Path, scratch: &Path, left: &mut Leftovers) -> Result<Self, String> {
-        let read = |name: &str| fs::read_to_string(dir.join(name)).map_err(in_file(&dir.join(name)));
-        let read_json =
-            |name: &str| serde_json::from_str::<Value>(&read(name)?).map_err(in_file(&dir.join(name)));
-        let version =
-            read("version").map_err(|cause| format!("{cause}; give the directory of Kubo's repository"))?;
-        if !version.trim().parse::<u32>().is_ok_and(|version| VERSIONS.contains(&version)) {
+        let read =
+            |name: &str| fs::read_to_string(dir.join(name)).map_err(in_file(&dir.join(name)));
+        let read_json = |name: &str| {
+            serde_json::from_str::<Value>(&read(name)?).map_err(in_file(&dir.join(name)))
+        };
+        let version = read("version")
+            .map_err(|cause| format!("{cause}; give the directory of Kubo's repository"))?;
+        if !version
+            .trim()
+            .parse::<u32>()
+            .is_ok_and(|version| VERSIONS.contains(&version))
+        {
             return Err(format!(
                 "the repository has version {:?}, but only {VERSIONS:?} can be read; migrate an older one with Kubo, or \
                  use `pin import`",
@@ -74,31 +81,60 @@ impl Repository {
         }
         let (blocks, datastore) = layout(&read_json("datastore_spec")?)?;
         let config = read_json("config")?;
+        let identity = json!({"id": config["Identity"]["PeerID"], "private_key": config["Identity"]["PrivKey"]});
         let identity =
-            json!({"id": config["Identity"]["PeerID"], "private_key": config["Identity"]["PrivKey"]});
-        let identity = Identity::parse(&identity.to_string()).map_err(in_file(&dir.join("config")))?;
-        let keys = Keystore::new(dir).list().map_err(|cause| cause.to_string())?;
-        let swarm_key = swarm_key::find(&Embedded { folder: dir.to_owned(), ..Embedded::default() }, dir);
+            Identity::parse(&identity.to_string()).map_err(in_file(&dir.join("config")))?;
+        let keys = Keystore::new(dir)
+            .list()
+            .map_err(|cause| cause.to_string())?;
+        let swarm_key = swarm_key::find(
+            &Embedded {
+                folder: dir.to_owned(),
+                ..Embedded::default()
+            },
+            dir,
+        );
         let swarm_key = swarm_key.map_err(|cause| cause.to_string())?;
 
         let _lock = RepoLock::take(dir)?;
-        let mut _store =
-            gostore::Store::open(&dir.join(datastore), scratch).map_err(|error| match error.fault {
-                gostore::Fault::Locked => format!("{} is locked; stop Kubo first", error.path.display()),
+        let mut _store = gostore::Store::open(&dir.join(datastore), scratch).map_err(|error| {
+            match error.fault {
+                gostore::Fault::Locked => {
+                    format!("{} is locked; stop Kubo first", error.path.display())
+                }
                 _ => error.to_string(),
-            })?;
-        let names: Vec<_> = keys.iter().map(|(_, key)| key.peer()).chain([identity.id]).collect();
+            }
+        })?;
+        let names: Vec<_> = keys
+            .iter()
+            .map(|(_, key)| key.peer())
+            .chain([identity.id])
+            .collect();
         let data = Datastore::read(&mut _store, &names, left)?;
         let (dir, blocks_dir) = (dir.to_owned(), dir.join(blocks));
-        Ok(Self { dir, blocks_dir, config, identity, keys, swarm_key, data, _store, _lock })
+        Ok(Self {
+            dir,
+            blocks_dir,
+            config,
+            identity,
+            keys,
+            swarm_key,
+            data,
+            _store,
+            _lock,
+        })
     }
 }
 
 /// Returns the paths of the blocks and of the other data, if `datastore_spec` describes flatfs with LevelDB.
 fn layout(spec: &Value) -> Result<(String, String), String> {
-    let mounts = spec["mounts"].as_array().map_or(std::slice::from_ref(spec), Vec::as_slice);
+    let mounts = spec["mounts"]
+        .as_array()
+        .map_or(std::slice::from_ref(spec), Vec::as_slice);
     let path = |point: &str, kind: &str| {
-        let mount = mounts.iter().find(|mount| mount["mountpoint"] == point && mount["type"] == kind)?;
+        let mount = mounts
+            .iter()
+            .find(|mount| mount["mountpoint"] == point && mount["type"] == kind)?;
         mount["path"].as_str().map(str::to_owned)
     };
     path("/blocks", "flatfs").zip(path("/", "levelds")).filter(|_| mounts.len() == 2).ok_or_else(|| {
@@ -121,8 +157,19 @@ mod tests {
             let blocks = json!({"mountpoint": "/blocks", "path": "b", "type": kind});
             json!({"mounts": [blocks, {"mountpoint": "/", "path": "d", "type": "levelds"}], "type": "mount"})
         };
-        assert_eq!(layout(&mounts("flatfs")), Ok(("b".to_owned(), "d".to_owned())));
-        assert!(layout(&mounts("s3ds")).unwrap_err().contains("is s3ds with levelds"));
-        assert!(layout(&json!({"path": "p", "type": "pebbleds"})).unwrap_err().contains("is pebbleds"));
+        assert_eq!(
+            layout(&mounts("flatfs")),
+            Ok(("b".to_owned(), "d".to_owned()))
+        );
+        assert!(
+            layout(&mounts("s3ds"))
+                .unwrap_err()
+                .contains("is s3ds with levelds")
+        );
+        assert!(
+            layout(&json!({"path": "p", "type": "pebbleds"}))
+                .unwrap_err()
+                .contains("is pebbleds")
+        );
     }
 }

@@ -30,16 +30,25 @@ pub(super) fn install(kubo: &Repository, repo: &Repo, left: &mut Leftovers) -> R
     let pins = Mutex::new(kubo.data.pins.iter());
     on_threads(N_WRITERS, || {
         let mut shared = std::iter::from_fn(|| pins.lock().next());
-        shared.try_for_each(|(cid, pin)| add_pin(repo, *cid, pin)).map_err(|cause| cause.to_string())
+        shared
+            .try_for_each(|(cid, pin)| add_pin(repo, *cid, pin))
+            .map_err(|cause| cause.to_string())
     })?;
     let mfs = kubo.data.mfs_root.filter(|root| !is_empty_directory(root));
     if let Some(root) = mfs {
         set_mfs(repo, root, left).map_err(|cause| cause.to_string())?;
     }
     for (root, block) in incomplete(kubo, mfs, repo).map_err(|cause| cause.to_string())? {
-        let what =
-            kubo.data.pins.get(&root).map_or("the MFS".to_owned(), |pin| format!("the pin {:?}", pin.name));
-        left.lose(format!("a part of {what} ({root}), which lacks at least the block {block}"));
+        let what = kubo
+            .data
+            .pins
+            .get(&root)
+            .map_or("the MFS".to_owned(), |pin| {
+                format!("the pin {:?}", pin.name)
+            });
+        left.lose(format!(
+            "a part of {what} ({root}), which lacks at least the block {block}"
+        ));
     }
     Ok(())
 }
@@ -49,25 +58,45 @@ fn add_pin(repo: &Repo, cid: Cid, pin: &Pin) -> Result<(), Error> {
     match repo.pins().get(&cid)? {
         None => repo.pins().set(cid, pin.clone()),
         Some(own) if own.kind == PinKind::Direct && pin.kind == PinKind::Recursive => {
-            repo.pins().set(cid, Pin { kind: pin.kind, ..own })
+            repo.pins().set(
+                cid,
+                Pin {
+                    kind: pin.kind,
+                    ..own
+                },
+            )
         }
         Some(_) => Ok(()),
     }
 }
 
 fn set_mfs(repo: &Repo, root: Cid, left: &mut Leftovers) -> Result<(), Error> {
-    if repo.mfs_root()?.is_none_or(|own| own == root || is_empty_directory(&own)) {
+    if repo
+        .mfs_root()?
+        .is_none_or(|own| own == root || is_empty_directory(&own))
+    {
         return repo.set_mfs_root(root);
     }
     left.remarks.push(format!(
         "the place of Kubo's MFS, because the node has files of its own; it is pinned, and `ipfs files cp /ipfs/{root} \
          /kubo` shows it"
     ));
-    add_pin(repo, root, &Pin { kind: PinKind::Recursive, name: "MFS of Kubo".to_owned() })
+    add_pin(
+        repo,
+        root,
+        &Pin {
+            kind: PinKind::Recursive,
+            name: "MFS of Kubo".to_owned(),
+        },
+    )
 }
 
 /// Returns roots that lack blocks, each with one of those. A DAG that several roots share counts for one of them.
-fn incomplete(kubo: &Repository, mfs: Option<Cid>, repo: &Repo) -> Result<BTreeMap<Cid, Cid>, Error> {
+fn incomplete(
+    kubo: &Repository,
+    mfs: Option<Cid>,
+    repo: &Repo,
+) -> Result<BTreeMap<Cid, Cid>, Error> {
     let mut lacking = BTreeMap::new();
     let visit = |block: &Cid, root: &Cid, found: Found| {
         if found != Found::Present {
@@ -76,7 +105,8 @@ fn incomplete(kubo: &Repository, mfs: Option<Cid>, repo: &Repo) -> Result<BTreeM
     };
     let mut walk = LocalWalk::new(repo, true, visit);
     let pins = kubo.data.pins.iter().map(|(cid, pin)| (*cid, pin.kind));
-    let (recursive, direct): (Vec<_>, Vec<_>) = pins.partition(|(_, kind)| *kind == PinKind::Recursive);
+    let (recursive, direct): (Vec<_>, Vec<_>) =
+        pins.partition(|(_, kind)| *kind == PinKind::Recursive);
     for root in recursive.into_iter().map(|(cid, _)| cid).chain(mfs) {
         walk.add(root, root)?;
     }
@@ -98,14 +128,27 @@ pub(super) async fn offer_to_cluster(
     is_new: bool,
 ) -> Result<String, Failure> {
     let (config, identity) = context.load().await?;
-    let pins = kubo.data.pins.iter().filter(|(cid, _)| !is_empty_directory(cid));
-    let mode = |pin: &Pin| if pin.kind == PinKind::Direct { PinMode::Direct } else { PinMode::Recursive };
+    let pins = kubo
+        .data
+        .pins
+        .iter()
+        .filter(|(cid, _)| !is_empty_directory(cid));
+    let mode = |pin: &Pin| {
+        if pin.kind == PinKind::Direct {
+            PinMode::Direct
+        } else {
+            PinMode::Recursive
+        }
+    };
     if pins.clone().next().is_none() {
         return Ok(String::new());
     }
     if !is_new || offline::has_database(&config) {
         let line = |(cid, pin): (&Cid, &Pin)| {
-            format!("{}\n", json!({"cid": cid.to_string(), "type": mode(pin).as_str(), "name": pin.name}))
+            format!(
+                "{}\n",
+                json!({"cid": cid.to_string(), "type": mode(pin).as_str(), "name": pin.name})
+            )
         };
         let path = context.folder.join(PIN_LIST);
         write_private(&path, &pins.map(line).collect::<String>()).map_err(failed(OPERATION))?;
@@ -115,15 +158,30 @@ pub(super) async fn offer_to_cluster(
             path.display()
         ));
     }
-    let factors = (config.cluster.replication_factor_min, config.cluster.replication_factor_max);
+    let factors = (
+        config.cluster.replication_factor_min,
+        config.cluster.replication_factor_max,
+    );
     let pins = pins.map(|(cid, pin)| {
-        let mut options = PinOptions { name: pin.name.clone(), mode: mode(pin), ..PinOptions::default() };
+        let mut options = PinOptions {
+            name: pin.name.clone(),
+            mode: mode(pin),
+            ..PinOptions::default()
+        };
         options.set_factors(factors);
-        let allocations = Some(if factors.0 > 0 { vec![identity.id] } else { Vec::new() });
-        Ok(types::Pin { allocations, ..types::Pin::with_options(*cid, options) })
+        let allocations = Some(if factors.0 > 0 {
+            vec![identity.id]
+        } else {
+            Vec::new()
+        });
+        Ok(types::Pin {
+            allocations,
+            ..types::Pin::with_options(*cid, options)
+        })
     });
     let mut export = Vec::new();
     ::state::export_pins(pins, &mut export).map_err(failed(OPERATION))?;
-    offline::import(&config, identity.id, &export[..], &Default::default()).map_err(failed(OPERATION))?;
+    offline::import(&config, identity.id, &export[..], &Default::default())
+        .map_err(failed(OPERATION))?;
     Ok("Kubo's pins are the pinset of the new cluster.\n".to_owned())
 }

@@ -18,7 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// Returns a finding for each other member that responds and has a working daemon.
 pub(super) async fn check(config: &Config, own_id: PeerId, client: &RestClient) -> Vec<Finding> {
     // The check of the local daemon reports invalid settings.
-    let Ok(ipfs) = kubo::Client::new(&local::daemon_settings(config)) else { return Vec::new() };
+    let Ok(ipfs) = kubo::Client::new(&local::daemon_settings(config)) else {
+        return Vec::new();
+    };
     let listed: Vec<_> = client.peers().take_until(sleep(TIMEOUT)).collect().await;
     let (own, others): (Vec<Id>, Vec<Id>) = listed
         .into_iter()
@@ -26,21 +28,38 @@ pub(super) async fn check(config: &Config, own_id: PeerId, client: &RestClient) 
         .filter(|member| member.error.is_empty() && member.ipfs.error.is_empty())
         .partition(|member| member.id == Some(own_id));
     if own.is_empty() {
-        let text =
-            "the connections between the IPFS nodes are not checked, because the local one is not listed";
-        return vec![Finding::warning("network", text, "Correct the other problems, and run doctor again.")];
+        let text = "the connections between the IPFS nodes are not checked, because the local one is not listed";
+        return vec![Finding::warning(
+            "network",
+            text,
+            "Correct the other problems, and run doctor again.",
+        )];
     }
     let checks = others.iter().filter_map(|member| {
         let addrs = member.ipfs.addresses.as_deref().unwrap_or_default();
         Some(connection(&ipfs, member.id?, member.ipfs.id?, addrs))
     });
-    futures::stream::iter(checks).buffered(MAX_CONCURRENT_MEMBERS).collect().await
+    futures::stream::iter(checks)
+        .buffered(MAX_CONCURRENT_MEMBERS)
+        .collect()
+        .await
 }
 
 /// Checks the connection to `daemon`, which belongs to `peer`. Dials it if necessary.
-async fn connection(ipfs: &kubo::Client, peer: PeerId, daemon: PeerId, addrs: &[Multiaddr]) -> Finding {
-    if is_connected(ipfs, daemon).await || dial(ipfs, addrs).await || is_connected(ipfs, daemon).await {
-        return Finding::ok("network", format!("the IPFS node is connected to that of {peer}"));
+async fn connection(
+    ipfs: &kubo::Client,
+    peer: PeerId,
+    daemon: PeerId,
+    addrs: &[Multiaddr],
+) -> Finding {
+    if is_connected(ipfs, daemon).await
+        || dial(ipfs, addrs).await
+        || is_connected(ipfs, daemon).await
+    {
+        return Finding::ok(
+            "network",
+            format!("the IPFS node is connected to that of {peer}"),
+        );
     }
     Finding::failure(
         "network",
@@ -59,7 +78,15 @@ async fn is_connected(ipfs: &kubo::Client, daemon: PeerId) -> bool {
 
 /// Dials all addresses at once, and returns whether one of them works.
 async fn dial(ipfs: &kubo::Client, addrs: &[Multiaddr]) -> bool {
-    let dials: FuturesUnordered<_> =
-        addrs.iter().take(MAX_ADDRS).map(|addr| ipfs.swarm_connect(addr)).collect();
-    timeout(TIMEOUT, dials.any(|outcome| std::future::ready(outcome.is_ok()))).await.unwrap_or(false)
+    let dials: FuturesUnordered<_> = addrs
+        .iter()
+        .take(MAX_ADDRS)
+        .map(|addr| ipfs.swarm_connect(addr))
+        .collect();
+    timeout(
+        TIMEOUT,
+        dials.any(|outcome| std::future::ready(outcome.is_ok())),
+    )
+    .await
+    .unwrap_or(false)
 }

@@ -19,12 +19,22 @@ const MAX_FILES: usize = 10_000;
 /// Performs blocking I/O. The database of a running peer is open already, so only the permissions are checked.
 pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
     if let Some(path) = first_inaccessible(config) {
-        let (uid, gid) = (rustix::process::getuid().as_raw(), rustix::process::getgid().as_raw());
-        let parent = if path.starts_with(&config.folder) { &config.folder } else { &path };
+        let (uid, gid) = (
+            rustix::process::getuid().as_raw(),
+            rustix::process::getgid().as_raw(),
+        );
+        let parent = if path.starts_with(&config.folder) {
+            &config.folder
+        } else {
+            &path
+        };
         return Some(Finding::failure(
             SUBJECT,
             format!("user {uid} cannot open {}", path.display()),
-            format!("If the peer runs as this user, run `sudo chown -R {uid}:{gid} {}`.", parent.display()),
+            format!(
+                "If the peer runs as this user, run `sudo chown -R {uid}:{gid} {}`.",
+                parent.display()
+            ),
         ));
     }
     if is_running || !offline::has_database(config) {
@@ -34,11 +44,18 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
     let _lock = match Lock::take(&config.folder) {
         Ok(lock) => lock,
         Err(cause) => {
-            return Some(Finding::warning(SUBJECT, format!("not checked: {cause}"), "Run doctor again."));
+            return Some(Finding::warning(
+                SUBJECT,
+                format!("not checked: {cause}"),
+                "Run doctor again.",
+            ));
         }
     };
     Some(match offline::check_start(config) {
-        Ok(()) => Finding::ok(SUBJECT, format!("{} opens", database_path(config).display())),
+        Ok(()) => Finding::ok(
+            SUBJECT,
+            format!("{} opens", database_path(config).display()),
+        ),
         Err(cause) => Finding::failure(SUBJECT, cause.to_string(), ""),
     })
 }
@@ -48,16 +65,28 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
 fn first_inaccessible(config: &Config) -> Option<PathBuf> {
     let database = database_path(config);
     let mut queue = VecDeque::from([database.clone(), config.peerstore_path()]);
-    queue.extend(config.embedded.present.then(|| config.embedded.path(&config.folder)));
+    queue.extend(
+        config
+            .embedded
+            .present
+            .then(|| config.embedded.path(&config.folder)),
+    );
     let mut n_left = MAX_FILES;
     while let Some(path) = queue.pop_front() {
         let is_written = path.is_dir() || path.starts_with(&database);
-        let access = if is_written { Access::READ_OK | Access::WRITE_OK } else { Access::READ_OK };
+        let access = if is_written {
+            Access::READ_OK | Access::WRITE_OK
+        } else {
+            Access::READ_OK
+        };
         if rustix::fs::access(&path, access) == Err(Errno::ACCESS) {
             return Some(path);
         }
         let entries = path.read_dir().into_iter().flatten().flatten();
-        for entry in entries.filter(|entry| entry.file_name() != "lost+found").take(n_left) {
+        for entry in entries
+            .filter(|entry| entry.file_name() != "lost+found")
+            .take(n_left)
+        {
             n_left -= 1;
             queue.push_back(entry.path());
         }

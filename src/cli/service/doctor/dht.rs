@@ -32,7 +32,8 @@ pub(super) async fn check(config: &Config) -> Vec<Finding> {
 
 /// Returns a client of the embedded node, and the node's status.
 pub(super) async fn status(config: &Config) -> Result<(kubo::Client, ConnectivityStatus), String> {
-    let client = kubo::Client::new(&local::daemon_settings(config)).map_err(|cause| cause.to_string())?;
+    let client =
+        kubo::Client::new(&local::daemon_settings(config)).map_err(|cause| cause.to_string())?;
     let status = timeout(TIMEOUT, client.call(ConnectivityStatus::COMMAND)).await;
     let status = status.map_err(|_| format!("timeout after {} s", TIMEOUT.as_secs()))?;
     Ok((client, status.map_err(|cause| cause.to_string())?))
@@ -44,14 +45,26 @@ pub(super) fn state(status: &ConnectivityStatus) -> Finding {
         DhtState::Connected => {
             let (n_servers, n_saved) = (status.n_servers, status.n_saved_servers());
             let counts = format!("servers: {n_servers} connected, {n_saved} saved");
-            Finding::ok("network", format!("the IPFS node is connected to the public DHT ({counts})"))
+            Finding::ok(
+                "network",
+                format!("the IPFS node is connected to the public DHT ({counts})"),
+            )
         }
-        DhtState::CutOff => warning("the IPFS node is cut off from the IPFS network. ", &status.explanation),
+        DhtState::CutOff => warning(
+            "the IPFS node is cut off from the IPFS network. ",
+            &status.explanation,
+        ),
         DhtState::Private => Finding::ok(
             "network",
-            format!("the IPFS node stays out of the public DHT. {}", status.explanation),
+            format!(
+                "the IPFS node stays out of the public DHT. {}",
+                status.explanation
+            ),
         ),
-        _ => Finding::ok("network", "the IPFS node is still looking for the public DHT; ask again in 20 s"),
+        _ => Finding::ok(
+            "network",
+            "the IPFS node is still looking for the public DHT; ask again in 20 s",
+        ),
     }
 }
 

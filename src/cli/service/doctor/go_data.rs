@@ -23,9 +23,11 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
                 format!("{cause}, so its pins were not checked"),
                 "To check them before you swap the program, stop the peer and run doctor again.",
             ),
-            Error::Read(cause) => {
-                Finding::failure(SUBJECT, cause.to_string(), format!("{}.", takeover::advice(&cause)))
-            }
+            Error::Read(cause) => Finding::failure(
+                SUBJECT,
+                cause.to_string(),
+                format!("{}.", takeover::advice(&cause)),
+            ),
             other => Finding::failure(SUBJECT, other.to_string(), ""),
         })
     })
@@ -37,10 +39,16 @@ fn datastore(config: &Config, found: &GoDatastore<'_>) -> Result<Finding, Error>
         Some(true) if has_database => {
             format!("{path} has been taken over, and is needed only for a rollback")
         }
-        Some(false) => format!("{path} is ignored, because this peer got its pinset in another way"),
+        Some(false) => {
+            format!("{path} is ignored, because this peer got its pinset in another way")
+        }
         _ => {
             let n_pins = count(found.pins()?)?;
-            let action = if has_database { "compares with its own" } else { "takes over" };
+            let action = if has_database {
+                "compares with its own"
+            } else {
+                "takes over"
+            };
             format!("{path} has {n_pins} pins, which the peer {action} when it starts")
         }
     };
@@ -64,13 +72,17 @@ fn raft_log(config: &Config, is_running: bool) -> Result<Option<Finding>, Error>
         position.members.len()
     );
     Ok(Some(match is_running {
-        true => {
-            Finding::warning(SUBJECT, text, "Swap the program of the members that this peer's log names.")
-        }
+        true => Finding::warning(
+            SUBJECT,
+            text,
+            "Swap the program of the members that this peer's log names.",
+        ),
         false => Finding::ok(SUBJECT, text),
     }))
 }
 
-fn count<T>(mut pins: impl Iterator<Item = Result<T, gostore::Error>>) -> Result<u64, gostore::Error> {
+fn count<T>(
+    mut pins: impl Iterator<Item = Result<T, gostore::Error>>,
+) -> Result<u64, gostore::Error> {
     pins.try_fold(0, |n_pins, pin| pin.map(|_| n_pins + 1))
 }

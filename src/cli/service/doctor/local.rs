@@ -37,14 +37,18 @@ const MAX_FILE_SKEW: Duration = Duration::from_mins(5);
 pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
     let (cluster, rest, file) = (&config.cluster, &config.restapi, path.display());
     let mut findings = vec![Finding::ok("configuration", format!("{file} is valid"))];
-    let mut warn = |text: &str, fix: &str| findings.push(Finding::warning("configuration", text, fix));
+    let mut warn =
+        |text: &str, fix: &str| findings.push(Finding::warning("configuration", text, fix));
     if cluster.secret.is_none() {
         warn(
             "the cluster has no secret, so anyone who can reach it can join",
             "Set cluster.secret to the same 64 hexadecimal digits on every peer.",
         );
     } else if std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0) {
-        warn("every user may read the file with the cluster secret", &format!("chmod 600 {file}"));
+        warn(
+            "every user may read the file with the cluster secret",
+            &format!("chmod 600 {file}"),
+        );
     }
     if cluster.disable_repinning && cluster.replication_factor_min > 0 {
         warn(
@@ -83,7 +87,9 @@ pub(super) async fn ports(config: &Config, peer: PeerId, is_running: bool) -> Ve
             Err(conflict) => {
                 // The error names the port in its first line, and then suggests free ones.
                 let conflict = conflict.to_string();
-                let (text, fix) = conflict.split_once('\n').unwrap_or((&conflict, "Choose a free port."));
+                let (text, fix) = conflict
+                    .split_once('\n')
+                    .unwrap_or((&conflict, "Choose a free port."));
                 Finding::failure("ports", text, fix)
             }
         });
@@ -100,17 +106,34 @@ pub(super) async fn ports(config: &Config, peer: PeerId, is_running: bool) -> Ve
 
 /// Checks the directories of the database and of the embedded node.
 pub(super) fn disks(config: &Config) -> Vec<Finding> {
-    let node = config.embedded.present.then(|| config.embedded.path(&config.folder));
+    let node = config
+        .embedded
+        .present
+        .then(|| config.embedded.path(&config.folder));
     // A directory with a limit of zero is being emptied, so it needs no free space.
-    let further = config.blockstore.directories.iter().filter(|entry| node.is_some() && entry.max_bytes > 0);
-    let further: Vec<_> = further.map(|entry| config.folder.join(&entry.path)).collect();
-    std::iter::once(database_path(config)).chain(node).chain(further).map(|path| disk(&path)).collect()
+    let further = config
+        .blockstore
+        .directories
+        .iter()
+        .filter(|entry| node.is_some() && entry.max_bytes > 0);
+    let further: Vec<_> = further
+        .map(|entry| config.folder.join(&entry.path))
+        .collect();
+    std::iter::once(database_path(config))
+        .chain(node)
+        .chain(further)
+        .map(|path| disk(&path))
+        .collect()
 }
 
 fn disk(directory: &Path) -> Finding {
     // A directory that the peer has not created yet will be on the file system of its closest existing ancestor.
-    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-    let stat = rustix::fs::access(existing, Access::WRITE_OK).and_then(|()| rustix::fs::statvfs(existing));
+    let existing = directory
+        .ancestors()
+        .find(|path| path.exists())
+        .unwrap_or(Path::new("."));
+    let stat =
+        rustix::fs::access(existing, Access::WRITE_OK).and_then(|()| rustix::fs::statvfs(existing));
     match stat {
         Ok(stat) => free_space(directory, stat.f_bavail.saturating_mul(stat.f_frsize)),
         Err(cause) => Finding::failure(
@@ -139,8 +162,9 @@ pub(super) fn node_socket(config: &Config) -> Option<Multiaddr> {
         _ => None,
     })?;
     // `daemon --embedded` runs the node without a section in the configuration. An earlier run may have left a socket.
-    let is_stale =
-        || UnixStream::connect(&path).is_err_and(|cause| cause.kind() == ErrorKind::ConnectionRefused);
+    let is_stale = || {
+        UnixStream::connect(&path).is_err_and(|cause| cause.kind() == ErrorKind::ConnectionRefused)
+    };
     (config.embedded.present || (path.exists() && !is_stale())).then_some(socket)
 }
 
@@ -157,21 +181,39 @@ pub(super) fn daemon_settings(config: &Config) -> IpfsHttp {
 pub(super) fn privacy(config: &Config, is_running: bool) -> Finding {
     let is_embedded = config.embedded.present || (is_running && node_socket(config).is_some());
     if !is_embedded {
-        return Finding::ok("network", "the IPFS daemon is public unless its own repository has a swarm.key");
+        return Finding::ok(
+            "network",
+            "the IPFS daemon is public unless its own repository has a swarm.key",
+        );
     }
     let text = match node::swarm_key::find(&config.embedded, &config.folder) {
         Ok(Some(_)) => "the IPFS node is private, because it has a swarm.key",
-        Ok(None) => "the IPFS node is public, because it has no swarm.key: anyone can fetch its content",
-        Err(cause) => return Finding::failure("network", cause.to_string(), "Copy swarm.key from a member."),
+        Ok(None) => {
+            "the IPFS node is public, because it has no swarm.key: anyone can fetch its content"
+        }
+        Err(cause) => {
+            return Finding::failure(
+                "network",
+                cause.to_string(),
+                "Copy swarm.key from a member.",
+            );
+        }
     };
-    let note = if is_running { " (a change of that file takes effect at the next start)" } else { "" };
+    let note = if is_running {
+        " (a change of that file takes effect at the next start)"
+    } else {
+        ""
+    };
     Finding::ok("network", format!("{text}{note}"))
 }
 
 /// Checks that the IPFS daemon responds and is below its storage limit.
 pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
     if config.embedded.present && !is_running {
-        return vec![Finding::ok("daemon", "the embedded IPFS node starts with the peer")];
+        return vec![Finding::ok(
+            "daemon",
+            "the embedded IPFS node starts with the peer",
+        )];
     }
     if is_running && node_socket(config).is_some() {
         let setting = match config.blockstore.directories.is_empty() {
@@ -179,10 +221,18 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
             false => "embedded.storage_max_bytes or a max_bytes in blockstore.directories",
         };
         return match repository(&daemon_settings(config)).await {
-            Ok(stat) => storage("the embedded IPFS node", &embedded_fix(config, setting, &stat), &stat),
+            Ok(stat) => storage(
+                "the embedded IPFS node",
+                &embedded_fix(config, setting, &stat),
+                &stat,
+            ),
             Err(cause) => {
                 let text = format!("the embedded IPFS node does not respond: {cause}");
-                vec![Finding::failure("daemon", text, "Read the peer's log, and restart the peer.")]
+                vec![Finding::failure(
+                    "daemon",
+                    text,
+                    "Read the peer's log, and restart the peer.",
+                )]
             }
         };
     }
@@ -214,7 +264,11 @@ fn raise(setting: &str) -> String {
 /// Returns the advice for a full embedded node. It reports less than its configured limit if its disk is smaller, if it
 /// cannot write, or once it counts as full.
 fn embedded_fix(config: &Config, setting: &str, stat: &IpfsRepoStat) -> String {
-    let further = config.blockstore.directories.iter().map(|entry| entry.max_bytes);
+    let further = config
+        .blockstore
+        .directories
+        .iter()
+        .map(|entry| entry.max_bytes);
     let configured = further.fold(config.embedded.storage_max_bytes, u64::saturating_add);
     if stat.storage_max >= configured / 10 * 9 {
         return raise(setting);
@@ -229,7 +283,11 @@ fn embedded_fix(config: &Config, setting: &str, stat: &IpfsRepoStat) -> String {
 /// Reports that a daemon responds, and how full it is. `fix` is the advice if it lacks space.
 fn storage(daemon: &str, fix: &str, stat: &IpfsRepoStat) -> Vec<Finding> {
     let (used, limit) = (stat.repo_size, stat.storage_max);
-    let text = format!("{daemon} stores {} of at most {}", size::bytes(used), size::bytes(limit));
+    let text = format!(
+        "{daemon} stores {} of at most {}",
+        size::bytes(used),
+        size::bytes(limit)
+    );
     let usage = if used >= limit {
         Finding::failure("disk", text, fix)
     } else if used >= limit / 10 * 9 {
@@ -242,12 +300,19 @@ fn storage(daemon: &str, fix: &str, stat: &IpfsRepoStat) -> Vec<Finding> {
 
 /// Checks that the clock is set, and is not behind the time at which the configuration at `path` was written.
 pub(super) fn clock(path: &Path) -> Finding {
-    let (now, fix) = (SystemTime::now(), "Set the clock, for example with `timedatectl set-ntp true`.");
+    let (now, fix) = (
+        SystemTime::now(),
+        "Set the clock, for example with `timedatectl set-ntp true`.",
+    );
     let modified = std::fs::metadata(path).and_then(|file| file.modified());
     if now < SystemTime::UNIX_EPOCH + EARLIEST_TIME {
         Finding::failure("clock", "the clock shows a year before 2025", fix)
     } else if modified.is_ok_and(|modified| modified > now + MAX_FILE_SKEW) {
-        Finding::warning("clock", format!("{} was modified in the future", path.display()), fix)
+        Finding::warning(
+            "clock",
+            format!("{} was modified in the future", path.display()),
+            fix,
+        )
     } else {
         Finding::ok("clock", "the clock is set")
     }
@@ -262,9 +327,21 @@ mod tests {
     fn little_space_is_a_warning_and_none_a_failure() {
         let expected = [Level::Ok, Level::Warning, Level::Failure];
         let free = [LOW_FREE_BYTES, MIN_FREE_BYTES, 0];
-        assert_eq!(free.map(|n_bytes| free_space(Path::new("/x"), n_bytes).level), expected);
-        let level =
-            |repo_size: u64| storage("a", "b", &IpfsRepoStat { repo_size, storage_max: 100 })[1].level;
+        assert_eq!(
+            free.map(|n_bytes| free_space(Path::new("/x"), n_bytes).level),
+            expected
+        );
+        let level = |repo_size: u64| {
+            storage(
+                "a",
+                "b",
+                &IpfsRepoStat {
+                    repo_size,
+                    storage_max: 100,
+                },
+            )[1]
+            .level
+        };
         assert_eq!([89, 90, 100].map(level), expected);
     }
 
@@ -274,11 +351,17 @@ mod tests {
 
         let config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x"));
         let advises_raising = |size: u64| {
-            let stat = IpfsRepoStat { repo_size: size, storage_max: size };
+            let stat = IpfsRepoStat {
+                repo_size: size,
+                storage_max: size,
+            };
             embedded_fix(&config, "limit", &stat).starts_with("Raise limit")
         };
         let limit = config.embedded.storage_max_bytes;
-        assert_eq!([0, limit / 2, limit].map(advises_raising), [false, false, true]);
+        assert_eq!(
+            [0, limit / 2, limit].map(advises_raising),
+            [false, false, true]
+        );
     }
 
     #[test]
@@ -288,7 +371,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, dir.path());
         config.blockstore.directories = [("a", 1), ("b", 0)]
-            .map(|(path, max_bytes)| BlockDirectory { path: path.into(), max_bytes })
+            .map(|(path, max_bytes)| BlockDirectory {
+                path: path.into(),
+                max_bytes,
+            })
             .into();
         assert_eq!(disks(&config).len(), 1);
         config.embedded.present = true;
@@ -299,7 +385,9 @@ mod tests {
     fn configuration_from_the_future_casts_doubt_on_the_clock() {
         let file = tempfile::NamedTempFile::new().unwrap();
         assert_eq!(clock(file.path()).level, Level::Ok);
-        file.as_file().set_modified(SystemTime::now() + 10 * MAX_FILE_SKEW).unwrap();
+        file.as_file()
+            .set_modified(SystemTime::now() + 10 * MAX_FILE_SKEW)
+            .unwrap();
         assert_eq!(clock(file.path()).level, Level::Warning);
     }
 }

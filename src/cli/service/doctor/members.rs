@@ -55,7 +55,11 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
         Ok(saved) => addrs.extend(saved),
         Err(cause) => {
             let text = format!("cannot read {}: {cause}", path.display());
-            report.add([Finding::failure("members", text, "Make the file readable for the peer's user.")]);
+            report.add([Finding::failure(
+                "members",
+                text,
+                "Make the file readable for the peer's user.",
+            )]);
         }
     }
     let (mut client, mut view) = (None, None);
@@ -74,7 +78,12 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
         }
     }
     let mut members: BTreeMap<PeerId, BTreeSet<Multiaddr>> = BTreeMap::new();
-    if let Some(View { id, members: listed, pings }) = &view {
+    if let Some(View {
+        id,
+        members: listed,
+        pings,
+    }) = &view
+    {
         members.extend(listed.iter().map(|peer| (*peer, BTreeSet::new())));
         addrs.extend(id.cluster_peers_addresses.iter().flatten().cloned());
         report.add([clocks(pings, config.cluster.monitor_ping_interval.0)]);
@@ -97,19 +106,37 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
     let (n_peers, min) = (members.len() + 1, config.cluster.replication_factor_min);
     if usize::try_from(min).is_ok_and(|min| min > n_peers) {
         let text = format!("a pin needs {min} peers, but the number of known peers is {n_peers}");
-        report.add([Finding::warning("members", text, "Add peers, or lower replication_factor_min.")]);
+        report.add([Finding::warning(
+            "members",
+            text,
+            "Add peers, or lower replication_factor_min.",
+        )]);
     } else if members.is_empty() {
         report.add([Finding::ok("members", "the peer knows no other members")]);
     }
     let (named, has_run) = (offline::named_peers(config), offline::has_database(config));
     let checks = members.iter().map(|(peer, addrs)| {
-        let is_heard = view.as_ref().map(|view| view.pings.iter().any(|ping| ping.peer == Some(*peer)));
-        let is_listed = view.as_ref().is_some_and(|view| view.members.contains(peer));
+        let is_heard = view
+            .as_ref()
+            .map(|view| view.pings.iter().any(|ping| ping.peer == Some(*peer)));
+        let is_listed = view
+            .as_ref()
+            .is_some_and(|view| view.members.contains(peer));
         // A stopped peer has no list of members, so every peer that it will dial counts as one.
         let is_member = !is_running || is_listed;
         // The peerstore file of a peer that has run can list peers of other clusters, which mDNS has found.
         let is_only_saved = has_run && !is_listed && !named.contains(peer);
-        member(config, own_id, *peer, addrs, Evidence { is_heard, is_member, is_only_saved })
+        member(
+            config,
+            own_id,
+            *peer,
+            addrs,
+            Evidence {
+                is_heard,
+                is_member,
+                is_only_saved,
+            },
+        )
     });
     let mut findings = futures::stream::iter(checks).buffered(MAX_CONCURRENT_MEMBERS);
     while let Some(finding) = findings.next().await {
@@ -127,10 +154,17 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
         return Err("it is off or needs TLS".to_owned());
     }
     let credentials = rest.basic_auth_credentials.iter().flatten().next();
-    let (username, password) =
-        credentials.map(|(user, password)| (user.clone(), password.clone())).unwrap_or_default();
+    let (username, password) = credentials
+        .map(|(user, password)| (user.clone(), password.clone()))
+        .unwrap_or_default();
     let hosts = rest.http_listen_multiaddress.iter().map(dialable).collect();
-    let options = Options { hosts, username, password, timeout: Some(API_TIMEOUT), ..Options::default() };
+    let options = Options {
+        hosts,
+        username,
+        password,
+        timeout: Some(API_TIMEOUT),
+        ..Options::default()
+    };
     let mut client = RestClient::new(options).await?;
     let token = cluster_repl::cli::ctl::token_from_env()?;
     if !token.is_empty() {
@@ -156,7 +190,10 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
     let mut members: BTreeSet<PeerId> = id.cluster_peers.iter().flatten().copied().collect();
     if config.consensus() == Some(Consensus::Crdt) {
         // In CRDT mode, `cluster_peers` lists only the members that are online.
-        let missing = client.missing_peers().await.map_err(|cause| cause.message)?;
+        let missing = client
+            .missing_peers()
+            .await
+            .map_err(|cause| cause.message)?;
         members.extend(missing.iter().map(|peer| peer.id));
     }
     Ok((client, View { id, members, pings }))
@@ -169,7 +206,12 @@ async fn probe_other(
     peer: PeerId,
     addr: &Multiaddr,
 ) -> Option<Result<(), Obstacle>> {
-    if config.cluster.listen_multiaddress.iter().any(|listener| dialable(listener) == *addr) {
+    if config
+        .cluster
+        .listen_multiaddress
+        .iter()
+        .any(|listener| dialable(listener) == *addr)
+    {
         return None;
     }
     let outcome = probe(peer, addr, config.cluster.secret).await;
@@ -184,19 +226,25 @@ async fn member(
     own_id: PeerId,
     peer: PeerId,
     addrs: &BTreeSet<Multiaddr>,
-    Evidence { is_heard, is_member, is_only_saved }: Evidence,
+    Evidence {
+        is_heard,
+        is_member,
+        is_only_saved,
+    }: Evidence,
 ) -> Finding {
     let probes = addrs.iter().take(MAX_ADDRS);
-    let mut probes: FuturesUnordered<_> =
-        probes.map(|addr| async move { (addr, probe_other(config, own_id, peer, addr).await) }).collect();
+    let mut probes: FuturesUnordered<_> = probes
+        .map(|addr| async move { (addr, probe_other(config, own_id, peer, addr).await) })
+        .collect();
     let (mut lines, mut fixes) = (BTreeSet::new(), BTreeSet::new());
     let mut has_other_secret = false;
     while let Some((addr, outcome)) = probes.next().await {
         let Some(outcome) = outcome else { continue };
         match outcome {
             Ok(()) if is_heard == Some(false) => {
-                let text =
-                    format!("{peer} is reachable at {addr}, but this peer has no current ping from it");
+                let text = format!(
+                    "{peer} is reachable at {addr}, but this peer has no current ping from it"
+                );
                 let fix = format!(
                     "If one of the peers has just started, try again in a minute. Otherwise the member's clock \
                      may be behind. {CLOCK_FIX}"
@@ -215,7 +263,10 @@ async fn member(
         lines.insert("no address of it is known".to_owned());
         fixes.insert("Start that peer, or add its address to cluster.peer_addresses.");
     }
-    let (details, fix) = (Vec::from_iter(lines).join("\n"), Vec::from_iter(fixes).join(" "));
+    let (details, fix) = (
+        Vec::from_iter(lines).join("\n"),
+        Vec::from_iter(fixes).join(" "),
+    );
     if is_only_saved && has_other_secret {
         let text = format!(
             "{peer} is known only from saved addresses, and may belong to another cluster\n{details}"
@@ -227,8 +278,13 @@ async fn member(
         );
         Finding::warning("member", text, fix)
     } else if !is_member {
-        let text = format!("{peer} is unreachable, and is known only from saved addresses\n{details}");
-        Finding::warning("member", text, format!("If that peer was removed, nothing is needed. {fix}"))
+        let text =
+            format!("{peer} is unreachable, and is known only from saved addresses\n{details}");
+        Finding::warning(
+            "member",
+            text,
+            format!("If that peer was removed, nothing is needed. {fix}"),
+        )
     } else if is_heard == Some(true) {
         // A member behind a NAT works through the connections that it opens itself.
         let text = format!(
@@ -245,19 +301,26 @@ async fn member(
 /// clock. `interval` is this peer's ping interval in nanoseconds, which the others are assumed to share.
 fn clocks(pings: &[Metric], interval: i64) -> Finding {
     // A ping without a value was not sent by the member. This peer made it up when the member joined.
-    let skewed = pings.iter().filter(|ping| !ping.value.is_empty()).filter_map(|ping| {
-        let sent_at = ping.expire.saturating_sub(interval.saturating_mul(2));
-        let skew = sent_at.saturating_sub(ping.received_at) / 1_000_000_000;
-        let (peer, seconds) = (ping.peer?, skew.unsigned_abs());
-        let direction = if skew > 0 { "ahead" } else { "behind" };
-        (seconds > MAX_SKEW_SECONDS)
-            .then(|| format!("the clock of {peer} seems to be {seconds} s {direction}"))
-    });
+    let skewed = pings
+        .iter()
+        .filter(|ping| !ping.value.is_empty())
+        .filter_map(|ping| {
+            let sent_at = ping.expire.saturating_sub(interval.saturating_mul(2));
+            let skew = sent_at.saturating_sub(ping.received_at) / 1_000_000_000;
+            let (peer, seconds) = (ping.peer?, skew.unsigned_abs());
+            let direction = if skew > 0 { "ahead" } else { "behind" };
+            (seconds > MAX_SKEW_SECONDS)
+                .then(|| format!("the clock of {peer} seems to be {seconds} s {direction}"))
+        });
     let skewed: Vec<String> = skewed.collect();
     if skewed.is_empty() {
-        return Finding::ok("clock", format!("no member's pings are off by more than {MAX_SKEW_SECONDS} s"));
+        return Finding::ok(
+            "clock",
+            format!("no member's pings are off by more than {MAX_SKEW_SECONDS} s"),
+        );
     }
-    let fix = format!("{CLOCK_FIX} Another monitor_ping_interval on that member has the same effect.");
+    let fix =
+        format!("{CLOCK_FIX} Another monitor_ping_interval on that member has the same effect.");
     Finding::warning("clock", skewed.join("\n"), fix)
 }
 

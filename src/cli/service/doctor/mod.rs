@@ -49,15 +49,30 @@ struct Finding {
 
 impl Finding {
     fn ok(subject: &'static str, text: impl Into<String>) -> Self {
-        Self { level: Level::Ok, subject, text: text.into(), fix: String::new() }
+        Self {
+            level: Level::Ok,
+            subject,
+            text: text.into(),
+            fix: String::new(),
+        }
     }
 
     fn warning(subject: &'static str, text: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { level: Level::Warning, subject, text: text.into(), fix: fix.into() }
+        Self {
+            level: Level::Warning,
+            subject,
+            text: text.into(),
+            fix: fix.into(),
+        }
     }
 
     fn failure(subject: &'static str, text: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { level: Level::Failure, subject, text: text.into(), fix: fix.into() }
+        Self {
+            level: Level::Failure,
+            subject,
+            text: text.into(),
+            fix: fix.into(),
+        }
     }
 
     fn render(&self) -> String {
@@ -71,7 +86,10 @@ impl Finding {
             text = format!("{text}\nFix: {}", self.fix);
         }
         // The text may quote other peers and daemons, so control characters are escaped.
-        format!("{label:<5} {}\n", multiline(&text).replace('\n', "\n      "))
+        format!(
+            "{label:<5} {}\n",
+            multiline(&text).replace('\n', "\n      ")
+        )
     }
 }
 
@@ -92,29 +110,49 @@ impl Report {
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     if !run.args.is_empty() {
-        return Err(Failure::new("checking the peer", "doctor takes no arguments"));
+        return Err(Failure::new(
+            "checking the peer",
+            "doctor takes no arguments",
+        ));
     }
-    let cid = run.flags.is_set("cid").then(|| run.flags.string("cid")).map(|text| {
-        parse_cid(text).map_err(|cause| Failure::new("checking the peer", format!("--cid {text:?}: {cause}")))
-    });
+    let cid = run
+        .flags
+        .is_set("cid")
+        .then(|| run.flags.string("cid"))
+        .map(|text| {
+            parse_cid(text).map_err(|cause| {
+                Failure::new("checking the peer", format!("--cid {text:?}: {cause}"))
+            })
+        });
     let mut report = Report::default();
     examine(context, cid.transpose()?, &mut report).await;
     match report.n_failures {
         0 => Ok(()),
-        n => Err(Failure::new("checking the peer", format!("{n} of the checks failed"))),
+        n => Err(Failure::new(
+            "checking the peer",
+            format!("{n} of the checks failed"),
+        )),
     }
 }
 
 async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
     let path = context.service_json();
-    let loaded = context.load().await.and_then(|loaded| check_sections(&loaded.0).map(|()| loaded));
+    let loaded = context
+        .load()
+        .await
+        .and_then(|loaded| check_sections(&loaded.0).map(|()| loaded));
     let (config, identity) = match loaded {
         Ok(loaded) => loaded,
         Err(failure) => {
             let fix = if path.exists() {
-                format!("Correct {}, identity.json or the CLUSTER_* environment variables.", path.display())
+                format!(
+                    "Correct {}, identity.json or the CLUSTER_* environment variables.",
+                    path.display()
+                )
             } else {
-                format!("Run `{NAME} up`. If the peer exists, run doctor as its user and with its --config.")
+                format!(
+                    "Run `{NAME} up`. If the peer exists, run doctor as its user and with its --config."
+                )
             };
             report.add([Finding::failure("configuration", failure.line, fix)]);
             return;
@@ -129,7 +167,11 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
     let is_running = match Lock::is_held(&context.folder) {
         Ok(is_running) => is_running,
         Err(cause) => {
-            report.add([Finding::failure("peer", cause, "Run doctor as the user that runs the peer.")]);
+            report.add([Finding::failure(
+                "peer",
+                cause,
+                "Run doctor as the user that runs the peer.",
+            )]);
             return;
         }
     };

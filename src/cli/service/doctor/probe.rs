@@ -30,7 +30,9 @@ pub(super) enum Obstacle {
     Closed,
     #[error("the port is blocked or the machine is offline ({0})")]
     Blocked(String),
-    #[error("the port is open, but the peer has another cluster secret, or another program listens there")]
+    #[error(
+        "the port is open, but the peer has another cluster secret, or another program listens there"
+    )]
     WrongSecret,
     #[error("the secret is right, but the peer there has another peer ID")]
     WrongPeer,
@@ -42,7 +44,9 @@ impl Obstacle {
     pub(super) const fn fix(&self) -> &'static str {
         match self {
             Self::UnknownName => "Correct the name, or the DNS settings of this machine.",
-            Self::Closed => "Start that peer. If it runs, check its listen address and its firewall.",
+            Self::Closed => {
+                "Start that peer. If it runs, check its listen address and its firewall."
+            }
             Self::Blocked(_) => {
                 "Check that the machine is on, and open the TCP port in all firewalls between."
             }
@@ -58,15 +62,25 @@ impl Obstacle {
 }
 
 /// Connects to `peer` at `addr` with the cluster secret.
-pub(super) async fn probe(peer: PeerId, addr: &Multiaddr, secret: Option<[u8; 32]>) -> Result<(), Obstacle> {
+pub(super) async fn probe(
+    peer: PeerId,
+    addr: &Multiaddr,
+    secret: Option<[u8; 32]>,
+) -> Result<(), Obstacle> {
     let endpoint = tcp_endpoint(addr);
     if let Some((host, port)) = &endpoint {
         connect(host, *port).await?;
     }
     let tasks = Tasks::new();
-    let args =
-        HostArgs { keypair: Keypair::generate_ed25519(), secret, listen: Vec::new(), tasks: tasks.clone() };
-    let host = Host::start(args).await.map_err(|cause| Obstacle::Other(cause.to_string()))?;
+    let args = HostArgs {
+        keypair: Keypair::generate_ed25519(),
+        secret,
+        listen: Vec::new(),
+        tasks: tasks.clone(),
+    };
+    let host = Host::start(args)
+        .await
+        .map_err(|cause| Obstacle::Other(cause.to_string()))?;
     let opened = host.open(peer, std::slice::from_ref(addr), PING).await;
     tasks.stop();
     match opened {
@@ -77,9 +91,11 @@ pub(super) async fn probe(peer: PeerId, addr: &Multiaddr, secret: Option<[u8; 32
         Err(net::Error::Dial { .. }) if endpoint.is_some() => Err(Obstacle::WrongSecret),
         // These errors concern the stream, so the handshake has succeeded.
         Ok(_)
-        | Err(net::Error::Open { .. } | net::Error::OpenTimeout { .. } | net::Error::Unsupported { .. }) => {
-            Ok(())
-        }
+        | Err(
+            net::Error::Open { .. }
+            | net::Error::OpenTimeout { .. }
+            | net::Error::Unsupported { .. },
+        ) => Ok(()),
         Err(cause) => Err(Obstacle::Other(cause.to_string())),
     }
 }
@@ -93,8 +109,12 @@ fn tcp_endpoint(addr: &Multiaddr) -> Option<(String, u16)> {
         Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) => name.into_owned(),
         _ => return None,
     };
-    let Protocol::Tcp(port) = parts.next()? else { return None };
-    parts.all(|part| !matches!(part, Protocol::P2pCircuit)).then_some((host, port))
+    let Protocol::Tcp(port) = parts.next()? else {
+        return None;
+    };
+    parts
+        .all(|part| !matches!(part, Protocol::P2pCircuit))
+        .then_some((host, port))
 }
 
 async fn connect(host: &str, port: u16) -> Result<(), Obstacle> {
@@ -106,6 +126,9 @@ async fn connect(host: &str, port: u16) -> Result<(), Obstacle> {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(cause)) if cause.kind() == ErrorKind::ConnectionRefused => Err(Obstacle::Closed),
         Ok(Err(cause)) => Err(Obstacle::Blocked(cause.to_string())),
-        Err(_) => Err(Obstacle::Blocked(format!("no response in {} s", TIMEOUT.as_secs()))),
+        Err(_) => Err(Obstacle::Blocked(format!(
+            "no response in {} s",
+            TIMEOUT.as_secs()
+        ))),
     }
 }

@@ -32,24 +32,42 @@ pub(super) async fn check(config: &Config, cid: Cid, report: &mut Report) {
 
 async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Finding> {
     let (peer, status) = examine_node(config, &cid).await?;
-    report.add([Finding::ok("block", format!("the IPFS node {peer} stores {cid}")), dht::state(&status)]);
+    report.add([
+        Finding::ok("block", format!("the IPFS node {peer} stores {cid}")),
+        dht::state(&status),
+    ]);
     let no_dht = |cause: String| {
-        Finding::failure("dht", format!("cannot use the public DHT: {cause}"), CHECK_THE_NETWORK)
+        Finding::failure(
+            "dht",
+            format!("cannot use the public DHT: {cause}"),
+            CHECK_THE_NETWORK,
+        )
     };
-    let announced =
-        [&config.embedded.announce_multiaddress[..], &config.network.append_announce_multiaddress[..]]
-            .concat();
-    let (visitor, Sighting { n_naming, mut addrs, .. }) =
-        match search(config, cid, peer, &status, report).await {
-            Ok(found) => found,
-            Err(cause) if announced.is_empty() => return Err(no_dht(cause)),
-            // The configured addresses can be tried without the DHT.
-            Err(cause) => {
-                report.add([no_dht(cause)]);
-                let filtered = config.network.filtered_ranges().map_err(no_dht)?;
-                (Visitor::alone(filtered).await.map_err(no_dht)?, Sighting::default())
-            }
-        };
+    let announced = [
+        &config.embedded.announce_multiaddress[..],
+        &config.network.append_announce_multiaddress[..],
+    ]
+    .concat();
+    let (
+        visitor,
+        Sighting {
+            n_naming,
+            mut addrs,
+            ..
+        },
+    ) = match search(config, cid, peer, &status, report).await {
+        Ok(found) => found,
+        Err(cause) if announced.is_empty() => return Err(no_dht(cause)),
+        // The configured addresses can be tried without the DHT.
+        Err(cause) => {
+            report.add([no_dht(cause)]);
+            let filtered = config.network.filtered_ranges().map_err(no_dht)?;
+            (
+                Visitor::alone(filtered).await.map_err(no_dht)?,
+                Sighting::default(),
+            )
+        }
+    };
     for mut addr in announced {
         if matches!(addr.iter().last(), Some(Protocol::P2p(_))) {
             addr.pop();
@@ -60,11 +78,16 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
     }
     let successes = fetch_at_each(&visitor, cid, peer, &addrs, report).await;
     let allows_pages = browsers::allows_strangers(&config.network.gateway_allowed_origins);
-    let verdicts = [for_nodes(&successes), for_browsers(&addrs, &successes, allows_pages)];
+    let verdicts = [
+        for_nodes(&successes),
+        for_browsers(&addrs, &successes, allows_pages),
+    ];
     report.add(verdicts.map(|verdict| match verdict.level {
-        Level::Ok if n_naming == 0 => {
-            Finding::warning(verdict.subject, format!("{}, but cannot find it yet", verdict.text), "")
-        }
+        Level::Ok if n_naming == 0 => Finding::warning(
+            verdict.subject,
+            format!("{}, but cannot find it yet", verdict.text),
+            "",
+        ),
         _ => verdict,
     }));
     if let Some(Success { n_bytes, .. }) = successes.first() {
@@ -92,7 +115,10 @@ async fn search(
     let filtered = config.network.filtered_ranges()?;
     let visitor = Visitor::join(&entries, peer, filtered).await?;
     let mut record = visitor.find_record(&cid, peer).await?;
-    report.add([Finding::ok("dht", "a node with a new identity has joined the public DHT")]);
+    report.add([Finding::ok(
+        "dht",
+        "a node with a new identity has joined the public DHT",
+    )]);
     let text = format!(
         "{} of the {} closest DHT servers name the node as a provider",
         record.n_naming, record.n_asked
@@ -106,7 +132,10 @@ async fn search(
         );
         Finding::failure("record", format!("the CID is not announced: {text}"), fix)
     }]);
-    let embedded = Embedded { bootstrap: status.bootstrap.clone(), ..config.embedded.value.clone() };
+    let embedded = Embedded {
+        bootstrap: status.bootstrap.clone(),
+        ..config.embedded.value.clone()
+    };
     for url in embedded.router_urls().unwrap_or_default() {
         let name = url.origin().ascii_serialization();
         report.add([match node::router_lists(&url, cid, peer).await {
@@ -133,24 +162,46 @@ async fn search(
 async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, ConnectivityStatus), Finding> {
     let down = |cause: String| {
         let text = format!("this check needs a running embedded IPFS node: {cause}");
-        Finding::failure("daemon", text, "Start the peer, and run doctor as its user.")
+        Finding::failure(
+            "daemon",
+            text,
+            "Start the peer, and run doctor as its user.",
+        )
     };
     local::node_socket(config).ok_or_else(|| down("the peer has none".to_owned()))?;
     let (client, status) = dht::status(config).await.map_err(down)?;
     if status.state == DhtState::Private {
-        let text = format!("the IPFS node stays out of the public DHT. {}", status.explanation);
-        let fix = "To publish all of its content, remove swarm.key and use the default bootstrap list.";
+        let text = format!(
+            "the IPFS node stays out of the public DHT. {}",
+            status.explanation
+        );
+        let fix =
+            "To publish all of its content, remove swarm.key and use the default bootstrap list.";
         return Err(Finding::failure("network", text, fix));
     }
-    if !client.has_block(cid).await.map_err(|cause| down(cause.to_string()))? {
+    if !client
+        .has_block(cid)
+        .await
+        .map_err(|cause| down(cause.to_string()))?
+    {
         let fix = format!(
             "Pin it, or run this check on a peer that `ipfs-cluster-ctl status {cid}` shows as pinned."
         );
-        return Err(Finding::failure("block", format!("the IPFS node does not store {cid}"), fix));
+        return Err(Finding::failure(
+            "block",
+            format!("the IPFS node does not store {cid}"),
+            fix,
+        ));
     }
-    let id: serde_json::Value = client.call("id").await.map_err(|cause| down(cause.to_string()))?;
+    let id: serde_json::Value = client
+        .call("id")
+        .await
+        .map_err(|cause| down(cause.to_string()))?;
     let peer = id["ID"].as_str().and_then(|text| text.parse().ok());
-    Ok((peer.ok_or_else(|| down("it reports no peer ID".to_owned()))?, status))
+    Ok((
+        peer.ok_or_else(|| down("it reports no peer ID".to_owned()))?,
+        status,
+    ))
 }
 
 /// Fetches the block through each address separately, and returns the addresses that work.
@@ -169,7 +220,9 @@ async fn fetch_at_each<'a>(
                 successes.push(Success { addr, n_bytes });
                 Finding::ok("dial", format!("the node responds at {addr}"))
             }
-            Some(Err(cause)) => Finding::warning("dial", format!("no block from {addr}: {cause}"), ""),
+            Some(Err(cause)) => {
+                Finding::warning("dial", format!("no block from {addr}: {cause}"), "")
+            }
             None => Finding::warning(
                 "dial",
                 format!("{addr} is announced, but the node has no such transport"),
@@ -178,7 +231,11 @@ async fn fetch_at_each<'a>(
         }]);
     }
     if addrs.is_empty() {
-        report.add([Finding::failure("address", "the DHT knows no public address of the node", "")]);
+        report.add([Finding::failure(
+            "address",
+            "the DHT knows no public address of the node",
+            "",
+        )]);
     } else if successes.is_empty() {
         let text = "the node responds at none of its public addresses with the block. Behind a NAT that does not loop \
                     connections back (hairpinning), this also happens if the port is open to others";
@@ -211,7 +268,10 @@ fn suits_browsers(addr: &Multiaddr) -> bool {
 
 fn for_nodes(successes: &[Success<'_>]) -> Finding {
     let warn = |text| Finding::warning("nodes", text, OPEN_THE_PORT);
-    if successes.iter().any(|success| !is_relayed(success.addr) && !is_http(success.addr)) {
+    if successes
+        .iter()
+        .any(|success| !is_relayed(success.addr) && !is_http(success.addr))
+    {
         Finding::ok("nodes", "IPFS nodes can fetch the block")
     } else if successes.iter().any(|success| is_http(success.addr)) {
         warn("only IPFS nodes that use HTTP retrieval can fetch the block directly")
@@ -224,19 +284,24 @@ fn for_nodes(successes: &[Success<'_>]) -> Finding {
 
 /// `allows_pages` says whether the gateway lets any web page read its responses.
 fn for_browsers(addrs: &[Multiaddr], successes: &[Success<'_>], allows_pages: bool) -> Finding {
-    let working: Vec<&Multiaddr> =
-        successes.iter().map(|success| success.addr).filter(|addr| suits_browsers(addr)).collect();
+    let working: Vec<&Multiaddr> = successes
+        .iter()
+        .map(|success| success.addr)
+        .filter(|addr| suits_browsers(addr))
+        .collect();
     if working.iter().any(|addr| allows_pages || !is_http(addr)) {
         Finding::ok("browsers", "browsers can fetch the block")
     } else if !working.is_empty() {
-        let fix = "Set ipfs_connector.network.gateway_allowed_origins to [\"*\"], and restart the peer.";
+        let fix =
+            "Set ipfs_connector.network.gateway_allowed_origins to [\"*\"], and restart the peer.";
         Finding::failure(
             "browsers",
             "browsers cannot fetch the block: the gateway does not allow their origins",
             fix,
         )
     } else if addrs.iter().any(suits_browsers) {
-        let text = "browsers cannot fetch the block: no announced HTTPS or secure WebSocket address works";
+        let text =
+            "browsers cannot fetch the block: no announced HTTPS or secure WebSocket address works";
         Finding::failure("browsers", text, OPEN_TO_BROWSERS)
     } else {
         let text = "browsers cannot fetch the block: the node announces no HTTPS or secure WebSocket address";
@@ -250,13 +315,24 @@ mod tests {
 
     #[test]
     fn nodes_and_browsers_get_separate_verdicts() {
-        let addrs: [Multiaddr; 3] =
-            ["/ip4/11.0.0.1/tcp/4001", "/dns4/a.example/tcp/443/https", "/dns4/a.example/tcp/443/tls/ws"]
-                .map(|addr| addr.parse().unwrap());
+        let addrs: [Multiaddr; 3] = [
+            "/ip4/11.0.0.1/tcp/4001",
+            "/dns4/a.example/tcp/443/https",
+            "/dns4/a.example/tcp/443/tls/ws",
+        ]
+        .map(|addr| addr.parse().unwrap());
         let levels = |n_announced: usize, working: &[usize], allows_pages| {
-            let successes: Vec<_> =
-                working.iter().map(|at| Success { addr: &addrs[*at], n_bytes: 1 }).collect();
-            (for_nodes(&successes).level, for_browsers(&addrs[..n_announced], &successes, allows_pages).level)
+            let successes: Vec<_> = working
+                .iter()
+                .map(|at| Success {
+                    addr: &addrs[*at],
+                    n_bytes: 1,
+                })
+                .collect();
+            (
+                for_nodes(&successes).level,
+                for_browsers(&addrs[..n_announced], &successes, allows_pages).level,
+            )
         };
         assert_eq!(levels(1, &[0], true), (Level::Ok, Level::Warning));
         assert_eq!(levels(3, &[0], true), (Level::Ok, Level::Failure));

@@ -15,7 +15,11 @@ use super::*;
 const KEY: &str = "/K";
 
 fn party(n: usize) -> Party {
-    if n == 0 { Party::users() } else { Party::secret(&n.to_string()) }
+    if n == 0 {
+        Party::users()
+    } else {
+        Party::secret(&n.to_string())
+    }
 }
 
 fn value_of(replica: &Replica) -> Option<Vec<u8>> {
@@ -23,34 +27,52 @@ fn value_of(replica: &Replica) -> Option<Vec<u8>> {
 }
 
 fn claims(replica: &Replica) -> Vec<Claim> {
-    value_of(replica).map(|value| decode(&value).unwrap().claims()).unwrap_or_default()
+    value_of(replica)
+        .map(|value| decode(&value).unwrap().claims())
+        .unwrap_or_default()
 }
 
 /// Returns each party with the name in its claim.
 fn names(replica: &Replica) -> BTreeSet<(Party, String)> {
-    claims(replica).into_iter().map(|claim| (claim.party, claim.options.name)).collect()
+    claims(replica)
+        .into_iter()
+        .map(|claim| (claim.party, claim.options.name))
+        .collect()
 }
 
 /// Sets or releases a party's claim as the write path does.
 fn write(replica: &mut Replica, n: usize, name: Option<&str>) {
     let (read, mut all) = (value_of(replica), claims(replica));
     all.retain(|claim| claim.party != party(n));
-    let mut options = PinOptions { name: name.unwrap_or_default().to_owned(), ..PinOptions::default() };
+    let mut options = PinOptions {
+        name: name.unwrap_or_default().to_owned(),
+        ..PinOptions::default()
+    };
     options.set_factors((1, 1));
     all.extend(name.map(|_| Claim::new(party(n), options)));
     if all.is_empty() {
         replica.feed(Event::Delete { key: KEY });
         return;
     }
-    let mut pin = Pin { timestamp: Time::ZERO, ..Pin::new(consensus_suite::cid(1)) };
+    let mut pin = Pin {
+        timestamp: Time::ZERO,
+        ..Pin::new(consensus_suite::cid(1))
+    };
     pin.set_claims(all);
     let value = pin_pb::encode(&pin);
     match read.filter(|read| pin.options.has_marks() || decode(read).unwrap().options.has_marks()) {
         Some(read) => replica.feed(Event::Edit {
-            item: Replacement { key: KEY, read: &read, value: &value },
+            item: Replacement {
+                key: KEY,
+                read: &read,
+                value: &value,
+            },
             survives_deletes: name.is_some(),
         }),
-        None => replica.feed(Event::Put { key: KEY, value: &value }),
+        None => replica.feed(Event::Put {
+            key: KEY,
+            value: &value,
+        }),
     };
 }
 
@@ -96,9 +118,15 @@ fn claim_that_a_go_peer_overwrites_is_restored() {
     let mut replicas = [Replica::new(), Replica::new()];
     write(&mut replicas[0], 1, Some("token"));
     heal(&mut replicas);
-    replicas[1].feed(Event::Put { key: KEY, value: &pin_pb::encode(&consensus_suite::pin(1, "go")) });
+    replicas[1].feed(Event::Put {
+        key: KEY,
+        value: &pin_pb::encode(&consensus_suite::pin(1, "go")),
+    });
     heal(&mut replicas);
-    assert_eq!(names(&replicas[0]), [(party(0), "go".into()), (party(1), "token".into())].into());
+    assert_eq!(
+        names(&replicas[0]),
+        [(party(0), "go".into()), (party(1), "token".into())].into()
+    );
 }
 
 /// Party 3 never releases its claim, because a removal of the whole pin loses to a concurrent claim.
@@ -106,7 +134,9 @@ fn claim_that_a_go_peer_overwrites_is_restored() {
 fn each_party_ends_with_its_own_last_write_after_random_partitions() {
     for seed in 0..300 {
         let (mut chance, mut replicas) = (Chance::new(seed), [Replica::new(), Replica::new()]);
-        replicas.iter_mut().for_each(|replica| replica.feed(Event::Lean(seed % 2 == 0)));
+        replicas
+            .iter_mut()
+            .for_each(|replica| replica.feed(Event::Lean(seed % 2 == 0)));
         let mut expected: BTreeMap<Party, String> = [(party(3), "first".to_owned())].into();
         write(&mut replicas[0], 3, Some("first"));
         for round in 0..4 {
@@ -122,7 +152,11 @@ fn each_party_ends_with_its_own_last_write_after_random_partitions() {
                 }
                 if let Some(read) = value_of(replica).filter(|_| chance.one_in(4)) {
                     let value = pin_pb::encode(&decode(&read).unwrap());
-                    replica.feed(Event::Replace(&[Replacement { key: KEY, read: &read, value: &value }]));
+                    replica.feed(Event::Replace(&[Replacement {
+                        key: KEY,
+                        read: &read,
+                        value: &value,
+                    }]));
                 }
             }
             heal(&mut replicas);

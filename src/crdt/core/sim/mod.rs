@@ -82,7 +82,8 @@ impl World {
     /// Passes an event to a replica and queues the fetches that the replica requests.
     fn feed(&mut self, at: usize, event: Event<'_>) {
         let fetch = self.replicas[at].feed_one(event);
-        self.fetches.extend(fetch.into_iter().map(|fetch| (at, fetch.cid)));
+        self.fetches
+            .extend(fetch.into_iter().map(|fetch| (at, fetch.cid)));
     }
 
     fn are_connected(&self, a: usize, b: usize) -> bool {
@@ -91,8 +92,10 @@ impl World {
 
     /// Returns a block from any other replica that is reachable from the replica `to`.
     fn served(&self, to: usize, cid: &Cid) -> Option<Vec<u8>> {
-        let from = (0..self.replicas.len()).filter(|from| *from != to && self.are_connected(*from, to));
-        from.filter_map(|from| blocks::load(&self.replicas[from].kv, cid).unwrap()).next()
+        let from =
+            (0..self.replicas.len()).filter(|from| *from != to && self.are_connected(*from, to));
+        from.filter_map(|from| blocks::load(&self.replicas[from].kv, cid).unwrap())
+            .next()
     }
 
     fn announce(&mut self, from: usize) {
@@ -112,17 +115,33 @@ impl World {
         let key = KEYS[self.chance.below(KEYS.len())];
         let value = format!("value {}", self.chance.below(1000));
         match self.chance.below(7) {
-            0..=2 => self.feed(at, Event::Put { key, value: value.as_bytes() }),
+            0..=2 => self.feed(
+                at,
+                Event::Put {
+                    key,
+                    value: value.as_bytes(),
+                },
+            ),
             3 => self.feed(at, Event::Delete { key }),
             // Go peers do not make conditional writes.
             4..=5 if self.kind == Kind::Compacted && self.replicas[at].is_go_peer => {}
             4..=5 => {
                 let stored = self.replicas[at].values();
                 let items = stored.iter().filter(|(key, _)| *key != KEYS[0]);
-                let items = items.map(|(key, (_, read))| Replacement { key, read, value: value.as_bytes() });
+                let items = items.map(|(key, (_, read))| Replacement {
+                    key,
+                    read,
+                    value: value.as_bytes(),
+                });
                 match items.collect::<Vec<_>>()[..] {
                     [item, ..] if value.ends_with(['0', '1', '2']) => {
-                        self.feed(at, Event::Edit { item, survives_deletes: value.ends_with('0') });
+                        self.feed(
+                            at,
+                            Event::Edit {
+                                item,
+                                survives_deletes: value.ends_with('0'),
+                            },
+                        );
                     }
                     ref items => self.feed(at, Event::Replace(items)),
                 }
@@ -133,7 +152,14 @@ impl World {
                 let skipped = self.chance.below(KEYS.len());
                 for (i, key) in KEYS.iter().enumerate().filter(|(i, _)| *i != skipped) {
                     let value = (i % 2 == 0).then_some(value.as_bytes());
-                    self.feed(at, Event::Queue { key, value, is_journalled: true });
+                    self.feed(
+                        at,
+                        Event::Queue {
+                            key,
+                            value,
+                            is_journalled: true,
+                        },
+                    );
                 }
                 self.feed(at, Event::Commit);
             }
@@ -279,36 +305,67 @@ impl World {
 }
 
 fn assert_converged(world: &World, seed: u64) {
-    let [first, others @ ..] = &world.replicas[..] else { return };
+    let [first, others @ ..] = &world.replicas[..] else {
+        return;
+    };
     for other in others {
         if world.kind == Kind::Compacted && other.is_go_peer {
             // A Go peer that joined through a checkpoint has other add ids and priorities, so only values and heads are
             // compared.
             let of = |replica: &Replica| {
-                replica.values().into_iter().map(|(key, (_, value))| (key, value)).collect::<Vec<_>>()
+                replica
+                    .values()
+                    .into_iter()
+                    .map(|(key, (_, value))| (key, value))
+                    .collect::<Vec<_>>()
             };
             assert_eq!(of(first), of(other), "seed {seed}: values of a Go peer");
-            assert_eq!(first.rows(Table::Heads), other.rows(Table::Heads), "seed {seed}: heads of a Go peer");
+            assert_eq!(
+                first.rows(Table::Heads),
+                other.rows(Table::Heads),
+                "seed {seed}: heads of a Go peer"
+            );
             continue;
         }
         assert_eq!(first.values(), other.values(), "seed {seed}: values");
-        assert_eq!(first.live(&KEYS), other.live(&KEYS), "seed {seed}: live adds");
+        assert_eq!(
+            first.live(&KEYS),
+            other.live(&KEYS),
+            "seed {seed}: live adds"
+        );
         assert_eq!(first.merged(), other.merged(), "seed {seed}: merged nodes");
-        assert_eq!(first.rows(Table::Heads), other.rows(Table::Heads), "seed {seed}: heads");
+        assert_eq!(
+            first.rows(Table::Heads),
+            other.rows(Table::Heads),
+            "seed {seed}: heads"
+        );
         if world.kind != Kind::Nodes {
             continue;
         }
         for table in [Table::Adds, Table::Tombs] {
-            assert_eq!(first.pairs(table), other.pairs(table), "seed {seed}: table {}", table.name());
+            assert_eq!(
+                first.pairs(table),
+                other.pairs(table),
+                "seed {seed}: table {}",
+                table.name()
+            );
         }
-        assert_eq!(first.rows(Table::Blocks), other.rows(Table::Blocks), "seed {seed}: table blocks");
+        assert_eq!(
+            first.rows(Table::Blocks),
+            other.rows(Table::Blocks),
+            "seed {seed}: table blocks"
+        );
     }
 }
 
 /// Checks that the heads are the DAG nodes without children, as far as the remaining blocks show.
 fn assert_heads_have_no_children(world: &World, seed: u64) {
     let (mut nodes, mut parents) = (BTreeSet::new(), BTreeSet::new());
-    for (key, row) in world.replicas.iter().flat_map(|replica| replica.rows(Table::Blocks)) {
+    for (key, row) in world
+        .replicas
+        .iter()
+        .flat_map(|replica| replica.rows(Table::Blocks))
+    {
         nodes.insert(crdt_pb::cid_of_multihash(&key).unwrap());
         parents.extend(crdt_pb::decode_node(&row[1..]).unwrap().links);
     }
@@ -323,8 +380,14 @@ fn assert_heads_have_no_children(world: &World, seed: u64) {
 fn assert_no_pending_work(world: &World, seed: u64) {
     for replica in &world.replicas {
         assert_eq!(replica.state.n_unfinished(), 0, "seed {seed}: unfinished");
-        assert!(replica.rows(Table::Unfinished).is_empty(), "seed {seed}: table unfinished");
-        assert!(!store::kv::read(&replica.kv, is_dirty).unwrap(), "seed {seed}: dirty");
+        assert!(
+            replica.rows(Table::Unfinished).is_empty(),
+            "seed {seed}: table unfinished"
+        );
+        assert!(
+            !store::kv::read(&replica.kv, is_dirty).unwrap(),
+            "seed {seed}: dirty"
+        );
     }
 }
 
@@ -345,7 +408,11 @@ fn assert_values_match_live_adds(world: &World, seed: u64) {
 /// that one replica's resolution fixes the key on all replicas.
 fn resolve_conflicts(world: &mut World, seed: u64) {
     let is_late = |replica: &Replica| world.kind == Kind::Compacted && replica.is_go_peer;
-    let n_rust_peers = world.replicas.iter().filter(|replica| !is_late(replica)).count();
+    let n_rust_peers = world
+        .replicas
+        .iter()
+        .filter(|replica| !is_late(replica))
+        .count();
     for replica in &world.replicas[..n_rust_peers] {
         let (back, noted) = store::kv::read(&replica.kv, |view| {
             let mut back = BTreeSet::new();
@@ -354,10 +421,18 @@ fn resolve_conflicts(world: &mut World, seed: u64) {
                     back.insert(key.to_owned());
                 }
             }
-            Ok::<_, Error>((back, conditional_add::unsettled(view)?.into_iter().collect::<BTreeSet<_>>()))
+            Ok::<_, Error>((
+                back,
+                conditional_add::unsettled(view)?
+                    .into_iter()
+                    .collect::<BTreeSet<_>>(),
+            ))
         })
         .unwrap();
-        assert!(back.is_subset(&noted), "seed {seed}: {back:?} have conflicts, {noted:?} are flagged");
+        assert!(
+            back.is_subset(&noted),
+            "seed {seed}: {back:?} have conflicts, {noted:?} are flagged"
+        );
     }
     let at = world.chance.below(n_rust_peers);
     for key in KEYS {

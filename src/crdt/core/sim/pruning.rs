@@ -28,15 +28,23 @@ struct Oracle {
 
 impl World {
     fn observed_step(&mut self, oracle: &mut Oracle) {
-        let before: Vec<_> =
-            self.replicas.iter().map(|replica| (replica.made.len(), replica.merged())).collect();
+        let before: Vec<_> = self
+            .replicas
+            .iter()
+            .map(|replica| (replica.made.len(), replica.merged()))
+            .collect();
         self.step();
         for (replica, (n_created, merged)) in self.replicas.iter().zip(before) {
             for cid in &replica.made[n_created..] {
                 let block = blocks::load(&replica.kv, cid).unwrap().unwrap();
                 for tombstone in crdt_pb::decode_node(&block).unwrap().delta.tombstones {
-                    let known = merged.iter().cloned().chain(decode_key(tombstone.id.as_bytes()));
-                    oracle.deletes.push((tombstone.key.to_owned(), known.collect()));
+                    let known = merged
+                        .iter()
+                        .cloned()
+                        .chain(decode_key(tombstone.id.as_bytes()));
+                    oracle
+                        .deletes
+                        .push((tombstone.key.to_owned(), known.collect()));
                 }
             }
         }
@@ -49,14 +57,23 @@ impl World {
         let Some(mut round) = round else {
             let from = self.chance.below(n_replicas);
             self.transfer_snapshot(0, from);
-            let plan = kv::read(&self.replicas[0].kv, |view| prune::find(&mut Vec::new(), view)).unwrap()?;
-            return Some(Round { heads: plan.heads.clone(), plan, unconfirmed: (1..n_replicas).collect() });
+            let plan = kv::read(&self.replicas[0].kv, |view| {
+                prune::find(&mut Vec::new(), view)
+            })
+            .unwrap()?;
+            return Some(Round {
+                heads: plan.heads.clone(),
+                plan,
+                unconfirmed: (1..n_replicas).collect(),
+            });
         };
         if let Some(&member) = round.unconfirmed.last() {
             if !self.chance.one_in(3) {
                 self.transfer_snapshot(member, 0);
             }
-            let heads = kv::read(&self.replicas[member].kv, |view| prune::complete_heads(&round.heads, view));
+            let heads = kv::read(&self.replicas[member].kv, |view| {
+                prune::complete_heads(&round.heads, view)
+            });
             if let Some(heads) = heads.unwrap() {
                 round.plan.heads.extend(heads);
                 round.unconfirmed.pop();
@@ -70,7 +87,9 @@ impl World {
         let values = self.replicas[0].values();
         self.feed(0, Event::Prune(&round.plan));
         assert_eq!(self.replicas[0].values(), values);
-        oracle.pruned.extend(before.difference(&live(&self.replicas[0])).cloned());
+        oracle
+            .pruned
+            .extend(before.difference(&live(&self.replicas[0])).cloned());
         None
     }
 }
@@ -80,7 +99,9 @@ fn live(replica: &Replica) -> BTreeSet<(String, Vec<u8>, u64)> {
         let mut found = BTreeSet::new();
         for key in KEYS {
             found.extend(
-                adds::live(key, view)?.into_iter().map(|add| (key.to_owned(), add.node, add.priority)),
+                adds::live(key, view)?
+                    .into_iter()
+                    .map(|add| (key.to_owned(), add.node, add.priority)),
             );
         }
         Ok::<_, Error>(found)
@@ -107,15 +128,25 @@ fn pruning_never_removes_add_that_could_win_again() {
         assert_converged(&world, seed);
         let values = world.replicas[0].values();
         for (key, node, priority) in &oracle.pruned {
-            let is_superseded = values.get(key).is_some_and(|(current, _)| current > priority);
-            let is_deleted =
-                oracle.deletes.iter().any(|(deleted, known)| deleted == key && known.contains(node));
-            assert!(is_superseded || is_deleted, "seed {seed}: {key} has lost an add of height {priority}");
+            let is_superseded = values
+                .get(key)
+                .is_some_and(|(current, _)| current > priority);
+            let is_deleted = oracle
+                .deletes
+                .iter()
+                .any(|(deleted, known)| deleted == key && known.contains(node));
+            assert!(
+                is_superseded || is_deleted,
+                "seed {seed}: {key} has lost an add of height {priority}"
+            );
         }
         resolve_conflicts(&mut world, seed);
         assert_converged(&world, seed);
         assert_values_match_live_adds(&world, seed);
         n_pruned.fetch_add(oracle.pruned.len(), Ordering::Relaxed);
     });
-    assert!(n_pruned.into_inner() > 0 || std::env::var_os("SIM_SEED").is_some(), "nothing was pruned");
+    assert!(
+        n_pruned.into_inner() > 0 || std::env::var_os("SIM_SEED").is_some(),
+        "nothing was pruned"
+    );
 }

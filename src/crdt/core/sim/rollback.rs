@@ -3,7 +3,11 @@
 use super::*;
 
 fn pins(replica: &Replica) -> Vec<(String, Vec<u8>)> {
-    replica.values().into_iter().map(|(key, (_, value))| (key, value)).collect()
+    replica
+        .values()
+        .into_iter()
+        .map(|(key, (_, value))| (key, value))
+        .collect()
 }
 
 impl World {
@@ -25,7 +29,13 @@ fn go_peer_converges_on_its_old_datastore() {
         let go = world.replicas.len();
         world.replicas.push(Replica::new());
         world.replicas[go].make_go_peer();
-        world.feed(go, Event::Put { key: KEYS[0], value: b"first" });
+        world.feed(
+            go,
+            Event::Put {
+                key: KEYS[0],
+                value: b"first",
+            },
+        );
         world.run_and_heal(40);
         if world.chance.one_in(3) {
             // The other peers only learn of this write after the Go peer returns.
@@ -61,8 +71,16 @@ fn go_peer_converges_on_its_old_datastore() {
             }
             world.heal();
         }
-        assert_eq!(world.replicas[0].values(), before, "seed {seed}: the corrections changed the pinset");
-        assert_eq!(pins(&world.replicas[go]), pins(&world.replicas[0]), "seed {seed}: after the corrections");
+        assert_eq!(
+            world.replicas[0].values(),
+            before,
+            "seed {seed}: the corrections changed the pinset"
+        );
+        assert_eq!(
+            pins(&world.replicas[go]),
+            pins(&world.replicas[0]),
+            "seed {seed}: after the corrections"
+        );
 
         // Later writes and deletes by Go or Rust peers must not resurrect old values.
         for _ in 0..8 {
@@ -70,7 +88,11 @@ fn go_peer_converges_on_its_old_datastore() {
             world.write(at);
             world.heal();
             for replica in &world.replicas {
-                assert_eq!(pins(replica), pins(&world.replicas[0]), "seed {seed}: after a write of {at}");
+                assert_eq!(
+                    pins(replica),
+                    pins(&world.replicas[0]),
+                    "seed {seed}: after a write of {at}"
+                );
             }
         }
     });

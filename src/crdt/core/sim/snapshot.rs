@@ -42,16 +42,28 @@ impl World {
             })?;
             snapshot_export::header(view)
         });
-        let Some(header) = header.unwrap() else { return };
+        let Some(header) = header.unwrap() else {
+            return;
+        };
         for step in [Step::Begin, Step::Nodes(&nodes), Step::Deletes(&deletes)] {
             self.feed(at, Event::Take(step));
         }
-        self.transfers.insert(at, Transfer { from, header, after: String::new(), parts: Vec::new() });
+        self.transfers.insert(
+            at,
+            Transfer {
+                from,
+                header,
+                after: String::new(),
+                parts: Vec::new(),
+            },
+        );
     }
 
     /// Transfers the next part of a snapshot, or completes the transfer. May abort the transfer at random.
     pub(super) fn transfer_step(&mut self, at: usize) {
-        let Some(mut transfer) = self.transfers.remove(&at) else { return };
+        let Some(mut transfer) = self.transfers.remove(&at) else {
+            return;
+        };
         let aborts = !self.is_healing && self.chance.one_in(20);
         if !self.are_connected(at, transfer.from) || aborts {
             return self.feed(at, Event::Take(Step::Abort));
@@ -76,7 +88,12 @@ impl World {
         let to = rows.last().map(|entry| entry.key.clone());
         self.feed(
             at,
-            Event::Take(Step::Rows { range: "", after: &transfer.after, to: to.as_deref(), rows: &rows }),
+            Event::Take(Step::Rows {
+                range: "",
+                after: &transfer.after,
+                to: to.as_deref(),
+                rows: &rows,
+            }),
         );
         match to {
             Some(last) => {

@@ -62,10 +62,26 @@ async fn progress_events_match_go() {
         (262_143, "size-262144", vec![262_143]),
         (262_144, "size-262144", vec![262_144, 262_144]),
         (262_145, "size-262144", vec![262_144, 262_145]),
-        (524_288, "size-262144", vec![262_144, 524_288, 524_288, 524_288]),
-        (1_000_000, "size-262144", vec![262_144, 524_288, 786_432, 1_000_000]),
-        (400_000, "size-100000", vec![262_144, 400_000, 400_000, 400_000]),
-        (300_000, "size-1000", vec![262_144, 300_000, 300_000, 300_000, 300_000]),
+        (
+            524_288,
+            "size-262144",
+            vec![262_144, 524_288, 524_288, 524_288],
+        ),
+        (
+            1_000_000,
+            "size-262144",
+            vec![262_144, 524_288, 786_432, 1_000_000],
+        ),
+        (
+            400_000,
+            "size-100000",
+            vec![262_144, 400_000, 400_000, 400_000],
+        ),
+        (
+            300_000,
+            "size-1000",
+            vec![262_144, 300_000, 300_000, 300_000, 300_000],
+        ),
     ];
     for (len, chunker, expected) in lens {
         let mut params = params();
@@ -75,8 +91,17 @@ async fn progress_events_match_go() {
         let (events, _) = add(params, MemoryUpload::of(&[file("f", vec![7; len])]), &host).await;
         let (last, counts) = events.split_last().unwrap();
         assert!(last.cid.is_some(), "{len}");
-        assert!(counts.iter().all(|event| event.name.is_empty() && event.cid.is_none()), "{len}");
-        assert_eq!(counts.iter().map(|event| event.bytes).collect::<Vec<_>>(), expected, "{len}");
+        assert!(
+            counts
+                .iter()
+                .all(|event| event.name.is_empty() && event.cid.is_none()),
+            "{len}"
+        );
+        assert_eq!(
+            counts.iter().map(|event| event.bytes).collect::<Vec<_>>(),
+            expected,
+            "{len}"
+        );
     }
 }
 
@@ -89,7 +114,11 @@ async fn progress_names_leave_out_the_top_entry_unless_it_is_wrapped() {
         params.wrap_with_directory = wrap;
         let host = Arc::new(FakeHost::new());
         let (events, _) = add(params, MemoryUpload::of(&items), &host).await;
-        let names: Vec<_> = events.iter().filter(|e| e.cid.is_none()).map(|e| e.name.as_str()).collect();
+        let names: Vec<_> = events
+            .iter()
+            .filter(|e| e.cid.is_none())
+            .map(|e| e.name.as_str())
+            .collect();
         assert_eq!(names, expected);
     }
 }
@@ -97,7 +126,13 @@ async fn progress_names_leave_out_the_top_entry_unless_it_is_wrapped() {
 /// Each top-level entry becomes a pinned root. The Go implementation instead merges them and pins only the last root.
 #[tokio::test]
 async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
-    let items = [Item::Dir("x"), file("x/1", "one"), file("f", "file"), Item::Dir("y"), file("y/2", "two")];
+    let items = [
+        Item::Dir("x"),
+        file("x/1", "one"),
+        file("f", "file"),
+        Item::Dir("y"),
+        file("y/2", "two"),
+    ];
     let host = Arc::new(FakeHost::new());
     let (events, _) = add(params(), MemoryUpload::of(&items), &host).await;
     assert_eq!(
@@ -109,7 +144,10 @@ async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
 "y" QmZDWc8CWiMa2BJMtBy28iH4efkHPT9v9VGFeS1pWVpSMw 58
 "#
     );
-    let roots: Vec<_> = [1, 2, 4].iter().map(|&i: &usize| events[i].cid.unwrap()).collect();
+    let roots: Vec<_> = [1, 2, 4]
+        .iter()
+        .map(|&i: &usize| events[i].cid.unwrap())
+        .collect();
     assert_eq!(pinned(&host), roots);
     // The only block outside the DAGs is the empty directory. No directory was wrapped around the top-level file.
     assert_eq!(host.recorded().puts.len(), events.len() + 1);
@@ -162,9 +200,18 @@ async fn unusual_entries_are_imported_as_in_go() {
 "#,
     )
     .await;
-    check(&[file("..", "named %2E%2E")], false, "\"\" Qmb7tx4r72rtnxMsFGCWPXiq4mRJC7E2AWz9qRQp9gaW1r 20\n")
-        .await;
-    check(&[], true, "\"\" QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn 4\n").await;
+    check(
+        &[file("..", "named %2E%2E")],
+        false,
+        "\"\" Qmb7tx4r72rtnxMsFGCWPXiq4mRJC7E2AWz9qRQp9gaW1r 20\n",
+    )
+    .await;
+    check(
+        &[],
+        true,
+        "\"\" QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn 4\n",
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -172,10 +219,19 @@ async fn file_and_directory_with_the_same_name_are_rejected() {
     let mut wrapped = params();
     wrapped.wrap_with_directory = true;
     let host = Arc::new(FakeHost::new());
-    let (_, error) = add(wrapped.clone(), MemoryUpload::of(&[file("d/a", "a"), file("d", "d")]), &host).await;
+    let (_, error) = add(
+        wrapped.clone(),
+        MemoryUpload::of(&[file("d/a", "a"), file("d", "d")]),
+        &host,
+    )
+    .await;
     assert_eq!(error, Some(Error::EntryExists));
-    let (_, error) =
-        add(wrapped, MemoryUpload::of(&[file("p", "a"), file("x", "x"), file("p/q", "q")]), &host).await;
+    let (_, error) = add(
+        wrapped,
+        MemoryUpload::of(&[file("p", "a"), file("x", "x"), file("p/q", "q")]),
+        &host,
+    )
+    .await;
     assert_eq!(error, Some(Error::NotADirectory("p".into())));
     assert_eq!(pinned(&host), []);
 }
@@ -224,7 +280,10 @@ async fn pins_are_recursive_and_carry_options_and_allocations() {
     }
     params.options.replication_factor_min = -1;
     add(params, MemoryUpload::of(&[file("a", "a")]), &host).await;
-    assert_eq!(host.recorded().pins[1].allocations.as_deref(), Some(&[][..]));
+    assert_eq!(
+        host.recorded().pins[1].allocations.as_deref(),
+        Some(&[][..])
+    );
 }
 
 #[tokio::test]
@@ -281,9 +340,16 @@ async fn parameter_errors_are_reported_at_the_same_point_as_in_go() {
     let mut bad = params();
     bad.chunker = "foo".into();
     let (events, error) = add(bad.clone(), MemoryUpload::of(&[Item::Dir("d")]), &host).await;
-    assert_eq!((events.len(), error), (1, None), "a directory needs no chunker");
+    assert_eq!(
+        (events.len(), error),
+        (1, None),
+        "a directory needs no chunker"
+    );
     let (_, error) = add(bad, MemoryUpload::of(&[file("f", "x")]), &host).await;
-    assert_eq!(error.unwrap().to_string(), "unrecognized chunker option: foo");
+    assert_eq!(
+        error.unwrap().to_string(),
+        "unrecognized chunker option: foo"
+    );
     let mut bad = params();
     bad.no_copy = true;
     let (_, error) = add(bad, MemoryUpload::of(&[file("f", "x")]), &host).await;
@@ -291,7 +357,10 @@ async fn parameter_errors_are_reported_at_the_same_point_as_in_go() {
     let mut bad = params();
     bad.shard = true;
     let (_, error) = add(bad, MemoryUpload::of(&[file("f", "x")]), &host).await;
-    assert_eq!(error.unwrap().to_string(), "block doesn't fit in empty shard: shard size too small?");
+    assert_eq!(
+        error.unwrap().to_string(),
+        "block doesn't fit in empty shard: shard size too small?"
+    );
 }
 
 /// An upload of one infinite file. It counts the entries and the bytes that were read.
@@ -305,7 +374,8 @@ impl api::Upload for Endless {
     }
 
     async fn read(&mut self) -> api::Result<Option<Bytes>> {
-        self.1.fetch_add(65536, std::sync::atomic::Ordering::Relaxed);
+        self.1
+            .fetch_add(65536, std::sync::atomic::Ordering::Relaxed);
         Ok(Some(Bytes::from_static(&[0; 65536])))
     }
 }
@@ -334,11 +404,17 @@ async fn stalled_destination_applies_backpressure_until_the_import_is_dropped() 
     let started = std::time::Instant::now();
     while seen != n_bytes.load(std::sync::atomic::Ordering::Relaxed) {
         seen = n_bytes.load(std::sync::atomic::Ordering::Relaxed);
-        assert!(started.elapsed() < TIMEOUT, "reading does not stop: {seen} bytes");
+        assert!(
+            started.elapsed() < TIMEOUT,
+            "reading does not stop: {seen} bytes"
+        );
         let polled = tokio::time::timeout(Duration::from_millis(200), stream.next()).await;
         assert!(polled.is_err(), "no event is due");
     }
-    assert!(seen <= (MAX_QUEUED_BATCHES + 6) * 262_144, "{seen} bytes were read ahead");
+    assert!(
+        seen <= (MAX_QUEUED_BATCHES + 6) * 262_144,
+        "{seen} bytes were read ahead"
+    );
     assert!(!host.recorded().is_put_dropped);
     drop(stream);
     assert!(host.recorded().is_put_dropped);

@@ -11,7 +11,10 @@ use cluster_compat::types::{AddParams, Format};
 use super::{FakeHost, MemoryUpload, add, entry, lines, params, pinned};
 
 fn car_params() -> AddParams {
-    AddParams { format: Format::Car, ..params() }
+    AddParams {
+        format: Format::Car,
+        ..params()
+    }
 }
 
 fn upload(name: &str, car: Bytes) -> MemoryUpload {
@@ -48,20 +51,39 @@ fn car(roots: &[&str]) -> Vec<u8> {
 #[tokio::test]
 async fn every_root_of_a_car_is_reported_and_pinned() {
     let host = Arc::new(FakeHost::new());
-    let (events, error) = add(car_params(), upload("x.car", car(&[FILE, LEAF, FILE]).into()), &host).await;
+    let (events, error) = add(
+        car_params(),
+        upload("x.car", car(&[FILE, LEAF, FILE]).into()),
+        &host,
+    )
+    .await;
     assert_eq!(error, None);
-    assert_eq!(lines(&events), format!("\"x.car\" {FILE} 15\n\"x.car\" {LEAF} 0\n"));
+    assert_eq!(
+        lines(&events),
+        format!("\"x.car\" {FILE} 15\n\"x.car\" {LEAF} 0\n")
+    );
     assert!(events.iter().all(|event| event.bytes == 113));
     let pinned: Vec<String> = pinned(&host).iter().map(ToString::to_string).collect();
     assert_eq!(pinned, [FILE, LEAF]);
     // Sharding is rejected, because a CAR file does not say which blocks belong to which root.
-    let mut params = AddParams { shard: true, ..car_params() };
+    let mut params = AddParams {
+        shard: true,
+        ..car_params()
+    };
     params.options.shard_size = 1000;
-    let (_, error) = add(params.clone(), upload("x.car", car(&[FILE, LEAF]).into()), &host).await;
+    let (_, error) = add(
+        params.clone(),
+        upload("x.car", car(&[FILE, LEAF]).into()),
+        &host,
+    )
+    .await;
     let error = api::Error::from(error.unwrap());
     assert_eq!(
         (error.kind, error.message.as_str()),
-        (ErrorKind::BadRequest, "sharding a CAR file of 2 roots is not supported yet")
+        (
+            ErrorKind::BadRequest,
+            "sharding a CAR file of 2 roots is not supported yet"
+        )
     );
     let (events, error) = add(params, upload("x.car", car(&[FILE]).into()), &host).await;
     assert_eq!((events.len(), error), (3, None));
@@ -87,7 +109,10 @@ async fn car_v2_payload_is_imported_and_invalid_offsets_are_rejected() {
     let with_index = [&data[..], &[0x80, 0x08, 1, 2, 3]].concat();
     for (car, what) in [
         (version_2(51, size, 0, 0, &data), "the smallest"),
-        (version_2(51, size, 51 + size, 0, &with_index), "an index behind it"),
+        (
+            version_2(51, size, 51 + size, 0, &with_index),
+            "an index behind it",
+        ),
         (version_2(51 + 4096, size, 0, 4096, &data), "padding"),
         (version_2(56, size, 51, 5, &data), "an index before it"),
     ] {
@@ -98,15 +123,24 @@ async fn car_v2_payload_is_imported_and_invalid_offsets_are_rejected() {
     }
     let prefix = "invalid header of CAR version 2: ";
     for (car, text) in [
-        (version_2(0, size, 0, 0, &data), format!("{prefix}data offset 0 is inside the header of 51 bytes")),
+        (
+            version_2(0, size, 0, 0, &data),
+            format!("{prefix}data offset 0 is inside the header of 51 bytes"),
+        ),
         (
             version_2(50, size, 0, 0, &data),
             format!("{prefix}data offset 50 is inside the header of 51 bytes"),
         ),
-        (version_2(51, 0, 0, 0, &data), format!("{prefix}data size is 0")),
+        (
+            version_2(51, 0, 0, 0, &data),
+            format!("{prefix}data size is 0"),
+        ),
         (
             version_2(u64::MAX, 2, 0, 0, &data),
-            format!("{prefix}data offset {} and data size 2 are more than 64 bits hold", u64::MAX),
+            format!(
+                "{prefix}data offset {} and data size 2 are more than 64 bits hold",
+                u64::MAX
+            ),
         ),
         (
             version_2(51, size, 52, 0, &data),
@@ -116,11 +150,26 @@ async fn car_v2_payload_is_imported_and_invalid_offsets_are_rejected() {
             version_2(51, size, 7, 0, &data),
             format!("{prefix}index offset 7 is inside the header or the data"),
         ),
-        (version_2(51, size + 1, 0, 0, &data), "unexpected EOF".into()),
-        (version_2(51, size - 1, 0, 0, &data), "unexpected EOF".into()),
-        (version_2(1 << 40, size, 0, 0, &data), "unexpected EOF".into()),
-        (version_2(51, size, 0, 0, &data).slice(..30), "unexpected EOF".into()),
-        (version_2(51, 11, 0, 0, b"\x0a\xa1gversion\x02"), "invalid car version: 2".into()),
+        (
+            version_2(51, size + 1, 0, 0, &data),
+            "unexpected EOF".into(),
+        ),
+        (
+            version_2(51, size - 1, 0, 0, &data),
+            "unexpected EOF".into(),
+        ),
+        (
+            version_2(1 << 40, size, 0, 0, &data),
+            "unexpected EOF".into(),
+        ),
+        (
+            version_2(51, size, 0, 0, &data).slice(..30),
+            "unexpected EOF".into(),
+        ),
+        (
+            version_2(51, 11, 0, 0, b"\x0a\xa1gversion\x02"),
+            "invalid car version: 2".into(),
+        ),
     ] {
         let host = Arc::new(FakeHost::new());
         let (events, error) = add(car_params(), upload("x.car", car), &host).await;

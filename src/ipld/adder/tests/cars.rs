@@ -14,7 +14,10 @@ use super::{FakeHost, Item, MemoryUpload, add, entry, params, pinned};
 use crate::adder::Error;
 
 fn car_params() -> AddParams {
-    AddParams { format: Format::Car, ..params() }
+    AddParams {
+        format: Format::Car,
+        ..params()
+    }
 }
 
 fn upload(name: &str, car: Bytes) -> MemoryUpload {
@@ -25,10 +28,18 @@ fn upload(name: &str, car: Bytes) -> MemoryUpload {
 async fn car_imports_match_go() {
     for line in include_str!("../../../../fixtures/add/cars.jsonl").lines() {
         let case: Value = serde_json::from_str(line).unwrap();
-        let car: Bytes = BASE64_STANDARD.decode(case["car"].as_str().unwrap()).unwrap().into();
+        let car: Bytes = BASE64_STANDARD
+            .decode(case["car"].as_str().unwrap())
+            .unwrap()
+            .into();
         let host = Arc::new(FakeHost::new());
         // A CAR import ignores the chunker, hash and CID version, even if they are invalid.
-        let params = AddParams { chunker: "foo".into(), hash: "nope".into(), cid_version: 9, ..car_params() };
+        let params = AddParams {
+            chunker: "foo".into(),
+            hash: "nope".into(),
+            cid_version: 9,
+            ..car_params()
+        };
         let (events, error) = add(params, upload("x.car", car), &host).await;
         let expected = match case["error"].as_str() {
             // The Go implementation has no decoder for DAG-JSON. The block is not JSON, so it is refused here too.
@@ -37,13 +48,22 @@ async fn car_imports_match_go() {
             }
             recorded => recorded,
         };
-        assert_eq!(error.map(|error| error.to_string()).as_deref(), expected, "{line}");
+        assert_eq!(
+            error.map(|error| error.to_string()).as_deref(),
+            expected,
+            "{line}"
+        );
         if let Some(cid) = case["cid"].as_str() {
-            let [event] = &events[..] else { panic!("{events:?}") };
+            let [event] = &events[..] else {
+                panic!("{events:?}")
+            };
             assert_eq!(event.cid.unwrap().to_string(), cid, "{line}");
             assert_eq!(
                 (event.bytes, event.size),
-                (case["bytes"].as_u64().unwrap(), case["size"].as_u64().unwrap())
+                (
+                    case["bytes"].as_u64().unwrap(),
+                    case["size"].as_u64().unwrap()
+                )
             );
             assert_eq!(event.name, "x.car");
             assert_eq!(pinned(&host), [event.cid.unwrap()]);
@@ -64,7 +84,10 @@ async fn car_with_one_raw_block_is_imported() {
     let (events, error) = add(car_params(), upload("x", car.clone().into()), &host).await;
     assert_eq!(error, None);
     let cid = events[0].cid.unwrap();
-    assert_eq!(cid.to_string(), "bafkreifzjut3te2nhyekklss27nh3k72ysco7y32koao5eei66wof36n5e");
+    assert_eq!(
+        cid.to_string(),
+        "bafkreifzjut3te2nhyekklss27nh3k72ysco7y32koao5eei66wof36n5e"
+    );
     assert_eq!((events[0].bytes, events[0].size), (11, 0));
     host.assert_complete(cid);
     // A CAR file with only a header is a bad request.
@@ -76,12 +99,31 @@ async fn car_with_one_raw_block_is_imported() {
 async fn car_must_be_an_unwrapped_top_level_file() {
     let host = Arc::new(FakeHost::new());
     let error = Some(Error::car("expected CAR file is not of type file"));
-    assert_eq!(add(car_params(), upload("folder/a.car", Bytes::new()), &host).await.1, error);
-    assert_eq!(add(car_params(), MemoryUpload::of(&[Item::Dir("d")]), &host).await.1, error);
-    let wrapped = AddParams { wrap_with_directory: true, ..car_params() };
+    assert_eq!(
+        add(car_params(), upload("folder/a.car", Bytes::new()), &host)
+            .await
+            .1,
+        error
+    );
+    assert_eq!(
+        add(car_params(), MemoryUpload::of(&[Item::Dir("d")]), &host)
+            .await
+            .1,
+        error
+    );
+    let wrapped = AddParams {
+        wrap_with_directory: true,
+        ..car_params()
+    };
     let error = Some(Error::car("cannot wrap a CAR file upload"));
-    assert_eq!(add(wrapped, upload("a", Bytes::new()), &host).await.1, error);
-    assert_eq!(add(car_params(), MemoryUpload::of(&[]), &host).await.1, Some(Error::NoParts));
+    assert_eq!(
+        add(wrapped, upload("a", Bytes::new()), &host).await.1,
+        error
+    );
+    assert_eq!(
+        add(car_params(), MemoryUpload::of(&[]), &host).await.1,
+        Some(Error::NoParts)
+    );
 }
 
 /// Builds a CARv1 file with one root and the given blocks.
@@ -92,9 +134,14 @@ fn car(root: Cid, blocks: &[(Cid, Bytes)]) -> Bytes {
     header.extend(link);
     header.extend(b"\x67version\x01");
     let mut car = Vec::new();
-    let sections = blocks.iter().map(|(cid, data)| [&cid.to_bytes()[..], data].concat());
+    let sections = blocks
+        .iter()
+        .map(|(cid, data)| [&cid.to_bytes()[..], data].concat());
     for section in [header].into_iter().chain(sections) {
-        car.extend_from_slice(unsigned_varint::encode::usize(section.len(), &mut Default::default()));
+        car.extend_from_slice(unsigned_varint::encode::usize(
+            section.len(),
+            &mut Default::default(),
+        ));
         car.extend(section);
     }
     car.into()
@@ -110,7 +157,12 @@ async fn tree_reimported_as_car_keeps_its_root_and_blocks() {
     let files = Arc::new(FakeHost::new());
     let (events, _) = add(params, tree, &files).await;
     let root = events.last().unwrap().cid.unwrap();
-    let blocks: Vec<_> = files.recorded().blocks.iter().map(|(cid, data)| (*cid, data.clone())).collect();
+    let blocks: Vec<_> = files
+        .recorded()
+        .blocks
+        .iter()
+        .map(|(cid, data)| (*cid, data.clone()))
+        .collect();
     assert_eq!(blocks.len(), 28);
     let again = Arc::new(FakeHost::new());
     let (events, error) = add(car_params(), upload("x.car", car(root, &blocks)), &again).await;
@@ -151,6 +203,12 @@ async fn block_too_large_for_bitswap_is_refused() {
     assert_eq!((pins, error), (vec![cid], None));
     let (cid, pins, error) = import_block(crate::RAW, &vec![7; limit + 1]).await;
     let message = error.unwrap().to_string();
-    assert!(message.contains(&format!("block {cid} has 4194287 bytes")), "{message}");
-    assert!(message.contains("more than 4194286 bytes") && pins.is_empty(), "{message}");
+    assert!(
+        message.contains(&format!("block {cid} has 4194287 bytes")),
+        "{message}"
+    );
+    assert!(
+        message.contains("more than 4194286 bytes") && pins.is_empty(),
+        "{message}"
+    );
 }

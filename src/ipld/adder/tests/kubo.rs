@@ -45,7 +45,9 @@ fn program() -> Option<OsString> {
 }
 
 fn setting(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{name}={value}")))
+    std::env::var(name)
+        .ok()
+        .map(|value| value.parse().unwrap_or_else(|_| panic!("{name}={value}")))
 }
 
 /// An offline Kubo daemon that listens on an ephemeral port.
@@ -61,13 +63,29 @@ impl Kubo {
         let repo = tempfile::tempdir().unwrap();
         let run = |args: &[&str]| {
             let mut command = Command::new(&program);
-            command.env("IPFS_PATH", repo.path()).env("IPFS_TELEMETRY", "off").args(args);
-            command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+            command
+                .env("IPFS_PATH", repo.path())
+                .env("IPFS_TELEMETRY", "off")
+                .args(args);
+            command
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .stderr(Stdio::null())
+                .kill_on_drop(true);
             command
         };
-        assert!(run(&["init", "--empty-repo", "--profile=test"]).output().await.unwrap().status.success());
+        assert!(
+            run(&["init", "--empty-repo", "--profile=test"])
+                .output()
+                .await
+                .unwrap()
+                .status
+                .success()
+        );
         let path = repo.path().join("config");
-        let text = fs::read_to_string(&path).unwrap().replace(r#""sync": true"#, r#""sync": false"#);
+        let text = fs::read_to_string(&path)
+            .unwrap()
+            .replace(r#""sync": true"#, r#""sync": false"#);
         let mut config: Value = serde_json::from_str(&text).unwrap();
         if !import.is_null() {
             config["Import"] = import.clone();
@@ -76,20 +94,40 @@ impl Kubo {
         let mut child = run(&["daemon", "--offline"]).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let ready = async {
-            while !lines.next_line().await.unwrap().expect("the daemon runs").contains("Daemon is ready") {}
+            while !lines
+                .next_line()
+                .await
+                .unwrap()
+                .expect("the daemon runs")
+                .contains("Daemon is ready")
+            {}
         };
-        tokio::time::timeout(TIMEOUT, ready).await.expect("a daemon that is ready");
+        tokio::time::timeout(TIMEOUT, ready)
+            .await
+            .expect("a daemon that is ready");
         // The `api` file contains `/ip4/127.0.0.1/tcp/<port>`.
         let addr = fs::read_to_string(repo.path().join("api")).unwrap();
-        let api = format!("http://127.0.0.1:{}", addr.trim().rsplit('/').next().unwrap());
-        Self { _child: child, api, client: reqwest::Client::new(), _repo: repo }
+        let api = format!(
+            "http://127.0.0.1:{}",
+            addr.trim().rsplit('/').next().unwrap()
+        );
+        Self {
+            _child: child,
+            api,
+            client: reqwest::Client::new(),
+            _repo: repo,
+        }
     }
 
     /// Uploads a case to Kubo and returns one line per event, in the format of [`importer_events`].
     async fn add(&self, case: &Case) -> Vec<String> {
         let url = format!("{}/api/v0/add?{}", self.api, query_of(case));
         let kind = format!("multipart/form-data; boundary={BOUNDARY}");
-        let request = self.client.post(url).header("Content-Type", kind).body(case.body.clone());
+        let request = self
+            .client
+            .post(url)
+            .header("Content-Type", kind)
+            .body(case.body.clone());
         let response = request.send().await.unwrap();
         let status = response.status();
         let text = response.text().await.unwrap();
@@ -97,14 +135,24 @@ impl Kubo {
             let error: Value = serde_json::from_str(&text).unwrap();
             return vec![format!("! {}", error["Message"].as_str().unwrap())];
         }
-        text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap().to_string()).collect()
+        text.lines()
+            .map(|line| serde_json::from_str::<Value>(line).unwrap().to_string())
+            .collect()
     }
 }
 
 /// Returns the query of a case. Kubo stores nothing unless the case asks for it.
 fn query_of(case: &Case) -> String {
-    let pairs: Vec<_> = case.query.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let only_hash = if case.query.iter().any(|(name, _)| *name == "only-hash") { "" } else { "only-hash&" };
+    let pairs: Vec<_> = case
+        .query
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    let only_hash = if case.query.iter().any(|(name, _)| *name == "only-hash") {
+        ""
+    } else {
+        "only-hash&"
+    };
     format!("{only_hash}{}", pairs.join("&"))
 }
 
@@ -118,7 +166,12 @@ async fn importer_events(case: &Case, import: &Value) -> Vec<String> {
 }
 
 /// Describes the first event that differs from Kubo's and how to reproduce it. Returns `None` if all events match.
-fn difference(seed: u64, case: &Case, importer_events: &[String], kubo: &[String]) -> Option<String> {
+fn difference(
+    seed: u64,
+    case: &Case,
+    importer_events: &[String],
+    kubo: &[String],
+) -> Option<String> {
     // Kubo 0.42 ignores what follows "buzhash", as the importer does. Kubo 0.40 refuses it.
     if importer_events == kubo || kubo == ["! unrecognized chunker option: buzhash-anything"] {
         return None;
@@ -131,9 +184,16 @@ fn difference(seed: u64, case: &Case, importer_events: &[String], kubo: &[String
             return None;
         }
     }
-    let at = importer_events.iter().zip(&kubo).take_while(|(a, b)| a == b).count();
+    let at = importer_events
+        .iter()
+        .zip(&kubo)
+        .take_while(|(a, b)| a == b)
+        .count();
     let missing = "nothing".to_owned();
-    let (a, b) = (importer_events.get(at).unwrap_or(&missing), kubo.get(at).unwrap_or(&missing));
+    let (a, b) = (
+        importer_events.get(at).unwrap_or(&missing),
+        kubo.get(at).unwrap_or(&missing),
+    );
     Some(format!(
         "ADD_SEED={seed} {:?}\n  event {at} of {} is {a}\n  Kubo has {b}\n  {}",
         case.query,
@@ -161,8 +221,7 @@ async fn import_settings_produce_the_same_events_as_kubo() {
         "UnixFSDAGLayout": "trickle",
         "HashFunction": "blake3",
     });
-    let by_size =
-        json!({"UnixFSHAMTDirectorySizeThreshold": "100 kB", "CidVersion": 1, "UnixFSFileMaxLinks": 5});
+    let by_size = json!({"UnixFSHAMTDirectorySizeThreshold": "100 kB", "CidVersion": 1, "UnixFSFileMaxLinks": 5});
     for import in [profile_2025(), by_count, by_size] {
         compare_random_uploads(&import, true, N_CASES / 4).await;
     }
@@ -173,15 +232,24 @@ async fn compare_random_uploads(import: &Value, has_options: bool, n_cases: u64)
     let Some(program) = program() else { return };
     let kubo = Kubo::start(program, import).await;
     let from = setting("ADD_SEED").or(setting("ADD_FROM")).unwrap_or(1);
-    let n_cases = if setting("ADD_SEED").is_some() { 1 } else { setting("ADD_CASES").unwrap_or(n_cases) };
+    let n_cases = if setting("ADD_SEED").is_some() {
+        1
+    } else {
+        setting("ADD_CASES").unwrap_or(n_cases)
+    };
     let (mut n_events, mut n_bytes, started) = (0, 0, Instant::now());
     let mut differences = Vec::new();
     let kubo = &kubo;
     let mut compared = stream::iter(from..from + n_cases)
         .map(|seed| async move {
             let case = random_uploads::case(seed, has_options);
-            let (importer_events, kubo) = tokio::join!(importer_events(&case, import), kubo.add(&case));
-            (difference(seed, &case, &importer_events, &kubo), importer_events.len(), case.body.len())
+            let (importer_events, kubo) =
+                tokio::join!(importer_events(&case, import), kubo.add(&case));
+            (
+                difference(seed, &case, &importer_events, &kubo),
+                importer_events.len(),
+                case.body.len(),
+            )
         })
         .buffer_unordered(N_CONCURRENT);
     while let Some((difference, n, bytes)) = compared.next().await {
@@ -204,16 +272,23 @@ async fn go_test_cases_produce_the_same_events_as_kubo() {
     let Some(program) = program() else { return };
     let kubo = Kubo::start(program, &Value::Null).await;
     for case in random_uploads::fixed() {
-        let (importer_events, kubo) = tokio::join!(importer_events(&case, &Value::Null), kubo.add(&case));
+        let (importer_events, kubo) =
+            tokio::join!(importer_events(&case, &Value::Null), kubo.add(&case));
         assert_eq!(difference(0, &case, &importer_events, &kubo), None);
     }
 }
 
 /// Fills a directory with random symlinks, subdirectories and files whose lengths are near chunk boundaries.
 fn fill_directory(directory: &Path, depth: usize, random: &mut StdRng) {
-    let lens = [0usize, 1, 255, 256, 999, 1000, 1001, 65_536, 262_143, 262_144, 262_145, 800_000];
+    let lens = [
+        0usize, 1, 255, 256, 999, 1000, 1001, 65_536, 262_143, 262_144, 262_145, 800_000,
+    ];
     for n in 0..random.random_range(0..6) {
-        let stem = ["a", "été", "a b", "%2F", "<&>", ".hidden", "Z", "\"", "日本"].choose(random).unwrap();
+        let stem = [
+            "a", "été", "a b", "%2F", "<&>", ".hidden", "Z", "\"", "日本",
+        ]
+        .choose(random)
+        .unwrap();
         let path = directory.join(format!("{stem}{n}"));
         match random.random_range(0..10) {
             0 => symlink(format!("../target-{n}"), path).unwrap(),
@@ -236,17 +311,29 @@ fn list_entries(root: &Path, below: &Path, hidden: bool, out: &mut Vec<(Entry, B
     let full = root.join(below);
     let kind = fs::symlink_metadata(&full).unwrap().file_type();
     if kind.is_symlink() {
-        let target = fs::read_link(&full).unwrap().as_os_str().as_bytes().to_vec();
+        let target = fs::read_link(&full)
+            .unwrap()
+            .as_os_str()
+            .as_bytes()
+            .to_vec();
         out.push((entry(path, EntryKind::Symlink(target)), Bytes::new()));
     } else if kind.is_dir() {
         out.push((entry(path, EntryKind::Directory), Bytes::new()));
-        let names: BTreeMap<_, _> =
-            fs::read_dir(&full).unwrap().map(|item| (item.unwrap().file_name(), ())).collect();
-        for name in names.keys().filter(|name| hidden || !name.as_bytes().starts_with(b".")) {
+        let names: BTreeMap<_, _> = fs::read_dir(&full)
+            .unwrap()
+            .map(|item| (item.unwrap().file_name(), ()))
+            .collect();
+        for name in names
+            .keys()
+            .filter(|name| hidden || !name.as_bytes().starts_with(b"."))
+        {
             list_entries(root, &below.join(name), hidden, out);
         }
     } else {
-        out.push((entry(path, EntryKind::File), fs::read(&full).unwrap().into()));
+        out.push((
+            entry(path, EntryKind::File),
+            fs::read(&full).unwrap().into(),
+        ));
     }
 }
 
@@ -255,9 +342,16 @@ async fn directories_on_disk_have_the_same_root_as_in_kubo() {
     let Some(kubo) = program() else { return };
     let repo = tempfile::tempdir().unwrap();
     let run = |arguments: &[String]| {
-        let output =
-            std::process::Command::new(&kubo).env("IPFS_PATH", repo.path()).args(arguments).output().unwrap();
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        let output = std::process::Command::new(&kubo)
+            .env("IPFS_PATH", repo.path())
+            .args(arguments)
+            .output()
+            .unwrap();
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8(output.stdout).unwrap()
     };
     run(&["init".into()]);
@@ -274,11 +368,16 @@ async fn directories_on_disk_have_the_same_root_as_in_kubo() {
             ..params()
         };
         let hidden = random.random_bool(0.5);
-        let mut arguments = ["add", "--only-hash", "-r", "-Q"].map(String::from).to_vec();
+        let mut arguments = ["add", "--only-hash", "-r", "-Q"]
+            .map(String::from)
+            .to_vec();
         arguments.push(format!("--hidden={hidden}"));
         arguments.push(format!("--cid-version={}", params.cid_version));
         arguments.push(format!("--raw-leaves={}", params.raw_leaves));
-        arguments.push(format!("--wrap-with-directory={}", params.wrap_with_directory));
+        arguments.push(format!(
+            "--wrap-with-directory={}",
+            params.wrap_with_directory
+        ));
         arguments.push(top.to_string_lossy().into_owned());
         let mut entries = Vec::new();
         list_entries(directory.path(), Path::new("top"), hidden, &mut entries);
@@ -286,7 +385,11 @@ async fn directories_on_disk_have_the_same_root_as_in_kubo() {
         let (events, error) = add(params, MemoryUpload::new(entries), &host).await;
         assert_eq!(error, None, "seed {seed}");
         let root = events.last().unwrap().cid.unwrap();
-        assert_eq!(root.to_string(), run(&arguments).trim(), "seed {seed}, {arguments:?}");
+        assert_eq!(
+            root.to_string(),
+            run(&arguments).trim(),
+            "seed {seed}, {arguments:?}"
+        );
         host.assert_complete(root);
     }
 }

@@ -28,7 +28,10 @@ use super::{Error, import};
 
 /// Returns the add parameters of a request without a query string.
 fn params() -> AddParams {
-    AddParams { options: PinOptions::default(), ..AddParams::default() }
+    AddParams {
+        options: PinOptions::default(),
+        ..AddParams::default()
+    }
 }
 
 /// An entry of a test upload.
@@ -53,7 +56,12 @@ struct MemoryUpload {
 
 impl MemoryUpload {
     fn new(entries: impl IntoIterator<Item = (Entry, Bytes)>) -> Self {
-        Self { entries: entries.into_iter().collect(), current: Bytes::new(), n_reads: 0, end: None }
+        Self {
+            entries: entries.into_iter().collect(),
+            current: Bytes::new(),
+            n_reads: 0,
+            end: None,
+        }
     }
 
     fn of(items: &[Item]) -> Self {

@@ -32,8 +32,9 @@ impl SlowRabin {
     /// Returns the lengths of the chunks that `data` is split into.
     fn chunks(&self, mut data: &[u8]) -> Vec<usize> {
         let append = |hash: u64, byte: u8| self.reduce(hash << 8 | u64::from(byte));
-        let leaving: Vec<u64> =
-            (0..=255).map(|byte| (1..WINDOW).fold(append(0, byte), |hash, _| append(hash, 0))).collect();
+        let leaving: Vec<u64> = (0..=255)
+            .map(|byte| (1..WINDOW).fold(append(0, byte), |hash, _| append(hash, 0)))
+            .collect();
         let mask = (1u64 << self.average.ilog2()) - 1;
         let mut lengths = Vec::new();
         while !data.is_empty() {
@@ -64,14 +65,20 @@ impl SlowRabin {
 /// Checks the slow Rabin implementation against the Go chunker library's known output. Covers test vector C20.
 #[test]
 fn slow_rabin_matches_the_go_library_vector() {
-    let slow =
-        SlowRabin { polynomial: 0x3d_a335_8b4d_c173, min: 524_288, average: 1_048_576, max: 8_388_608 };
+    let slow = SlowRabin {
+        polynomial: 0x3d_a335_8b4d_c173,
+        min: 524_288,
+        average: 1_048_576,
+        max: 8_388_608,
+    };
     let mut random = GoRand::new(23);
-    let data: Vec<u8> = (0..8 << 20).flat_map(|_| ((random.int63() >> 31) as u32).to_le_bytes()).collect();
+    let data: Vec<u8> = (0..8 << 20)
+        .flat_map(|_| ((random.int63() >> 31) as u32).to_le_bytes())
+        .collect();
     let expected = [
-        1_579_758, 1_089_328, 614_316, 1_183_251, 2_079_238, 1_282_082, 1_656_779, 1_053_264, 1_028_060,
-        896_166, 1_633_016, 1_051_769, 5_719_810, 2_490_321, 544_210, 892_726, 1_147_747, 1_964_963, 798_928,
-        2_585_098, 975_521, 1_288_081,
+        1_579_758, 1_089_328, 614_316, 1_183_251, 2_079_238, 1_282_082, 1_656_779, 1_053_264,
+        1_028_060, 896_166, 1_633_016, 1_051_769, 5_719_810, 2_490_321, 544_210, 892_726,
+        1_147_747, 1_964_963, 798_928, 2_585_098, 975_521, 1_288_081,
     ];
     assert_eq!(slow.chunks(&data), expected);
 }
@@ -87,18 +94,40 @@ async fn importer_chunks_match_slow_rabin() {
         (50_000, 60_000, 70_000),
         (16, 4096, 2_000_000),
     ] {
-        let slow = SlowRabin { polynomial: 0x3d_f305_dfb2_a805, min, average, max };
+        let slow = SlowRabin {
+            polynomial: 0x3d_f305_dfb2_a805,
+            min,
+            average,
+            max,
+        };
         // All windows of zeros have the same fingerprint, so their chunks have the minimum or the maximum length.
-        for data in [&data[..], &data[..max.min(200_000) + 1], &vec![0; 5 * max.min(20_000) + 3]] {
-            let params =
-                AddParams { chunker: format!("rabin-{min}-{average}-{max}"), raw_leaves: true, ..params() };
+        for data in [
+            &data[..],
+            &data[..max.min(200_000) + 1],
+            &vec![0; 5 * max.min(20_000) + 3],
+        ] {
+            let params = AddParams {
+                chunker: format!("rabin-{min}-{average}-{max}"),
+                raw_leaves: true,
+                ..params()
+            };
             let host = Arc::new(FakeHost::new());
-            let upload = MemoryUpload::new([(entry(b"f", EntryKind::File), Bytes::copy_from_slice(data))]);
+            let upload =
+                MemoryUpload::new([(entry(b"f", EntryKind::File), Bytes::copy_from_slice(data))]);
             let (events, error) = add(params, upload, &host).await;
             assert_eq!(error, None);
             let found = super::vectors::leaf_lengths(&host.recorded(), events[0].cid.unwrap());
-            let expected: Vec<_> = slow.chunks(data).into_iter().map(|length| length as u64).collect();
-            assert_eq!(found, expected, "rabin-{min}-{average}-{max} of {} bytes", data.len());
+            let expected: Vec<_> = slow
+                .chunks(data)
+                .into_iter()
+                .map(|length| length as u64)
+                .collect();
+            assert_eq!(
+                found,
+                expected,
+                "rabin-{min}-{average}-{max} of {} bytes",
+                data.len()
+            );
         }
     }
 }

@@ -52,8 +52,12 @@ struct Generator {
 /// Returns the cases that the Go implementation's tests compare with Kubo: two files and a directory, each with several
 /// sets of parameters.
 pub(super) fn fixed() -> Vec<Case> {
-    let set =
-        |pairs: &[(&'static str, &str)]| pairs.iter().map(|(name, value)| (*name, (*value).into())).collect();
+    let set = |pairs: &[(&'static str, &str)]| {
+        pairs
+            .iter()
+            .map(|(name, value)| (*name, (*value).into()))
+            .collect()
+    };
     let (wrap, raw) = (("wrap-with-directory", "true"), ("raw-leaves", "true"));
     let mut random = StdRng::seed_from_u64(0);
     let mut bytes = |n: usize| {
@@ -65,7 +69,10 @@ pub(super) fn fixed() -> Vec<Case> {
     let directory = Node::Dir(vec![
         (b"a".to_vec(), Node::File(bytes(300_000))),
         (b"empty".to_vec(), Node::Dir(Vec::new())),
-        (b"sub".to_vec(), Node::Dir(vec![(b"b c".to_vec(), Node::File(bytes(5)))])),
+        (
+            b"sub".to_vec(),
+            Node::Dir(vec![(b"b c".to_vec(), Node::File(bytes(5)))]),
+        ),
     ]);
     let mut cases = Vec::new();
     for (file, n_ways) in [(&files[0], 5), (&files[1], 5), (&directory, 8)] {
@@ -81,7 +88,12 @@ pub(super) fn fixed() -> Vec<Case> {
         ];
         for way in &ways[..n_ways] {
             let query = set(way);
-            let mut case = Case { query, body: Vec::new(), has_wide: false, parts: Vec::new() };
+            let mut case = Case {
+                query,
+                body: Vec::new(),
+                has_wide: false,
+                parts: Vec::new(),
+            };
             write(&mut case, &mut StdRng::seed_from_u64(0), b"top", file);
             end(&mut case);
             cases.push(case);
@@ -92,7 +104,8 @@ pub(super) fn fixed() -> Vec<Case> {
 
 /// Appends the closing multipart boundary.
 fn end(case: &mut Case) {
-    case.body.extend_from_slice(format!("--{BOUNDARY}--\r\n").as_bytes());
+    case.body
+        .extend_from_slice(format!("--{BOUNDARY}--\r\n").as_bytes());
 }
 
 /// Generates a request. With `has_options`, it has options that only Kubo has, and suits any `Import` configuration.
@@ -111,10 +124,22 @@ pub(super) fn case(seed: u64, has_options: bool) -> Case {
         options(&mut random, &mut query);
     }
     let (has_wide, knows_sizes) = (has_options, !has_options);
-    let mut generator =
-        Generator { random, lengths, n_left: MAX_BYTES, leaf_cid, node_cid, has_wide, knows_sizes };
+    let mut generator = Generator {
+        random,
+        lengths,
+        n_left: MAX_BYTES,
+        leaf_cid,
+        node_cid,
+        has_wide,
+        knows_sizes,
+    };
     let top_entries = generator.top_entries();
-    let mut case = Case { query, body: Vec::new(), has_wide: generator.has_wide, parts: Vec::new() };
+    let mut case = Case {
+        query,
+        body: Vec::new(),
+        has_wide: generator.has_wide,
+        parts: Vec::new(),
+    };
     for (name, node) in &top_entries {
         write(&mut case, &mut generator.random, name, node);
     }
@@ -133,7 +158,11 @@ fn options(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) {
         ("empty-dirs", 0.4, &["false"]),
         ("preserve-mode", 0.2, &["true"]),
         ("preserve-mtime", 0.2, &["true"]),
-        ("mode", 0.15, &["0", "420", "0755", "2541", "1000", "8389101"]),
+        (
+            "mode",
+            0.15,
+            &["0", "420", "0755", "2541", "1000", "8389101"],
+        ),
         ("mtime", 0.15, &["-5", "1", "1700000000"]),
         ("mtime-nsecs", 0.05, &["0", "999999999"]),
         ("silent", 0.1, &["true"]),
@@ -145,7 +174,9 @@ fn options(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) {
         }
     }
     // With `only-hash`, Kubo fails for a directory that has metadata.
-    let has_metadata = query.iter().any(|(name, _)| name.ends_with("mode") || name.ends_with("mtime"));
+    let has_metadata = query
+        .iter()
+        .any(|(name, _)| name.ends_with("mode") || name.ends_with("mtime"));
     if random.random_bool(0.6) || has_metadata {
         query.push(("only-hash", "false".into()));
     }
@@ -155,7 +186,11 @@ fn options(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) {
 fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<usize> {
     let mut lengths = vec![0, 1, 2, 255, 256, 65_535, 65_536];
     let mut boundaries = |size: usize, counts: &[usize]| {
-        lengths.extend(counts.iter().flat_map(|n| [n * size - 1, n * size, n * size + 1]));
+        lengths.extend(
+            counts
+                .iter()
+                .flat_map(|n| [n * size - 1, n * size, n * size + 1]),
+        );
     };
     let name = match random.random_range(0..12) {
         0 | 1 => {
@@ -164,12 +199,18 @@ fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<
         }
         2 => {
             boundaries(262_144, &[1, 2]);
-            ["default", "size-262144"].choose(random).unwrap().to_string()
+            ["default", "size-262144"]
+                .choose(random)
+                .unwrap()
+                .to_string()
         }
         // Tiny chunks produce DAGs with several levels.
         3 | 4 => {
             let size = random.random_range(1..=40);
-            boundaries(size, &[1, 2, WIDTH, WIDTH + 1, 2 * WIDTH, WIDTH * WIDTH / 10]);
+            boundaries(
+                size,
+                &[1, 2, WIDTH, WIDTH + 1, 2 * WIDTH, WIDTH * WIDTH / 10],
+            );
             if size <= 6 && random.random_bool(0.3) {
                 boundaries(size, &[WIDTH * WIDTH]);
             }
@@ -181,16 +222,22 @@ fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<
             format!("size-{size}")
         }
         7 => {
-            let size = *[1_048_576, 2_096_896, 1_000_003, 262_145, 131_072].choose(random).unwrap();
+            let size = *[1_048_576, 2_096_896, 1_000_003, 262_145, 131_072]
+                .choose(random)
+                .unwrap();
             boundaries(size, &[1]);
             format!("size-{size}")
         }
         8 => {
             lengths.extend([87_380, 87_381, 87_382, 393_215, 393_216, 393_217, 1_200_000]);
-            ["rabin".into(), "rabin-262144".into(), format!("rabin-{}", random.random_range(48..300_000))]
-                .choose(random)
-                .unwrap()
-                .clone()
+            [
+                "rabin".into(),
+                "rabin-262144".into(),
+                format!("rabin-{}", random.random_range(48..300_000)),
+            ]
+            .choose(random)
+            .unwrap()
+            .clone()
         }
         9 | 10 => {
             let min = random.random_range(16..2000);
@@ -203,8 +250,13 @@ fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<
             }
         }
         _ => {
-            lengths.extend([131_071, 131_072, 131_073, 524_287, 524_288, 524_289, 1_400_000]);
-            ["buzhash", "buzhash-anything"].choose(random).unwrap().to_string()
+            lengths.extend([
+                131_071, 131_072, 131_073, 524_287, 524_288, 524_289, 1_400_000,
+            ]);
+            ["buzhash", "buzhash-anything"]
+                .choose(random)
+                .unwrap()
+                .to_string()
         }
     };
     query.push(("chunker", name));
@@ -278,11 +330,21 @@ impl Generator {
     fn children(&mut self, depth: usize) -> Vec<(Vec<u8>, Node)> {
         let n = *[0, 1, 1, 2, 3, 4, 6].choose(&mut self.random).unwrap();
         let names = self.names(n);
-        names.into_iter().map(|name| (name, self.node(depth + 1))).collect()
+        names
+            .into_iter()
+            .map(|name| (name, self.node(depth + 1)))
+            .collect()
     }
 
     fn target(&mut self) -> Vec<u8> {
-        let targets: [&[u8]; 6] = [b"a", b"../x/y", b"/", b"", b"\xff\xfe", "été/日本".as_bytes()];
+        let targets: [&[u8]; 6] = [
+            b"a",
+            b"../x/y",
+            b"/",
+            b"",
+            b"\xff\xfe",
+            "été/日本".as_bytes(),
+        ];
         targets.choose(&mut self.random).unwrap().to_vec()
     }
 
@@ -293,7 +355,11 @@ impl Generator {
             _ => self.random.random_range(0..20_000),
         };
         // Small files are allowed even after the size budget is used up, so that later files are not all empty.
-        let length = if length <= 64 { length } else { length.min(self.n_left) };
+        let length = if length <= 64 {
+            length
+        } else {
+            length.min(self.n_left)
+        };
         self.n_left -= length.min(self.n_left);
         let mut content = vec![0; length];
         match self.random.random_range(0..5) {
@@ -302,7 +368,10 @@ impl Generator {
                 // Build the file by repeating a random piece of random length.
                 let mut piece = vec![0; self.random.random_range(1..300)];
                 self.random.fill(&mut piece[..]);
-                content.iter_mut().zip(piece.iter().cycle()).for_each(|(byte, piece)| *byte = *piece);
+                content
+                    .iter_mut()
+                    .zip(piece.iter().cycle())
+                    .for_each(|(byte, piece)| *byte = *piece);
             }
             _ => self.random.fill(&mut content[..]),
         }
@@ -373,7 +442,9 @@ impl Generator {
         let holds_directory = self.random.random_bool(0.15);
         let below = self.random.random_range(0..2);
         let total = match self.random.random_range(0..8) {
-            _ if !self.knows_sizes && (holds_directory || kind == 0) => HAMT_THRESHOLD_BYTES + 200_000,
+            _ if !self.knows_sizes && (holds_directory || kind == 0) => {
+                HAMT_THRESHOLD_BYTES + 200_000
+            }
             0 | 1 if !holds_directory => HAMT_THRESHOLD_BYTES - below,
             2..5 if !holds_directory && kind != 0 => HAMT_THRESHOLD_BYTES + 1 + below,
             0..5 => HAMT_THRESHOLD_BYTES - 5000,
@@ -385,7 +456,11 @@ impl Generator {
             1 | 2 => 1500,
             _ => self.random.random_range(70..700),
         };
-        let cid = if kind == 0 { self.node_cid } else { self.leaf_cid };
+        let cid = if kind == 0 {
+            self.node_cid
+        } else {
+            self.leaf_cid
+        };
         let bytes = total.saturating_sub(n * cid).max(n * 8);
         let is_text = self.random.random_bool(0.7);
         let mut entries = Vec::new();
@@ -393,10 +468,16 @@ impl Generator {
             let length = bytes / n + usize::from(i < bytes % n);
             let mut name = format!("{i:05}").into_bytes();
             while name.len() < length {
-                name.push(if is_text { self.random.random_range(b'a'..=b'z') } else { self.random.random() });
+                name.push(if is_text {
+                    self.random.random_range(b'a'..=b'z')
+                } else {
+                    self.random.random()
+                });
             }
             // Names must not contain slashes. The numeric prefix keeps the names distinct.
-            name.iter_mut().filter(|byte| **byte == b'/').for_each(|byte| *byte = b'_');
+            name.iter_mut()
+                .filter(|byte| **byte == b'/')
+                .for_each(|byte| *byte = b'_');
             let node = match kind {
                 0 if i % 2 == 0 => Node::Link(b"target".to_vec()),
                 0 => Node::Dir(Vec::new()),
@@ -437,8 +518,12 @@ fn write(case: &mut Case, random: &mut StdRng, path: &[u8], node: &Node) {
 }
 
 fn part(case: &mut Case, random: &mut StdRng, path: &[u8], kind: &str, content: &[u8]) {
-    let names =
-        ["file", "file", "file?mode=020000000755", "file?mode=0644&mtime=1604320482&mtime-nsecs=55555"];
+    let names = [
+        "file",
+        "file",
+        "file?mode=020000000755",
+        "file?mode=0644&mtime=1604320482&mtime-nsecs=55555",
+    ];
     let mut lines = vec![format!(
         "Content-Disposition: form-data; name=\"{}\"; filename=\"{}\"",
         names.choose(random).unwrap(),
@@ -453,11 +538,13 @@ fn part(case: &mut Case, random: &mut StdRng, path: &[u8], kind: &str, content: 
     if random.random_bool(0.2) {
         lines.reverse();
     }
-    case.body.extend_from_slice(format!("--{BOUNDARY}\r\n{}\r\n\r\n", lines.join("\r\n")).as_bytes());
+    case.body
+        .extend_from_slice(format!("--{BOUNDARY}\r\n{}\r\n\r\n", lines.join("\r\n")).as_bytes());
     case.body.extend_from_slice(content);
     case.body.extend_from_slice(b"\r\n");
     if case.parts.len() < 60 {
         let shown = &path[..path.len().min(100)];
-        case.parts.push(format!("{kind} {} {}", content.len(), shown.escape_ascii()));
+        case.parts
+            .push(format!("{kind} {} {}", content.len(), shown.escape_ascii()));
     }
 }

@@ -61,8 +61,15 @@ T46: src/ipld/adder/tests/behaviour.rs upload_without_parts_is_a_bad_request
 const COVERED_EXTERNALLY: [&str; 5] = ["T26", "T37", "T39", "T41", "T44"];
 
 /// Number of test vectors or checklist items whose ID starts with each letter.
-const N_ROWS: [(char, usize); 7] =
-    [('A', 22), ('B', 29), ('C', 20), ('D', 10), ('E', 3), ('F', 26), ('T', 46)];
+const N_ROWS: [(char, usize); 7] = [
+    ('A', 22),
+    ('B', 29),
+    ('C', 20),
+    ('D', 10),
+    ('E', 3),
+    ('F', 26),
+    ('T', 46),
+];
 
 #[test]
 fn every_vector_and_checklist_item_has_a_test() {
@@ -77,19 +84,38 @@ fn every_vector_and_checklist_item_has_a_test() {
                 None => {
                     let id = |end: char| format!("{{\"id\": \"{row}{end}");
                     let is_there = vectors.contains(&id('"')) || vectors.contains(&id(' '));
-                    assert!(place == "vectors" && is_there, "{row} is missing from vectors.jsonl");
+                    assert!(
+                        place == "vectors" && is_there,
+                        "{row} is missing from vectors.jsonl"
+                    );
                 }
                 Some((file, test)) => {
                     let source = std::fs::read_to_string(package.join(file)).unwrap();
-                    assert!(source.contains(&format!("fn {test}(")), "{row}: {file} has no test {test}");
+                    assert!(
+                        source.contains(&format!("fn {test}(")),
+                        "{row}: {file} has no test {test}"
+                    );
                 }
             }
         }
     }
-    let expected = N_ROWS.iter().flat_map(|(table, n)| (1..=*n).map(move |row| format!("{table}{row:02}")));
+    let expected = N_ROWS
+        .iter()
+        .flat_map(|(table, n)| (1..=*n).map(move |row| format!("{table}{row:02}")));
     let expected: Vec<String> = expected.collect();
     assert_eq!(expected.len(), 110 + 46);
-    let missing: Vec<_> = expected.iter().filter(|row| !checked.contains_key(row.as_str())).collect();
-    assert_eq!(missing, COVERED_EXTERNALLY.iter().collect::<Vec<_>>(), "IDs without a test");
-    assert_eq!(checked.len() + missing.len(), expected.len(), "unknown IDs are listed");
+    let missing: Vec<_> = expected
+        .iter()
+        .filter(|row| !checked.contains_key(row.as_str()))
+        .collect();
+    assert_eq!(
+        missing,
+        COVERED_EXTERNALLY.iter().collect::<Vec<_>>(),
+        "IDs without a test"
+    );
+    assert_eq!(
+        checked.len() + missing.len(),
+        expected.len(),
+        "unknown IDs are listed"
+    );
 }

@@ -14,7 +14,10 @@ use crate::adder::fake_host::{Destination, peer};
 use crate::adder::{Error, import, shard_links};
 
 fn sharded(shard_size: u64) -> AddParams {
-    let mut params = AddParams { shard: true, ..params() };
+    let mut params = AddParams {
+        shard: true,
+        ..params()
+    };
     params.options.shard_size = shard_size;
     params.options.name = "sh".into();
     params
@@ -22,11 +25,19 @@ fn sharded(shard_size: u64) -> AddParams {
 
 /// Generates the content of a recorded upload by concatenating the SHA-256 hashes of `seed:0`, `seed:1` and so on.
 fn recorded_content(seed: &str, len: usize) -> Vec<u8> {
-    (0..len.div_ceil(32)).flat_map(|n| Sha256::digest(format!("{seed}:{n}"))).take(len).collect()
+    (0..len.div_ceil(32))
+        .flat_map(|n| Sha256::digest(format!("{seed}:{n}")))
+        .take(len)
+        .collect()
 }
 
 fn pins(host: &FakeHost, pin_type: PinType) -> Vec<Pin> {
-    host.recorded().pins.iter().filter(|pin| pin.pin_type == pin_type).cloned().collect()
+    host.recorded()
+        .pins
+        .iter()
+        .filter(|pin| pin.pin_type == pin_type)
+        .cloned()
+        .collect()
 }
 
 /// Returns the links of a shard index that the host has received.
@@ -39,27 +50,50 @@ fn links(host: &FakeHost, index: Cid) -> Vec<Cid> {
 #[track_caller]
 fn shards_of(host: &FakeHost, root: Cid) -> Vec<Vec<Cid>> {
     let metas = pins(host, PinType::Meta);
-    let meta = metas.iter().find(|pin| pin.cid == root).expect("a meta pin");
+    let meta = metas
+        .iter()
+        .find(|pin| pin.cid == root)
+        .expect("a meta pin");
     assert_eq!((meta.max_depth, &meta.allocations), (0, &None));
     let dags = pins(host, PinType::ClusterDag);
-    let dag = dags.iter().find(|pin| Some(pin.cid) == meta.reference).expect("a cluster DAG");
+    let dag = dags
+        .iter()
+        .find(|pin| Some(pin.cid) == meta.reference)
+        .expect("a cluster DAG");
     assert_eq!((dag.max_depth, dag.reference), (0, Some(root)));
-    assert_eq!((dag.options.replication_factor_min, dag.options.replication_factor_max), (-1, -1));
-    assert_eq!(dag.options.name, format!("{}-clusterDAG", meta.options.name));
+    assert_eq!(
+        (
+            dag.options.replication_factor_min,
+            dag.options.replication_factor_max
+        ),
+        (-1, -1)
+    );
+    assert_eq!(
+        dag.options.name,
+        format!("{}-clusterDAG", meta.options.name)
+    );
     let all = pins(host, PinType::Shard);
     let mut before = None;
     let mut blocks = Vec::new();
     for (n, cid) in links(host, dag.cid).into_iter().enumerate() {
         let shard = all.iter().find(|pin| pin.cid == cid).expect("a shard");
         assert_eq!((shard.max_depth, shard.reference), (1, before));
-        assert_eq!(shard.options.name, format!("{}-shard-{n}", meta.options.name));
+        assert_eq!(
+            shard.options.name,
+            format!("{}-shard-{n}", meta.options.name)
+        );
         before = Some(cid);
         let linked = links(host, cid);
-        let size: usize = linked.iter().map(|cid| host.recorded().blocks[cid].len()).sum();
+        let size: usize = linked
+            .iter()
+            .map(|cid| host.recorded().blocks[cid].len())
+            .sum();
         assert_eq!(shard.options.shard_size, size as u64);
         assert!((size as u64) < meta.options.shard_size);
         assert!(
-            host.recorded().spare.is_disjoint(&linked.iter().copied().collect()),
+            host.recorded()
+                .spare
+                .is_disjoint(&linked.iter().copied().collect()),
             "no block of a shard may be spare"
         );
         blocks.push(linked);
@@ -71,7 +105,10 @@ fn shards_of(host: &FakeHost, root: Cid) -> Vec<Vec<Cid>> {
 #[tokio::test]
 async fn events_and_pins_of_a_sharded_file_are_as_recorded() {
     let host = Arc::new(FakeHost::new());
-    let params = AddParams { chunker: "size-1000".into(), ..sharded(6000) };
+    let params = AddParams {
+        chunker: "size-1000".into(),
+        ..sharded(6000)
+    };
     let item = [file("big", recorded_content("big", 20_000))];
     let (events, error) = add(params, MemoryUpload::of(&item), &host).await;
     assert_eq!(error, None);
@@ -103,14 +140,21 @@ async fn every_block_of_a_tree_is_in_one_shard() {
     let vectors = include_str!("../../../../fixtures/add/vectors.jsonl").lines();
     let mut vectors = vectors.map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
     let tree = vectors.find(|vector| vector["id"] == "D01").unwrap();
-    let (params, tree) = super::vectors::case(&tree, &mut test_support::recipes::Data::default()).unwrap();
-    let mut params = AddParams { shard: true, ..params };
+    let (params, tree) =
+        super::vectors::case(&tree, &mut test_support::recipes::Data::default()).unwrap();
+    let mut params = AddParams {
+        shard: true,
+        ..params
+    };
     params.options.shard_size = 300 * 1024;
     let host = Arc::new(FakeHost::new());
     let (_, error) = add(params, tree, &host).await;
     assert_eq!(error, None);
     let root = pins(&host, PinType::Meta)[0].cid;
-    assert_eq!(root.to_string(), "QmdHXJgxeCFf6qDZqYYmMesV2DbZCVPEdEhj2oVTxP1y7Y");
+    assert_eq!(
+        root.to_string(),
+        "QmdHXJgxeCFf6qDZqYYmMesV2DbZCVPEdEhj2oVTxP1y7Y"
+    );
     let shards = shards_of(&host, root);
     assert_eq!(shards.len(), 14);
     let blocks: Vec<Cid> = shards.concat();
@@ -127,16 +171,36 @@ async fn large_file_fills_its_shards() {
         chunk[..8].copy_from_slice(&n.to_be_bytes());
     }
     let host = Arc::new(FakeHost::new());
-    let (events, error) = add(sharded(2 << 20), MemoryUpload::of(&[file("f", content)]), &host).await;
+    let (events, error) = add(
+        sharded(2 << 20),
+        MemoryUpload::of(&[file("f", content)]),
+        &host,
+    )
+    .await;
     assert_eq!(error, None);
-    assert_eq!(shards_of(&host, events.iter().find(|e| e.name == "f").unwrap().cid.unwrap()).len(), 29);
+    assert_eq!(
+        shards_of(
+            &host,
+            events.iter().find(|e| e.name == "f").unwrap().cid.unwrap()
+        )
+        .len(),
+        29
+    );
 }
 
 #[tokio::test]
 async fn no_pin_writes_shards_and_pins_nothing() {
     let host = Arc::new(FakeHost::new());
-    let params = AddParams { no_pin: true, ..sharded(100_000) };
-    let (events, error) = add(params, MemoryUpload::of(&[file("np", "not to be pinned")]), &host).await;
+    let params = AddParams {
+        no_pin: true,
+        ..sharded(100_000)
+    };
+    let (events, error) = add(
+        params,
+        MemoryUpload::of(&[file("np", "not to be pinned")]),
+        &host,
+    )
+    .await;
     assert_eq!(error, None);
     // These events were recorded from ipfs-cluster 1.1.6, which pins the shards despite `no-pin`.
     assert_eq!(
@@ -147,18 +211,30 @@ async fn no_pin_writes_shards_and_pins_nothing() {
 "#
     );
     assert_eq!(pinned(&host), []);
-    assert_eq!(links(&host, events[2].cid.unwrap()), [events[1].cid.unwrap()]);
+    assert_eq!(
+        links(&host, events[2].cid.unwrap()),
+        [events[1].cid.unwrap()]
+    );
 }
 
 #[tokio::test]
 async fn local_shards_are_allocated_to_this_peer() {
     let host = Arc::new(FakeHost::with(Destination::Accepts, vec![peer(1), peer(2)]));
-    let mut params = AddParams { local: true, ..sharded(100_000) };
+    let mut params = AddParams {
+        local: true,
+        ..sharded(100_000)
+    };
     params.options.replication_factor_min = 2;
     let (events, _) = add(params, MemoryUpload::of(&[file("f", "here")]), &host).await;
     assert_eq!(events[1].allocations, [peer(1), peer(9)]);
-    assert_eq!(pins(&host, PinType::Shard)[0].allocations, Some(vec![peer(1), peer(9)]));
-    assert_eq!(host.recorded().all_destinations, [vec![peer(9)], vec![peer(9)]]);
+    assert_eq!(
+        pins(&host, PinType::Shard)[0].allocations,
+        Some(vec![peer(1), peer(9)])
+    );
+    assert_eq!(
+        host.recorded().all_destinations,
+        [vec![peer(9)], vec![peer(9)]]
+    );
 }
 
 #[tokio::test]
@@ -166,8 +242,16 @@ async fn block_larger_than_a_shard_is_rejected() {
     let text = "block doesn't fit in empty shard: shard size too small?";
     for size in [0, 10, 20] {
         let host = Arc::new(FakeHost::new());
-        let (events, error) = add(sharded(size), MemoryUpload::of(&[file("f", "hello shards")]), &host).await;
-        assert_eq!((events, error.unwrap().to_string().as_str()), (vec![], text));
+        let (events, error) = add(
+            sharded(size),
+            MemoryUpload::of(&[file("f", "hello shards")]),
+            &host,
+        )
+        .await;
+        assert_eq!(
+            (events, error.unwrap().to_string().as_str()),
+            (vec![], text)
+        );
     }
 }
 
@@ -189,7 +273,10 @@ async fn failed_sharded_add_rolls_back_its_shard_pins() {
     assert_eq!(host.recorded().rolled_back, [shard.cid.unwrap()]);
     assert_eq!(pinned(&host), []);
     // A shard that was pinned before the import is not rolled back.
-    let earlier = Pin { pin_type: PinType::Shard, ..Pin::new(shard.cid.unwrap()) };
+    let earlier = Pin {
+        pin_type: PinType::Shard,
+        ..Pin::new(shard.cid.unwrap())
+    };
     host.recorded().pins.push(earlier);
     host.recorded().rolled_back.clear();
     let (_, error) = add(sharded(150), MemoryUpload::of(&items), &host).await;
@@ -201,11 +288,16 @@ async fn failed_sharded_add_rolls_back_its_shard_pins() {
 #[tokio::test]
 async fn cancelled_sharded_add_rolls_back_its_shard_pins() {
     let host = Arc::new(FakeHost::new());
-    let params = AddParams { chunker: "size-1000".into(), ..sharded(6000) };
+    let params = AddParams {
+        chunker: "size-1000".into(),
+        ..sharded(6000)
+    };
     let mut upload = MemoryUpload::of(&[file("big", recorded_content("big", 20_000))]);
     upload.end = Some(api::Error::internal("not reached"));
     let mut stream = import(params, Box::new(upload), host.clone());
-    let first = tokio::time::timeout(Duration::from_secs(20), stream.next()).await.unwrap();
+    let first = tokio::time::timeout(Duration::from_secs(20), stream.next())
+        .await
+        .unwrap();
     let shard = first.unwrap().unwrap().cid.unwrap();
     drop(stream);
     assert!(host.recorded().rolled_back.contains(&shard));
@@ -215,10 +307,16 @@ async fn cancelled_sharded_add_rolls_back_its_shard_pins() {
 #[tokio::test]
 async fn add_fails_if_all_destinations_of_a_shard_fail() {
     let host = Arc::new(FakeHost::with(Destination::Fails, vec![peer(1)]));
-    let params = AddParams { chunker: "size-1000".into(), ..sharded(6000) };
+    let params = AddParams {
+        chunker: "size-1000".into(),
+        ..sharded(6000)
+    };
     let items = [file("big", recorded_content("big", 20_000))];
     let (events, error) = add(params, MemoryUpload::of(&items), &host).await;
-    assert_eq!((events, error), (vec![], Some(Error::AllDestinationsFailed(String::new()))));
+    assert_eq!(
+        (events, error),
+        (vec![], Some(Error::AllDestinationsFailed(String::new())))
+    );
 }
 
 #[tokio::test]
@@ -232,25 +330,42 @@ async fn sharded_roots_are_independent() {
         file("d/b", "b"),
         file("e", shared),
     ];
-    let params = AddParams { chunker: "size-1000".into(), ..sharded(1500) };
+    let params = AddParams {
+        chunker: "size-1000".into(),
+        ..sharded(1500)
+    };
     let (events, error) = add(params, MemoryUpload::of(&items), &host).await;
     assert_eq!(error, None);
     let cid = |name: &str| {
-        let event = events.iter().find(|event: &&AddedOutput| event.name == name);
+        let event = events
+            .iter()
+            .find(|event: &&AddedOutput| event.name == name);
         event.and_then(|event| event.cid).unwrap()
     };
-    let metas: Vec<Cid> = pins(&host, PinType::Meta).iter().map(|pin| pin.cid).collect();
+    let metas: Vec<Cid> = pins(&host, PinType::Meta)
+        .iter()
+        .map(|pin| pin.cid)
+        .collect();
     // The file `e` has the same content as `a`, so their common root is pinned only once.
     assert_eq!(metas, [cid("a"), cid("d")]);
     for root in metas {
         let linked: Vec<Cid> = shards_of(&host, root).concat();
         assert!(linked.contains(&root));
     }
-    assert!(shards_of(&host, cid("d")).concat().contains(&cid("a")), "each root has all its blocks");
+    assert!(
+        shards_of(&host, cid("d")).concat().contains(&cid("a")),
+        "each root has all its blocks"
+    );
     // Every pinned shard is listed in the cluster DAG (the shard list) of some root.
     let dags = pins(&host, PinType::ClusterDag);
     let reached: HashSet<Cid> = dags.iter().flat_map(|dag| links(&host, dag.cid)).collect();
-    assert_eq!(pins(&host, PinType::Shard).iter().map(|pin| pin.cid).collect::<HashSet<_>>(), reached);
+    assert_eq!(
+        pins(&host, PinType::Shard)
+            .iter()
+            .map(|pin| pin.cid)
+            .collect::<HashSet<_>>(),
+        reached
+    );
 }
 
 #[tokio::test]
@@ -260,20 +375,36 @@ async fn sharded_directory_must_be_contiguous_in_the_upload() {
     let (_, error) = add(sharded(1000), MemoryUpload::of(&items), &host).await;
     let error = api::Error::from(error.unwrap());
     assert_eq!(error.kind, ErrorKind::BadRequest);
-    assert_eq!(error.message, "the parts of d must follow each other in an upload with shard=true");
+    assert_eq!(
+        error.message,
+        "the parts of d must follow each other in an upload with shard=true"
+    );
     assert_eq!(pinned(&host), []);
-    let wrapped = AddParams { wrap_with_directory: true, ..sharded(1000) };
+    let wrapped = AddParams {
+        wrap_with_directory: true,
+        ..sharded(1000)
+    };
     assert_eq!(add(wrapped, MemoryUpload::of(&items), &host).await.1, None);
 }
 
 #[tokio::test]
 async fn index_with_another_hash_function_uses_a_separate_stream() {
     let host = Arc::new(FakeHost::new());
-    let params = AddParams { hash: "blake2b-256".into(), cid_version: 1, ..sharded(100_000) };
+    let params = AddParams {
+        hash: "blake2b-256".into(),
+        cid_version: 1,
+        ..sharded(100_000)
+    };
     let (events, error) = add(params, MemoryUpload::of(&[file("f", "x")]), &host).await;
     assert_eq!(error, None);
     let recorded = host.recorded();
-    assert_eq!(recorded.all_destinations, [vec![peer(1)], vec![peer(1)], vec![peer(9)]]);
+    assert_eq!(
+        recorded.all_destinations,
+        [vec![peer(1)], vec![peer(1)], vec![peer(9)]]
+    );
     let shard = events[1].cid.unwrap();
-    assert_eq!(recorded.puts.iter().position(|cid| *cid == shard), Some(recorded.starts[1]));
+    assert_eq!(
+        recorded.puts.iter().position(|cid| *cid == shard),
+        Some(recorded.starts[1])
+    );
 }

@@ -34,7 +34,11 @@ pub(super) fn leaf_lengths(recorded: &Recorded, root: Cid) -> Vec<u64> {
         }
         let links = fake_host::links(&data);
         if links.is_empty() {
-            lengths.push(decode::file_size(&Block { cid, data, is_spare: false }));
+            lengths.push(decode::file_size(&Block {
+                cid,
+                data,
+                is_spare: false,
+            }));
         }
         todo.extend(links.into_iter().rev());
     }
@@ -45,7 +49,9 @@ pub(super) fn leaf_lengths(recorded: &Recorded, root: Cid) -> Vec<u64> {
 /// sent.
 async fn check(vector: &Value, data: &mut Data) {
     let id = vector["id"].as_str().unwrap();
-    let Some((params, upload)) = case(vector, data) else { return };
+    let Some((params, upload)) = case(vector, data) else {
+        return;
+    };
     let host = Arc::new(FakeHost::new());
     let (events, error) = add(params, upload, &host).await;
     assert_eq!(error, None, "{id}");
@@ -54,12 +60,27 @@ async fn check(vector: &Value, data: &mut Data) {
     assert_eq!(pinned(&host), [root], "{id}");
     host.assert_complete(root);
     for (name, cid) in vector["nodes"].as_object().into_iter().flatten() {
-        let event = events.iter().find(|event| event.name == *name).unwrap_or_else(|| panic!("{id}: {name}"));
-        assert_eq!(event.cid.unwrap().to_string(), cid.as_str().unwrap(), "{id}: {name}");
+        let event = events
+            .iter()
+            .find(|event| event.name == *name)
+            .unwrap_or_else(|| panic!("{id}: {name}"));
+        assert_eq!(
+            event.cid.unwrap().to_string(),
+            cid.as_str().unwrap(),
+            "{id}: {name}"
+        );
     }
     if let Some(blocks) = vector["blocks"].as_array() {
-        let expected: BTreeSet<_> = blocks.iter().map(|cid| cid.as_str().unwrap().to_owned()).collect();
-        let sent: BTreeSet<_> = host.recorded().blocks.keys().map(ToString::to_string).collect();
+        let expected: BTreeSet<_> = blocks
+            .iter()
+            .map(|cid| cid.as_str().unwrap().to_owned())
+            .collect();
+        let sent: BTreeSet<_> = host
+            .recorded()
+            .blocks
+            .keys()
+            .map(ToString::to_string)
+            .collect();
         assert_eq!(sent, expected, "{id}");
     }
     if let Some(chunks) = vector["chunks"].as_object() {
@@ -79,7 +100,11 @@ async fn check_all(letters: &str) {
     let mut n_checked = 0;
     for line in include_str!("../../../../fixtures/add/vectors.jsonl").lines() {
         let vector: Value = serde_json::from_str(line).unwrap();
-        if vector["id"].as_str().unwrap().starts_with(|letter| letters.contains(letter)) {
+        if vector["id"]
+            .as_str()
+            .unwrap()
+            .starts_with(|letter| letters.contains(letter))
+        {
             check(&vector, &mut data).await;
             n_checked += 1;
         }
@@ -118,7 +143,10 @@ fn file_with_wide_nodes_has_its_known_cid() {
     }
     assert_eq!(nodes.len(), 0, "all leaves fit in one node");
     layout.finish(&mut nodes).unwrap();
-    assert_eq!(nodes[0].block.cid.to_string(), "QmbBftNHWmjSWKLC49dMVrfnY8pjrJYntiAXirFJ7oJrNk");
+    assert_eq!(
+        nodes[0].block.cid.to_string(),
+        "QmbBftNHWmjSWKLC49dMVrfnY8pjrJYntiAXirFJ7oJrNk"
+    );
 }
 
 /// Checks the port of Go's random number generator, which produces the input of several vectors.
@@ -127,7 +155,10 @@ fn random_generator_matches_go() {
     assert_eq!(recipes::GoRand::new(1).int63(), 5_577_006_791_947_779_410);
     let bytes = recipes::GoRand::new(41).take(5_242_880);
     let digest = <sha1::Sha1 as sha1::Digest>::digest(&bytes);
-    assert_eq!(hex::encode(digest), "5b8c4bc8f87ea2fcfc3d55708b8cac2aadf12862");
+    assert_eq!(
+        hex::encode(digest),
+        "5b8c4bc8f87ea2fcfc3d55708b8cac2aadf12862"
+    );
 }
 
 /// Imports a directory of 10,000 files without reading back any block that was already sent. Covers test vector D07.
@@ -135,10 +166,16 @@ fn random_generator_matches_go() {
 async fn ten_thousand_files_fit_one_directory() {
     let files = (0..10_000).map(|n| {
         let name = format!("file{n}");
-        (entry(name.as_bytes(), cluster_compat::api::EntryKind::File), name.clone().into())
+        (
+            entry(name.as_bytes(), cluster_compat::api::EntryKind::File),
+            name.clone().into(),
+        )
     });
     let host = Arc::new(FakeHost::new());
-    let params = AddParams { wrap_with_directory: true, ..super::params() };
+    let params = AddParams {
+        wrap_with_directory: true,
+        ..super::params()
+    };
     let (events, error) = add(params, MemoryUpload::new(files), &host).await;
     assert_eq!((events.len(), error), (10_001, None));
     host.assert_complete(events.last().unwrap().cid.unwrap());
@@ -148,7 +185,10 @@ async fn ten_thousand_files_fit_one_directory() {
 #[test]
 fn go_test_blocks_have_their_known_cids() {
     let v0 = CidBuilder::new(0, "sha2-256").unwrap();
-    assert_eq!(v0.dag_pb(b"Cid5Data").to_string(), "QmbgmXgsFjxAJ7cEaziL2NDSptHAkPwkEGMmKMpfyYeFXL");
+    assert_eq!(
+        v0.dag_pb(b"Cid5Data").to_string(),
+        "QmbgmXgsFjxAJ7cEaziL2NDSptHAkPwkEGMmKMpfyYeFXL"
+    );
     let blake = CidBuilder::new(1, "blake2b-256").unwrap();
     let cid = "bafk2bzaceawsyhsnrwwy5mtit2emnjfalkxsyq2p2ptd6fuliolzwwjbs42fq";
     assert_eq!(blake.raw(b"Cid4Data").to_string(), cid);

@@ -48,7 +48,12 @@ pub enum Path {
 impl std::fmt::Display for Path {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let segments = match self {
-            Self::Immutable { namespace, root, segments, .. } => {
+            Self::Immutable {
+                namespace,
+                root,
+                segments,
+                ..
+            } => {
                 write!(f, "/{}/{root}", namespace.as_str())?;
                 segments
             }
@@ -57,7 +62,9 @@ impl std::fmt::Display for Path {
                 segments
             }
         };
-        segments.iter().try_for_each(|segment| write!(f, "/{segment}"))
+        segments
+            .iter()
+            .try_for_each(|segment| write!(f, "/{segment}"))
     }
 }
 
@@ -65,9 +72,14 @@ impl std::fmt::Display for Path {
 pub fn check_limits(text: &str) -> Result<(), Error> {
     let n_bytes = byte_text::to_bytes(text).len();
     if n_bytes > MAX_PATH_BYTES {
-        return Err(Error::BadPath(format!("of {n_bytes} bytes: the limit is {MAX_PATH_BYTES} bytes")));
+        return Err(Error::BadPath(format!(
+            "of {n_bytes} bytes: the limit is {MAX_PATH_BYTES} bytes"
+        )));
     }
-    let n_segments = text.split('/').filter(|segment| !segment.is_empty()).count();
+    let n_segments = text
+        .split('/')
+        .filter(|segment| !segment.is_empty())
+        .count();
     if n_segments > MAX_SEGMENTS {
         return Err(Error::BadPath(format!(
             "of {n_segments} segments: the limit is {MAX_SEGMENTS} segments"
@@ -91,17 +103,32 @@ pub fn parse_arg(text: &str) -> Result<Path, Error> {
 fn strict(text: &str) -> Result<Path, Error> {
     let path = ContentPath::parse(text, |root| match parse_cid(root) {
         Ok(root) => Ok((root, None)),
-        Err(cause) => {
-            crate::parse_long_cid(root).map(|inlined| (inlined.0.cid, Some(Box::new(inlined)))).ok_or(cause)
-        }
+        Err(cause) => crate::parse_long_cid(root)
+            .map(|inlined| (inlined.0.cid, Some(Box::new(inlined))))
+            .ok_or(cause),
     });
     let ContentPath { segments, root, .. } = path.map_err(Error::BadPath)?;
-    let rest = segments[2..].iter().map(|segment| (*segment).to_owned()).collect();
+    let rest = segments[2..]
+        .iter()
+        .map(|segment| (*segment).to_owned())
+        .collect();
     let Some((root, inlined)) = root else {
-        return Ok(Path::Mutable { name: segments[1].to_owned(), segments: rest });
+        return Ok(Path::Mutable {
+            name: segments[1].to_owned(),
+            segments: rest,
+        });
     };
-    let namespace = if segments[0] == "ipld" { Namespace::Ipld } else { Namespace::Ipfs };
-    Ok(Path::Immutable { namespace, root, inlined, segments: rest })
+    let namespace = if segments[0] == "ipld" {
+        Namespace::Ipld
+    } else {
+        Namespace::Ipfs
+    };
+    Ok(Path::Immutable {
+        namespace,
+        root,
+        inlined,
+        segments: rest,
+    })
 }
 
 #[cfg(test)]
@@ -119,15 +146,30 @@ mod tests {
             segments: segments.iter().map(ToString::to_string).collect(),
         };
         assert_eq!(parse(cid).unwrap(), path(&[]));
-        assert_eq!(parse(&format!("/ipfs/{cid}/a//b/")).unwrap(), path(&["a", "b"]));
+        assert_eq!(
+            parse(&format!("/ipfs/{cid}/a//b/")).unwrap(),
+            path(&["a", "b"])
+        );
         assert_eq!(parse(&format!("{cid}/a/../c")).unwrap(), path(&["c"]));
         for (text, expected) in [
-            ("foo", "invalid path \"foo\": path does not have enough components"),
-            ("", "invalid path \"\": path does not have enough components"),
-            ("/nope/x", "invalid path \"/nope/x\": unknown namespace: \"nope\""),
+            (
+                "foo",
+                "invalid path \"foo\": path does not have enough components",
+            ),
+            (
+                "",
+                "invalid path \"\": path does not have enough components",
+            ),
+            (
+                "/nope/x",
+                "invalid path \"/nope/x\": unknown namespace: \"nope\"",
+            ),
         ] {
             assert_eq!(parse(text).unwrap_err().to_string(), expected);
         }
-        assert!(matches!(parse("/ipns/foo/x").unwrap(), Path::Mutable { .. }));
+        assert!(matches!(
+            parse("/ipns/foo/x").unwrap(),
+            Path::Mutable { .. }
+        ));
     }
 }

@@ -70,10 +70,14 @@ impl Symlinks {
             return Ok(());
         }
         let components = path.split(|byte| matches!(byte, b'/' | b'\\'));
-        let mut components = components.filter(|component| !matches!(*component, b"" | b".")).peekable();
+        let mut components = components
+            .filter(|component| !matches!(*component, b"" | b"."))
+            .peekable();
         let mut parent = Sha256::new();
         while let Some(component) = components.next() {
-            let exact = Fingerprint::from_hasher(parent.clone().chain_update(b"\0").chain_update(component));
+            let exact = Fingerprint::from_hasher(
+                parent.clone().chain_update(b"\0").chain_update(component),
+            );
             parent = parent.chain_update(b"/").chain_update(fold(component));
             let folded = Fingerprint::from_hasher(parent.clone());
             match target.filter(|_| components.peek().is_none()) {
@@ -87,10 +91,14 @@ impl Symlinks {
                 // A symbolic link like `Readme -> README` is harmless: on a case-insensitive file system it points to
                 // itself. Its name is therefore recorded case-sensitively, so that the archive may contain `README`
                 // later.
-                Some(target) if target.eq_ignore_ascii_case(component) => drop(self.paths.insert(exact)),
+                Some(target) if target.eq_ignore_ascii_case(component) => {
+                    drop(self.paths.insert(exact))
+                }
                 Some(_) => drop(self.paths.insert(folded)),
                 None if self.paths.contains(&exact) || self.paths.contains(&folded) => {
-                    return Err("paths through a symbolic link are not allowed, use CAR instead".into());
+                    return Err(
+                        "paths through a symbolic link are not allowed, use CAR instead".into(),
+                    );
                 }
                 None => {}
             }
@@ -110,8 +118,15 @@ fn fold(name: &[u8]) -> Vec<u8> {
         } else {
             let visible = chunk.valid().chars().filter(|char| !is_ignored(char));
             let decomposed = DecomposingNormalizerBorrowed::new_nfd().normalize_iter(visible);
-            let upper = decomposed.flat_map(char::to_lowercase).flat_map(char::to_uppercase);
-            folded.extend(upper.flat_map(char::to_lowercase).collect::<String>().into_bytes());
+            let upper = decomposed
+                .flat_map(char::to_lowercase)
+                .flat_map(char::to_uppercase);
+            folded.extend(
+                upper
+                    .flat_map(char::to_lowercase)
+                    .collect::<String>()
+                    .into_bytes(),
+            );
         }
         folded.extend_from_slice(chunk.invalid());
     }
@@ -134,7 +149,18 @@ mod tests {
         assert_eq!(join("root/a/b", "../c").unwrap(), "root/a/c");
         assert_eq!(join("root/a", "..b").unwrap(), "root/a/..b");
         assert_eq!(join("root", r"a\x2db.slice").unwrap(), r"root/a\x2db.slice");
-        for name in ["../x", "..", ".", "", "/", "a/../../x", "../root/x", r"..\x", r"a\..\..\x", ".. /x"] {
+        for name in [
+            "../x",
+            "..",
+            ".",
+            "",
+            "/",
+            "a/../../x",
+            "../root/x",
+            r"..\x",
+            r"a\..\..\x",
+            ".. /x",
+        ] {
             assert_eq!(join("root", name), Err(OUTSIDE), "{name}");
         }
         assert!(join("root", "..\0x").unwrap_err().contains("NUL"));
@@ -143,9 +169,15 @@ mod tests {
     #[test]
     fn paths_through_symbolic_links_are_rejected() {
         let mut links = Symlinks::default();
-        for (path, target) in [("r/d/caf\u{e9}", "/etc"), ("r/link", ".."), ("r/LINK", "x"), ("r/Doc", "doc")]
-        {
-            links.admit(path.as_bytes(), Some(target.as_bytes())).unwrap();
+        for (path, target) in [
+            ("r/d/caf\u{e9}", "/etc"),
+            ("r/link", ".."),
+            ("r/LINK", "x"),
+            ("r/Doc", "doc"),
+        ] {
+            links
+                .admit(path.as_bytes(), Some(target.as_bytes()))
+                .unwrap();
         }
         for path in [
             "r/link",
@@ -157,7 +189,13 @@ mod tests {
             "r/D/CAFE\u{301}/x",
             "r/Doc/x",
         ] {
-            assert!(links.admit(path.as_bytes(), None).unwrap_err().contains("symbolic link"), "{path}");
+            assert!(
+                links
+                    .admit(path.as_bytes(), None)
+                    .unwrap_err()
+                    .contains("symbolic link"),
+                "{path}"
+            );
         }
         assert!(links.admit(b"r/link/other", Some(b"x")).is_err());
         for path in ["r/linked", "r/d/link", "r/d/cafe", "r/doc/x"] {

@@ -24,7 +24,11 @@ struct Harness {
 
 impl Harness {
     fn new() -> Self {
-        Self { wants: Wants::default(), now: Instant::now(), out: Vec::new() }
+        Self {
+            wants: Wants::default(),
+            now: Instant::now(),
+            out: Vec::new(),
+        }
     }
 
     fn with(peers: &[PeerId]) -> Self {
@@ -36,12 +40,14 @@ impl Harness {
     }
 
     fn wants(&mut self, cid: Cid, likely: &[PeerId]) -> &mut Self {
-        self.wants.wanted(cid, likely, None, self.now, &mut self.out);
+        self.wants
+            .wanted(cid, likely, None, self.now, &mut self.out);
         self
     }
 
     fn on_presence(&mut self, peer: PeerId, cid: Cid, has: bool) -> &mut Self {
-        self.wants.on_presence(peer, &cid, has, self.now, &mut self.out);
+        self.wants
+            .on_presence(peer, &cid, has, self.now, &mut self.out);
         self
     }
 
@@ -63,8 +69,16 @@ impl Harness {
 
     fn sent(&mut self) -> Vec<(PeerId, char)> {
         let sent = self.out.drain(..).filter_map(|effect| match effect {
-            Effect::Request { peer, want: Want::Block, .. } => Some((peer, 'B')),
-            Effect::Request { peer, want: Want::Have, .. } => Some((peer, 'H')),
+            Effect::Request {
+                peer,
+                want: Want::Block,
+                ..
+            } => Some((peer, 'B')),
+            Effect::Request {
+                peer,
+                want: Want::Have,
+                ..
+            } => Some((peer, 'H')),
             Effect::Cancel { peer, .. } => Some((peer, '-')),
             Effect::Forget { peer, .. } => Some((peer, '.')),
             Effect::Missing { .. } => None,
@@ -84,12 +98,26 @@ fn likely_provider_or_last_sender_is_asked_first() {
     assert_eq!(harness.sent(), [(a, '-'), (b, '.'), (c, '-')]);
     assert_eq!(harness.wants(cid(2), &[]).sent(), [(b, 'B')]);
     // After a DONT_HAVE from the first peer, all other peers are asked immediately.
-    assert_eq!(harness.on_presence(b, cid(2), false).sent(), [(a, 'H'), (c, 'H')]);
-    assert_eq!(harness.wants.next_deadline(), Some(harness.now + HEAD_START));
-    harness.wants.cancelled(&cid(2), harness.now, &mut harness.out);
+    assert_eq!(
+        harness.on_presence(b, cid(2), false).sent(),
+        [(a, 'H'), (c, 'H')]
+    );
+    assert_eq!(
+        harness.wants.next_deadline(),
+        Some(harness.now + HEAD_START)
+    );
+    harness
+        .wants
+        .cancelled(&cid(2), harness.now, &mut harness.out);
     assert_eq!(harness.sent(), [(a, '-'), (b, '-'), (c, '-')]);
     assert_eq!(harness.wants.next_deadline(), None);
-    assert!(harness.wants.peers.values().all(|peer| peer.requests.is_empty() && peer.denied.is_empty()));
+    assert!(
+        harness
+            .wants
+            .peers
+            .values()
+            .all(|peer| peer.requests.is_empty() && peer.denied.is_empty())
+    );
 }
 
 #[test]
@@ -98,7 +126,10 @@ fn all_likely_providers_are_asked_before_other_peers() {
     let mut harness = Harness::with(&[a, b, stranger]);
     assert_eq!(harness.wants(cid(1), &[b, a]).sent(), [(b, 'B')]);
     assert_eq!(harness.on_presence(b, cid(1), false).sent(), [(a, 'B')]);
-    assert_eq!(harness.on_presence(a, cid(1), false).sent(), [(stranger, 'H')]);
+    assert_eq!(
+        harness.on_presence(a, cid(1), false).sent(),
+        [(stranger, 'H')]
+    );
 }
 
 #[test]
@@ -112,14 +143,20 @@ fn want_is_not_broadcast_while_its_peer_delivers_earlier_blocks() {
         assert!(harness.after(HEAD_START / 2).received(a, cid(n)));
     }
     assert!(harness.sent().iter().all(|(peer, _)| *peer == a));
-    assert_eq!(harness.after(2 * FAILOVER_TIMEOUT).sent(), [(stranger, 'H')]);
+    assert_eq!(
+        harness.after(2 * FAILOVER_TIMEOUT).sent(),
+        [(stranger, 'H')]
+    );
 }
 
 #[test]
 fn peers_that_sent_have_are_asked_one_at_a_time() {
     let [a, b, c] = peers();
     let mut harness = Harness::with(&[a, b, c]);
-    assert_eq!(harness.wants(cid(1), &[]).sent(), [(a, 'H'), (b, 'H'), (c, 'H')]);
+    assert_eq!(
+        harness.wants(cid(1), &[]).sent(),
+        [(a, 'H'), (b, 'H'), (c, 'H')]
+    );
     assert_eq!(harness.on_presence(b, cid(1), true).sent(), [(b, 'B')]);
     assert_eq!(harness.on_presence(c, cid(1), true).sent(), []);
     // If the asked peer is silent for a second, the next peer that sent HAVE is asked.
@@ -136,12 +173,19 @@ fn peers_that_sent_have_are_asked_one_at_a_time() {
 fn unresponsive_peer_is_not_preferred_until_it_responds() {
     let [a, b] = peers();
     let mut harness = Harness::with(&[a, b]);
-    harness.wants(cid(1), &[a]).after(Duration::from_secs(6)).sent();
+    harness
+        .wants(cid(1), &[a])
+        .after(Duration::from_secs(6))
+        .sent();
     assert!(harness.received(b, cid(1)));
     harness.sent();
     assert_eq!(harness.wants(cid(2), &[a]).sent(), [(b, 'B')]);
     harness.on_presence(a, cid(2), true);
-    assert_eq!(harness.sent(), [], "a HAVE from a peer that was not asked is ignored");
+    assert_eq!(
+        harness.sent(),
+        [],
+        "a HAVE from a peer that was not asked is ignored"
+    );
     assert!(harness.received(a, cid(2)));
     harness.sent();
     assert_eq!(harness.wants(cid(3), &[a]).sent(), [(a, 'B')]);
@@ -159,12 +203,20 @@ fn wants_are_rebroadcast_and_sent_to_new_peers() {
     harness.wants.peer_up(c, harness.now, &mut harness.out);
     harness.wants.peer_up(c, harness.now, &mut harness.out);
     assert_eq!(harness.sent(), [(b, 'H'), (c, 'B')]);
-    harness.on_presence(b, cid(1), false).on_presence(c, cid(1), false);
+    harness
+        .on_presence(b, cid(1), false)
+        .on_presence(c, cid(1), false);
     assert_eq!(harness.after(Duration::from_secs(10)).sent(), []);
-    assert_eq!(harness.after(Duration::from_secs(6)).sent(), [(a, 'B'), (b, 'H'), (c, 'B')]);
+    assert_eq!(
+        harness.after(Duration::from_secs(6)).sent(),
+        [(a, 'B'), (b, 'H'), (c, 'B')]
+    );
     harness.wants.peer_down(&a, harness.now, &mut harness.out);
     assert_eq!(harness.sent(), []);
-    assert_eq!(harness.after(REBROADCAST_EVERY).sent(), [(b, 'H'), (c, 'B')]);
+    assert_eq!(
+        harness.after(REBROADCAST_EVERY).sent(),
+        [(b, 'H'), (c, 'B')]
+    );
     // If the only asked peer disconnects, the want is broadcast.
     let mut harness = Harness::with(&[a, b]);
     assert_eq!(harness.wants(cid(1), &[a]).sent(), [(a, 'B')]);
@@ -184,18 +236,27 @@ fn requests_beyond_peer_limit_wait_in_backlog() {
     assert!(harness.received(a, cid(5)));
     assert_eq!(harness.sent(), [(a, '.'), (a, 'B')]);
     // A DONT_HAVE response also makes space for a waiting request, because the refused request can be cancelled.
-    assert_eq!(harness.on_presence(a, cid(6), false).sent(), [(a, '-'), (a, 'B')]);
+    assert_eq!(
+        harness.on_presence(a, cid(6), false).sent(),
+        [(a, '-'), (a, 'B')]
+    );
     harness.on_presence(a, cid(7), false);
     assert_eq!(harness.sent(), [(a, '-'), (a, 'B')]);
     assert_eq!(harness.on_presence(a, cid(8), false).sent(), []);
     assert_eq!(harness.wants(cid(9999), &[a]).sent(), [(a, '-'), (a, 'B')]);
-    assert_eq!(harness.wants.peers[&a].requests.len(), MAX_REQUESTS_PER_PEER);
+    assert_eq!(
+        harness.wants.peers[&a].requests.len(),
+        MAX_REQUESTS_PER_PEER
+    );
     assert!(harness.wants.peers[&a].backlog.is_empty());
     // Eventually every want can be satisfied, and no state is left.
     for _ in 0..4 {
         harness.after(REBROADCAST_EVERY);
     }
-    for n in (0..MAX_REQUESTS_PER_PEER + 3).chain([9999]).filter(|n| *n != 5) {
+    for n in (0..MAX_REQUESTS_PER_PEER + 3)
+        .chain([9999])
+        .filter(|n| *n != 5)
+    {
         assert!(harness.received(a, cid(n)), "{n}");
     }
     let peer = &harness.wants.peers[&a];
@@ -207,7 +268,11 @@ fn requests_beyond_peer_limit_wait_in_backlog() {
 fn missing_block_is_reported_once_per_round() {
     let [a, b] = peers();
     let missed = |harness: &mut Harness| {
-        harness.out.drain(..).filter(|effect| matches!(effect, Effect::Missing { .. })).count()
+        harness
+            .out
+            .drain(..)
+            .filter(|effect| matches!(effect, Effect::Missing { .. }))
+            .count()
     };
     let mut alone = Harness::new();
     alone.wants(cid(1), &[]);
@@ -215,35 +280,55 @@ fn missing_block_is_reported_once_per_round() {
     let mut harness = Harness::with(&[a, b]);
     harness.wants(cid(1), &[]).on_presence(a, cid(1), false);
     assert_eq!(missed(&mut harness), 0);
-    harness.on_presence(b, cid(1), false).on_presence(a, cid(1), false);
+    harness
+        .on_presence(b, cid(1), false)
+        .on_presence(a, cid(1), false);
     assert_eq!(missed(&mut harness), 1);
     assert!(harness.wants.was_wanted(&cid(1)) && !harness.wants.was_wanted(&cid(2)));
-    harness.after(REBROADCAST_EVERY + FAILOVER_TIMEOUT).on_presence(a, cid(1), false).on_presence(
-        b,
-        cid(1),
-        true,
-    );
+    harness
+        .after(REBROADCAST_EVERY + FAILOVER_TIMEOUT)
+        .on_presence(a, cid(1), false)
+        .on_presence(b, cid(1), true);
     assert_eq!(missed(&mut harness), 0);
     harness.on_presence(b, cid(1), false);
     assert_eq!(missed(&mut harness), 1);
-    harness.wants.cancelled(&cid(1), harness.now, &mut harness.out);
+    harness
+        .wants
+        .cancelled(&cid(1), harness.now, &mut harness.out);
     assert!(harness.wants.was_wanted(&cid(1)));
 }
 
 #[test]
 fn limited_want_reaches_other_peers_only_while_an_unlimited_fetch_shares_it() {
     let [member, stranger, late] = peers();
-    let (mut harness, only) = (Harness::with(&[member, stranger]), Some(BTreeSet::from([member])));
+    let (mut harness, only) = (
+        Harness::with(&[member, stranger]),
+        Some(BTreeSet::from([member])),
+    );
     let asked = |harness: &mut Harness| -> BTreeSet<PeerId> {
         harness.now += 2 * REBROADCAST_EVERY;
         harness.wants.on_timer(harness.now, &mut harness.out);
-        let peer = |effect| if let Effect::Request { peer, .. } = effect { Some(peer) } else { None };
+        let peer = |effect| {
+            if let Effect::Request { peer, .. } = effect {
+                Some(peer)
+            } else {
+                None
+            }
+        };
         harness.out.drain(..).filter_map(peer).collect()
     };
     // The stranger is both the last sender and a likely provider.
-    harness.wants(cid(0), &[stranger]).received(stranger, cid(0));
+    harness
+        .wants(cid(0), &[stranger])
+        .received(stranger, cid(0));
     harness.out.clear();
-    harness.wants.wanted(cid(1), &[stranger], only.clone(), harness.now, &mut harness.out);
+    harness.wants.wanted(
+        cid(1),
+        &[stranger],
+        only.clone(),
+        harness.now,
+        &mut harness.out,
+    );
     harness.on_presence(member, cid(1), false);
     assert!(harness.out.contains(&Effect::Missing { cid: cid(1) }));
     harness.wants.peer_up(late, harness.now, &mut harness.out);
@@ -251,7 +336,12 @@ fn limited_want_reaches_other_peers_only_while_an_unlimited_fetch_shares_it() {
 
     harness.wants(cid(1), &[]);
     assert_eq!(asked(&mut harness).len(), 3);
-    harness.wants.limit(&cid(1), only.clone(), harness.now, &mut harness.out);
-    assert!(harness.out.contains(&Effect::Cancel { peer: stranger, cid: cid(1) }));
+    harness
+        .wants
+        .limit(&cid(1), only.clone(), harness.now, &mut harness.out);
+    assert!(harness.out.contains(&Effect::Cancel {
+        peer: stranger,
+        cid: cid(1)
+    }));
     assert_eq!(Some(asked(&mut harness)), only);
 }

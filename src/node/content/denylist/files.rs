@@ -33,21 +33,38 @@ pub(super) struct Stamp {
 }
 
 fn unreadable(path: &Path, cause: &io::Error) -> Error {
-    Error::message(format!("cannot read the denylist {}: {cause}", path.display()))
+    Error::message(format!(
+        "cannot read the denylist {}: {cause}",
+        path.display()
+    ))
 }
 
 /// Lists the files that `paths` name. A directory stands for its `*.deny` files in name order. Performs blocking I/O.
 pub(super) fn scan(paths: &[PathBuf]) -> Result<Snapshot, Error> {
     let mut snapshot = Vec::new();
     for path in paths {
-        let files = if path.is_dir() { lists_in(path) } else { Ok(vec![path.clone()]) };
+        let files = if path.is_dir() {
+            lists_in(path)
+        } else {
+            Ok(vec![path.clone()])
+        };
         for file in files.map_err(|cause| unreadable(path, &cause))? {
             let meta = fs::metadata(&file).map_err(|cause| unreadable(&file, &cause))?;
             if !meta.is_file() {
-                return Err(unreadable(&file, &io::Error::other("it is not a regular file")));
+                return Err(unreadable(
+                    &file,
+                    &io::Error::other("it is not a regular file"),
+                ));
             }
             let changed_at = (meta.ctime(), meta.ctime_nsec());
-            snapshot.push((file, Stamp { inode: meta.ino(), len: meta.len(), changed_at }));
+            snapshot.push((
+                file,
+                Stamp {
+                    inode: meta.ino(),
+                    len: meta.len(),
+                    changed_at,
+                },
+            ));
         }
     }
     Ok(snapshot)
@@ -76,13 +93,15 @@ pub(super) fn load(snapshot: &Snapshot) -> Result<(Rules, String), Error> {
             first_invalid.get_or_insert_with(|| format!("{}:{line}: {why}", path.display()));
         };
         let file = File::open(path).map_err(|cause| unreadable(path, &cause))?;
-        format::parse(file, |rule| builder.add(rule), report).map_err(|cause| unreadable(path, &cause))?;
+        format::parse(file, |rule| builder.add(rule), report)
+            .map_err(|cause| unreadable(path, &cause))?;
     }
     let rules = builder.finish();
     info!(target: "node", "Denylist: {} rules from {} files", rules.n_rules(), snapshot.len());
     let fault = first_invalid.map(|first| {
-        let fault =
-            format!("invalid denylist line {first} ({n_invalid} in all); the other rules are in force");
+        let fault = format!(
+            "invalid denylist line {first} ({n_invalid} in all); the other rules are in force"
+        );
         warn!(target: "node", "{fault}");
         fault
     });
@@ -96,7 +115,9 @@ pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded
     loop {
         tokio::time::sleep(POLL_EVERY).await;
         let paths = Arc::clone(&paths);
-        let current = blocking(move || scan(&paths)).await.map_err(|cause| cause.to_string());
+        let current = blocking(move || scan(&paths))
+            .await
+            .map_err(|cause| cause.to_string());
         let is_stable = std::mem::replace(&mut previous, current.clone()) == current;
         polls_until_retry = polls_until_retry.map(|n_polls| n_polls.saturating_sub(1));
         if current == tried && polls_until_retry != Some(0) {

@@ -31,7 +31,12 @@ pub(crate) struct Filter {
 
 impl Filter {
     pub(super) fn new(denylist: Arc<Denylist>) -> Self {
-        Self { denylist, aliases: Mutex::default(), excepted: Mutex::default(), ancestors: Mutex::default() }
+        Self {
+            denylist,
+            aliases: Mutex::default(),
+            excepted: Mutex::default(),
+            ancestors: Mutex::default(),
+        }
     }
 
     fn check(&self, root: &Root, path: &[u8]) -> Result<Verdict, Error> {
@@ -69,7 +74,8 @@ impl ipld::read::Filter for Filter {
     fn check_below(&self, relative: &[u8]) -> Result<(), Error> {
         self.aliases.lock().iter().try_for_each(|(root, path)| {
             let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
-            self.check(root, &[path.as_slice(), separator, relative].concat()).map(drop)
+            self.check(root, &[path.as_slice(), separator, relative].concat())
+                .map(drop)
         })
     }
 
@@ -78,7 +84,9 @@ impl ipld::read::Filter for Filter {
         let (latest, ancestors) = &mut *self.ancestors.lock();
         ancestors.retain(|(_, len)| relative.starts_with(&latest[..*len]));
         *latest = [relative, b"/"].concat();
-        ancestors.iter().try_for_each(|(root, len)| self.check(root, &relative[*len..]).map(drop))?;
+        ancestors
+            .iter()
+            .try_for_each(|(root, len)| self.check(root, &relative[*len..]).map(drop))?;
         ancestors.push((Root::Block(*cid.hash()), latest.len()));
         Ok(())
     }

@@ -35,9 +35,15 @@ impl Root {
     pub(crate) fn of_name(name: &str) -> Self {
         let key = check_id_length(name).ok().and_then(|()| {
             let of_cid = || parse_cid(name).ok().map(|cid| *cid.hash());
-            name.parse::<PeerId>().ok().map(Multihash::from).or_else(of_cid)
+            name.parse::<PeerId>()
+                .ok()
+                .map(Multihash::from)
+                .or_else(of_cid)
         });
-        key.map_or_else(|| Self::Domain(name.trim_end_matches('.').to_ascii_lowercase()), Self::Key)
+        key.map_or_else(
+            || Self::Domain(name.trim_end_matches('.').to_ascii_lowercase()),
+            Self::Key,
+        )
     }
 }
 
@@ -71,7 +77,9 @@ pub(crate) fn parse(
     mut report: impl FnMut(LineError),
 ) -> io::Result<()> {
     let (mut list, mut start) = (BufReader::new(Utf8Reader::new(list)), Vec::new());
-    list.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut start)?;
+    list.by_ref()
+        .take(MAX_HEADER_BYTES)
+        .read_to_end(&mut start)?;
     let start = start.as_slice();
     let (mut number, rest) = skip_header(start).unwrap_or_else(|error| {
         report(error);
@@ -81,13 +89,20 @@ pub(crate) fn parse(
     loop {
         number += 1;
         line.clear();
-        match list.by_ref().take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line)? {
+        match list
+            .by_ref()
+            .take(MAX_LINE_BYTES as u64 + 1)
+            .read_until(b'\n', &mut line)?
+        {
             0 => return Ok(()),
             len if len > MAX_LINE_BYTES => {
                 if !line.ends_with(b"\n") {
                     list.skip_until(b'\n')?;
                 }
-                report((number, format!("the line has more than {MAX_LINE_BYTES} bytes")));
+                report((
+                    number,
+                    format!("the line has more than {MAX_LINE_BYTES} bytes"),
+                ));
             }
             _ => {
                 // A carriage return alone also ends a rule or a comment.
@@ -135,18 +150,31 @@ fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
     if version.is_none_or(|version| version.as_u64() == Some(1) || version.as_str() == Some("1")) {
         return Ok(());
     }
-    let line = header.split(|byte| *byte == b'\n').position(|line| line.starts_with(b"version"));
-    Err((line.unwrap_or_default() + 1, "only version 1 of the format is supported".to_owned()))
+    let line = header
+        .split(|byte| *byte == b'\n')
+        .position(|line| line.starts_with(b"version"));
+    Err((
+        line.unwrap_or_default() + 1,
+        "only version 1 of the format is supported".to_owned(),
+    ))
 }
 
 /// Adds the rule of a line, if it has one. As in Kubo, the words after the rule have no effect.
 fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> Result<(), String> {
-    let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-    let Some(item) = words.next().filter(|item| !item.starts_with(b"#")) else { return Ok(()) };
+    let mut words = line
+        .split(u8::is_ascii_whitespace)
+        .filter(|word| !word.is_empty());
+    let Some(item) = words.next().filter(|item| !item.starts_with(b"#")) else {
+        return Ok(());
+    };
     let item = str::from_utf8(item).map_err(|_| "the rule is not UTF-8".to_owned())?;
-    let (allows, text) = item.strip_prefix(['!', '+', '-']).map_or((false, item), |text| (true, text));
+    let (allows, text) = item
+        .strip_prefix(['!', '+', '-'])
+        .map_or((false, item), |text| (true, text));
     let parse = |text: &str| {
-        let pattern = text.strip_prefix("//").map_or_else(|| parse_path(text), parse_hash);
+        let pattern = text
+            .strip_prefix("//")
+            .map_or_else(|| parse_path(text), parse_hash);
         pattern.map_err(|why| format!("invalid rule {:?}: {why}", excerpt(item)))
     };
     let pattern = parse(text)?;
@@ -154,13 +182,22 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
     add(Rule { pattern, allows })?;
     // Kubo reads a plus sign in a path as a space, and the specification does not, so the rule covers both.
     if text.contains('+') {
-        add(Rule { pattern: parse(&text.replace('+', "%20"))?, allows })?;
+        add(Rule {
+            pattern: parse(&text.replace('+', "%20"))?,
+            allows,
+        })?;
     }
     if let Some(why) = likely_mistake(text) {
-        return Err(format!("the rule {:?} applies literally: {why}", excerpt(item)));
+        return Err(format!(
+            "the rule {:?} applies literally: {why}",
+            excerpt(item)
+        ));
     }
     // A plain word after a path may belong to it, and the rule would then miss its target.
-    match words.next().filter(|word| has_path && !word.iter().any(|byte| b"#:=".contains(byte))) {
+    match words
+        .next()
+        .filter(|word| has_path && !word.iter().any(|byte| b"#:=".contains(byte)))
+    {
         Some(word) => Err(format!(
             "the rule applies without {:?}; write a space in a path as %20, or # before a remark",
             excerpt(&String::from_utf8_lossy(word))
@@ -172,7 +209,8 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
 /// Explains why a valid rule probably misses its target.
 fn likely_mistake(text: &str) -> Option<&'static str> {
     let first = text.split('/').nth(1).unwrap_or_default();
-    let is_miswritten = |namespace: &str| first != namespace && first.eq_ignore_ascii_case(namespace);
+    let is_miswritten =
+        |namespace: &str| first != namespace && first.eq_ignore_ascii_case(namespace);
     if text.contains(['?', '#']) {
         Some("remove the query or fragment of a URL, or write ? as %3F and # as %23")
     } else if text.strip_suffix('*').unwrap_or(text).contains('*') {
@@ -191,7 +229,10 @@ fn parse_hash(text: &str) -> Result<Pattern, String> {
         return Ok(Pattern::LegacyHash(digest));
     }
     check_id_length(text)?;
-    let hash = Base::Base58Btc.decode(text).ok().and_then(|bytes| Multihash::from_bytes(&bytes).ok());
+    let hash = Base::Base58Btc
+        .decode(text)
+        .ok()
+        .and_then(|bytes| Multihash::from_bytes(&bytes).ok());
     let hash = hash.ok_or("expected a multihash in base 58, or a SHA-256 digest in hexadecimal")?;
     let is_usable = hash.code() != ipld::names::IDENTITY
         && hash.size() >= MIN_DIGEST_BYTES
@@ -208,7 +249,10 @@ fn parse_hash(text: &str) -> Result<Pattern, String> {
 
 fn parse_path(text: &str) -> Result<Pattern, String> {
     let unknown = "a rule starts with /ipfs/, /ipns/, // or the slash of a path";
-    let (namespace, rest) = text.strip_prefix('/').and_then(|text| text.split_once('/')).unwrap_or_default();
+    let (namespace, rest) = text
+        .strip_prefix('/')
+        .and_then(|text| text.split_once('/'))
+        .unwrap_or_default();
     let (root, path) = rest.split_once('/').unwrap_or((rest, ""));
     let (root, path) = match namespace {
         "ipfs" | "ipld" => (Root::Block(*parse_cid(root)?.hash()), path),
@@ -217,13 +261,18 @@ fn parse_path(text: &str) -> Result<Pattern, String> {
         _ => return Err(unknown.to_owned()),
     };
     let is_domain_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    if matches!(&root, Root::Domain(domain) if domain.is_empty() || !domain.bytes().all(is_domain_byte)) {
+    if matches!(&root, Root::Domain(domain) if domain.is_empty() || !domain.bytes().all(is_domain_byte))
+    {
         return Err("expected an IPNS key, or a domain in ASCII without wildcards".to_owned());
     }
-    let (path, is_prefix) = path.strip_suffix('*').map_or((path, false), |path| (path, true));
+    let (path, is_prefix) = path
+        .strip_suffix('*')
+        .map_or((path, false), |path| (path, true));
     let path: Vec<u8> = percent_decode_str(path).collect();
-    let segments: Vec<&[u8]> =
-        path.split(|byte| *byte == b'/').filter(|segment| !segment.is_empty()).collect();
+    let segments: Vec<&[u8]> = path
+        .split(|byte| *byte == b'/')
+        .filter(|segment| !segment.is_empty())
+        .collect();
     // The last segment of a prefix is the start of a name, as in `/.*`.
     let mut names = segments.iter().rev().skip(usize::from(is_prefix));
     if names.any(|name| matches!(*name, b"." | b"..")) {
@@ -233,5 +282,9 @@ fn parse_path(text: &str) -> Result<Pattern, String> {
     if root == Root::Any && path.is_empty() {
         return Err("it would match all content".to_owned());
     }
-    Ok(if is_prefix { Pattern::Prefix(root, path) } else { Pattern::Exact(root, path) })
+    Ok(if is_prefix {
+        Pattern::Prefix(root, path)
+    } else {
+        Pattern::Exact(root, path)
+    })
 }

@@ -19,8 +19,14 @@ const MAX_RULES: u32 = 20_000_000;
 /// Maximum number of hash functions in double hashes. Each lookup computes all of them.
 const MAX_HASH_FUNCTIONS: usize = 8;
 /// The codecs with which a legacy hash is tried, because a client can request the same bytes with any codec.
-const LEGACY_CODECS: [u64; 6] =
-    [ipld::DAG_PB, ipld::RAW, ipld::DAG_CBOR, ipld::DAG_JSON, ipld::CBOR, ipld::JSON];
+const LEGACY_CODECS: [u64; 6] = [
+    ipld::DAG_PB,
+    ipld::RAW,
+    ipld::DAG_CBOR,
+    ipld::DAG_JSON,
+    ipld::CBOR,
+    ipld::JSON,
+];
 
 /// The first byte of the input of a fingerprint, for each kind of pattern.
 const EXACT: u8 = 0;
@@ -30,7 +36,13 @@ const LEGACY_HASH: u8 = 3;
 
 /// The empty blocks, which are part of unrelated content and so are never denied: raw, UnixFS directory, UnixFS file,
 /// CBOR and JSON. Go: nopfs `SafeCids`.
-const EMPTY_BLOCKS: [&[u8]; 5] = [b"", &[0x0a, 2, 8, 1], &[0x0a, 4, 8, 2, 0x18, 0], &[0xa0], b"{}"];
+const EMPTY_BLOCKS: [&[u8]; 5] = [
+    b"",
+    &[0x0a, 2, 8, 1],
+    &[0x0a, 4, 8, 2, 0x18, 0],
+    &[0xa0],
+    b"{}",
+];
 const SHA2_256: u64 = 0x12;
 
 type Fingerprint = [u8; 16];
@@ -79,8 +91,10 @@ impl Builder {
             return Err(format!("the lists have more than {MAX_RULES} rules"));
         }
         let rules = &mut self.rules;
-        rules.has_rootless_paths |=
-            matches!(rule.pattern, Pattern::Exact(Root::Any, _) | Pattern::Prefix(Root::Any, _));
+        rules.has_rootless_paths |= matches!(
+            rule.pattern,
+            Pattern::Exact(Root::Any, _) | Pattern::Prefix(Root::Any, _)
+        );
         let hasher = match rule.pattern {
             Pattern::Exact(root, path) => rooted(EXACT, &root).chain_update(path),
             Pattern::Prefix(root, path) => {
@@ -104,14 +118,19 @@ impl Builder {
                 Sha256::new_with_prefix([LEGACY_HASH]).chain_update(digest)
             }
         };
-        rules.entries.push((fingerprint(hasher), Rank(self.n_added * 2 + u32::from(rule.allows))));
+        rules.entries.push((
+            fingerprint(hasher),
+            Rank(self.n_added * 2 + u32::from(rule.allows)),
+        ));
         self.n_added += 1;
         Ok(())
     }
 
     pub(super) fn finish(self) -> Rules {
         let mut rules = self.rules;
-        rules.entries.sort_unstable_by_key(|(fingerprint, rank)| (*fingerprint, Reverse(*rank)));
+        rules
+            .entries
+            .sort_unstable_by_key(|(fingerprint, rank)| (*fingerprint, Reverse(*rank)));
         rules.entries.dedup_by_key(|(fingerprint, _)| *fingerprint);
         rules.entries.shrink_to_fit();
         rules
@@ -130,8 +149,16 @@ impl Rules {
             return Verdict::Allowed;
         }
         let root_denial = self.last_match(root, b"").filter(|rank| rank.denies());
-        let of_any_root = || self.has_rootless_paths.then(|| self.last_match(&Root::Any, path)).flatten();
-        let of_path = if path.is_empty() { None } else { self.last_match(root, path).max(of_any_root()) };
+        let of_any_root = || {
+            self.has_rootless_paths
+                .then(|| self.last_match(&Root::Any, path))
+                .flatten()
+        };
+        let of_path = if path.is_empty() {
+            None
+        } else {
+            self.last_match(root, path).max(of_any_root())
+        };
         match (root_denial, of_path) {
             (_, Some(rank)) if rank.denies() => Verdict::Denied,
             (None, _) => Verdict::Allowed,
@@ -148,7 +175,8 @@ impl Rules {
             n_hashed = len;
             last = last.max(self.find(prefix.clone()));
         }
-        last.max(self.last_double_hash(root, path)).max(self.last_legacy_hash(root, path))
+        last.max(self.last_double_hash(root, path))
+            .max(self.last_legacy_hash(root, path))
     }
 
     fn last_double_hash(&self, root: &Root, path: &[u8]) -> Option<Rank> {
@@ -162,8 +190,10 @@ impl Rules {
         };
         let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
         let text = [root.as_bytes(), separator, path].concat();
-        let hashes =
-            self.hash_functions.iter().filter_map(|(code, len)| ipld::hash::digest(*code, *len, &text));
+        let hashes = self
+            .hash_functions
+            .iter()
+            .filter_map(|(code, len)| ipld::hash::digest(*code, *len, &text));
         hashes
             .filter_map(|hash| {
                 self.find(Sha256::new_with_prefix([DOUBLE_HASH]).chain_update(hash.to_bytes()))
@@ -176,12 +206,19 @@ impl Rules {
             return None;
         }
         let find = |root: &str| {
-            let digest = Sha256::new_with_prefix(root).chain_update("/").chain_update(path).finalize();
+            let digest = Sha256::new_with_prefix(root)
+                .chain_update("/")
+                .chain_update(path)
+                .finalize();
             self.find(Sha256::new_with_prefix([LEGACY_HASH]).chain_update(digest))
         };
-        let find_cid = |codec: u64, hash: &Multihash<64>| find(&Cid::new_v1(codec, *hash).to_string());
+        let find_cid =
+            |codec: u64, hash: &Multihash<64>| find(&Cid::new_v1(codec, *hash).to_string());
         match root {
-            Root::Block(hash) => LEGACY_CODECS.into_iter().filter_map(|codec| find_cid(codec, hash)).max(),
+            Root::Block(hash) => LEGACY_CODECS
+                .into_iter()
+                .filter_map(|codec| find_cid(codec, hash))
+                .max(),
             Root::Key(hash) => find_cid(ipld::LIBP2P_KEY, hash),
             Root::Domain(domain) => find(domain),
             Root::Any => None,
@@ -190,7 +227,10 @@ impl Rules {
 
     fn find(&self, hasher: Sha256) -> Option<Rank> {
         let wanted = fingerprint(hasher);
-        let at = self.entries.binary_search_by_key(&wanted, |(fingerprint, _)| *fingerprint).ok()?;
+        let at = self
+            .entries
+            .binary_search_by_key(&wanted, |(fingerprint, _)| *fingerprint)
+            .ok()?;
         Some(self.entries[at].1)
     }
 }

@@ -14,7 +14,12 @@ const KEY: &str = "k51qzi5uqu5dhmzyv3zac033i7rl9hkgczxyl81lwoukda2htteop7d3x0y1m
 
 fn load_leniently(list: impl AsRef<[u8]>) -> (Rules, Vec<LineError>) {
     let (mut builder, mut errors) = (Builder::default(), Vec::new());
-    format::parse(list.as_ref(), |rule| builder.add(rule), |error| errors.push(error)).unwrap();
+    format::parse(
+        list.as_ref(),
+        |rule| builder.add(rule),
+        |error| errors.push(error),
+    )
+    .unwrap();
     (builder.finish(), errors)
 }
 
@@ -41,17 +46,30 @@ fn double_hashes_of_both_forms_match() {
          //d9d295bde21f422d471a90f2a37ec53049fdf3e5fa3ee2e8f20e10003da429e7\n\
          //c555c4de78827ba42527dd3dc5398db38d6c0a8c345a88e0158b2d100f317e50\n",
     );
-    let (rules, blake) =
-        (rules.unwrap(), "/ipfs/bafyb4ieqht3b2rssdmc7sjv2cy2gfdilxkfh7623nvndziyqnawkmo266a");
-    let legacy: Cid = "bafybeiefwqslmf6zyyrxodaxx4vwqircuxpza5ri45ws3y5a62ypxti42e".parse().unwrap();
+    let (rules, blake) = (
+        rules.unwrap(),
+        "/ipfs/bafyb4ieqht3b2rssdmc7sjv2cy2gfdilxkfh7623nvndziyqnawkmo266a",
+    );
+    let legacy: Cid = "bafybeiefwqslmf6zyyrxodaxx4vwqircuxpza5ri45ws3y5a62ypxti42e"
+        .parse()
+        .unwrap();
     for (path, expected) in [
-        ("/ipfs/bafybeidjwik6im54nrpfg7osdvmx7zojl5oaxqel5cmsz46iuelwf5acja".to_owned(), true),
-        ("/ipfs/QmVTF1yEejXd9iMgoRTFDxBv7HAz9kuZcQNBzHrceuK9HR/a".to_owned(), true),
+        (
+            "/ipfs/bafybeidjwik6im54nrpfg7osdvmx7zojl5oaxqel5cmsz46iuelwf5acja".to_owned(),
+            true,
+        ),
+        (
+            "/ipfs/QmVTF1yEejXd9iMgoRTFDxBv7HAz9kuZcQNBzHrceuK9HR/a".to_owned(),
+            true,
+        ),
         (format!("{blake}/path"), true),
         (format!("{blake}/path2"), false),
         (blake.to_owned(), false),
         (format!("/ipfs/{legacy}"), true),
-        (format!("/ipfs/{}", Cid::new_v1(ipld::RAW, *legacy.hash())), true),
+        (
+            format!("/ipfs/{}", Cid::new_v1(ipld::RAW, *legacy.hash())),
+            true,
+        ),
         ("/ipns/Bad-Domain-Name.tld./a".to_owned(), true),
         ("/ipns/good-domain-name.tld".to_owned(), false),
     ] {
@@ -65,11 +83,17 @@ fn key_is_matched_in_every_spelling() {
     let base58 = Base::Base58Btc.encode(cid.hash().to_bytes());
     let modern = Base::Base58Btc.encode(Code::Sha2_256.digest(base58.as_bytes()).to_bytes());
     let legacy = hex::encode(Sha256::digest(format!("{cid}/")));
-    for rule in
-        [format!("/ipns/{KEY}"), format!("/ipns/{base58}"), format!("//{modern}"), format!("//{legacy}")]
-    {
+    for rule in [
+        format!("/ipns/{KEY}"),
+        format!("/ipns/{base58}"),
+        format!("//{modern}"),
+        format!("//{legacy}"),
+    ] {
         for name in [KEY.to_owned(), base58.clone(), cid.to_string()] {
-            assert!(is_denied(&load(&rule).unwrap(), &format!("/ipns/{name}/a")), "{rule} {name}");
+            assert!(
+                is_denied(&load(&rule).unwrap(), &format!("/ipns/{name}/a")),
+                "{rule} {name}"
+            );
         }
     }
 }
@@ -78,7 +102,11 @@ fn key_is_matched_in_every_spelling() {
 fn errors_name_their_line() {
     for (list, line, expected) in [
         ("# one\n\n/ipfs/nonsense", 3, "invalid cid"),
-        ("name: x\n---\n/ipns/a.example\nbafkqaaa", 4, "starts with /ipfs/"),
+        (
+            "name: x\n---\n/ipns/a.example\nbafkqaaa",
+            4,
+            "starts with /ipfs/",
+        ),
         ("name: x\nversion: 2\n---\n", 2, "only version 1"),
         ("name: x\nauthor: a: b\n---\n", 2, "not valid YAML"),
         ("/ipns/a.example\n---\n", 2, "rules belong after"),
@@ -87,15 +115,26 @@ fn errors_name_their_line() {
         ("/ipns/a.example/a.html#top", 1, "query or fragment"),
         ("/ipns/a.example/*/a.html", 1, "only a final *"),
         ("/IPFS/bafkqaaa", 1, "lower case"),
-        ("/QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN", 1, "below any root"),
+        (
+            "/QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN",
+            1,
+            "below any root",
+        ),
         ("/ipfs/bafkqaaa/../a", 1, "segments"),
         ("/ipns/*.example", 1, "wildcards"),
         ("//abc", 1, "expected a multihash"),
         ("//11", 1, "not supported"),
-        (&format!("\n#{}", "x".repeat(2 << 20)), 2, "more than 2097152 bytes"),
+        (
+            &format!("\n#{}", "x".repeat(2 << 20)),
+            2,
+            "more than 2097152 bytes",
+        ),
     ] {
         let (at, message) = load(list).err().unwrap();
-        assert!(at == line && message.contains(expected), "{expected}: {at}: {message}");
+        assert!(
+            at == line && message.contains(expected),
+            "{expected}: {at}: {message}"
+        );
     }
 }
 
@@ -106,11 +145,25 @@ fn rules_that_kubo_enforces_apply_beside_invalid_lines() {
         "/ipns/a.example reported on Monday\nnonsense\n{long}\n/ipns/b.example/*\n+/ipns/b.example/one\n\
          -/ipns/b.example/two\n/ipns/c.example/a+b\n/secret*\n/*\n"
     ));
-    assert_eq!(errors.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [2, 3, 9]);
-    for path in ["a.example", "b.example/x", "c.example/a b", "c.example/a+b", "d.example/secret/x"] {
+    assert_eq!(
+        errors.iter().map(|(line, _)| *line).collect::<Vec<_>>(),
+        [2, 3, 9]
+    );
+    for path in [
+        "a.example",
+        "b.example/x",
+        "c.example/a b",
+        "c.example/a+b",
+        "d.example/secret/x",
+    ] {
         assert!(is_denied(&rules, &format!("/ipns/{path}")), "{path}");
     }
-    for path in ["b.example/one", "b.example/two", "d.example", "d.example/open"] {
+    for path in [
+        "b.example/one",
+        "b.example/two",
+        "d.example",
+        "d.example/open",
+    ] {
         assert!(!is_denied(&rules, &format!("/ipns/{path}")), "{path}");
     }
 }
@@ -118,7 +171,10 @@ fn rules_that_kubo_enforces_apply_beside_invalid_lines() {
 #[test]
 fn lists_in_utf16_or_with_carriage_returns_apply() {
     let list = "# reported\r\n/ipns/a.example\r\n/ipns/b.example\r\n";
-    let utf16: Vec<u8> = format!("\u{feff}{list}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16: Vec<u8> = format!("\u{feff}{list}")
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     for bytes in [utf16, list.replace('\n', "").into_bytes()] {
         let rules = load(bytes).unwrap();
         assert!(is_denied(&rules, "/ipns/a.example") && is_denied(&rules, "/ipns/b.example"));
@@ -143,8 +199,12 @@ fn empty_blocks_are_never_denied() {
 
 #[test]
 fn large_list_is_read_to_its_end() {
-    let lines = (0..30_000_u32)
-        .map(|number| format!("//{}\n", hex::encode(Sha256::digest(format!("{number}.example/")))));
+    let lines = (0..30_000_u32).map(|number| {
+        format!(
+            "//{}\n",
+            hex::encode(Sha256::digest(format!("{number}.example/")))
+        )
+    });
     let rules = load(lines.collect::<String>()).unwrap();
     assert_eq!(rules.n_rules(), 30_000);
     assert!(is_denied(&rules, "/ipns/29999.example") && !is_denied(&rules, "/ipns/30000.example"));
@@ -160,7 +220,10 @@ struct Modelled {
 
 fn random_path(chance: &mut Chance) -> String {
     let names = ["a", "ab", "a b", "*", "\u{e9}", "%41"];
-    (0..chance.below(3)).map(|_| names[chance.below(names.len())]).collect::<Vec<_>>().join("/")
+    (0..chance.below(3))
+        .map(|_| names[chance.below(names.len())])
+        .collect::<Vec<_>>()
+        .join("/")
 }
 
 /// Writes a rule in one of its spellings. Roots 0 and 1 are CIDs, and root 2 is a domain.
@@ -168,16 +231,27 @@ fn spell(rule: &Modelled, chance: &mut Chance) -> String {
     let cid = block(&[u8::from(rule.root == 1)]).cid;
     let base58 = Base::Base58Btc.encode(cid.hash().to_bytes());
     let (plain, modern, legacy) = match rule.root {
-        2 => ("/ipns/A.example.".to_owned(), "/ipns/a.example".to_owned(), "a.example".to_owned()),
+        2 => (
+            "/ipns/A.example.".to_owned(),
+            "/ipns/a.example".to_owned(),
+            "a.example".to_owned(),
+        ),
         _ if chance.one_in(2) => (format!("/ipfs/{base58}"), base58, cid.to_string()),
         _ => (format!("/ipfs/{cid}"), base58, cid.to_string()),
     };
-    let escaped = rule.path.replace('%', "%25").replace(' ', "%20").replace('*', "%2a");
+    let escaped = rule
+        .path
+        .replace('%', "%25")
+        .replace(' ', "%20")
+        .replace('*', "%2a");
     let slash = if chance.one_in(2) { "/" } else { "" };
     let item = match chance.below(3) {
         _ if rule.is_prefix => format!("{plain}/{escaped}{slash}*"),
         0 => format!("{plain}/{escaped}{slash}"),
-        1 => format!("//{}", hex::encode(Sha256::digest(format!("{legacy}/{}", rule.path)))),
+        1 => format!(
+            "//{}",
+            hex::encode(Sha256::digest(format!("{legacy}/{}", rule.path)))
+        ),
         _ => {
             let text = format!("{modern}/{}", rule.path);
             let hash = [Code::Sha2_256, Code::Blake3_256][chance.below(2)]
@@ -185,7 +259,13 @@ fn spell(rule: &Modelled, chance: &mut Chance) -> String {
             format!("//{}", Base::Base58Btc.encode(hash.to_bytes()))
         }
     };
-    let tail = ["", " ", " reason:x\tstatus=451", " # a comment", "\n\n# a comment"][chance.below(5)];
+    let tail = [
+        "",
+        " ",
+        " reason:x\tstatus=451",
+        " # a comment",
+        "\n\n# a comment",
+    ][chance.below(5)];
     format!("{}{item}{tail}\n", if rule.allows { "!" } else { "" })
 }
 
@@ -204,28 +284,45 @@ fn random_lists_agree_with_a_linear_search_and_survive_damage() {
             })
             .collect();
         let mut list = ["", "\u{feff}"][chance.below(2)].to_owned();
-        list += ["", "---\n", "version: 1\nhints:\n  a: b\ncustom: [1]\n---\n"][chance.below(3)];
+        list += [
+            "",
+            "---\n",
+            "version: 1\nhints:\n  a: b\ncustom: [1]\n---\n",
+        ][chance.below(3)];
         list.extend(model.iter().map(|rule| spell(rule, chance)));
         let list = list.replace('\n', ["\n", "\r\n"][chance.below(2)]);
         let rules = load(&list).unwrap();
         for _ in 0..30 {
             let (root, path) = (chance.below(3), random_path(chance));
             let last = |path: &str| {
-                let matches =
-                    |rule: &Modelled| path == rule.path || rule.is_prefix && path.starts_with(&rule.path);
-                model.iter().rposition(|rule| rule.root == root && matches(rule))
+                let matches = |rule: &Modelled| {
+                    path == rule.path || rule.is_prefix && path.starts_with(&rule.path)
+                };
+                model
+                    .iter()
+                    .rposition(|rule| rule.root == root && matches(rule))
             };
             let denial = |path: &str| last(path).filter(|at| !model[*at].allows);
-            let expected = denial(&path).is_some() || denial("").is_some() && denial("") > last(&path);
+            let expected =
+                denial(&path).is_some() || denial("").is_some() && denial("") > last(&path);
             let path = format!("{}/{path}", roots[root]);
-            assert_eq!(is_denied(&rules, &path), expected, "seed {seed}: {path} in\n{list}");
+            assert_eq!(
+                is_denied(&rules, &path),
+                expected,
+                "seed {seed}: {path} in\n{list}"
+            );
         }
         let mut damaged = list.into_bytes();
         for _ in 0..10 {
-            damaged.insert(chance.below(damaged.len() + 1), b"\n/*!% -:\xff\0"[chance.below(10)]);
+            damaged.insert(
+                chance.below(damaged.len() + 1),
+                b"\n/*!% -:\xff\0"[chance.below(10)],
+            );
             let n_lines = damaged.split(|byte| *byte == b'\n').count();
             assert!(
-                load(&damaged).err().is_none_or(|(line, _)| (1..=n_lines).contains(&line)),
+                load(&damaged)
+                    .err()
+                    .is_none_or(|(line, _)| (1..=n_lines).contains(&line)),
                 "seed {seed}"
             );
         }

@@ -69,8 +69,12 @@ impl Sharded<'_> {
         out: &mut Vec<Block>,
     ) -> Result<Option<Item>, Error> {
         let threshold = DirectoryLimits::default().hamt_threshold;
-        let entry_size = |cid: Option<Cid>| cid.map_or(0, |cid| (name.len() + cid.encoded_len()) as u64);
-        let size = self.sizes.take(&self.cid).filter(|size| *size > threshold + SCAN_MARGIN_BYTES / 4);
+        let entry_size =
+            |cid: Option<Cid>| cid.map_or(0, |cid| (name.len() + cid.encoded_len()) as u64);
+        let size = self
+            .sizes
+            .take(&self.cid)
+            .filter(|size| *size > threshold + SCAN_MARGIN_BYTES / 4);
         let size = match size {
             Some(size) => size,
             None => self.scan(threshold + SCAN_MARGIN_BYTES).await?,
@@ -83,7 +87,11 @@ impl Sharded<'_> {
         let mut next = Some(self.cid);
         while let Some(cid) = next {
             let step = self.source.decode(cid, move |block| {
-                Ok((update.descend(&block).map_err(ipld::read::Error::Message)?, update, block.len()))
+                Ok((
+                    update.descend(&block).map_err(ipld::read::Error::Message)?,
+                    update,
+                    block.len(),
+                ))
             });
             let n_bytes;
             (next, update, n_bytes) = step.await?;
@@ -94,10 +102,15 @@ impl Sharded<'_> {
         if size <= threshold {
             return Ok(None);
         }
-        let nodes =
-            update.finish(item.map(|item| (item.cid, item.tsize)), CidFormat::of(&self.cid).builder()?);
+        let nodes = update.finish(
+            item.map(|item| (item.cid, item.tsize)),
+            CidFormat::of(&self.cid).builder()?,
+        );
         let nodes = nodes.map_err(|cause| Error::message(cause.to_string()))?;
-        let nodes = nodes.into_iter().map(|node| (node.block, node.tsize)).collect();
+        let nodes = nodes
+            .into_iter()
+            .map(|node| (node.block, node.tsize))
+            .collect();
         let root = push_directory(nodes, self.root.mode, self.root.mtime, out)?;
         self.sizes.insert(root.cid, size);
         Ok(Some(root))

@@ -87,8 +87,14 @@ impl<'a> Splice<'a> {
             splice.old_children = splice.read_children(Position::ROOT, cid).await?;
         }
         // The links of a small balanced file look the same, but its leaves have another UnixFS type.
-        if let Some(first) = splice.old_children.first().filter(|first| first.cid.codec() == DAG_PB) {
-            let kind = source.decode(first.cid, |block| Ok(unixfs::decode(&block)?.kind)).await?;
+        if let Some(first) = splice
+            .old_children
+            .first()
+            .filter(|first| first.cid.codec() == DAG_PB)
+        {
+            let kind = source
+                .decode(first.cid, |block| Ok(unixfs::decode(&block)?.kind))
+                .await?;
             if kind != Kind::Raw {
                 splice.old_children.clear();
             }
@@ -98,24 +104,40 @@ impl<'a> Splice<'a> {
 
     /// Returns the number of bytes that must be imported again because the old file has another layout or format.
     pub(super) fn n_bytes_to_convert(&self) -> u64 {
-        if self.old_children.is_empty() { self.old_size } else { 0 }
+        if self.old_children.is_empty() {
+            self.old_size
+        } else {
+            0
+        }
     }
 
     /// Stores the new version of the file and returns its root.
     pub(super) async fn build(mut self, writer: &mut BlockWriter<'_>) -> Result<Item, Error> {
         let old_children = std::mem::take(&mut self.old_children);
-        let children = self.build_children(Position::ROOT, old_children, writer).await?;
+        let children = self
+            .build_children(Position::ROOT, old_children, writer)
+            .await?;
         // A file with one raw leaf is that leaf, and stays a raw block if it becomes empty. Go: boxo `mod.DagModifier`.
         let root = match children[..] {
             [only] if self.encoder.raw_leaves => only,
             [] if self.target.is_raw => {
-                let raw = Encoder::new(&FileFormat { raw_leaves: true, ..self.target.format.clone() })?;
+                let raw = Encoder::new(&FileFormat {
+                    raw_leaves: true,
+                    ..self.target.format.clone()
+                })?;
                 writer.put(raw.leaf(Encoder::leaf_buffer(0)), 0).await?
             }
-            _ => writer.put(self.encoder.inner_node(&children), self.new_size).await?,
+            _ => {
+                writer
+                    .put(self.encoder.inner_node(&children), self.new_size)
+                    .await?
+            }
         };
         writer.flush().await?;
-        Ok(Item { cid: root.cid, tsize: root.tsize })
+        Ok(Item {
+            cid: root.cid,
+            tsize: root.tsize,
+        })
     }
 
     /// Reads the links of the old node at a position. Returns none if they differ from those of the trickle layout.
@@ -137,14 +159,22 @@ impl<'a> Splice<'a> {
                         if size == child.range().end.min(old_size) - child.start
                             && encoder.matches(&link.cid, child) =>
                     {
-                        children.push(Subtree { cid: link.cid, tsize: link.tsize, size });
+                        children.push(Subtree {
+                            cid: link.cid,
+                            tsize: link.tsize,
+                            size,
+                        });
                     }
                     _ => is_trickle = false,
                 }
                 Ok(())
             });
             visited.map_err(ipld::read::Error::Message)?;
-            Ok(if is_trickle && expected.next().is_none() { children } else { Vec::new() })
+            Ok(if is_trickle && expected.next().is_none() {
+                children
+            } else {
+                Vec::new()
+            })
         });
         Ok(children.await?)
     }
@@ -159,7 +189,10 @@ impl<'a> Splice<'a> {
         async move {
             let mut children = Vec::new();
             for (at, child) in position.children(self.new_size).enumerate() {
-                children.push(self.build_subtree(child, old_children.get(at).copied(), writer).await?);
+                children.push(
+                    self.build_subtree(child, old_children.get(at).copied(), writer)
+                        .await?,
+                );
             }
             Ok(children)
         }
@@ -181,8 +214,14 @@ impl<'a> Splice<'a> {
             self.zeros.get(&position.depth).copied()
         } else if is_written {
             // The formats differ if another request has replaced the file during the upload.
-            let uploaded = self.upload.subtrees.iter().find(|(other, _)| *other == position);
-            uploaded.filter(|_| self.upload.format == self.target.format).map(|(_, subtree)| *subtree)
+            let uploaded = self
+                .upload
+                .subtrees
+                .iter()
+                .find(|(other, _)| *other == position);
+            uploaded
+                .filter(|_| self.upload.format == self.target.format)
+                .map(|(_, subtree)| *subtree)
         } else {
             // The size of a partly filled subtree does not show whether its leaves are regular.
             old.filter(|old| is_full && old.size == size)
@@ -201,7 +240,10 @@ impl<'a> Splice<'a> {
             self.encoder.inner_node(&children)
         };
         let subtree = match old {
-            Some(old) if !is_written && old.cid == node.block.cid => Subtree { tsize: node.tsize, ..old },
+            Some(old) if !is_written && old.cid == node.block.cid => Subtree {
+                tsize: node.tsize,
+                ..old
+            },
             _ => writer.put(node, size).await?,
         };
         if is_gap {
@@ -229,10 +271,19 @@ impl<'a> Splice<'a> {
         }
         for (position, subtree) in &upload.subtrees {
             if position.range().contains(&range.start) {
-                self.read(subtree.cid, range.start - position.start..subtree.size, content).await?;
+                self.read(
+                    subtree.cid,
+                    range.start - position.start..subtree.size,
+                    content,
+                )
+                .await?;
             }
         }
-        for (start, fragment) in upload.fragments.iter().filter(|(start, _)| range.contains(start)) {
+        for (start, fragment) in upload
+            .fragments
+            .iter()
+            .filter(|(start, _)| range.contains(start))
+        {
             content[(start - range.start) as usize..][..fragment.len()].copy_from_slice(fragment);
         }
         let encoder = self.encoder;
@@ -241,12 +292,19 @@ impl<'a> Splice<'a> {
 
     /// Fills `out` from the start of a range of a file. The rest of the range may be read ahead for the next call.
     async fn read(&mut self, cid: Cid, range: Range<u64>, mut out: &mut [u8]) -> Result<(), Error> {
-        let open = self.reader.take().filter(|reader| reader.cid == cid && reader.offset == range.start);
-        let reader = self.reader.insert(open.unwrap_or_else(|| Reader {
-            cid,
-            offset: range.start,
-            unread: Bytes::new(),
-            pieces: unixfs::bytes(self.source.reader(), cid, range).err_into().boxed(),
+        let open = self
+            .reader
+            .take()
+            .filter(|reader| reader.cid == cid && reader.offset == range.start);
+        let reader = self.reader.insert(open.unwrap_or_else(|| {
+            Reader {
+                cid,
+                offset: range.start,
+                unread: Bytes::new(),
+                pieces: unixfs::bytes(self.source.reader(), cid, range)
+                    .err_into()
+                    .boxed(),
+            }
         }));
         while !out.is_empty() {
             if reader.unread.is_empty() {

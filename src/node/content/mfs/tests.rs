@@ -20,16 +20,28 @@ struct Tree {
 }
 
 fn at(path: &str, offset: u64) -> WriteArgs {
-    WriteArgs { path: path.to_owned(), offset, create: true, ..WriteArgs::default() }
+    WriteArgs {
+        path: path.to_owned(),
+        offset,
+        create: true,
+        ..WriteArgs::default()
+    }
 }
 
 impl Tree {
     fn new() -> Self {
         let (_dir, repo) = repo();
-        let empty =
-            Block { cid: empty_directory(), data: Bytes::from_static(EMPTY_DIRECTORY), is_spare: false };
+        let empty = Block {
+            cid: empty_directory(),
+            data: Bytes::from_static(EMPTY_DIRECTORY),
+            is_spare: false,
+        };
         repo.put(&[empty]).unwrap();
-        Self { mfs: Mfs::new(), source: Source::new(repo, None, None), _dir }
+        Self {
+            mfs: Mfs::new(),
+            source: Source::new(repo, None, None),
+            _dir,
+        }
     }
 
     /// Returns the number of blocks that the write has read, and the number of file blocks that it has stored.
@@ -45,16 +57,27 @@ impl Tree {
 
     async fn read(&self, path: &str) -> Vec<u8> {
         let cid = lookup(&self.source, path).await.unwrap();
-        let pieces: Vec<Bytes> =
-            unixfs::bytes(self.source.reader(), cid, 0..u64::MAX).try_collect().await.unwrap();
+        let pieces: Vec<Bytes> = unixfs::bytes(self.source.reader(), cid, 0..u64::MAX)
+            .try_collect()
+            .await
+            .unwrap();
         pieces.concat()
     }
 
     /// Returns the number of blocks that the change has read, and the number that it has added to the repository.
     async fn set(&self, path: &str, item: Option<Item>) -> (usize, u64) {
         let (source, before) = (self.source.recording(), self.source.repo().stat().n_objects);
-        self.mfs.edit(source.clone(), None).await.unwrap().set(path, item).await.unwrap();
-        (source.recorded().len(), self.source.repo().stat().n_objects - before)
+        self.mfs
+            .edit(source.clone(), None)
+            .await
+            .unwrap()
+            .set(path, item)
+            .await
+            .unwrap();
+        (
+            source.recorded().len(),
+            self.source.repo().stat().n_objects - before,
+        )
     }
 
     async fn set_directory(&self, path: &str, entries: &BTreeMap<String, Item>) {
@@ -71,12 +94,27 @@ fn rebuild(entries: &BTreeMap<String, Item>) -> (Item, Vec<Block>) {
         tsize: item.tsize,
     };
     let entries = entries.iter().map(entry).collect();
-    let (directory, mut blocks) = (Directory { entries, mode: None, mtime: None }, Vec::new());
-    (directory.write(&CidFormat::of(&empty_directory()), &mut blocks).unwrap(), blocks)
+    let (directory, mut blocks) = (
+        Directory {
+            entries,
+            mode: None,
+            mtime: None,
+        },
+        Vec::new(),
+    );
+    (
+        directory
+            .write(&CidFormat::of(&empty_directory()), &mut blocks)
+            .unwrap(),
+        blocks,
+    )
 }
 
 fn file(number: u64) -> Item {
-    Item { cid: block(&number.to_be_bytes()).cid, tsize: 8 }
+    Item {
+        cid: block(&number.to_be_bytes()).cid,
+        tsize: 8,
+    }
 }
 
 #[tokio::test]
@@ -88,30 +126,61 @@ async fn cost_of_a_small_write_does_not_grow_with_the_file() {
         for offset in [size + 3, size / 2 + 1] {
             let (n_read, n_stored) = tree.write(at(&path, offset), b"line\n").await;
             let limit = if size < 1 << 30 { 16 } else { 32 };
-            assert!(n_read <= limit && n_stored <= limit / 4, "{size}: {n_read} read, {n_stored} stored");
+            assert!(
+                n_read <= limit && n_stored <= limit / 4,
+                "{size}: {n_read} read, {n_stored} stored"
+            );
         }
-        let (n_read, n_stored) = tree.write(WriteArgs { truncate: true, ..at(&path, 0) }, b"new").await;
-        assert!(n_read <= 10 && n_stored == 2, "{size}: {n_read} read, {n_stored} stored");
+        let (n_read, n_stored) = tree
+            .write(
+                WriteArgs {
+                    truncate: true,
+                    ..at(&path, 0)
+                },
+                b"new",
+            )
+            .await;
+        assert!(
+            n_read <= 10 && n_stored == 2,
+            "{size}: {n_read} read, {n_stored} stored"
+        );
     }
 }
 
 #[tokio::test]
 async fn upload_keeps_one_link_for_each_full_subtree() {
     let tree = Tree::new();
-    let format = FileFormat { cids: CidFormat::of(&empty_directory()), raw_leaves: true };
+    let format = FileFormat {
+        cids: CidFormat::of(&empty_directory()),
+        raw_leaves: true,
+    };
     // The upload starts in the last leaf before the first subtree of depth 2, and ends in the first leaf after it.
-    let subtree = Position { start: 870 * CHUNK_BYTES, depth: 2 };
+    let subtree = Position {
+        start: 870 * CHUNK_BYTES,
+        depth: 2,
+    };
     let chunk = Bytes::from(vec![0; CHUNK_BYTES as usize]);
     let data = stream::repeat(Ok(chunk)).take(871);
     let mut writer = BlockWriter::new(tree.source.repo().clone(), &|_| ());
-    let upload = Upload::read(data, subtree.start - 5, format.clone(), &mut writer).await.unwrap();
+    let upload = Upload::read(data, subtree.start - 5, format.clone(), &mut writer)
+        .await
+        .unwrap();
     let encoder = Encoder::new(&format).unwrap();
     assert!(
         matches!(upload.subtrees[..], [(only, link)] if only == subtree && encoder.matches(&link.cid, only))
     );
-    let fragments: Vec<_> =
-        upload.fragments.iter().map(|(start, bytes)| (*start, bytes.len() as u64)).collect();
-    assert_eq!(fragments, [(subtree.start - 5, 5), (subtree.range().end, CHUNK_BYTES - 5)]);
+    let fragments: Vec<_> = upload
+        .fragments
+        .iter()
+        .map(|(start, bytes)| (*start, bytes.len() as u64))
+        .collect();
+    assert_eq!(
+        fragments,
+        [
+            (subtree.start - 5, 5),
+            (subtree.range().end, CHUNK_BYTES - 5)
+        ]
+    );
 }
 
 /// Writes 12 MiB at offset 10, and runs `meanwhile` before the upload ends. Returns the uploaded bytes.
@@ -120,13 +189,19 @@ async fn write_slowly(tree: &Tree, meanwhile: impl Future<Output = ()>) -> Vec<u
     let (mut sender, receiver) = mpsc::channel(0);
     let client = async {
         for piece in data.chunks(100_000) {
-            sender.send(Ok(Bytes::copy_from_slice(piece))).await.unwrap();
+            sender
+                .send(Ok(Bytes::copy_from_slice(piece)))
+                .await
+                .unwrap();
         }
         meanwhile.await;
         drop(sender);
     };
     let args = at("/file", 10);
-    let (written, ()) = tokio::join!(tree.mfs.write(&tree.source, &args, receiver, &|_| ()), client);
+    let (written, ()) = tokio::join!(
+        tree.mfs.write(&tree.source, &args, receiver, &|_| ()),
+        client
+    );
     written.unwrap();
     data
 }
@@ -136,7 +211,10 @@ async fn unfinished_upload_allows_other_writes_and_survives_a_collection() {
     let tree = Tree::new();
     let data = write_slowly(&tree, async {
         tree.write(at("/file", 0), b"0123456789abc").await;
-        assert!(tree.source.repo().stat().n_objects > 16, "a part of the upload is stored");
+        assert!(
+            tree.source.repo().stat().n_objects > 16,
+            "a part of the upload is stored"
+        );
         gc::collect(tree.source.repo(), |_| ()).unwrap();
     });
     let expected = [b"0123456789", &data.await[..]].concat();
@@ -146,23 +224,54 @@ async fn unfinished_upload_allows_other_writes_and_survives_a_collection() {
 #[tokio::test]
 async fn upload_takes_the_format_of_a_file_that_was_created_meanwhile() {
     let tree = Tree::new();
-    let cid_format = Some(CidFormat { version: 1, hash: "sha2-512".to_owned() });
+    let cid_format = Some(CidFormat {
+        version: 1,
+        hash: "sha2-512".to_owned(),
+    });
     let data = write_slowly(&tree, async {
-        tree.write(WriteArgs { cid_format: cid_format.clone(), ..at("/file", 0) }, b"0123456789").await;
+        tree.write(
+            WriteArgs {
+                cid_format: cid_format.clone(),
+                ..at("/file", 0)
+            },
+            b"0123456789",
+        )
+        .await;
     });
     let expected = [b"0123456789", &data.await[..]].concat();
-    tree.write(WriteArgs { cid_format, ..at("/whole", 0) }, &expected).await;
-    assert_eq!(lookup(&tree.source, "/file").await.unwrap(), lookup(&tree.source, "/whole").await.unwrap());
+    tree.write(
+        WriteArgs {
+            cid_format,
+            ..at("/whole", 0)
+        },
+        &expected,
+    )
+    .await;
+    assert_eq!(
+        lookup(&tree.source, "/file").await.unwrap(),
+        lookup(&tree.source, "/whole").await.unwrap()
+    );
 }
 
 #[tokio::test]
 async fn concurrent_writes_that_convert_a_file_all_take_effect() {
     let tree = Tree::new();
     let mut expected = vec![7; 3 << 20];
-    tree.write(WriteArgs { raw_leaves: Some(true), ..at("/file", 0) }, &expected).await;
+    tree.write(
+        WriteArgs {
+            raw_leaves: Some(true),
+            ..at("/file", 0)
+        },
+        &expected,
+    )
+    .await;
     let offsets = (0..6).map(|n| n * 400_000);
-    futures::future::join_all(offsets.clone().map(|offset| tree.write(at("/file", offset as u64), b"x")))
-        .await;
+    futures::future::join_all(
+        offsets
+            .clone()
+            .map(|offset| tree.write(at("/file", offset as u64), b"x")),
+    )
+    .await;
     offsets.for_each(|offset| expected[offset] = b'x');
     assert!(tree.read("/file").await == expected);
 }
@@ -172,16 +281,28 @@ async fn cost_of_a_link_does_not_grow_with_the_directory() {
     let mut first_reads = Vec::new();
     for n_entries in [8_000, 80_000] {
         let tree = Tree::new();
-        tree.set_directory("/dir", &(0..n_entries).map(|n| (format!("file-{n:06}"), file(1))).collect())
-            .await;
+        tree.set_directory(
+            "/dir",
+            &(0..n_entries)
+                .map(|n| (format!("file-{n:06}"), file(1)))
+                .collect(),
+        )
+        .await;
         first_reads.push(tree.set("/dir/first", Some(file(2))).await.0);
         if n_entries == 8_000 {
             // A directory just above the threshold is the most expensive one to scan.
             assert!(first_reads[0] < 400, "{first_reads:?}");
         }
-        for (name, item) in [("new", Some(file(2))), ("file-000007", Some(file(3))), ("file-000008", None)] {
+        for (name, item) in [
+            ("new", Some(file(2))),
+            ("file-000007", Some(file(3))),
+            ("file-000008", None),
+        ] {
             let (n_read, n_added) = tree.set(&format!("/dir/{name}"), item).await;
-            assert!(n_read <= 10 && n_added <= 5, "{n_entries}, {name}: {n_read} read, {n_added} added");
+            assert!(
+                n_read <= 10 && n_added <= 5,
+                "{n_entries}, {name}: {n_read} read, {n_added} added"
+            );
         }
     }
     assert!(first_reads[1] <= first_reads[0], "{first_reads:?}");
@@ -196,10 +317,20 @@ async fn directory_switches_between_basic_and_sharded_like_a_rebuilt_one() {
     tree.set_directory("/dir", &entries).await;
     let (mut n_switches, mut was_sharded) = (0, true);
     for step in 0..300 {
-        let existing = entries.keys().nth(rng.random_range(0..entries.len())).unwrap().clone();
+        let existing = entries
+            .keys()
+            .nth(rng.random_range(0..entries.len()))
+            .unwrap()
+            .clone();
         let (name, item) = match rng.random_range(0..5) {
             // A CIDv0 is two bytes shorter, so a replacement can cross the threshold too.
-            0 => (existing, Some(Item { cid: empty_directory(), tsize: 4 })),
+            0 => (
+                existing,
+                Some(Item {
+                    cid: empty_directory(),
+                    tsize: 4,
+                }),
+            ),
             _ if entries.len() > rng.random_range(254..259) => (existing, None),
             _ => (name(1000 + step), Some(file(step))),
         };
@@ -207,8 +338,13 @@ async fn directory_switches_between_basic_and_sharded_like_a_rebuilt_one() {
         entries.remove(&name);
         entries.extend(item.map(|item| (name, item)));
         let (root, blocks) = rebuild(&entries);
-        assert_eq!(lookup(&tree.source, "/dir").await.unwrap(), root.cid, "step {step}");
-        n_switches += usize::from(std::mem::replace(&mut was_sharded, blocks.len() > 1) != was_sharded);
+        assert_eq!(
+            lookup(&tree.source, "/dir").await.unwrap(),
+            root.cid,
+            "step {step}"
+        );
+        n_switches +=
+            usize::from(std::mem::replace(&mut was_sharded, blocks.len() > 1) != was_sharded);
     }
     assert!(n_switches >= 4, "{n_switches}");
 }
@@ -216,9 +352,17 @@ async fn directory_switches_between_basic_and_sharded_like_a_rebuilt_one() {
 #[tokio::test]
 async fn sharded_directory_keeps_its_metadata() {
     let tree = Tree::new();
-    tree.set_directory("/dir", &(0..300).map(|n| (format!("{n:0>988}"), file(n))).collect()).await;
+    tree.set_directory(
+        "/dir",
+        &(0..300).map(|n| (format!("{n:0>988}"), file(n))).collect(),
+    )
+    .await;
     let edit = tree.mfs.edit(tree.source.clone(), None).await.unwrap();
-    edit.update_metadata("/dir", |mode, mtime| (*mode, *mtime) = (Some(0o750), Some((5, 6)))).await.unwrap();
+    edit.update_metadata("/dir", |mode, mtime| {
+        (*mode, *mtime) = (Some(0o750), Some((5, 6)))
+    })
+    .await
+    .unwrap();
     let before = root(&tree.source).await.unwrap();
     edit.mkdir("/dir/a/b", true, None).await.unwrap();
     edit.mkdir("/dir/a/c", false, None).await.unwrap();

@@ -32,13 +32,18 @@ pub(super) struct Position {
 
 impl Position {
     /// The root has no depth limit. This depth covers every 64-bit offset.
-    pub(super) const ROOT: Self = Self { start: 0, depth: 20 };
+    pub(super) const ROOT: Self = Self {
+        start: 0,
+        depth: 20,
+    };
 
     /// Returns the file offsets that the subtree covers if it is full.
     pub(super) fn range(self) -> Range<u64> {
         let capacity = match self.depth {
             0 => CHUNK_BYTES,
-            depth => (DEPTH_REPEAT + 1).saturating_pow(depth - 1).saturating_mul(N_LEAVES * CHUNK_BYTES),
+            depth => (DEPTH_REPEAT + 1)
+                .saturating_pow(depth - 1)
+                .saturating_mul(N_LEAVES * CHUNK_BYTES),
         };
         self.start..self.start.saturating_add(capacity)
     }
@@ -48,7 +53,10 @@ impl Position {
         let subtrees = (1..self.depth).flat_map(|depth| (0..DEPTH_REPEAT).map(move |_| depth));
         let depths = (0..N_LEAVES).map(|_| 0).chain(subtrees);
         depths.scan(self.start, move |start, depth| {
-            let child = Self { start: *start, depth };
+            let child = Self {
+                start: *start,
+                depth,
+            };
             *start = child.range().end;
             (child.start < file_size).then_some(child)
         })
@@ -93,7 +101,12 @@ pub(super) struct Encoder {
 impl Encoder {
     pub(super) fn new(format: &FileFormat) -> Result<Self, Error> {
         let (version, hash_code) = (format.cids.version, hash_code(&format.cids.hash));
-        Ok(Self { cids: format.cids.builder()?, version, hash_code, raw_leaves: format.raw_leaves })
+        Ok(Self {
+            cids: format.cids.builder()?,
+            version,
+            hash_code,
+            raw_leaves: format.raw_leaves,
+        })
     }
 
     /// Returns a buffer for [`Self::leaf`], to which the caller appends the content.
@@ -104,18 +117,32 @@ impl Encoder {
     }
 
     pub(super) fn leaf(self, buffer: Vec<u8>) -> Node {
-        builder::leaf(if self.raw_leaves { LeafKind::Raw } else { LeafKind::Data }, self.cids, buffer)
+        builder::leaf(
+            if self.raw_leaves {
+                LeafKind::Raw
+            } else {
+                LeafKind::Data
+            },
+            self.cids,
+            buffer,
+        )
     }
 
     pub(super) fn inner_node(self, children: &[Subtree]) -> Node {
-        let children: Vec<_> = children.iter().map(|child| (child.cid, child.tsize, child.size)).collect();
+        let children: Vec<_> = children
+            .iter()
+            .map(|child| (child.cid, child.tsize, child.size))
+            .collect();
         builder::file_node(self.cids, &children)
     }
 
     /// Returns whether a CID has the version, codec and hash function that this encoder uses at a position.
     pub(super) fn matches(self, cid: &Cid, position: Position) -> bool {
-        let (version, codec) =
-            if position.depth == 0 && self.raw_leaves { (1, RAW) } else { (self.version, DAG_PB) };
+        let (version, codec) = if position.depth == 0 && self.raw_leaves {
+            (1, RAW)
+        } else {
+            (self.version, DAG_PB)
+        };
         (cid.version() == cid::Version::V0) == (version == 0)
             && cid.codec() == codec
             && Some(cid.hash().code()) == self.hash_code

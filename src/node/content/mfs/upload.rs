@@ -38,7 +38,13 @@ pub(super) struct BlockWriter<'a> {
 
 impl<'a> BlockWriter<'a> {
     pub(super) fn new(repo: Repo, on_stored: OnStored<'a>) -> Self {
-        Self { repo, on_stored, batch: Vec::new(), n_bytes: 0, writing: None }
+        Self {
+            repo,
+            on_stored,
+            batch: Vec::new(),
+            n_bytes: 0,
+            writing: None,
+        }
     }
 
     /// Queues the block of a node with `size` bytes of content, and returns the link to it.
@@ -48,7 +54,11 @@ impl<'a> BlockWriter<'a> {
             let what = "hash identity for blocks of more than 64 bytes".into();
             return Err(Error::message(adder::Error::NotSupported(what).to_string()));
         }
-        let subtree = Subtree { cid: block.cid, tsize, size };
+        let subtree = Subtree {
+            cid: block.cid,
+            tsize,
+            size,
+        };
         self.n_bytes += block.data.len();
         self.batch.push(block);
         if self.n_bytes >= BATCH_BYTES {
@@ -104,7 +114,12 @@ impl Upload {
         writer: &mut BlockWriter<'_>,
     ) -> Result<Self, Error> {
         let encoder = Encoder::new(&format)?;
-        let mut upload = Self { range: offset..offset, format, subtrees: Vec::new(), fragments: Vec::new() };
+        let mut upload = Self {
+            range: offset..offset,
+            format,
+            subtrees: Vec::new(),
+            fragments: Vec::new(),
+        };
         let mut hashing = VecDeque::with_capacity(MAX_HASHING);
         let (mut buffer, mut start) = (Encoder::leaf_buffer(0), offset);
         let mut data = pin!(data);
@@ -117,11 +132,14 @@ impl Upload {
                 if taken.len() < n_missing {
                     continue;
                 }
-                let chunk = std::mem::replace(&mut buffer, Encoder::leaf_buffer(CHUNK_BYTES as usize));
+                let chunk =
+                    std::mem::replace(&mut buffer, Encoder::leaf_buffer(CHUNK_BYTES as usize));
                 if start.is_multiple_of(CHUNK_BYTES) {
                     hashing.push_back((start, spawn_blocking(move || encoder.leaf(chunk))));
                 } else {
-                    upload.fragments.push((start, Bytes::from(chunk).slice(LEAF_HEAD..)));
+                    upload
+                        .fragments
+                        .push((start, Bytes::from(chunk).slice(LEAF_HEAD..)));
                 }
                 start = upload.range.end;
                 if hashing.len() == MAX_HASHING
@@ -134,7 +152,9 @@ impl Upload {
         for leaf in hashing {
             upload.push_leaf(leaf, encoder, writer).await?;
         }
-        upload.fragments.push((start, Bytes::from(buffer).slice(LEAF_HEAD..)));
+        upload
+            .fragments
+            .push((start, Bytes::from(buffer).slice(LEAF_HEAD..)));
         writer.flush().await?;
         Ok(upload)
     }
@@ -146,16 +166,28 @@ impl Upload {
         encoder: Encoder,
         writer: &mut BlockWriter<'_>,
     ) -> Result<(), Error> {
-        let (position, leaf) = (Position { start, depth: 0 }, leaf.await.map_err(|_| Error::Stopped)?);
-        self.subtrees.push((position, writer.put(leaf, CHUNK_BYTES).await?));
+        let (position, leaf) = (
+            Position { start, depth: 0 },
+            leaf.await.map_err(|_| Error::Stopped)?,
+        );
+        self.subtrees
+            .push((position, writer.put(leaf, CHUNK_BYTES).await?));
         let end = position.range().end;
         for parent in Position::ending_at(end) {
             if parent.start < self.range.start {
                 break;
             }
-            let first = self.subtrees.partition_point(|(position, _)| position.start < parent.start);
-            let children: Vec<Subtree> = self.subtrees.drain(first..).map(|(_, child)| child).collect();
-            let subtree = writer.put(encoder.inner_node(&children), end - parent.start).await?;
+            let first = self
+                .subtrees
+                .partition_point(|(position, _)| position.start < parent.start);
+            let children: Vec<Subtree> = self
+                .subtrees
+                .drain(first..)
+                .map(|(_, child)| child)
+                .collect();
+            let subtree = writer
+                .put(encoder.inner_node(&children), end - parent.start)
+                .await?;
             self.subtrees.push((parent, subtree));
         }
         Ok(())

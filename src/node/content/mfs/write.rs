@@ -42,15 +42,24 @@ impl Mfs {
         let repo = source.repo().clone();
         let _upload_lease = repo.leases().acquire(None);
         let mut writer = BlockWriter::new(repo.clone(), on_stored);
-        let format = self.edit(source.clone(), None).await?.prepare_write(args).await?.format;
+        let format = self
+            .edit(source.clone(), None)
+            .await?
+            .prepare_write(args)
+            .await?
+            .format;
         let upload = Upload::read(data, args.offset, format, &mut writer).await?;
 
         let edit = self.edit(source.clone(), None).await?;
         let target = edit.prepare_write(args).await?;
         let splice = Splice::new(source, &target, &upload).await?;
-        let to_convert = target.old.filter(|_| splice.n_bytes_to_convert() > MAX_LOCKED_CONVERSION_BYTES);
+        let to_convert = target
+            .old
+            .filter(|_| splice.n_bytes_to_convert() > MAX_LOCKED_CONVERSION_BYTES);
         let Some((old, _)) = to_convert else {
-            return edit.set(&args.path, Some(splice.build(&mut writer).await?)).await;
+            return edit
+                .set(&args.path, Some(splice.build(&mut writer).await?))
+                .await;
         };
 
         // The conversion runs without the lock. It is repeated with the lock if the file has changed meanwhile.
@@ -61,7 +70,10 @@ impl Mfs {
         let edit = self.edit(source.clone(), None).await?;
         let current = edit.prepare_write(args).await?;
         if current != target {
-            item = Splice::new(source, &current, &upload).await?.build(&mut writer).await?;
+            item = Splice::new(source, &current, &upload)
+                .await?
+                .build(&mut writer)
+                .await?;
         }
         edit.set(&args.path, Some(item)).await
     }
@@ -72,23 +84,32 @@ impl Edit {
     async fn prepare_write(&self, args: &WriteArgs) -> Result<Target, Error> {
         let (source, path) = (self.source(), &args.path);
         if args.parents && parent_dir(path) != "/" {
-            self.mkdir(parent_dir(path), true, args.cid_format.clone()).await?;
+            self.mkdir(parent_dir(path), true, args.cid_format.clone())
+                .await?;
         }
         let (old, cids) = match lookup(source, path).await {
             Ok(cid) => match unixfs::stat(source, cid).await? {
-                entry if entry.kind == EntryKind::File => (Some((cid, entry.size)), CidFormat::of(&cid)),
+                entry if entry.kind == EntryKind::File => {
+                    (Some((cid, entry.size)), CidFormat::of(&cid))
+                }
                 _ => return Err(Error::message(format!("{path} was not a file"))),
             },
             Err(cause) if is_missing(&cause) && args.create && !path.ends_with('/') => {
                 lookup(source, parent_dir(path)).await?;
                 // As in Kubo, a new file defaults to CIDv0 regardless of its directory's CID format.
-                let default = || CidFormat { version: 0, hash: "sha2-256".to_owned() };
+                let default = || CidFormat {
+                    version: 0,
+                    hash: "sha2-256".to_owned(),
+                };
                 (None, args.cid_format.clone().unwrap_or_else(default))
             }
             Err(cause) => return Err(cause),
         };
         Ok(Target {
-            format: FileFormat { raw_leaves: args.raw_leaves.unwrap_or(cids.version > 0), cids },
+            format: FileFormat {
+                raw_leaves: args.raw_leaves.unwrap_or(cids.version > 0),
+                cids,
+            },
             is_raw: old.is_some_and(|(cid, _)| cid.codec() == RAW),
             old: old.filter(|_| !args.truncate),
         })

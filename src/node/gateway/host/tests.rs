@@ -18,27 +18,43 @@ fn hosts() -> Hosts {
     };
     let configured = [
         ("example.com".to_owned(), Some(gateway(true))),
-        ("trustless.example".to_owned(), Some(PublicGateway { use_subdomains: false, ..gateway(false) })),
+        (
+            "trustless.example".to_owned(),
+            Some(PublicGateway {
+                use_subdomains: false,
+                ..gateway(false)
+            }),
+        ),
         ("*.wild.example".to_owned(), Some(gateway(true))),
         (
             "files.example".to_owned(),
-            Some(PublicGateway { paths: vec!["/ipfs/".into()], no_dnslink: true, ..gateway(true) }),
+            Some(PublicGateway {
+                paths: vec!["/ipfs/".into()],
+                no_dnslink: true,
+                ..gateway(true)
+            }),
         ),
     ];
-    let config = Embedded { public_gateways: configured.into(), ..Embedded::default() };
+    let config = Embedded {
+        public_gateways: configured.into(),
+        ..Embedded::default()
+    };
     Hosts::new(config.known_gateways(), true)
 }
 
 async fn route(host: &str, target: &str, headers: &[(&str, &str)]) -> Result<Route, GatewayError> {
-    let links =
-        ["docs.my-site.example", "example.com"].map(|domain| (domain.to_owned(), format!("/ipfs/{CID}")));
+    let links = ["docs.my-site.example", "example.com"]
+        .map(|domain| (domain.to_owned(), format!("/ipfs/{CID}")));
     let links = DnsLinks::new(&links.into());
     let mut request = http::Request::get(target).header(HOST, host);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
     let (head, ()) = request.body(()).unwrap().into_parts();
-    let path = percent_encoding::percent_decode_str(head.uri.path()).decode_utf8().unwrap().into_owned();
+    let path = percent_encoding::percent_decode_str(head.uri.path())
+        .decode_utf8()
+        .unwrap()
+        .into_owned();
     hosts().route(&links, &head, &path).await
 }
 
@@ -52,41 +68,95 @@ async fn location(host: &str, target: &str, headers: &[(&str, &str)]) -> String 
 
 #[tokio::test]
 async fn path_requests_redirect_to_subdomains() {
-    let (cid, file) = (format!("/ipfs/{CID}/"), format!("/ipfs/{CID_V0}/a%20b+c?x=1"));
+    let (cid, file) = (
+        format!("/ipfs/{CID}/"),
+        format!("/ipfs/{CID_V0}/a%20b+c?x=1"),
+    );
     for (host, target, expected) in [
         ("127.0.0.1:9098", &cid, cid.clone()),
         ("[::1]:9098", &cid, cid.clone()),
-        ("localhost:9098", &cid, format!("http://{CID}.ipfs.localhost:9098/")),
-        ("LOCALHOST", &file, format!("http://{CID}.ipfs.LOCALHOST/a%20b+c?x=1")),
-        ("example.com", &format!("/ipns/{PEER}"), format!("http://{KEY}.ipns.example.com/")),
-        ("a.wild.example", &cid, format!("http://{CID}.ipfs.a.wild.example/")),
+        (
+            "localhost:9098",
+            &cid,
+            format!("http://{CID}.ipfs.localhost:9098/"),
+        ),
+        (
+            "LOCALHOST",
+            &file,
+            format!("http://{CID}.ipfs.LOCALHOST/a%20b+c?x=1"),
+        ),
+        (
+            "example.com",
+            &format!("/ipns/{PEER}"),
+            format!("http://{KEY}.ipns.example.com/"),
+        ),
+        (
+            "a.wild.example",
+            &cid,
+            format!("http://{CID}.ipfs.a.wild.example/"),
+        ),
         ("wild.example", &cid, cid.clone()),
         ("trustless.example", &cid, cid.clone()),
         // An invalid CID is not redirected; the path parser rejects it later.
-        ("example.com", &"/ipfs/QmInvalid".to_owned(), "/ipfs/QmInvalid".into()),
+        (
+            "example.com",
+            &"/ipfs/QmInvalid".to_owned(),
+            "/ipfs/QmInvalid".into(),
+        ),
     ] {
-        assert_eq!(location(host, target, &[]).await, expected, "{host}{target}");
+        assert_eq!(
+            location(host, target, &[]).await,
+            expected,
+            "{host}{target}"
+        );
     }
-    let behind_proxy = [("x-forwarded-host", "example.com"), ("x-forwarded-proto", "https")];
-    assert_eq!(location("10.0.0.1", &cid, &behind_proxy).await, format!("https://{CID}.ipfs.example.com/"));
+    let behind_proxy = [
+        ("x-forwarded-host", "example.com"),
+        ("x-forwarded-proto", "https"),
+    ];
+    assert_eq!(
+        location("10.0.0.1", &cid, &behind_proxy).await,
+        format!("https://{CID}.ipfs.example.com/")
+    );
     let absolute = format!("http://{CID}.ipfs.localhost/ipfs/a.txt");
-    assert_eq!(location("ignored.example", &absolute, &[]).await, format!("/ipfs/{CID}/ipfs/a.txt"));
+    assert_eq!(
+        location("ignored.example", &absolute, &[]).await,
+        format!("/ipfs/{CID}/ipfs/a.txt")
+    );
 }
 
 #[tokio::test]
 async fn subdomains_map_to_content_paths() {
-    let found = route(&format!("{CID}.ipfs.localhost:9098"), "/a/b", &[]).await.unwrap();
+    let found = route(&format!("{CID}.ipfs.localhost:9098"), "/a/b", &[])
+        .await
+        .unwrap();
     let origin = Origin::Subdomain("localhost:9098".into());
-    assert_eq!(found, Route::Content { path: format!("/ipfs/{CID}/a/b"), origin, allows_deserialized: true });
+    assert_eq!(
+        found,
+        Route::Content {
+            path: format!("/ipfs/{CID}/a/b"),
+            origin,
+            allows_deserialized: true
+        }
+    );
     let other_codec = multibase::encode(Base::Base36Lower, {
         let key = parse_cid(KEY).unwrap();
         Cid::new_v1(0x70, *key.hash()).to_bytes()
     });
     for (host, expected) in [
         (format!("{KEY}.ipns.example.com"), format!("/ipns/{KEY}/x")),
-        (format!("{other_codec}.ipns.example.com"), format!("http://{KEY}.ipns.example.com/x")),
-        ("docs-my--site-example.ipns.example.com".into(), "/ipns/docs.my-site.example/x".into()),
-        ("docs.my-site.example.ipns.example.com".into(), "/ipns/docs.my-site.example/x".into()),
+        (
+            format!("{other_codec}.ipns.example.com"),
+            format!("http://{KEY}.ipns.example.com/x"),
+        ),
+        (
+            "docs-my--site-example.ipns.example.com".into(),
+            "/ipns/docs.my-site.example/x".into(),
+        ),
+        (
+            "docs.my-site.example.ipns.example.com".into(),
+            "/ipns/docs.my-site.example/x".into(),
+        ),
         (format!("{KEY}.ipns.files.example"), "missing".into()),
         (format!("{CID}.ipfs.trustless.example"), "missing".into()),
     ] {
@@ -94,9 +164,15 @@ async fn subdomains_map_to_content_paths() {
     }
     let long = "bafkrgqe3ohjcjplc6n4f3fwunlj6upltggn7xqujbsvnvyw764srszz4u4rshq6ztos4chl4plgg4ffyyxnayrtdi5oc4xb2332g645433aeg";
     for host in [format!("{long}.ipfs.example.com"), "example.com".into()] {
-        let refused = route(&host, &format!("/ipfs/{long}"), &[]).await.unwrap_err();
+        let refused = route(&host, &format!("/ipfs/{long}"), &[])
+            .await
+            .unwrap_err();
         assert_eq!(refused.status, StatusCode::BAD_REQUEST, "{host}");
-        assert!(refused.message.starts_with("CID incompatible with DNS label length limit of 63"));
+        assert!(
+            refused
+                .message
+                .starts_with("CID incompatible with DNS label length limit of 63")
+        );
     }
 }
 
@@ -106,14 +182,27 @@ async fn dnslink_hosts_are_websites_unless_disabled() {
     let origin = Origin::Website("docs.my-site.example:80".into());
     assert_eq!(
         found,
-        Route::Content { path: "/ipns/docs.my-site.example/a".into(), origin, allows_deserialized: true }
+        Route::Content {
+            path: "/ipns/docs.my-site.example/a".into(),
+            origin,
+            allows_deserialized: true
+        }
     );
-    assert_eq!(location("example.com", "/about", &[]).await, "/ipns/example.com/about");
+    assert_eq!(
+        location("example.com", "/about", &[]).await,
+        "/ipns/example.com/about"
+    );
     assert_eq!(location("files.example", "/about", &[]).await, "missing");
     assert_eq!(location("localhost", "/about", &[]).await, "missing");
     let domain = "/ipns/docs.my-site.example/a";
-    assert_eq!(location("example.com", domain, &[]).await, "http://docs-my--site-example.ipns.example.com/a");
-    assert_eq!(location("localhost", domain, &[]).await, "http://docs.my-site.example.ipns.localhost/a");
+    assert_eq!(
+        location("example.com", domain, &[]).await,
+        "http://docs-my--site-example.ipns.example.com/a"
+    );
+    assert_eq!(
+        location("localhost", domain, &[]).await,
+        "http://docs.my-site.example.ipns.localhost/a"
+    );
     let secured = location("localhost", domain, &[("x-forwarded-proto", "https")]).await;
     assert_eq!(secured, "https://docs-my--site-example.ipns.localhost/a");
 }
@@ -136,6 +225,10 @@ async fn parent_segments_stay_within_a_website_a_subdomain_and_the_configured_pa
         (&subdomain, "/..%2fx", format!("/ipfs/{CID}/x")),
         ("files.example", "/ipfs/..%2fipns/x", "missing".to_owned()),
     ] {
-        assert_eq!(location(host, target, &[]).await, expected, "{host}{target}");
+        assert_eq!(
+            location(host, target, &[]).await,
+            expected,
+            "{host}{target}"
+        );
     }
 }

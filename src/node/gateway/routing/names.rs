@@ -33,14 +33,23 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl Router {
-    pub(super) async fn get_name(&self, name: PeerId, head: &Parts) -> Result<Response, GatewayError> {
-        let is_accepted =
-            [MEDIA_TYPE, "application/*", "*/*"].iter().any(|kind| accepts(&head.headers, kind));
+    pub(super) async fn get_name(
+        &self,
+        name: PeerId,
+        head: &Parts,
+    ) -> Result<Response, GatewayError> {
+        let is_accepted = [MEDIA_TYPE, "application/*", "*/*"]
+            .iter()
+            .any(|kind| accepts(&head.headers, kind));
         if !is_accepted && head.headers.contains_key(ACCEPT) {
             let message = format!("send the request with the header `Accept: {MEDIA_TYPE}`");
             return Err(GatewayError::new(StatusCode::NOT_ACCEPTABLE, message));
         }
-        let found = if self.check_denylist(&name).is_ok() { self.find_record(&name).await? } else { None };
+        let found = if self.check_denylist(&name).is_ok() {
+            self.find_record(&name).await?
+        } else {
+            None
+        };
         let Some(signed) = found else {
             // As IPIP-513 specifies, the content type and not the status says that there is no record.
             let mut response = text_response(StatusCode::OK, "no record was found for this name");
@@ -49,7 +58,12 @@ impl Router {
         };
         let now = SystemTime::now();
         let lifetime = signed.record.remaining_lifetime(now).min(MAX_LIFETIME);
-        let ttl = if signed.record.ttl.is_zero() { DEFAULT_TTL } else { signed.record.ttl }.min(lifetime);
+        let ttl = if signed.record.ttl.is_zero() {
+            DEFAULT_TTL
+        } else {
+            signed.record.ttl
+        }
+        .min(lifetime);
         let etag = format!("\"{}\"", hex::encode(&Sha256::digest(&signed.bytes)[..8]));
         let mut response = match ranges::matching_etag(&head.headers, std::slice::from_ref(&etag)) {
             Some(_) => respond::empty(StatusCode::NOT_MODIFIED),
@@ -58,18 +72,29 @@ impl Router {
         let (max_age, stale) = (ttl.as_secs(), lifetime.saturating_sub(ttl).as_secs());
         for (header, value) in [
             (CONTENT_TYPE, MEDIA_TYPE.to_owned()),
-            (CACHE_CONTROL, format!("public, max-age={max_age}, stale-if-error={stale}")),
+            (
+                CACHE_CONTROL,
+                format!("public, max-age={max_age}, stale-if-error={stale}"),
+            ),
             (EXPIRES, httpdate::fmt_http_date(now + lifetime)),
             (ETAG, etag),
         ] {
-            response.headers_mut().extend(HeaderValue::try_from(value).map(|value| (header, value)));
+            response
+                .headers_mut()
+                .extend(HeaderValue::try_from(value).map(|value| (header, value)));
         }
         Ok(response)
     }
 
     fn check_denylist(&self, name: &PeerId) -> Result<(), Error> {
-        let path = Path::Mutable { name: name.to_base58(), segments: Vec::new() };
-        self.core.denylist.as_ref().map_or(Ok(()), |denylist| Ok(denylist.filter().enter(&path)?))
+        let path = Path::Mutable {
+            name: name.to_base58(),
+            segments: Vec::new(),
+        };
+        self.core
+            .denylist
+            .as_ref()
+            .map_or(Ok(()), |denylist| Ok(denylist.filter().enter(&path)?))
     }
 
     async fn find_record(&self, name: &PeerId) -> Result<Option<SignedRecord>, GatewayError> {
@@ -79,8 +104,14 @@ impl Router {
         }
         // A name of the cluster resolves without waiting for the DHTs, so it does not queue behind searches.
         let is_known = found(names.within_cluster().record(name, true).await)?.is_some();
-        let _permit = if is_known { None } else { Some(self.start_search().await?) };
-        tokio::time::timeout(SEARCH_TIMEOUT, names.record(name, false)).await.map_or(Ok(None), found)
+        let _permit = if is_known {
+            None
+        } else {
+            Some(self.start_search().await?)
+        };
+        tokio::time::timeout(SEARCH_TIMEOUT, names.record(name, false))
+            .await
+            .map_or(Ok(None), found)
     }
 
     pub(super) async fn put_name(
@@ -90,42 +121,66 @@ impl Router {
         body: RequestBody,
     ) -> Result<Response, GatewayError> {
         self.check_denylist(&name)?;
-        let kind = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+        let kind = head
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|value| value.to_str().ok()?.split(';').next());
         if !kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case(MEDIA_TYPE)) {
             let message = format!("send the request with the header `Content-Type: {MEDIA_TYPE}`");
             return Err(GatewayError::new(StatusCode::NOT_ACCEPTABLE, message));
         }
-        let late = |_| GatewayError::new(StatusCode::REQUEST_TIMEOUT, "the record did not arrive in time");
-        let bytes = tokio::time::timeout(BODY_TIMEOUT, read_record(body)).await.map_err(late)??;
+        let late = |_| {
+            GatewayError::new(
+                StatusCode::REQUEST_TIMEOUT,
+                "the record did not arrive in time",
+            )
+        };
+        let bytes = tokio::time::timeout(BODY_TIMEOUT, read_record(body))
+            .await
+            .map_err(late)??;
         let signed = SignedRecord::read(&name, bytes, SystemTime::now()).map_err(|cause| {
             GatewayError::new(StatusCode::BAD_REQUEST, format!("invalid record: {cause}"))
         })?;
         if self.is_cluster_only() && !self.concerns_cluster(&name, &signed).await? {
-            let message =
-                "this router accepts a new name only if it points to the router's own pinned content";
+            let message = "this router accepts a new name only if it points to the router's own pinned content";
             return Err(GatewayError::new(StatusCode::FORBIDDEN, message));
         }
-        let permit = if self.is_cluster_only() { None } else { Some(self.start_search().await?) };
+        let permit = if self.is_cluster_only() {
+            None
+        } else {
+            Some(self.start_search().await?)
+        };
         let (names, bytes) = (self.core.names.clone(), signed.bytes.clone());
         if !names.accept_record(name, signed).await? {
-            let message = "a newer record of this name is known; publish with a higher sequence number";
+            let message =
+                "a newer record of this name is known; publish with a higher sequence number";
             return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
         }
         if let Some(permit) = permit {
-            self.core.tasks.spawn_until_stopped("routing put", async move {
-                let _permit = permit;
-                let _ = tokio::time::timeout(SEARCH_TIMEOUT, names.forward_to_dhts(name, bytes)).await;
-            });
+            self.core
+                .tasks
+                .spawn_until_stopped("routing put", async move {
+                    let _permit = permit;
+                    let _ =
+                        tokio::time::timeout(SEARCH_TIMEOUT, names.forward_to_dhts(name, bytes))
+                            .await;
+                });
         }
         Ok(respond::empty(StatusCode::OK))
     }
 
     /// Returns whether the cluster knows a name already, or the record points to the cluster's content.
-    async fn concerns_cluster(&self, name: &PeerId, signed: &SignedRecord) -> Result<bool, GatewayError> {
+    async fn concerns_cluster(
+        &self,
+        name: &PeerId,
+        signed: &SignedRecord,
+    ) -> Result<bool, GatewayError> {
         if self.find_record(name).await?.is_some() {
             return Ok(true);
         }
-        let Ok(Path::Immutable { root, .. }) = path::parse(&signed.record.value) else { return Ok(false) };
+        let Ok(Path::Immutable { root, .. }) = path::parse(&signed.record.value) else {
+            return Ok(false);
+        };
         match self.core.content.owner(root, false).await? {
             Ownership::Dag(_) | Ownership::Block(_) => Ok(true),
             Ownership::Foreign => Ok(false),
@@ -146,8 +201,11 @@ fn found(result: Result<SignedRecord, Error>) -> Result<Option<SignedRecord>, Ga
 
 async fn read_record(mut body: RequestBody) -> Result<Vec<u8>, GatewayError> {
     let mut bytes = Vec::new();
-    while let Some(frame) = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
-        let frame = frame.map_err(|cause| GatewayError::new(StatusCode::BAD_REQUEST, cause.to_string()))?;
+    while let Some(frame) =
+        std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await
+    {
+        let frame =
+            frame.map_err(|cause| GatewayError::new(StatusCode::BAD_REQUEST, cause.to_string()))?;
         let data = frame.into_data().unwrap_or_default();
         if bytes.len() + data.len() > ipns::MAX_BYTES {
             let message = format!("an IPNS record has at most {} bytes", ipns::MAX_BYTES);

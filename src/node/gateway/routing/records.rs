@@ -29,7 +29,8 @@ const MAX_ADDRS: usize = 64;
 const MORE_RESULTS_WAIT: Duration = Duration::from_secs(2);
 
 /// The cache policy of a response with records. It is short, because members go offline and allocations change.
-const CACHE_RECORDS: HeaderValue = HeaderValue::from_static("public, max-age=30, stale-if-error=3600");
+const CACHE_RECORDS: HeaderValue =
+    HeaderValue::from_static("public, max-age=30, stale-if-error=3600");
 
 const NDJSON: &str = "application/x-ndjson";
 const BITSWAP: &str = "transport-bitswap";
@@ -71,10 +72,24 @@ impl Record {
             !addr.is_empty() && seen.insert(addr.clone())
         });
         // A node appends the few addresses that browsers can use, so they must survive the limit.
-        addrs.sort_by_key(|addr| !["http", "https", "ws", "wss"].iter().any(|name| has_protocol(addr, name)));
+        addrs.sort_by_key(|addr| {
+            !["http", "https", "ws", "wss"]
+                .iter()
+                .any(|name| has_protocol(addr, name))
+        });
         addrs.truncate(MAX_ADDRS);
-        let has_http = addrs.iter().any(|addr| has_protocol(addr, "http") || has_protocol(addr, "https"));
-        Self { peer, addrs, protocols: if has_http { vec![BITSWAP, GATEWAY] } else { Vec::new() } }
+        let has_http = addrs
+            .iter()
+            .any(|addr| has_protocol(addr, "http") || has_protocol(addr, "https"));
+        Self {
+            peer,
+            addrs,
+            protocols: if has_http {
+                vec![BITSWAP, GATEWAY]
+            } else {
+                Vec::new()
+            },
+        }
     }
 
     fn to_json(&self) -> Value {
@@ -103,8 +118,14 @@ impl Filter {
     fn parse(query: &str) -> Self {
         let query = Query::parse(query);
         let list = |key| -> Vec<String> {
-            let names = query.get_all(key).flat_map(|value| value.split(',')).map(str::trim);
-            names.filter(|name| !name.is_empty()).map(str::to_ascii_lowercase).collect()
+            let names = query
+                .get_all(key)
+                .flat_map(|value| value.split(','))
+                .map(str::trim);
+            names
+                .filter(|name| !name.is_empty())
+                .map(str::to_ascii_lowercase)
+                .collect()
         };
         let (mut required_addrs, mut excluded_addrs) = (Vec::new(), Vec::new());
         for name in list("filter-addrs") {
@@ -113,7 +134,11 @@ impl Filter {
                 None => required_addrs.push(name),
             }
         }
-        Self { required_addrs, excluded_addrs, protocols: list("filter-protocols") }
+        Self {
+            required_addrs,
+            excluded_addrs,
+            protocols: list("filter-protocols"),
+        }
     }
 
     /// Returns the record with only the wanted addresses, or `None` if the client does not want it.
@@ -147,20 +172,31 @@ pub(super) async fn respond(field: &'static str, listing: Listing, head: &Parts)
         Listing::Known(records) => stream::iter(records).boxed(),
         Listing::Search(records) => records,
     };
-    let mut records =
-        records.filter_map(move |record| ready(filter.apply(record).map(|record| record.to_json()))).boxed();
+    let mut records = records
+        .filter_map(move |record| ready(filter.apply(record).map(|record| record.to_json())))
+        .boxed();
     // The headers wait for the first record, because the cache policy depends on whether there is one.
     let first = records.next().await;
-    let cache_policy = if first.is_some() { CACHE_RECORDS } else { CACHE_BRIEFLY };
+    let cache_policy = if first.is_some() {
+        CACHE_RECORDS
+    } else {
+        CACHE_BRIEFLY
+    };
     let n_more = if first.is_some() { MAX_RECORDS - 1 } else { 0 };
     let records = stream::iter(first).chain(records.take(n_more));
     let mut response = if accepts(&head.headers, NDJSON) {
-        let lines = records.map(|record| Ok::<_, BodyError>(Frame::data(Bytes::from(format!("{record}\n")))));
+        let lines = records
+            .map(|record| Ok::<_, BodyError>(Frame::data(Bytes::from(format!("{record}\n")))));
         let mut response = Response::new(Body::frames(lines));
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(NDJSON));
+        response
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static(NDJSON));
         response
     } else {
-        let records: Vec<Value> = records.take_until(tokio::time::sleep(MORE_RESULTS_WAIT)).collect().await;
+        let records: Vec<Value> = records
+            .take_until(tokio::time::sleep(MORE_RESULTS_WAIT))
+            .collect()
+            .await;
         respond::json(StatusCode::OK, &BTreeMap::from([(field, records)]))
     };
     response.headers_mut().insert(CACHE_CONTROL, cache_policy);
@@ -178,12 +214,22 @@ mod tests {
     const HTTPS: &str = "/dns4/a.example/tcp/443/https";
 
     fn contact(addrs: &[&str]) -> Contact {
-        Contact { peer: PeerId::random(), addrs: addrs.iter().map(|addr| addr.parse().unwrap()).collect() }
+        Contact {
+            peer: PeerId::random(),
+            addrs: addrs.iter().map(|addr| addr.parse().unwrap()).collect(),
+        }
     }
 
     fn filtered(query: &str, record: &Record) -> Option<String> {
         let record = Filter::parse(query).apply(record.clone())?;
-        Some(record.addrs.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "))
+        Some(
+            record
+                .addrs
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(" "),
+        )
     }
 
     #[test]
@@ -195,7 +241,10 @@ mod tests {
             ("filter-addrs=tcp%2C!dns4", Some(TCP.into())),
             ("filter-addrs=!ip4,!tls", Some(HTTPS.into())),
             ("filter-addrs=quic-v1,unknown", None),
-            ("filter-addrs=ip4&filter-protocols=Transport-IPFS-Gateway-HTTP", Some(TCP.into())),
+            (
+                "filter-addrs=ip4&filter-protocols=Transport-IPFS-Gateway-HTTP",
+                Some(TCP.into()),
+            ),
             ("filter-protocols=unknown", None),
         ] {
             assert_eq!(filtered(query, &member), expected, "{query}");
@@ -210,16 +259,44 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn responses_are_bounded_in_size_and_time() {
         let body = async |accept: &str, records: BoxStream<'static, Record>| {
-            let (head, ()) = http::Request::builder().header("accept", accept).body(()).unwrap().into_parts();
+            let (head, ()) = http::Request::builder()
+                .header("accept", accept)
+                .body(())
+                .unwrap()
+                .into_parts();
             let response = respond("Providers", Listing::Search(records), &head).await;
-            String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap()
+            String::from_utf8(
+                response
+                    .into_body()
+                    .collect()
+                    .await
+                    .unwrap()
+                    .to_bytes()
+                    .to_vec(),
+            )
+            .unwrap()
         };
         let endless = || stream::repeat_with(|| Record::of_stranger(contact(&[TCP])));
-        assert_eq!(body(NDJSON, endless().boxed()).await.lines().count(), MAX_RECORDS);
-        let slow =
-            body("application/x-ndjson;q=0, */*", endless().take(3).chain(stream::pending()).boxed()).await;
-        assert_eq!(serde_json::from_str::<Value>(&slow).unwrap()["Providers"].as_array().unwrap().len(), 3);
-        assert_eq!(body("*/*", stream::empty().boxed()).await, "{\"Providers\":[]}\n");
+        assert_eq!(
+            body(NDJSON, endless().boxed()).await.lines().count(),
+            MAX_RECORDS
+        );
+        let slow = body(
+            "application/x-ndjson;q=0, */*",
+            endless().take(3).chain(stream::pending()).boxed(),
+        )
+        .await;
+        assert_eq!(
+            serde_json::from_str::<Value>(&slow).unwrap()["Providers"]
+                .as_array()
+                .unwrap()
+                .len(),
+            3
+        );
+        assert_eq!(
+            body("*/*", stream::empty().boxed()).await,
+            "{\"Providers\":[]}\n"
+        );
         assert_eq!(body(NDJSON, stream::empty().boxed()).await, "");
     }
 }

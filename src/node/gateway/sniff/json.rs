@@ -50,7 +50,11 @@ enum Expected {
 fn scan(bytes: &[u8]) -> Option<Document> {
     // For each open object its current key, and `None` for each open array.
     let mut path: Vec<Option<&[u8]>> = Vec::new();
-    let (mut rest, mut expected, mut kind) = (bytes.trim_ascii_start(), Expected::Value, "application/json");
+    let (mut rest, mut expected, mut kind) = (
+        bytes.trim_ascii_start(),
+        Expected::Value,
+        "application/json",
+    );
     while let [first, after @ ..] = rest {
         (expected, rest) = match (expected, first, path.last()) {
             (Expected::Value, b'{', _) => {
@@ -67,27 +71,44 @@ fn scan(bytes: &[u8]) -> Option<Document> {
                 (Expected::Comma, after)
             }
             (Expected::Comma, b',', Some(Some(_))) => (Expected::Key, after),
-            (Expected::Comma, b',', Some(None)) | (Expected::Colon, b':', _) => (Expected::Value, after),
+            (Expected::Comma, b',', Some(None)) | (Expected::Colon, b':', _) => {
+                (Expected::Value, after)
+            }
             (Expected::Key | Expected::Value, b'"', _) => {
                 let Some((string, after)) = split_string(after) else {
-                    return Some(Document { kind, is_complete: false });
+                    return Some(Document {
+                        kind,
+                        is_complete: false,
+                    });
                 };
                 match path.as_mut_slice() {
                     [.., key] if expected == Expected::Key => *key = Some(string),
-                    [Some(b"type")] if GEOJSON_TYPES.contains(&string) => kind = "application/geo+json",
+                    [Some(b"type")] if GEOJSON_TYPES.contains(&string) => {
+                        kind = "application/geo+json"
+                    }
                     [Some(b"asset"), Some(b"version")] if matches!(string, b"1.0" | b"2.0") => {
                         kind = "model/gltf+json";
                     }
                     _ => {}
                 }
-                (if expected == Expected::Key { Expected::Colon } else { Expected::Comma }, after)
+                (
+                    if expected == Expected::Key {
+                        Expected::Colon
+                    } else {
+                        Expected::Comma
+                    },
+                    after,
+                )
             }
             (Expected::Value, ..) => (Expected::Comma, skip_literal(rest)?),
             _ => return None,
         };
         rest = rest.trim_ascii_start();
     }
-    Some(Document { kind, is_complete: path.is_empty() })
+    Some(Document {
+        kind,
+        is_complete: path.is_empty(),
+    })
 }
 
 /// Splits the bytes after an opening quote at the closing quote.
@@ -104,12 +125,19 @@ fn split_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Skips a number or a keyword, which may be cut off by the end of the input.
 fn skip_literal(bytes: &[u8]) -> Option<&[u8]> {
-    let n_bytes =
-        bytes.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte)).count();
+    let n_bytes = bytes
+        .iter()
+        .take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte))
+        .count();
     let (literal, rest) = bytes.split_at(n_bytes);
     let literal = str::from_utf8(literal).ok()?;
-    let is_keyword = |word: &&str| *word == literal || (rest.is_empty() && word.starts_with(literal));
-    let number = if rest.is_empty() { literal.trim_end_matches(['e', 'E', '+', '-']) } else { literal };
+    let is_keyword =
+        |word: &&str| *word == literal || (rest.is_empty() && word.starts_with(literal));
+    let number = if rest.is_empty() {
+        literal.trim_end_matches(['e', 'E', '+', '-'])
+    } else {
+        literal
+    };
     let is_number = (rest.is_empty() && literal == "-")
         || (number.contains(|char: char| char.is_ascii_digit()) && number.parse::<f64>().is_ok());
     (is_number || ["true", "false", "null"].iter().any(is_keyword)).then_some(rest)

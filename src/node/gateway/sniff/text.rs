@@ -40,14 +40,46 @@ const HTML_TAGS: &[&str] = &[
 /// XML formats: the type, the start of the root element, and the namespace declaration that must follow it.
 const XML_FORMATS: &[(&str, &str, &str)] = &[
     ("application/rss+xml", "<rss", ""),
-    ("application/atom+xml", "<feed", r#"xmlns="http://www.w3.org/2005/Atom""#),
-    ("model/x3d+xml", "<X3D", r#"xmlns:xsd="http://www.w3.org/2001/XMLSchema-instance""#),
-    ("application/vnd.google-earth.kml+xml", "<kml", r#"xmlns="http://www.opengis.net/kml/2.2""#),
-    ("application/vnd.google-earth.kml+xml", "<kml", r#"xmlns="http://earth.google.com/kml/2."#),
-    ("application/x-xliff+xml", "<xliff", r#"xmlns="urn:oasis:names:tc:xliff:document:1.2""#),
-    ("model/vnd.collada+xml", "<COLLADA", r#"xmlns="http://www.collada.org/2005/11/COLLADASchema""#),
-    ("application/gml+xml", "", r#"xmlns:gml="http://www.opengis.net/gml"#),
-    ("application/gpx+xml", "<gpx", r#"xmlns="http://www.topografix.com/GPX/1/1""#),
+    (
+        "application/atom+xml",
+        "<feed",
+        r#"xmlns="http://www.w3.org/2005/Atom""#,
+    ),
+    (
+        "model/x3d+xml",
+        "<X3D",
+        r#"xmlns:xsd="http://www.w3.org/2001/XMLSchema-instance""#,
+    ),
+    (
+        "application/vnd.google-earth.kml+xml",
+        "<kml",
+        r#"xmlns="http://www.opengis.net/kml/2.2""#,
+    ),
+    (
+        "application/vnd.google-earth.kml+xml",
+        "<kml",
+        r#"xmlns="http://earth.google.com/kml/2."#,
+    ),
+    (
+        "application/x-xliff+xml",
+        "<xliff",
+        r#"xmlns="urn:oasis:names:tc:xliff:document:1.2""#,
+    ),
+    (
+        "model/vnd.collada+xml",
+        "<COLLADA",
+        r#"xmlns="http://www.collada.org/2005/11/COLLADASchema""#,
+    ),
+    (
+        "application/gml+xml",
+        "",
+        r#"xmlns:gml="http://www.opengis.net/gml"#,
+    ),
+    (
+        "application/gpx+xml",
+        "<gpx",
+        r#"xmlns="http://www.topografix.com/GPX/1/1""#,
+    ),
     (
         "application/vnd.garmin.tcx+xml",
         "<TrainingCenterDatabase",
@@ -59,8 +91,16 @@ const XML_FORMATS: &[(&str, &str, &str)] = &[
         "<model",
         r#"xmlns="http://schemas.microsoft.com/3dmanufacturing/core/2015/02""#,
     ),
-    ("application/vnd.adobe.xfdf", "<xfdf", r#"xmlns="http://ns.adobe.com/xfdf/""#),
-    ("application/owl+xml", "<Ontology", r#"xmlns="http://www.w3.org/2002/07/owl#""#),
+    (
+        "application/vnd.adobe.xfdf",
+        "<xfdf",
+        r#"xmlns="http://ns.adobe.com/xfdf/""#,
+    ),
+    (
+        "application/owl+xml",
+        "<Ontology",
+        r#"xmlns="http://www.w3.org/2002/07/owl#""#,
+    ),
 ];
 
 /// Starts of the header lines of which an e-mail has at least two. Those in capitals match in any case.
@@ -81,12 +121,17 @@ const MAIL_HEADERS: &[&str] = &[
 /// Returns whether a file has a byte-order mark, or none of the control characters that only binary data has.
 pub(super) fn is_text(sample: &[u8]) -> bool {
     BOMS.iter().any(|(mark, _)| sample.starts_with(mark))
-        || !sample.iter().any(|byte| matches!(byte, 0..=8 | 0x0b | 0x0e..=0x1a | 0x1c..=0x1f))
+        || !sample
+            .iter()
+            .any(|byte| matches!(byte, 0..=8 | 0x0b | 0x0e..=0x1a | 0x1c..=0x1f))
 }
 
 /// Returns the `Content-Type` of a text. Only plain text and generic XML get a charset.
 pub(super) fn media_type(sample: &[u8]) -> String {
-    let markup = sample.strip_prefix(UTF8_BOM).unwrap_or(sample).trim_ascii_start();
+    let markup = sample
+        .strip_prefix(UTF8_BOM)
+        .unwrap_or(sample)
+        .trim_ascii_start();
     let (kind, charset) = if is_svg(sample.trim_ascii_start()) {
         ("image/svg+xml", None)
     } else if HTML_TAGS.iter().any(|tag| starts_with_tag(markup, tag)) {
@@ -94,26 +139,40 @@ pub(super) fn media_type(sample: &[u8]) -> String {
     } else if starts_with_tag(markup, "<?xml") {
         match xml_format(sample.trim_ascii_start()) {
             Some(kind) => (kind, None),
-            None => ("text/xml", declared_charset(markup).or_else(|| charset(sample))),
+            None => (
+                "text/xml",
+                declared_charset(markup).or_else(|| charset(sample)),
+            ),
         }
     } else {
-        match script(sample).or_else(|| json::media_type(sample)).or_else(|| line_format(sample)) {
+        match script(sample)
+            .or_else(|| json::media_type(sample))
+            .or_else(|| line_format(sample))
+        {
             Some(kind) => (kind, None),
             None => ("text/plain", charset(sample)),
         }
     };
-    charset.map_or_else(|| kind.to_owned(), |charset| format!("{kind}; charset={charset}"))
+    charset.map_or_else(
+        || kind.to_owned(),
+        |charset| format!("{kind}; charset={charset}"),
+    )
 }
 
 /// Splits a text into lines without their line endings.
 pub(super) fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let lines = text.strip_suffix(b"\n").unwrap_or(text).split(|byte| *byte == b'\n');
+    let lines = text
+        .strip_suffix(b"\n")
+        .unwrap_or(text)
+        .split(|byte| *byte == b'\n');
     lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line))
 }
 
 fn strip_prefix_ignoring_case<'a>(bytes: &'a [u8], prefix: &str) -> Option<&'a [u8]> {
     let (start, rest) = bytes.split_at_checked(prefix.len())?;
-    start.eq_ignore_ascii_case(prefix.as_bytes()).then_some(rest)
+    start
+        .eq_ignore_ascii_case(prefix.as_bytes())
+        .then_some(rest)
 }
 
 fn starts_with_tag(bytes: &[u8], tag: &str) -> bool {
@@ -125,15 +184,23 @@ fn starts_with_tag(bytes: &[u8], tag: &str) -> bool {
 fn attribute<'a>(bytes: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let mut rest = bytes;
     loop {
-        let equals =
-            rest.iter().position(|byte| matches!(byte, b'=' | b'>')).filter(|at| rest[*at] == b'=')?;
-        let key = rest[..equals].trim_ascii_end().rsplit(u8::is_ascii_whitespace).next()?;
+        let equals = rest
+            .iter()
+            .position(|byte| matches!(byte, b'=' | b'>'))
+            .filter(|at| rest[*at] == b'=')?;
+        let key = rest[..equals]
+            .trim_ascii_end()
+            .rsplit(u8::is_ascii_whitespace)
+            .next()?;
         let (value, after) = match rest[equals + 1..].trim_ascii_start() {
             [quote @ (b'"' | b'\''), quoted @ ..] => {
                 let end = quoted.iter().position(|byte| byte == quote)?;
                 (&quoted[..end], &quoted[end + 1..])
             }
-            bare => bare.split_at(bare.iter().position(|byte| byte.is_ascii_whitespace() || *byte == b'>')?),
+            bare => bare.split_at(
+                bare.iter()
+                    .position(|byte| byte.is_ascii_whitespace() || *byte == b'>')?,
+            ),
         };
         if key == name.as_bytes() {
             return Some(value);
@@ -157,26 +224,31 @@ fn is_svg(mut text: &[u8]) -> bool {
 fn xml_format(text: &[u8]) -> Option<&'static str> {
     let start = head(text, 512);
     let known = XML_FORMATS.iter().find(|(_, root, namespace)| {
-        find(start, root.as_bytes()).is_some_and(|at| find(&start[at..], namespace.as_bytes()).is_some())
+        find(start, root.as_bytes())
+            .is_some_and(|at| find(&start[at..], namespace.as_bytes()).is_some())
     });
     let start = head(text, 1024);
     let has_words = |first, second| {
-        let mut ends = (0..start.len()).filter_map(|at| strip_prefix_ignoring_case(&start[at..], first));
+        let mut ends =
+            (0..start.len()).filter_map(|at| strip_prefix_ignoring_case(&start[at..], first));
         ends.any(|rest| {
             rest.first().is_some_and(u8::is_ascii_whitespace)
                 && strip_prefix_ignoring_case(rest.trim_ascii_start(), second).is_some()
         })
     };
     known.map(|(kind, ..)| *kind).or_else(|| {
-        (has_words("<!doctype", "html") || has_words("<html", "xmlns=")).then_some("application/xhtml+xml")
+        (has_words("<!doctype", "html") || has_words("<html", "xmlns="))
+            .then_some("application/xhtml+xml")
     })
 }
 
 /// Returns the encoding that an XML declaration names. The name goes into a header, so it must be a plain word.
 fn declared_charset(text: &[u8]) -> Option<&str> {
     let name = attribute(head(text, CHARSET_BYTES), "encoding")?;
-    let is_word =
-        !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte));
+    let is_word = !name.is_empty()
+        && name
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte));
     str::from_utf8(name).ok().filter(|_| is_word)
 }
 
@@ -188,7 +260,9 @@ fn charset(sample: &[u8]) -> Option<&'static str> {
     let start = head(sample, CHARSET_BYTES);
     let n_valid = str::from_utf8(sample).map_or_else(|cause| cause.valid_up_to(), str::len);
     // U+0085 is a line break in Latin-1. The other bytes of this range are control characters.
-    let has_controls = start.iter().any(|byte| matches!(byte, 0x7f..=0x84 | 0x86..=0x9f));
+    let has_controls = start
+        .iter()
+        .any(|byte| matches!(byte, 0x7f..=0x84 | 0x86..=0x9f));
     if sample.is_empty() {
         None
     } else if n_valid >= start.len() {
@@ -196,13 +270,20 @@ fn charset(sample: &[u8]) -> Option<&'static str> {
     } else if has_controls {
         None
     } else {
-        Some(if start.contains(&0x85) { "windows-1252" } else { "iso-8859-1" })
+        Some(if start.contains(&0x85) {
+            "windows-1252"
+        } else {
+            "iso-8859-1"
+        })
     }
 }
 
 /// Recognises a script by its interpreter line. As in Kubo, only the usual paths of each interpreter count.
 fn script(sample: &[u8]) -> Option<&'static str> {
-    if ["<?php", "<? ", "<?\n", "<?\r"].iter().any(|tag| strip_prefix_ignoring_case(sample, tag).is_some()) {
+    if ["<?php", "<? ", "<?\n", "<?\r"]
+        .iter()
+        .any(|tag| strip_prefix_ignoring_case(sample, tag).is_some())
+    {
         return Some("text/x-php");
     }
     let line = lines(sample).next()?.strip_prefix(b"#!")?;
@@ -233,12 +314,17 @@ fn script(sample: &[u8]) -> Option<&'static str> {
 fn line_format(sample: &[u8]) -> Option<&'static str> {
     let first = lines(sample).next()?;
     let is_mail_header = |line: &[u8]| {
-        MAIL_HEADERS.iter().any(|name| match name.contains(char::is_lowercase) {
-            true => line.starts_with(name.as_bytes()),
-            false => strip_prefix_ignoring_case(line, name).is_some(),
-        })
+        MAIL_HEADERS
+            .iter()
+            .any(|name| match name.contains(char::is_lowercase) {
+                true => line.starts_with(name.as_bytes()),
+                false => strip_prefix_ignoring_case(line, name).is_some(),
+            })
     };
-    let after_webvtt = first.strip_prefix(UTF8_BOM).unwrap_or(first).strip_prefix(b"WEBVTT");
+    let after_webvtt = first
+        .strip_prefix(UTF8_BOM)
+        .unwrap_or(first)
+        .strip_prefix(b"WEBVTT");
     Some(match first {
         _ if first.starts_with(b"{\\rtf") => "text/rtf",
         b"1" if lines(sample).nth(1).is_some_and(is_subrip_timing) => "application/x-subrip",
@@ -252,27 +338,44 @@ fn line_format(sample: &[u8]) -> Option<&'static str> {
         b"P2" | b"P5" if has_image_size(sample) => "image/x-portable-graymap",
         b"P3" | b"P6" if has_image_size(sample) => "image/x-portable-pixmap",
         b"P7" if lines(sample).any(|line| line == b"ENDHDR") => "image/x-portable-arbitrarymap",
-        _ if is_mail_header(first) && lines(sample).skip(1).take(20).any(is_mail_header) => "message/rfc822",
+        _ if is_mail_header(first) && lines(sample).skip(1).take(20).any(is_mail_header) => {
+            "message/rfc822"
+        }
         _ => return None,
     })
 }
 
 fn is_subrip_timing(line: &[u8]) -> bool {
-    let shape = line.iter().map(|byte| if byte.is_ascii_digit() { b'0' } else { *byte });
+    let shape = line
+        .iter()
+        .map(|byte| if byte.is_ascii_digit() { b'0' } else { *byte });
     shape.eq(*b"00:00:00,000 --> 00:00:00,000")
 }
 
 /// Returns whether the magic number of a Netpbm image is followed by a width and a height.
 fn has_image_size(sample: &[u8]) -> bool {
-    let line = lines(sample).skip(1).map(<[u8]>::trim_ascii).find(|line| !matches!(line, [] | [b'#', ..]));
-    let words = line.unwrap_or_default().split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-    words.take(2).filter(|word| word.iter().all(u8::is_ascii_digit)).count() == 2
+    let line = lines(sample)
+        .skip(1)
+        .map(<[u8]>::trim_ascii)
+        .find(|line| !matches!(line, [] | [b'#', ..]));
+    let words = line
+        .unwrap_or_default()
+        .split(u8::is_ascii_whitespace)
+        .filter(|word| !word.is_empty());
+    words
+        .take(2)
+        .filter(|word| word.iter().all(u8::is_ascii_digit))
+        .count()
+        == 2
 }
 
 /// Returns whether the first ten records have the same number of fields. At least two of each are needed.
 fn is_table(sample: &[u8], separator: u8) -> bool {
     // The last line of a sample may be incomplete.
-    let end = sample.iter().rposition(|byte| *byte == b'\n').filter(|_| sample.len() >= SAMPLE_BYTES);
+    let end = sample
+        .iter()
+        .rposition(|byte| *byte == b'\n')
+        .filter(|_| sample.len() >= SAMPLE_BYTES);
     let mut lines = lines(head(sample, end.unwrap_or(sample.len())));
     let records = std::iter::from_fn(|| {
         let mut line = lines.find(|line| !matches!(line, [] | [b'#', ..]))?;
@@ -290,7 +393,9 @@ fn is_table(sample: &[u8], separator: u8) -> bool {
                     rest
                 }
                 (true, [b'"', b'"', rest @ ..]) => rest,
-                (false, [next, rest @ ..]) | (true, [b'"', next, rest @ ..]) if *next == separator => {
+                (false, [next, rest @ ..]) | (true, [b'"', next, rest @ ..])
+                    if *next == separator =>
+                {
                     (n_fields, is_quoted, starts_field) = (n_fields + 1, false, true);
                     rest
                 }

@@ -4,8 +4,16 @@ use cluster_compat::types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 
 /// Top-level domains that are reserved for private networks or commonly used in them.
-const PRIVATE_DOMAINS: [&str; 8] =
-    ["localhost", "local", "localdomain", "internal", "lan", "home", "arpa", "svc"];
+const PRIVATE_DOMAINS: [&str; 8] = [
+    "localhost",
+    "local",
+    "localdomain",
+    "internal",
+    "lan",
+    "home",
+    "arpa",
+    "svc",
+];
 
 /// Whether an address starts with an IP address of the internet.
 pub(super) fn has_public_ip(addr: &Multiaddr) -> bool {
@@ -24,8 +32,16 @@ pub(super) fn has_public_ip(addr: &Multiaddr) -> bool {
 /// Whether an address starts with a public IP address, or with a DNS name that may stand for one.
 pub(crate) fn may_be_public(addr: &Multiaddr) -> bool {
     match addr.iter().next() {
-        Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) | Protocol::Dnsaddr(name)) => {
-            let domain = name.trim_end_matches('.').rsplit_once('.').map(|(_, domain)| domain.to_lowercase());
+        Some(
+            Protocol::Dns(name)
+            | Protocol::Dns4(name)
+            | Protocol::Dns6(name)
+            | Protocol::Dnsaddr(name),
+        ) => {
+            let domain = name
+                .trim_end_matches('.')
+                .rsplit_once('.')
+                .map(|(_, domain)| domain.to_lowercase());
             domain.is_some_and(|domain| !PRIVATE_DOMAINS.contains(&domain.as_str()))
         }
         _ => has_public_ip(addr),
@@ -45,9 +61,15 @@ pub(super) fn is_direct_and_public(addr: &Multiaddr) -> bool {
 /// Whether an address uses a transport that the node can dial: TCP, WebSocket or plain QUIC.
 pub(super) fn is_dialable(addr: &Multiaddr) -> bool {
     let has_foreign_part = addr.protocol_stack().any(|name| {
-        matches!(name, "webtransport" | "webrtc" | "webrtc-direct" | "certhash" | "quic" | "http" | "https")
+        matches!(
+            name,
+            "webtransport" | "webrtc" | "webrtc-direct" | "certhash" | "quic" | "http" | "https"
+        )
     });
-    !has_foreign_part && addr.protocol_stack().any(|name| matches!(name, "tcp" | "quic-v1" | "dnsaddr"))
+    !has_foreign_part
+        && addr
+            .protocol_stack()
+            .any(|name| matches!(name, "tcp" | "quic-v1" | "dnsaddr"))
 }
 
 #[cfg(test)]
@@ -57,7 +79,12 @@ mod tests {
     #[test]
     fn private_addresses_and_names_are_not_public() {
         let is_public = |host: &str| may_be_public(&format!("{host}/tcp/1").parse().unwrap());
-        for host in ["/ip4/11.1.0.1", "/ip6/2a00::1", "/dns4/example.org", "/dnsaddr/bootstrap.libp2p.io"] {
+        for host in [
+            "/ip4/11.1.0.1",
+            "/ip6/2a00::1",
+            "/dns4/example.org",
+            "/dnsaddr/bootstrap.libp2p.io",
+        ] {
             assert!(is_public(host), "{host}");
         }
         let private = "/ip4/127.0.0.1 /ip4/10.0.0.1 /ip4/100.64.0.1 /ip4/169.254.0.1 /ip4/0.0.0.0 /ip6/::1 \

@@ -6,7 +6,9 @@ use cluster_compat::types::{Multiaddr, PeerId};
 use net::{Connection, Contact};
 
 use super::super::peering::split_peer;
-use super::addresses::{has_public_ip, is_dialable, is_direct_and_public, is_relayed, may_be_public};
+use super::addresses::{
+    has_public_ip, is_dialable, is_direct_and_public, is_relayed, may_be_public,
+};
 use super::status::DhtState;
 
 /// Protocol ID of the public DHT. Only its servers announce it.
@@ -43,11 +45,16 @@ impl Observation {
         bootstrap: &[Multiaddr],
         has_swarm_key: bool,
     ) -> Self {
-        let strangers = connections.iter().filter(|connection| !members.contains(&connection.peer));
+        let strangers = connections
+            .iter()
+            .filter(|connection| !members.contains(&connection.peer));
         let mut servers: Vec<Server> = strangers.filter_map(server).collect();
         servers.sort_by_key(|server| (server.contact.peer, !server.is_dialled));
         servers.dedup_by_key(|server| server.contact.peer);
-        let listed: Vec<Option<PeerId>> = bootstrap.iter().map(|addr| Some(split_peer(addr)?.0)).collect();
+        let listed: Vec<Option<PeerId>> = bootstrap
+            .iter()
+            .map(|addr| Some(split_peer(addr)?.0))
+            .collect();
         let has_public_bootstrap = bootstrap.iter().any(may_be_public);
         // An entry without a peer ID may stand for any node that this one has dialled.
         let is_listed = |connection: &&Connection| {
@@ -58,7 +65,8 @@ impl Observation {
         let has_bootstrap_node = bootstrap_nodes.peek().is_some();
         // A DNS name can look public and stand for a private address. The node's own addresses then tell.
         let is_local = !has_public_bootstrap
-            || (!bootstrap.iter().any(has_public_ip) && bootstrap_nodes.all(has_only_private_addrs));
+            || (!bootstrap.iter().any(has_public_ip)
+                && bootstrap_nodes.all(has_only_private_addrs));
         let private_reason = if has_swarm_key {
             Some("It has a swarm.key.")
         } else if bootstrap.is_empty() {
@@ -83,9 +91,13 @@ impl Observation {
             return self.private_reason.unwrap_or_default().to_owned();
         }
         let cause = match (self.has_bootstrap_node, n_saved_addrs) {
-            (true, _) => "Its bootstrap nodes respond, but lead to no DHT server outside the cluster",
+            (true, _) => {
+                "Its bootstrap nodes respond, but lead to no DHT server outside the cluster"
+            }
             (false, 0) => "None of its bootstrap nodes responds, and it knows no other DHT server",
-            (false, _) => "Neither its bootstrap nodes nor the DHT servers that it has saved respond",
+            (false, _) => {
+                "Neither its bootstrap nodes nor the DHT servers that it has saved respond"
+            }
         };
         let effect = match self.has_public_bootstrap {
             true => "the public cannot find its content, and it finds no content in the public DHT",
@@ -99,24 +111,49 @@ impl Observation {
 }
 
 fn has_only_private_addrs(connection: &Connection) -> bool {
-    connection.identity.as_ref().is_some_and(|identity| !identity.addrs.iter().any(has_public_ip))
+    connection
+        .identity
+        .as_ref()
+        .is_some_and(|identity| !identity.addrs.iter().any(has_public_ip))
 }
 
 /// Returns the peer of a connection if it is a server of the public DHT. A Kubo in a private network may announce the
 /// protocol too, but has no public address.
 fn server(connection: &Connection) -> Option<Server> {
-    let Connection { peer, addr, is_outbound, .. } = connection;
+    let Connection {
+        peer,
+        addr,
+        is_outbound,
+        ..
+    } = connection;
     let identity = connection.identity.as_ref()?;
-    let mut claimed =
-        identity.addrs.iter().filter(|addr| has_public_ip(addr) && !is_relayed(addr)).peekable();
+    let mut claimed = identity
+        .addrs
+        .iter()
+        .filter(|addr| has_public_ip(addr) && !is_relayed(addr))
+        .peekable();
     let is_public = claimed.peek().is_some() || (*is_outbound && has_public_ip(addr));
-    if is_relayed(addr) || !is_public || !identity.protocols.iter().any(|protocol| protocol == WAN_DHT) {
+    if is_relayed(addr)
+        || !is_public
+        || !identity
+            .protocols
+            .iter()
+            .any(|protocol| protocol == WAN_DHT)
+    {
         return None;
     }
     let dialled = Some(addr).filter(|addr| *is_outbound && is_direct_and_public(addr));
     let others = claimed.filter(|claimed| Some(*claimed) != dialled && is_dialable(claimed));
-    let addrs = dialled.into_iter().chain(others).take(MAX_ADDRS).cloned().collect();
-    Some(Server { contact: Contact { peer: *peer, addrs }, is_dialled: *is_outbound })
+    let addrs = dialled
+        .into_iter()
+        .chain(others)
+        .take(MAX_ADDRS)
+        .cloned()
+        .collect();
+    Some(Server {
+        contact: Contact { peer: *peer, addrs },
+        is_dialled: *is_outbound,
+    })
 }
 
 #[cfg(test)]
@@ -135,7 +172,13 @@ mod tests {
             addrs: vec![addr(claimed)],
         };
         let identity = Some(Arc::new(identity));
-        Connection { peer: PeerId::random(), addr: addr(host), is_outbound: true, latency: None, identity }
+        Connection {
+            peer: PeerId::random(),
+            addr: addr(host),
+            is_outbound: true,
+            latency: None,
+            identity,
+        }
     }
 
     fn entry(connection: &Connection) -> Multiaddr {
@@ -150,30 +193,55 @@ mod tests {
             at("/ip4/11.2.0.1", WAN_DHT),
             at("/ip4/11.3.0.1", "/ipfs/lan/kad/1.0.0"),
             at("/ip4/10.0.0.1", WAN_DHT),
-            Connection { identity: None, ..at("/ip4/11.4.0.1", WAN_DHT) },
+            Connection {
+                identity: None,
+                ..at("/ip4/11.4.0.1", WAN_DHT)
+            },
         ];
         let seen = Observation::of(&all, &[all[1].peer].into(), &[entry(&all[1])], false);
         let servers: Vec<&Contact> = seen.servers.iter().map(|server| &server.contact).collect();
-        assert_eq!(servers, [&Contact { peer: all[0].peer, addrs: vec![all[0].addr.clone()] }]);
+        assert_eq!(
+            servers,
+            [&Contact {
+                peer: all[0].peer,
+                addrs: vec![all[0].addr.clone()]
+            }]
+        );
         let seen = Observation::of(&all[1..], &[all[1].peer].into(), &[entry(&all[1])], false);
         assert!(seen.servers.is_empty() && seen.private_reason.is_none());
-        assert!(seen.explain(DhtState::CutOff, 0).contains("outside the cluster"));
+        assert!(
+            seen.explain(DhtState::CutOff, 0)
+                .contains("outside the cluster")
+        );
     }
 
     #[test]
     fn a_node_is_private_only_on_purpose() {
         let is_private = |connections: &[Connection], bootstrap: &[Multiaddr], has_swarm_key| {
-            Observation::of(connections, &HashSet::new(), bootstrap, has_swarm_key).private_reason.is_some()
+            Observation::of(connections, &HashSet::new(), bootstrap, has_swarm_key)
+                .private_reason
+                .is_some()
         };
         let public = entry(&connection("/ip4/11.1.0.1", "/ip4/11.1.0.1", WAN_DHT));
         assert!(is_private(&[], &[], false));
         assert!(is_private(&[], std::slice::from_ref(&public), true));
         assert!(!is_private(&[], std::slice::from_ref(&public), false));
-        for host in ["/ip4/10.0.0.1", "/ip4/127.0.0.1", "/dns4/ipfs-0", "/dns4/ipfs.example.org"] {
+        for host in [
+            "/ip4/10.0.0.1",
+            "/ip4/127.0.0.1",
+            "/dns4/ipfs-0",
+            "/dns4/ipfs.example.org",
+        ] {
             let local = [connection(host, "/ip4/10.0.0.1", WAN_DHT)];
             assert!(is_private(&local, &[entry(&local[0])], false), "{host}");
-            assert!(!is_private(&[], &[entry(&local[0])], false), "{host} does not respond");
-            assert!(!is_private(&local, &[entry(&local[0]), public.clone()], false), "{host}");
+            assert!(
+                !is_private(&[], &[entry(&local[0])], false),
+                "{host} does not respond"
+            );
+            assert!(
+                !is_private(&local, &[entry(&local[0]), public.clone()], false),
+                "{host}"
+            );
         }
     }
 }

@@ -32,13 +32,19 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn serve(swarm: &Swarm, monitor: ConnectivityMonitor, tasks: &Tasks) {
     let mut requests = match swarm.network().accept(&[PROTOCOL], MAX_REQUESTS) {
         Ok(requests) => requests,
-        Err(cause) => return warn!(target: "node", "cannot share DHT servers with the members: {cause}"),
+        Err(cause) => {
+            return warn!(target: "node", "cannot share DHT servers with the members: {cause}");
+        }
     };
     let swarm = swarm.clone();
     let requests = stream::poll_fn(move |context| requests.poll_recv(context));
     let serving = requests.for_each_concurrent(MAX_REQUESTS, move |(peer, mut stream)| {
         let is_member = swarm.members().iter().any(|member| member.peer == peer);
-        let saved = if is_member { monitor.status().saved } else { Vec::new() };
+        let saved = if is_member {
+            monitor.status().saved
+        } else {
+            Vec::new()
+        };
         async move {
             let lines: Vec<String> = saved.iter().map(ToString::to_string).collect();
             let sent = timeout(TIMEOUT, async {
@@ -57,11 +63,21 @@ pub(super) fn serve(swarm: &Swarm, monitor: ConnectivityMonitor, tasks: &Tasks) 
 pub(super) async fn ask(swarm: &Swarm, member: &Contact) -> io::Result<Vec<Contact>> {
     let exchange = async {
         swarm.dial(member).await.map_err(io::Error::other)?;
-        let (stream, _) = swarm.network().open(member.peer, &[PROTOCOL]).await.map_err(io::Error::other)?;
+        let (stream, _) = swarm
+            .network()
+            .open(member.peer, &[PROTOCOL])
+            .await
+            .map_err(io::Error::other)?;
         let mut text = String::new();
-        stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut text).await?;
+        stream
+            .take(MAX_RESPONSE_BYTES)
+            .read_to_string(&mut text)
+            .await?;
         // A newer node may know transports that this one cannot parse.
-        let addrs: Vec<Multiaddr> = text.lines().filter_map(|line| parse_multiaddr(line).ok()).collect();
+        let addrs: Vec<Multiaddr> = text
+            .lines()
+            .filter_map(|line| parse_multiaddr(line).ok())
+            .collect();
         Ok(public_contacts(&addrs))
     };
     timeout(TIMEOUT, exchange).await?

@@ -83,10 +83,20 @@ impl SavedServers {
     }
 
     /// Moves the connected servers to the front. Servers that have dialled this node only fill free places.
-    pub(super) fn update(&mut self, seen: &Observation, members: &HashSet<PeerId>, bootstrap: &[Multiaddr]) {
+    pub(super) fn update(
+        &mut self,
+        seen: &Observation,
+        members: &HashSet<PeerId>,
+        bootstrap: &[Multiaddr],
+    ) {
         let connected = |is_dialled: bool| {
-            let servers = seen.servers.iter().filter(move |server| server.is_dialled == is_dialled);
-            servers.map(|server| &server.contact).filter(|contact| !contact.addrs.is_empty())
+            let servers = seen
+                .servers
+                .iter()
+                .filter(move |server| server.is_dialled == is_dialled);
+            servers
+                .map(|server| &server.contact)
+                .filter(|contact| !contact.addrs.is_empty())
         };
         let mut earlier = self.servers.as_slice();
         let has_servers = connected(true).chain(connected(false)).next().is_some();
@@ -120,11 +130,14 @@ impl SavedServers {
         if !self.is_dirty {
             return;
         }
-        let stored = Stored { bootstrap: self.bootstrap.clone(), servers: self.addrs() };
+        let stored = Stored {
+            bootstrap: self.bootstrap.clone(),
+            servers: self.addrs(),
+        };
         let path = self.path.clone();
         let written = blocking(move || {
-            let text =
-                serde_json::to_string_pretty(&stored).map_err(|cause| Error::message(cause.to_string()))?;
+            let text = serde_json::to_string_pretty(&stored)
+                .map_err(|cause| Error::message(cause.to_string()))?;
             write_private(&path, &format!("{text}\n")).map_err(Error::Message)
         });
         let written = written.await;
@@ -137,7 +150,8 @@ impl SavedServers {
     }
 
     fn addrs(&self) -> Vec<Multiaddr> {
-        let with_id = |server: &Contact, addr: &Multiaddr| addr.clone().with(Protocol::P2p(server.peer));
+        let with_id =
+            |server: &Contact, addr: &Multiaddr| addr.clone().with(Protocol::P2p(server.peer));
         self.servers
             .iter()
             .flat_map(|server| server.addrs.iter().map(move |addr| with_id(server, addr)))
@@ -147,16 +161,24 @@ impl SavedServers {
 
 /// Groups addresses from the file or from a member by server. Drops those that are private or exceed the limits.
 pub(super) fn public_contacts(addrs: &[Multiaddr]) -> Vec<Contact> {
-    let public: Vec<Multiaddr> = addrs.iter().filter(|addr| is_direct_and_public(addr)).cloned().collect();
+    let public: Vec<Multiaddr> = addrs
+        .iter()
+        .filter(|addr| is_direct_and_public(addr))
+        .cloned()
+        .collect();
     let mut servers = contacts(&public);
     servers.truncate(MAX_SERVERS);
-    servers.iter_mut().for_each(|server| server.addrs.truncate(MAX_ADDRS));
+    servers
+        .iter_mut()
+        .for_each(|server| server.addrs.truncate(MAX_ADDRS));
     servers
 }
 
 fn read(path: &Path) -> io::Result<Stored> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+    File::open(path)?
+        .take(MAX_FILE_BYTES)
+        .read_to_end(&mut bytes)?;
     Ok(serde_json::from_slice(&bytes)?)
 }
 
@@ -172,8 +194,16 @@ mod tests {
     /// Lets the list see `n` new servers.
     fn meet(saved: &mut SavedServers, n: usize, is_dialled: bool, bootstrap: &[Multiaddr]) {
         let mut seen = Observation::of(&[], &HashSet::new(), bootstrap, false);
-        let contact = || Contact { peer: PeerId::random(), addrs: list("11.5.0.1") };
-        seen.servers = (0..n).map(|_| Server { contact: contact(), is_dialled }).collect();
+        let contact = || Contact {
+            peer: PeerId::random(),
+            addrs: list("11.5.0.1"),
+        };
+        seen.servers = (0..n)
+            .map(|_| Server {
+                contact: contact(),
+                is_dialled,
+            })
+            .collect();
         seen.has_bootstrap_node = n > 0;
         saved.update(&seen, &HashSet::new(), bootstrap);
     }
@@ -202,7 +232,10 @@ mod tests {
         let mut saved = SavedServers::load(dir.path());
         meet(&mut saved, 3, true, &list("10.0.0.1"));
         let n_usable = |saved: &SavedServers, ip| saved.usable_with(&list(ip)).len();
-        assert_eq!(["10.0.0.1", "10.0.0.2", "11.2.0.1"].map(|ip| n_usable(&saved, ip)), [3, 0, 3]);
+        assert_eq!(
+            ["10.0.0.1", "10.0.0.2", "11.2.0.1"].map(|ip| n_usable(&saved, ip)),
+            [3, 0, 3]
+        );
         meet(&mut saved, 0, true, &list("11.2.0.1"));
         assert_eq!(n_usable(&saved, "11.2.0.1"), 3);
         meet(&mut saved, 1, true, &list("11.2.0.1"));

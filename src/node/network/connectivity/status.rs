@@ -52,7 +52,11 @@ impl ConnectivityStatus {
 
     /// Returns why the node is cut off and what to do, or nothing if it is not.
     pub fn fault(&self) -> &str {
-        if self.state == DhtState::CutOff { &self.explanation } else { "" }
+        if self.state == DhtState::CutOff {
+            &self.explanation
+        } else {
+            ""
+        }
     }
 
     /// Returns the number of saved servers.
@@ -87,7 +91,9 @@ impl ConnectivityMonitor {
         Arc::new(move |request: Request, peer| {
             let command = request.uri().path().strip_prefix("/api/v0/");
             match request.method() == Method::POST && command == Some(ConnectivityStatus::COMMAND) {
-                true => std::future::ready(respond::json(StatusCode::OK, &monitor.status())).boxed(),
+                true => {
+                    std::future::ready(respond::json(StatusCode::OK, &monitor.status())).boxed()
+                }
                 false => rpc(request, peer),
             }
         })

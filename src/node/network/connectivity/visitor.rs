@@ -104,8 +104,14 @@ impl Visitor {
         };
         let mut options = OpenOptions::default();
         options.filter = filter.clone();
-        let network = Network::start_open_with(args, options).await.map_err(|cause| cause.to_string())?;
-        Ok(Self { network, filter, tasks })
+        let network = Network::start_open_with(args, options)
+            .await
+            .map_err(|cause| cause.to_string())?;
+        Ok(Self {
+            network,
+            filter,
+            tasks,
+        })
     }
 
     /// Starts a visitor that stays out of the DHT. It dials no address in the `filtered` ranges.
@@ -125,7 +131,13 @@ impl Visitor {
         let visitor = Self::start(entries.to_vec(), filter).await?;
         let (network, servers) = (&visitor.network, contacts(entries));
         let dials = async {
-            join_all(servers.iter().take(64).map(|server| network.dial_at(server))).await;
+            join_all(
+                servers
+                    .iter()
+                    .take(64)
+                    .map(|server| network.dial_at(server)),
+            )
+            .await;
             std::future::pending::<()>().await;
         };
         let joined = async {
@@ -146,7 +158,8 @@ impl Visitor {
 
     /// Asks the servers closest to a CID whether `peer` provides it.
     pub async fn find_record(&self, cid: &Cid, peer: PeerId) -> Result<Sighting, String> {
-        self.survey(GET_PROVIDERS, cid.hash().to_bytes(), peer).await
+        self.survey(GET_PROVIDERS, cid.hash().to_bytes(), peer)
+            .await
     }
 
     /// Asks the servers closest to a peer ID for that peer's addresses.
@@ -155,18 +168,37 @@ impl Visitor {
     }
 
     async fn survey(&self, kind: i32, key: Vec<u8>, peer: PeerId) -> Result<Sighting, String> {
-        let servers =
-            self.network.closest_servers(Scope::Wan, &key).await.map_err(|cause| cause.to_string())?;
-        let request = DhtMessage { kind, key, ..DhtMessage::default() }.encode_length_delimited_to_vec();
+        let servers = self
+            .network
+            .closest_servers(Scope::Wan, &key)
+            .await
+            .map_err(|cause| cause.to_string())?;
+        let request = DhtMessage {
+            kind,
+            key,
+            ..DhtMessage::default()
+        }
+        .encode_length_delimited_to_vec();
         let others = servers.iter().filter(|server| server.peer != peer);
-        let responses = join_all(others.map(|server| timeout(TIMEOUT, self.ask(server, &request)))).await;
+        let responses =
+            join_all(others.map(|server| timeout(TIMEOUT, self.ask(server, &request)))).await;
         let mut sighting = Sighting::default();
         for response in responses.into_iter().flatten().flatten() {
             sighting.n_asked += 1;
-            let named = if kind == GET_PROVIDERS { response.providers } else { response.closer_peers };
-            let Some(found) = named.into_iter().find(|named| named.id == peer.to_bytes()) else { continue };
+            let named = if kind == GET_PROVIDERS {
+                response.providers
+            } else {
+                response.closer_peers
+            };
+            let Some(found) = named.into_iter().find(|named| named.id == peer.to_bytes()) else {
+                continue;
+            };
             sighting.n_naming += 1;
-            for addr in found.addrs.into_iter().filter_map(|bytes| Multiaddr::try_from(bytes).ok()) {
+            for addr in found
+                .addrs
+                .into_iter()
+                .filter_map(|bytes| Multiaddr::try_from(bytes).ok())
+            {
                 let addr = split_peer(&addr).map_or(addr, |(_, transport)| transport);
                 let is_new = sighting.addrs.len() < MAX_ADDRS && !sighting.addrs.contains(&addr);
                 if is_new && may_be_public(&addr) {
@@ -182,8 +214,15 @@ impl Visitor {
     }
 
     async fn ask(&self, server: &Contact, request: &[u8]) -> io::Result<DhtMessage> {
-        self.network.dial_at(server).await.map_err(io::Error::other)?;
-        let (mut stream, _) = self.network.open(server.peer, &[WAN_DHT]).await.map_err(io::Error::other)?;
+        self.network
+            .dial_at(server)
+            .await
+            .map_err(io::Error::other)?;
+        let (mut stream, _) = self
+            .network
+            .open(server.peer, &[WAN_DHT])
+            .await
+            .map_err(io::Error::other)?;
         stream.write_all(request).await?;
         stream.flush().await?;
         let mut prefix = Vec::new();
@@ -203,10 +242,16 @@ impl Visitor {
 
     /// Fetches a block from `peer` through exactly one address, over HTTPS or Bitswap, and returns its size in bytes.
     /// Returns `None` if the address has a transport that this node lacks.
-    pub async fn fetch_at(&self, cid: Cid, peer: PeerId, addr: &Multiaddr) -> Option<Result<usize, String>> {
+    pub async fn fetch_at(
+        &self,
+        cid: Cid,
+        peer: PeerId,
+        addr: &Multiaddr,
+    ) -> Option<Result<usize, String>> {
         if is_http(addr) {
             let block = timeout(TIMEOUT, download_once(addr, cid, &self.filter)).await;
-            let block = block.unwrap_or_else(|_| Err(format!("no response in {} s", TIMEOUT.as_secs())));
+            let block =
+                block.unwrap_or_else(|_| Err(format!("no response in {} s", TIMEOUT.as_secs())));
             return Some(block.map(|block| block.len()));
         }
         if !is_dialable(addr) {
@@ -218,7 +263,13 @@ impl Visitor {
     /// Connects to `peer` at exactly one address, as a new visitor that knows no other.
     pub async fn dial(&self, peer: PeerId, addr: &Multiaddr) -> Result<Self, String> {
         let visitor = Self::start(Vec::new(), self.filter.clone()).await?;
-        let dialled = visitor.network.dial_at(&Contact { peer, addrs: vec![addr.clone()] }).await;
+        let dialled = visitor
+            .network
+            .dial_at(&Contact {
+                peer,
+                addrs: vec![addr.clone()],
+            })
+            .await;
         dialled.map_err(|cause| cause.to_string())?;
         Ok(visitor)
     }
@@ -226,7 +277,8 @@ impl Visitor {
     /// Fetches a block from `peer` over Bitswap, verifies it against its CID, and returns its size in bytes.
     pub async fn fetch(&self, cid: Cid, peer: PeerId) -> Result<usize, String> {
         let fetched = timeout(TIMEOUT, self.network.fetch_block_from(cid, &[peer], None)).await;
-        let fetched = fetched.map_err(|_| format!("no valid block arrived in {} s", TIMEOUT.as_secs()))?;
+        let fetched =
+            fetched.map_err(|_| format!("no valid block arrived in {} s", TIMEOUT.as_secs()))?;
         let fetched = fetched.map_err(|cause| cause.to_string())?;
         match fetched.from {
             Some(other) if other != peer => Err(format!("{other} sent the block first")),

@@ -87,7 +87,12 @@ enum Failure {
 
 impl Gateways {
     pub(super) fn new(http: Arc<HttpClient>) -> Self {
-        Self { http, known: Mutex::default(), recent: watch::Sender::default(), retries: Mutex::default() }
+        Self {
+            http,
+            known: Mutex::default(),
+            recent: watch::Sender::default(),
+            retries: Mutex::default(),
+        }
     }
 
     /// Returns the gateway at an address, or `None` if the address must not be contacted.
@@ -96,33 +101,58 @@ impl Gateways {
         let mut known = self.known.lock();
         if known.len() >= MAX_KNOWN && !known.contains_key(&url) {
             // The gateway whose pause ended first is forgotten, so bans are the last to go.
-            let oldest = known.values().min_by_key(|gateway| gateway.paused_until())?.url.clone();
+            let oldest = known
+                .values()
+                .min_by_key(|gateway| gateway.paused_until())?
+                .url
+                .clone();
             known.remove(&oldest);
         }
         let gateway = known.entry(url).or_insert_with_key(|url| {
-            let (requests, backoff) =
-                (Semaphore::new(MAX_REQUESTS), Mutex::new(Backoff::new(Instant::now())));
-            Arc::new(Gateway { url: url.clone(), requests, backoff, is_failing: AtomicBool::new(false) })
+            let (requests, backoff) = (
+                Semaphore::new(MAX_REQUESTS),
+                Mutex::new(Backoff::new(Instant::now())),
+            );
+            Arc::new(Gateway {
+                url: url.clone(),
+                requests,
+                backoff,
+                is_failing: AtomicBool::new(false),
+            })
         });
         Some(Arc::clone(gateway))
     }
 
     /// Asks `own` and the gateways that have recently sent blocks, one at a time, and then those that send blocks later.
     /// A gateway that fails is asked again after its backoff. Returns only with the block.
-    pub(super) async fn ask_recent(&self, cid: Cid, own: Option<&Arc<Gateway>>) -> (Bytes, Arc<Gateway>) {
+    pub(super) async fn ask_recent(
+        &self,
+        cid: Cid,
+        own: Option<&Arc<Gateway>>,
+    ) -> (Bytes, Arc<Gateway>) {
         let (mut recent, mut lacking) = (self.recent.subscribe(), Vec::<String>::new());
         loop {
             let next = {
                 let recent = recent.borrow_and_update();
                 let retries = self.retries.lock();
-                let failed = retries.iter().filter(|(wanted, _)| *wanted == cid).map(|(_, gateway)| gateway);
-                let others =
-                    recent.iter().filter(|(_, at)| at.elapsed() < RECENT_FOR).map(|(gateway, _)| gateway);
+                let failed = retries
+                    .iter()
+                    .filter(|(wanted, _)| *wanted == cid)
+                    .map(|(_, gateway)| gateway);
+                let others = recent
+                    .iter()
+                    .filter(|(_, at)| at.elapsed() < RECENT_FOR)
+                    .map(|(gateway, _)| gateway);
                 (own.into_iter()
                     .chain(others)
                     .chain(failed)
                     .filter(|gateway| !lacking.contains(&gateway.url)))
-                .map(|gateway| (Arc::clone(gateway), gateway.ready_at(&cid).duration_since(Instant::now())))
+                .map(|gateway| {
+                    (
+                        Arc::clone(gateway),
+                        gateway.ready_at(&cid).duration_since(Instant::now()),
+                    )
+                })
                 .min_by_key(|(_, pause)| *pause)
             };
             match next {
@@ -156,8 +186,9 @@ impl Gateways {
         gateway.backoff.lock().succeed(&cid);
         gateway.is_failing.store(false, Ordering::Relaxed);
         self.recent.send_if_modified(|recent| {
-            let is_new =
-                !recent.iter().any(|(other, at)| other.url == gateway.url && at.elapsed() < RECENT_FOR);
+            let is_new = !recent
+                .iter()
+                .any(|(other, at)| other.url == gateway.url && at.elapsed() < RECENT_FOR);
             recent.retain(|(other, _)| other.url != gateway.url);
             recent.insert(0, (Arc::clone(gateway), Instant::now()));
             recent.truncate(MAX_RECENT);
@@ -187,22 +218,38 @@ impl Gateway {
     /// Requests a block and verifies it.
     async fn download(&self, http: &HttpClient, cid: Cid) -> Result<Bytes, Failure> {
         let url = format!("{}/ipfs/{cid}?format=raw", self.url);
-        let mut response = http.get(&url, "application/vnd.ipld.raw").await.map_err(Failure::Transport)?;
+        let mut response = http
+            .get(&url, "application/vnd.ipld.raw")
+            .await
+            .map_err(Failure::Transport)?;
         let status = response.status();
-        let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
+        let header = |name| {
+            response
+                .headers()
+                .get(name)
+                .and_then(|value| value.to_str().ok())
+        };
         if status.is_client_error()
-            && !matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT)
+            && !matches!(
+                status,
+                StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT
+            )
         {
             return Err(Failure::Absent);
         }
         if status != StatusCode::OK {
-            let asked =
-                header(header::RETRY_AFTER).and_then(|text| backoff::retry_after(text, SystemTime::now()));
+            let asked = header(header::RETRY_AFTER)
+                .and_then(|text| backoff::retry_after(text, SystemTime::now()));
             return Err(Failure::Status(status, asked.unwrap_or_default()));
         }
-        let is_page = header(header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"));
+        let is_page =
+            header(header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"));
         let mut block = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|e| Failure::Transport(describe(e)))? {
+        while let Some(chunk) = response
+            .chunk()
+            .await
+            .map_err(|e| Failure::Transport(describe(e)))?
+        {
             if block.len() + chunk.len() > MAX_BLOCK_BYTES {
                 warn!(target: "node", %cid, "{} offers a block of more than {MAX_BLOCK_BYTES} bytes", self.url);
                 return Err(Failure::Absent);
@@ -211,7 +258,11 @@ impl Gateway {
         }
         let block = Bytes::from(block);
         let data = block.clone();
-        match compute(data.len(), move || Ok(ipld::hash::verify(&cid, &data).is_ok())).await {
+        match compute(data.len(), move || {
+            Ok(ipld::hash::verify(&cid, &data).is_ok())
+        })
+        .await
+        {
             Ok(true) => Ok(block),
             _ if is_page => Err(Failure::WebPage),
             _ => Err(Failure::WrongBytes),
@@ -233,7 +284,10 @@ impl Gateway {
             Failure::Absent => return Miss::Absent,
             Failure::Transport(cause) => (cause.clone(), Duration::ZERO),
             Failure::Status(status, asked) => (format!("it responded with {status}"), *asked),
-            Failure::WebPage => ("it sent a web page instead of a block".to_owned(), Duration::ZERO),
+            Failure::WebPage => (
+                "it sent a web page instead of a block".to_owned(),
+                Duration::ZERO,
+            ),
             Failure::WrongBytes => {
                 if backoff.paused_until() <= now + MAX_RETRY_AFTER {
                     warn!(target: "node", %cid, "dropping the provider {} for an hour: it sent wrong bytes", self.url);
@@ -244,7 +298,9 @@ impl Gateway {
             }
         };
         backoff.fail(&cid, now, asked);
-        if let Failure::Status(StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE, _) = failure {
+        if let Failure::Status(StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE, _) =
+            failure
+        {
             backoff.pause(now, asked);
         }
         let pause = backoff.paused_until().duration_since(now);
@@ -259,7 +315,8 @@ impl Gateway {
 
 /// Whether an address is that of an HTTP server, and not of a libp2p host.
 pub(crate) fn is_http(addr: &Multiaddr) -> bool {
-    addr.iter().any(|part| matches!(part, Protocol::Http | Protocol::Https))
+    addr.iter()
+        .any(|part| matches!(part, Protocol::Http | Protocol::Https))
 }
 
 /// Fetches and verifies one block from the provider at an HTTPS address, without retries.
@@ -269,13 +326,20 @@ pub(crate) async fn download_once(
     filter: &AddressFilter,
 ) -> Result<Bytes, String> {
     let gateways = Gateways::new(Arc::new(HttpClient::filtered(filter)));
-    let gateway = gateways.at(addr, false).ok_or("clients use only HTTPS addresses")?;
-    gateway.download(&gateways.http, cid).await.map_err(|failure| match failure {
-        Failure::Absent => "the server does not offer the block".to_owned(),
-        Failure::Transport(cause) => cause,
-        Failure::Status(status, _) => format!("the server responds with {status}"),
-        Failure::WebPage | Failure::WrongBytes => "the server sends something else than the block".to_owned(),
-    })
+    let gateway = gateways
+        .at(addr, false)
+        .ok_or("clients use only HTTPS addresses")?;
+    gateway
+        .download(&gateways.http, cid)
+        .await
+        .map_err(|failure| match failure {
+            Failure::Absent => "the server does not offer the block".to_owned(),
+            Failure::Transport(cause) => cause,
+            Failure::Status(status, _) => format!("the server responds with {status}"),
+            Failure::WebPage | Failure::WrongBytes => {
+                "the server sends something else than the block".to_owned()
+            }
+        })
 }
 
 /// Converts the address of an HTTP provider to a URL.
@@ -310,7 +374,11 @@ mod tests {
     #[test]
     fn plain_http_needs_a_private_address_and_a_local_router() {
         for (addr, from_local_router, from_stranger) in [
-            ("/dns4/example.org/tcp/443/https", Some("https://example.org"), Some("https://example.org")),
+            (
+                "/dns4/example.org/tcp/443/https",
+                Some("https://example.org"),
+                Some("https://example.org"),
+            ),
             (
                 "/ip6/2001:db8::1/tcp/8/tls/http",
                 Some("https://[2001:db8::1]:8"),
@@ -321,8 +389,16 @@ mod tests {
                 Some("https://example.org"),
                 Some("https://example.org"),
             ),
-            ("/ip4/10.0.0.1/tcp/8080/http", Some("http://10.0.0.1:8080"), None),
-            ("/ip4/127.0.0.1/tcp/8080/http", Some("http://127.0.0.1:8080"), None),
+            (
+                "/ip4/10.0.0.1/tcp/8080/http",
+                Some("http://10.0.0.1:8080"),
+                None,
+            ),
+            (
+                "/ip4/127.0.0.1/tcp/8080/http",
+                Some("http://127.0.0.1:8080"),
+                None,
+            ),
             ("/ip4/169.254.0.7/tcp/80/http", None, None),
             ("/ip4/192.0.2.1/tcp/80/http", None, None),
             ("/dns4/example.org/tcp/80/http", None, None),

@@ -35,8 +35,11 @@ impl dns::Resolve for FilteredNames {
     fn resolve(&self, name: dns::Name) -> dns::Resolving {
         let filter = self.0.clone();
         Box::pin(async move {
-            let found: Vec<SocketAddr> = tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
-            found.iter().try_for_each(|socket| filter.check(socket.ip()))?;
+            let found: Vec<SocketAddr> =
+                tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
+            found
+                .iter()
+                .try_for_each(|socket| filter.check(socket.ip()))?;
             Ok(Box::new(found.into_iter()) as dns::Addrs)
         })
     }
@@ -45,27 +48,39 @@ impl dns::Resolve for FilteredNames {
 impl HttpClient {
     /// Creates a client for URLs that strangers name. It connects to no address in the filter's ranges.
     pub(super) fn filtered(filter: &AddressFilter) -> Self {
-        Self { filter: (!filter.is_empty()).then(|| filter.clone()), ..Self::default() }
+        Self {
+            filter: (!filter.is_empty()).then(|| filter.clone()),
+            ..Self::default()
+        }
     }
 
     pub(super) async fn get(&self, url: &str, accept: &'static str) -> Result<Response, String> {
-        if let (Some(filter), Some(ip)) = (&self.filter, Url::parse(url).ok().as_ref().and_then(host_ip)) {
+        if let (Some(filter), Some(ip)) = (
+            &self.filter,
+            Url::parse(url).ok().as_ref().and_then(host_ip),
+        ) {
             filter.check(ip).map_err(|cause| cause.to_string())?;
         }
         // A proxy would resolve the name itself, out of the filter's sight.
         let builder = || match self.filter.clone() {
-            Some(filter) => Client::builder().no_proxy().dns_resolver(FilteredNames(filter)),
+            Some(filter) => Client::builder()
+                .no_proxy()
+                .dns_resolver(FilteredNames(filter)),
             None => Client::builder(),
         };
         let client = match url.starts_with("https:") {
             true => self.secure.get_or_init(|| build(builder())),
-            false => self.plain.get_or_init(|| build(builder().no_proxy().tls_certs_only([]))),
+            false => self
+                .plain
+                .get_or_init(|| build(builder().no_proxy().tls_certs_only([]))),
         };
         let client = client.as_ref().map_err(String::clone)?;
         let send = || client.get(url).header(header::ACCEPT, accept).send();
         match send().await {
             // The server may have closed an idle connection just as it was reused.
-            Err(cause) if !cause.is_connect() && !cause.is_timeout() => send().await.map_err(describe),
+            Err(cause) if !cause.is_connect() && !cause.is_timeout() => {
+                send().await.map_err(describe)
+            }
             outcome => outcome.map_err(describe),
         }
     }
@@ -113,12 +128,19 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let port = listener.local_addr().unwrap().port();
-        let ranges = ["/ip4/127.0.0.0/ipcidr/8", "/ip6/::1/ipcidr/128"].map(|range| range.parse().unwrap());
+        let ranges =
+            ["/ip4/127.0.0.0/ipcidr/8", "/ip6/::1/ipcidr/128"].map(|range| range.parse().unwrap());
         let client = HttpClient::filtered(&AddressFilter::new(ranges.to_vec()));
         for host in ["127.0.0.1", "localhost", "[::ffff:127.0.0.1]", "2130706433"] {
-            let refusal = client.get(&format!("http://{host}:{port}/"), "*/*").await.unwrap_err();
+            let refusal = client
+                .get(&format!("http://{host}:{port}/"), "*/*")
+                .await
+                .unwrap_err();
             assert!(refusal.contains("address_filters"), "{host}: {refusal}");
         }
-        assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+        assert_eq!(
+            listener.accept().unwrap_err().kind(),
+            std::io::ErrorKind::WouldBlock
+        );
     }
 }

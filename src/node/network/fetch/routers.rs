@@ -60,29 +60,50 @@ impl Router {
     }
 
     /// Yields the providers of a block as the router sends them. A failure ends the stream, and is logged.
-    pub(super) fn find(self: Arc<Self>, http: Arc<HttpClient>, cid: Cid) -> BoxStream<'static, Found> {
+    pub(super) fn find(
+        self: Arc<Self>,
+        http: Arc<HttpClient>,
+        cid: Cid,
+    ) -> BoxStream<'static, Found> {
         let is_from_local_router = self.is_local;
         let request = async move {
-            let response = self.request(&http, &cid).await.unwrap_or_else(|cause| self.failed(&cause));
-            stream::unfold((self, response, Records::default()), async |(this, response, mut records)| {
-                let mut response = response?;
-                let chunk = response.chunk().await.map_err(describe);
-                let parsed = chunk.and_then(|chunk| match chunk {
-                    Some(chunk) => Ok((records.push(&chunk)?, Some(response))),
-                    None => Ok((records.finish().inspect(|_| this.succeeded())?, None)),
-                });
-                let (contacts, response) = parsed.unwrap_or_else(|cause| (Vec::new(), this.failed(&cause)));
-                Some((stream::iter(contacts), (this, response, records)))
-            })
+            let response = self
+                .request(&http, &cid)
+                .await
+                .unwrap_or_else(|cause| self.failed(&cause));
+            stream::unfold(
+                (self, response, Records::default()),
+                async |(this, response, mut records)| {
+                    let mut response = response?;
+                    let chunk = response.chunk().await.map_err(describe);
+                    let parsed = chunk.and_then(|chunk| match chunk {
+                        Some(chunk) => Ok((records.push(&chunk)?, Some(response))),
+                        None => Ok((records.finish().inspect(|_| this.succeeded())?, None)),
+                    });
+                    let (contacts, response) =
+                        parsed.unwrap_or_else(|cause| (Vec::new(), this.failed(&cause)));
+                    Some((stream::iter(contacts), (this, response, records)))
+                },
+            )
         };
-        let contacts = stream::once(request).flatten().flatten().take(MAX_PROVIDERS);
-        contacts.map(move |contact| Found { contact, is_from_local_router }).boxed()
+        let contacts = stream::once(request)
+            .flatten()
+            .flatten()
+            .take(MAX_PROVIDERS);
+        contacts
+            .map(move |contact| Found {
+                contact,
+                is_from_local_router,
+            })
+            .boxed()
     }
 
     /// Returns the router's response, or `None` if the router knows no provider.
     async fn request(&self, http: &HttpClient, cid: &Cid) -> Result<Option<Response>, String> {
         let url = format!("{}/routing/v1/providers/{cid}?{FILTER}", self.base);
-        let response = http.get(&url, "application/x-ndjson, application/json").await?;
+        let response = http
+            .get(&url, "application/x-ndjson, application/json")
+            .await?;
         match response.status() {
             StatusCode::OK => Ok(Some(response)),
             StatusCode::NOT_FOUND => Ok(None),
@@ -142,10 +163,13 @@ impl Records {
         }
         self.pending.extend_from_slice(chunk);
         let mut contacts = Vec::new();
-        let mut values = serde_json::Deserializer::from_slice(&self.pending).into_iter::<&RawValue>();
+        let mut values =
+            serde_json::Deserializer::from_slice(&self.pending).into_iter::<&RawValue>();
         // An incomplete or invalid value stays pending, and `finish` reports it.
         while let Some(Ok(value)) = values.next() {
-            let Some(document) = parse(value) else { continue };
+            let Some(document) = parse(value) else {
+                continue;
+            };
             match &document.providers {
                 Some(records) => {
                     contacts.extend(records.iter().filter_map(|record| parse(record)?.contact()))
@@ -175,8 +199,15 @@ impl Document<'_> {
     /// Returns the provider with those of its addresses whose protocols are known.
     fn contact(&self) -> Option<Contact> {
         let peer: PeerId = parse_peer_id(self.id.as_ref()?).ok()?;
-        let addrs = self.addrs.iter().flatten().filter_map(|addr| parse_multiaddr(addr).ok());
-        Some(Contact { peer, addrs: addrs.take(MAX_ADDRS).collect::<Vec<Multiaddr>>() })
+        let addrs = self
+            .addrs
+            .iter()
+            .flatten()
+            .filter_map(|addr| parse_multiaddr(addr).ok());
+        Some(Contact {
+            peer,
+            addrs: addrs.take(MAX_ADDRS).collect::<Vec<Multiaddr>>(),
+        })
     }
 }
 
@@ -206,13 +237,26 @@ mod tests {
             json!({"Schema": "peer", "ID": "nobody"}),
             json!({"Schema": "bitswap", "ID": second.to_string(), "Addrs": null}),
         ];
-        let lines = records.iter().map(Value::to_string).collect::<Vec<String>>().join("\n");
+        let lines = records
+            .iter()
+            .map(Value::to_string)
+            .collect::<Vec<String>>()
+            .join("\n");
         let listed = json!({"Providers": records});
         let contacts = vec![
-            Contact { peer: first, addrs: vec![addr.parse().unwrap()] },
-            Contact { peer: second, addrs: Vec::new() },
+            Contact {
+                peer: first,
+                addrs: vec![addr.parse().unwrap()],
+            },
+            Contact {
+                peer: second,
+                addrs: Vec::new(),
+            },
         ];
-        (contacts, [lines + "\n", listed.to_string(), format!("{listed:#}\n")])
+        (
+            contacts,
+            [lines + "\n", listed.to_string(), format!("{listed:#}\n")],
+        )
     }
 
     #[test]
@@ -220,12 +264,20 @@ mod tests {
         let (contacts, responses) = responses();
         for response in responses {
             for chunk_bytes in 1..=response.len() {
-                assert_eq!(read(response.as_bytes(), chunk_bytes).unwrap(), contacts, "{response}");
+                assert_eq!(
+                    read(response.as_bytes(), chunk_bytes).unwrap(),
+                    contacts,
+                    "{response}"
+                );
             }
         }
         assert_eq!(read(br#"{"Providers": null}"#, 99).unwrap(), []);
         assert!(read(b"<html>", 99).unwrap_err().contains("not valid JSON"));
-        assert!(read(&vec![b' '; MAX_RESPONSE_BYTES + 1], 4096).unwrap_err().contains("exceeds"));
+        assert!(
+            read(&vec![b' '; MAX_RESPONSE_BYTES + 1], 4096)
+                .unwrap_err()
+                .contains("exceeds")
+        );
     }
 
     #[test]
@@ -248,9 +300,16 @@ mod tests {
     #[test]
     fn router_urls_may_include_the_api_path() {
         for path in ["", "/", "/routing/v1", "/routing/v1/providers/"] {
-            let router = Router::new(&format!("https://user:secret@example.org{path}").parse().unwrap());
+            let router = Router::new(
+                &format!("https://user:secret@example.org{path}")
+                    .parse()
+                    .unwrap(),
+            );
             assert_eq!(router.base, "https://user:secret@example.org");
-            assert_eq!((router.name.as_str(), router.is_local), ("https://example.org", false));
+            assert_eq!(
+                (router.name.as_str(), router.is_local),
+                ("https://example.org", false)
+            );
         }
     }
 }

@@ -82,7 +82,10 @@ impl Searcher {
     /// Creates a searcher. In a private network it never uses HTTP, which would reveal CIDs to outsiders.
     pub(crate) fn new(swarm: Swarm, config: &Embedded, is_private: bool) -> Result<Self, String> {
         let has_routers = !config.router_urls()?.is_empty();
-        if is_private && config.delegated_routers != Embedded::default().delegated_routers && has_routers {
+        if is_private
+            && config.delegated_routers != Embedded::default().delegated_routers
+            && has_routers
+        {
             warn!(target: "node", "delegated_routers is not used, because a swarm.key makes the node private");
         }
         let http = Arc::<HttpClient>::default();
@@ -106,11 +109,16 @@ impl Searcher {
         if self.is_private {
             return Ok(());
         }
-        let config = Embedded { bootstrap: bootstrap.to_vec(), ..self.config.clone() };
+        let config = Embedded {
+            bootstrap: bootstrap.to_vec(),
+            ..self.config.clone()
+        };
         let urls = config.router_urls()?;
         let public = Embedded::default().router_urls()?;
         let is_auto_off = config.delegated_routers.iter().any(|text| text == "auto")
-            && !public.iter().any(|auto| urls.iter().any(|url| url.origin() == auto.origin()))
+            && !public
+                .iter()
+                .any(|auto| urls.iter().any(|url| url.origin() == auto.origin()))
             && bootstrap.iter().any(may_be_public);
         let mut routers = self.routers.lock();
         for url in urls.iter().filter(|url| !routers.urls.contains(url)) {
@@ -124,31 +132,53 @@ impl Searcher {
             warn!(target: "node", "{AUTO_IS_OFF}");
         }
         let all = urls.iter().map(|url| Arc::new(Router::new(url))).collect();
-        *routers = Routers { urls, all, is_auto_off };
+        *routers = Routers {
+            urls,
+            all,
+            is_auto_off,
+        };
         Ok(())
     }
 
     /// Returns the sentences that say why the public router is off, or nothing if that is not a surprise.
     pub(crate) fn auto_router_note(&self) -> String {
-        if self.routers.lock().is_auto_off { AUTO_IS_OFF.to_owned() } else { String::new() }
+        if self.routers.lock().is_auto_off {
+            AUTO_IS_OFF.to_owned()
+        } else {
+            String::new()
+        }
     }
 
     /// Returns the URLs of the routers in use, without paths or credentials.
     pub(crate) fn router_names(&self) -> Vec<String> {
-        self.routers.lock().all.iter().map(|router| router.name.clone()).collect()
+        self.routers
+            .lock()
+            .all
+            .iter()
+            .map(|router| router.name.clone())
+            .collect()
     }
 
     /// Yields the providers of a block from the DHTs and all routers as they are found, possibly more than once.
     pub(crate) fn find(&self, cid: Cid) -> BoxStream<'static, Found> {
         let swarm = self.swarm.clone();
-        let in_dht = stream::once(async move { swarm.find_providers(&cid).await }).flat_map(|found| {
-            stream::unfold(found.ok(), async |mut found| {
-                let contact = found.as_mut()?.recv().await?;
-                Some((Found { contact, is_from_local_router: false }, found))
-            })
-        });
+        let in_dht =
+            stream::once(async move { swarm.find_providers(&cid).await }).flat_map(|found| {
+                stream::unfold(found.ok(), async |mut found| {
+                    let contact = found.as_mut()?.recv().await?;
+                    Some((
+                        Found {
+                            contact,
+                            is_from_local_router: false,
+                        },
+                        found,
+                    ))
+                })
+            });
         let routers = self.routers.lock().all.clone();
-        let delegated = routers.into_iter().map(|router| router.find(Arc::clone(&self.http), cid));
+        let delegated = routers
+            .into_iter()
+            .map(|router| router.find(Arc::clone(&self.http), cid));
         stream::select_all(delegated.chain([in_dht.boxed()])).boxed()
     }
 
@@ -160,14 +190,22 @@ impl Searcher {
         root: Cid,
         is_for_gateway: bool,
     ) -> Option<(Bytes, Arc<Gateway>)> {
-        let searches = if is_for_gateway { &self.gateway_searches } else { &self.searches };
+        let searches = if is_for_gateway {
+            &self.gateway_searches
+        } else {
+            &self.searches
+        };
         let mut searching = searches.acquire().await.ok();
         let found = stream::select_all(
-            [cid].into_iter().chain((root != cid).then_some(root)).map(|cid| self.find(cid)),
+            [cid]
+                .into_iter()
+                .chain((root != cid).then_some(root))
+                .map(|cid| self.find(cid)),
         );
         let mut found = std::pin::pin!(found.take_until(tokio::time::sleep(SEARCH_TIMEOUT)));
         // Each source yields at most 100 providers, which bounds the queue.
-        let (mut queue, mut attempts, mut seen) = (VecDeque::new(), FuturesUnordered::new(), HashSet::new());
+        let (mut queue, mut attempts, mut seen) =
+            (VecDeque::new(), FuturesUnordered::new(), HashSet::new());
         loop {
             while attempts.len() < MAX_ATTEMPTS
                 && let Some(attempt) = queue.pop_front()
@@ -188,15 +226,32 @@ impl Searcher {
     }
 
     /// Returns the attempts to reach a provider, except at the HTTP addresses in `seen`.
-    fn attempts(&self, provider: Found, cid: Cid, seen: &mut HashSet<Multiaddr>) -> Vec<Attempt<'_>> {
-        let Found { contact: Contact { peer, addrs }, is_from_local_router } = provider;
-        let (http_addrs, addrs): (Vec<Multiaddr>, Vec<Multiaddr>) = addrs.into_iter().partition(is_http);
+    fn attempts(
+        &self,
+        provider: Found,
+        cid: Cid,
+        seen: &mut HashSet<Multiaddr>,
+    ) -> Vec<Attempt<'_>> {
+        let Found {
+            contact: Contact { peer, addrs },
+            is_from_local_router,
+        } = provider;
+        let (http_addrs, addrs): (Vec<Multiaddr>, Vec<Multiaddr>) =
+            addrs.into_iter().partition(is_http);
         let mut attempts: Vec<Attempt<'_>> = Vec::new();
         // A member's gateway is not asked. If it lacks the block too, it would search and ask this node's gateway.
         let is_member = !http_addrs.is_empty()
             && (peer == self.swarm.local_peer()
-                || self.swarm.members().iter().any(|member| member.peer == peer));
-        for addr in http_addrs.iter().take(MAX_HTTP_ADDRS).filter(|_| self.uses_gateways && !is_member) {
+                || self
+                    .swarm
+                    .members()
+                    .iter()
+                    .any(|member| member.peer == peer));
+        for addr in http_addrs
+            .iter()
+            .take(MAX_HTTP_ADDRS)
+            .filter(|_| self.uses_gateways && !is_member)
+        {
             match self.gateways.at(addr, is_from_local_router) {
                 None => {
                     debug!(target: "node", %peer, %cid, "the provider's address {addr} is not allowed")
@@ -213,7 +268,8 @@ impl Searcher {
         if peer != self.swarm.local_peer() && (http_addrs.is_empty() || !addrs.is_empty()) {
             attempts.push(Box::pin(async move {
                 let dialled =
-                    tokio::time::timeout(DIAL_TIMEOUT, self.swarm.dial(&Contact { peer, addrs })).await;
+                    tokio::time::timeout(DIAL_TIMEOUT, self.swarm.dial(&Contact { peer, addrs }))
+                        .await;
                 if let Ok(Err(cause)) = dialled {
                     debug!(target: "node", %peer, %cid, "cannot reach the provider: {cause}");
                 }

@@ -35,14 +35,26 @@ struct Write {
 impl WriteQueue {
     pub(super) fn start(swarm: Swarm, repo: Repo, put: Put, tasks: &Tasks) -> Self {
         let (writes, inbox) = mpsc::channel(MAX_UNWRITTEN);
-        tasks.spawn("fetched blocks", Writer { swarm, repo, put, inbox }.run(tasks.token()));
+        tasks.spawn(
+            "fetched blocks",
+            Writer {
+                swarm,
+                repo,
+                put,
+                inbox,
+            }
+            .run(tasks.token()),
+        );
         Self(writes)
     }
 
     /// Returns once the block is on disk.
     pub(super) async fn store(&self, block: Block) -> Result<(), Error> {
         let (respond_to, written) = oneshot::channel();
-        self.0.send(Write { block, respond_to }).await.map_err(|_| Error::Stopped)?;
+        self.0
+            .send(Write { block, respond_to })
+            .await
+            .map_err(|_| Error::Stopped)?;
         written.await.map_err(|_| Error::Stopped)?
     }
 }
@@ -68,7 +80,12 @@ impl Writer {
                     None => return,
                 },
             };
-            writing.push(write(self.swarm.clone(), self.repo.clone(), self.put, batch));
+            writing.push(write(
+                self.swarm.clone(),
+                self.repo.clone(),
+                self.put,
+                batch,
+            ));
         }
     }
 
@@ -88,8 +105,10 @@ impl Writer {
 }
 
 async fn write(swarm: Swarm, repo: Repo, put: Put, batch: Vec<Write>) {
-    let (blocks, responders): (Vec<Block>, Vec<_>) =
-        batch.into_iter().map(|write| (write.block, write.respond_to)).unzip();
+    let (blocks, responders): (Vec<Block>, Vec<_>) = batch
+        .into_iter()
+        .map(|write| (write.block, write.respond_to))
+        .unzip();
     let cids: Vec<Cid> = blocks.iter().map(|block| block.cid).collect();
     let result = blocking(move || Ok(put(&repo, &blocks)?)).await;
     if result.is_ok() {

@@ -34,7 +34,10 @@ pub(super) struct MemberServers {
 
 impl MemberServers {
     pub(super) fn new(members: Arc<OnceLock<Members>>) -> Self {
-        Self { members, newcomers: Mutex::default() }
+        Self {
+            members,
+            newcomers: Mutex::default(),
+        }
     }
 
     /// Whether `server` is a member's embedded node that can do without these records.
@@ -71,6 +74,8 @@ impl MemberServers {
         if newcomers.len() < MAX_NEWCOMERS {
             newcomers.entry(server).or_insert_with(Instant::now);
         }
-        newcomers.get(&server).is_some_and(|met_at| met_at.elapsed() < JOIN_TIME)
+        newcomers
+            .get(&server)
+            .is_some_and(|met_at| met_at.elapsed() < JOIN_TIME)
     }
 }

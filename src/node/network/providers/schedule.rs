@@ -211,7 +211,8 @@ impl<D: Dht> Provider<D> {
     /// Empties the queues of new roots, and returns how many were waiting.
     pub(super) fn clear(&self) -> usize {
         let mut state = self.state.lock();
-        std::mem::take(&mut state.new_roots.waiting).len() + std::mem::take(&mut state.new_dags.waiting).len()
+        std::mem::take(&mut state.new_roots.waiting).len()
+            + std::mem::take(&mut state.new_dags.waiting).len()
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -252,8 +253,12 @@ impl<D: Dht> Provider<D> {
                 self.roots_added.notified().await;
                 continue;
             }
-            let mut keys: Vec<Key> =
-                roots.iter().copied().filter_map(multihash).map(|hash| Key::new(&hash)).collect();
+            let mut keys: Vec<Key> = roots
+                .iter()
+                .copied()
+                .filter_map(multihash)
+                .map(|hash| Key::new(&hash))
+                .collect();
             keys.sort_unstable();
             keys.dedup();
             self.sweeper.announce(&keys, &self.of_new).await;
@@ -270,13 +275,19 @@ impl<D: Dht> Provider<D> {
             if roots.is_empty() {
                 self.dags_added.notified().await;
             } else {
-                self.sweep(Listing::Below(roots), Phase::default(), &self.of_new).await;
+                self.sweep(Listing::Below(roots), Phase::default(), &self.of_new)
+                    .await;
             }
         }
     }
 
     fn public_addrs(&self) -> BTreeSet<String> {
-        self.sweeper.dht.public_addrs().iter().map(ToString::to_string).collect()
+        self.sweeper
+            .dht
+            .public_addrs()
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     /// Requests a round if the node has an address that the last round lacked. Losing an address needs none: the others
@@ -290,9 +301,14 @@ impl<D: Dht> Provider<D> {
             let is_stable = addrs == std::mem::replace(&mut previous, addrs.clone());
             let outdated = {
                 let state = self.state.lock();
-                state.round.clone().filter(|round| !state.is_round_due && !addrs.is_subset(&round.addrs))
+                state
+                    .round
+                    .clone()
+                    .filter(|round| !state.is_round_due && !addrs.is_subset(&round.addrs))
             };
-            let Some(round) = outdated.filter(|_| is_stable) else { continue };
+            let Some(round) = outdated.filter(|_| is_stable) else {
+                continue;
+            };
             if round.n_keys() <= SMALL_ROUND || Instant::now() >= next_large_at {
                 next_large_at = Instant::now() + ADDR_ROUND_EVERY;
                 self.request_round();
@@ -304,7 +320,12 @@ impl<D: Dht> Provider<D> {
     async fn run_rounds(&self, age: Option<Duration>) {
         let mut next_at = Instant::now() + INTERVAL.saturating_sub(age.unwrap_or(INTERVAL));
         loop {
-            let unfinished = self.state.lock().round.clone().filter(|round| !round.is_finished());
+            let unfinished = self
+                .state
+                .lock()
+                .round
+                .clone()
+                .filter(|round| !round.is_finished());
             if let Some(round) = unfinished {
                 self.finish_round(round, next_at).await;
             }
@@ -319,7 +340,12 @@ impl<D: Dht> Provider<D> {
             let (roots, blocks) = Default::default();
             let addrs = self.public_addrs();
             let mut state = self.state.lock();
-            state.round = Some(Round { started_at: SystemTime::now(), roots, blocks, addrs });
+            state.round = Some(Round {
+                started_at: SystemTime::now(),
+                roots,
+                blocks,
+                addrs,
+            });
             state.is_round_due = false;
         }
     }
@@ -328,8 +354,10 @@ impl<D: Dht> Provider<D> {
     async fn finish_round(&self, round: Round, deadline: Instant) {
         let (dht, failed_before) = (self.name, self.of_rounds.n_failed.load(Relaxed));
         let mut work = std::pin::pin!(async {
-            self.sweep(Listing::Roots, round.roots, &self.of_rounds).await;
-            self.sweep(Listing::Blocks, round.blocks, &self.of_rounds).await;
+            self.sweep(Listing::Roots, round.roots, &self.of_rounds)
+                .await;
+            self.sweep(Listing::Blocks, round.blocks, &self.of_rounds)
+                .await;
         });
         if timeout_at(deadline, &mut work).await.is_err() {
             self.state.lock().is_late = true;
@@ -361,12 +389,18 @@ impl<D: Dht> Provider<D> {
         }
     }
 
-    async fn try_sweep(&self, listing: &Listing, phase: &mut Phase, counters: &Counters) -> io::Result<()> {
+    async fn try_sweep(
+        &self,
+        listing: &Listing,
+        phase: &mut Phase,
+        counters: &Counters,
+    ) -> io::Result<()> {
         self.sweeper.until_online().await;
         // A listing can take minutes, and must not keep the repository open after the node has stopped.
         let dropped = CancellationToken::new();
         let _guard = dropped.clone().drop_guard();
-        let (content, wanted, first_bucket) = (self.content.clone(), listing.clone(), phase.next_bucket);
+        let (content, wanted, first_bucket) =
+            (self.content.clone(), listing.clone(), phase.next_bucket);
         let mut sorted = spawn_blocking(move || {
             let cids = (content.list)(wanted).take_while(|_| !dropped.is_cancelled());
             Sorted::new(cids.filter_map(multihash), first_bucket, &content.dir)
@@ -376,7 +410,8 @@ impl<D: Dht> Provider<D> {
         self.record(listing, *phase).await;
         while phase.next_bucket < N_BUCKETS {
             let keys;
-            (keys, sorted) = spawn_blocking(move || sorted.next_batch().map(|keys| (keys, sorted))).await??;
+            (keys, sorted) =
+                spawn_blocking(move || sorted.next_batch().map(|keys| (keys, sorted))).await??;
             self.sweeper.announce(&keys, counters).await;
             phase.n_done += keys.len() as u64;
             phase.next_bucket = sorted.next_bucket;
@@ -405,7 +440,8 @@ impl<D: Dht> Provider<D> {
 
     /// Restores the saved round and returns its age. Without a usable file, a new round starts.
     async fn load(&self) -> Option<Duration> {
-        let saved: Saved = serde_json::from_slice(&tokio::fs::read(self.path()).await.ok()?).ok()?;
+        let saved: Saved =
+            serde_json::from_slice(&tokio::fs::read(self.path()).await.ok()?).ok()?;
         let age = saved.round.started_at.elapsed().ok()?;
         let is_small = saved.round.is_finished() && saved.round.n_keys() <= SMALL_ROUND;
         if saved.settings != self.content.settings || age >= RECORD_LIFETIME || is_small {
@@ -419,8 +455,17 @@ impl<D: Dht> Provider<D> {
 
     /// Writes the progress file. It is not synced, because losing it only repeats announcements.
     async fn save(&self, is_clean: bool) {
-        let Some(round) = self.state.lock().round.clone() else { return };
-        let (saved, path) = (Saved { settings: self.content.settings.clone(), round, is_clean }, self.path());
+        let Some(round) = self.state.lock().round.clone() else {
+            return;
+        };
+        let (saved, path) = (
+            Saved {
+                settings: self.content.settings.clone(),
+                round,
+                is_clean,
+            },
+            self.path(),
+        );
         let written = async { tokio::fs::write(&path, serde_json::to_vec(&saved)?).await };
         if let Err(cause) = written.await {
             warn!(target: "node", "cannot save the progress of announcements in {}: {cause}", path.display());

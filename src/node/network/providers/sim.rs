@@ -55,8 +55,13 @@ fn cid(n: usize) -> Cid {
 fn nearest(servers: &[(u64, Kind)], target: u64, n: usize) -> Vec<(u64, Kind)> {
     let mut subtree = servers;
     for bit in (0..64).rev() {
-        let (zeros, ones) = subtree.split_at(subtree.partition_point(|(at, _)| (at >> bit) & 1 == 0));
-        let half = if (target >> bit) & 1 == 0 { zeros } else { ones };
+        let (zeros, ones) =
+            subtree.split_at(subtree.partition_point(|(at, _)| (at >> bit) & 1 == 0));
+        let half = if (target >> bit) & 1 == 0 {
+            zeros
+        } else {
+            ones
+        };
         if half.len() < n {
             break;
         }
@@ -70,14 +75,22 @@ fn nearest(servers: &[(u64, Kind)], target: u64, n: usize) -> Vec<(u64, Kind)> {
 
 impl Network {
     fn new(n_servers: usize, n_blocks: usize, kind: fn(usize) -> Kind) -> Arc<Self> {
-        let mut servers: Vec<_> =
-            (0..n_servers).map(|n| (position(&(n as u64).to_le_bytes()), kind(n))).collect();
+        let mut servers: Vec<_> = (0..n_servers)
+            .map(|n| (position(&(n as u64).to_le_bytes()), kind(n)))
+            .collect();
         servers.sort_unstable_by_key(|(at, _)| *at);
-        let live: Vec<_> = servers.iter().copied().filter(|(_, kind)| *kind != Kind::Dead).collect();
+        let live: Vec<_> = servers
+            .iter()
+            .copied()
+            .filter(|(_, kind)| *kind != Kind::Dead)
+            .collect();
         let expected = (0..n_blocks).map(|n| {
             let target = position(&cid(n).hash().to_bytes());
             let closest = nearest(&live, target, REPLICATION);
-            let n_good = closest.iter().filter(|(_, kind)| *kind == Kind::Good).count();
+            let n_good = closest
+                .iter()
+                .filter(|(_, kind)| *kind == Kind::Good)
+                .count();
             (closest.last().unwrap().0 ^ target, n_good as u8)
         });
         Arc::new(Self {
@@ -93,7 +106,9 @@ impl Network {
     /// Returns how many blocks have reached all their closest good servers at least `n_times`.
     fn n_complete(&self, n_times: u8) -> usize {
         let blocks = self.expected.iter().zip(&self.received);
-        blocks.filter(|((_, n_good), received)| received.load(Relaxed) >= n_good * n_times).count()
+        blocks
+            .filter(|((_, n_good), received)| received.load(Relaxed) >= n_good * n_times)
+            .count()
     }
 }
 
@@ -110,9 +125,17 @@ impl Dht for Arc<Network> {
         let around = nearest(&self.servers, position(key), 8 * REPLICATION);
         let (named, others) = around.split_at(REPLICATION.min(around.len()));
         let has_dead = named.iter().any(|(_, kind)| *kind == Kind::Dead);
-        sleep(Duration::from_millis(1000 + position(key) % 4000 + if has_dead { 10_000 } else { 0 })).await;
-        let met = named.iter().chain(others.iter().step_by(3)).filter(|(_, kind)| *kind != Kind::Dead);
-        met.take(REPLICATION).map(|server| (server.0, *server)).collect()
+        sleep(Duration::from_millis(
+            1000 + position(key) % 4000 + if has_dead { 10_000 } else { 0 },
+        ))
+        .await;
+        let met = named
+            .iter()
+            .chain(others.iter().step_by(3))
+            .filter(|(_, kind)| *kind != Kind::Dead);
+        met.take(REPLICATION)
+            .map(|server| (server.0, *server))
+            .collect()
     }
 
     async fn send(&self, &(at, kind): &Self::Server, keys: Records<'_>) -> bool {
@@ -130,7 +153,10 @@ impl Dht for Arc<Network> {
             *free_at
         };
         // A server stores 500 to 2000 records per second.
-        sleep_until(uploaded_at.max(Instant::now() + Duration::from_micros(500 + at % 1500) * n_keys)).await;
+        sleep_until(
+            uploaded_at.max(Instant::now() + Duration::from_micros(500 + at % 1500) * n_keys),
+        )
+        .await;
         for key in keys {
             let n = u64::from_be_bytes(key[2..10].try_into().unwrap()) as usize;
             if position(key) ^ at <= self.expected[n].0 {
@@ -160,24 +186,36 @@ impl Node {
             };
             Box::new(range.map(cid))
         };
-        let content = Content { list: Arc::new(list), dir: dir.to_owned(), settings: n_blocks.to_string() };
+        let content = Content {
+            list: Arc::new(list),
+            dir: dir.to_owned(),
+            settings: n_blocks.to_string(),
+        };
         let provider = Arc::new(Provider::new("test", Arc::clone(network), content));
         let stop = CancellationToken::new();
         let (running, token) = (Arc::clone(&provider), stop.clone());
-        Self { provider, stop, task: tokio::spawn(async move { running.run(token).await }) }
+        Self {
+            provider,
+            stop,
+            task: tokio::spawn(async move { running.run(token).await }),
+        }
     }
 
     /// Waits for a condition, for at most one interval.
     async fn until(&self, is_met: impl Fn(&Progress) -> bool) {
         let began = Instant::now();
         while !is_met(&self.provider.progress()) {
-            assert!(began.elapsed() < INTERVAL, "the condition was not met within one interval");
+            assert!(
+                began.elapsed() < INTERVAL,
+                "the condition was not met within one interval"
+            );
             sleep(Duration::from_secs(1)).await;
         }
     }
 
     async fn until_round_ends(&self) {
-        self.until(|progress| progress.round.as_ref().is_some_and(Round::is_finished)).await;
+        self.until(|progress| progress.round.as_ref().is_some_and(Round::is_finished))
+            .await;
     }
 
     async fn stop(self) {
@@ -199,7 +237,12 @@ async fn every_key_reaches_its_closest_servers_within_one_interval() {
     let node = Node::start(&network, n_blocks, dir.path());
     node.until_round_ends().await;
     let (n_complete, n_lookups) = (network.n_complete(1), network.n_lookups.load(Relaxed));
-    let fewest = network.received.iter().map(|received| received.load(Relaxed)).min().unwrap();
+    let fewest = network
+        .received
+        .iter()
+        .map(|received| received.load(Relaxed))
+        .min()
+        .unwrap();
     println!(
         "{n_blocks} blocks took {} minutes and {n_lookups} lookups; {n_complete} reached all their closest good \
          servers, and none reached fewer than {fewest}",
@@ -214,18 +257,30 @@ async fn every_key_reaches_its_closest_servers_within_one_interval() {
 #[tokio::test(start_paused = true)]
 async fn small_dhts_get_every_key() {
     for n_servers in [1, 2, 19, 20, 21, 50] {
-        let (network, dir) = (Network::new(n_servers, 500, |_| Kind::Good), tempfile::tempdir().unwrap());
-        Node::start(&network, 500, dir.path()).until_round_ends().await;
+        let (network, dir) = (
+            Network::new(n_servers, 500, |_| Kind::Good),
+            tempfile::tempdir().unwrap(),
+        );
+        Node::start(&network, 500, dir.path())
+            .until_round_ends()
+            .await;
         assert_eq!(network.n_complete(1), 500, "{n_servers} servers");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn roots_come_first_and_the_interval_counts_from_the_start() {
-    let (network, dir) = (Network::new(300, 2000, |_| Kind::Good), tempfile::tempdir().unwrap());
+    let (network, dir) = (
+        Network::new(300, 2000, |_| Kind::Good),
+        tempfile::tempdir().unwrap(),
+    );
     let (node, began) = (Node::start(&network, 2000, dir.path()), Instant::now());
     node.until(|progress| progress.n_announced > 0).await;
-    assert!(network.received[N_ROOTS..].iter().all(|received| received.load(Relaxed) == 0));
+    assert!(
+        network.received[N_ROOTS..]
+            .iter()
+            .all(|received| received.load(Relaxed) == 0)
+    );
     // The round is held up for an hour.
     network.is_online.store(false, Relaxed);
     sleep(Duration::from_secs(3600)).await;
@@ -238,9 +293,18 @@ async fn roots_come_first_and_the_interval_counts_from_the_start() {
 
 #[tokio::test(start_paused = true)]
 async fn a_round_resumes_after_a_restart() {
-    let (network, dir) = (Network::new(100, 5000, |_| Kind::Good), tempfile::tempdir().unwrap());
+    let (network, dir) = (
+        Network::new(100, 5000, |_| Kind::Good),
+        tempfile::tempdir().unwrap(),
+    );
     let node = Node::start(&network, 5000, dir.path());
-    node.until(|progress| progress.round.as_ref().is_some_and(|round| round.blocks.n_done > 2000)).await;
+    node.until(|progress| {
+        progress
+            .round
+            .as_ref()
+            .is_some_and(|round| round.blocks.n_done > 2000)
+    })
+    .await;
     node.stop().await;
     let node = Node::start(&network, 5000, dir.path());
     node.until_round_ends().await;
@@ -253,12 +317,17 @@ async fn a_round_resumes_after_a_restart() {
     assert_eq!(node.provider.progress().n_announced, 0);
     node.provider.add(&[cid(0)]);
     node.stop().await;
-    Node::start(&network, 5000, dir.path()).until(|progress| progress.n_announced == 5000).await;
+    Node::start(&network, 5000, dir.path())
+        .until(|progress| progress.n_announced == 5000)
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_dag_is_swept_when_the_node_comes_online() {
-    let (network, dir) = (Network::new(300, 3000, |_| Kind::Good), tempfile::tempdir().unwrap());
+    let (network, dir) = (
+        Network::new(300, 3000, |_| Kind::Good),
+        tempfile::tempdir().unwrap(),
+    );
     network.is_online.store(false, Relaxed);
     let node = Node::start(&network, 0, dir.path());
     node.provider.add(&[cid(0)]);
@@ -271,7 +340,10 @@ async fn a_new_dag_is_swept_when_the_node_comes_online() {
 
 #[tokio::test(start_paused = true)]
 async fn a_late_round_is_reported() {
-    let (network, dir) = (Network::new(5, 100, |_| Kind::Good), tempfile::tempdir().unwrap());
+    let (network, dir) = (
+        Network::new(5, 100, |_| Kind::Good),
+        tempfile::tempdir().unwrap(),
+    );
     let node = Node::start(&network, 100, dir.path());
     node.until(|progress| progress.round.is_some()).await;
     network.is_online.store(false, Relaxed);
@@ -286,7 +358,10 @@ async fn a_late_round_is_reported() {
 
 #[tokio::test(start_paused = true)]
 async fn a_round_ends_even_if_every_server_stalls() {
-    let (network, dir) = (Network::new(30, 100, |_| Kind::Stalling), tempfile::tempdir().unwrap());
+    let (network, dir) = (
+        Network::new(30, 100, |_| Kind::Stalling),
+        tempfile::tempdir().unwrap(),
+    );
     let node = Node::start(&network, 100, dir.path());
     node.until_round_ends().await;
     let progress = node.provider.progress();
@@ -295,7 +370,10 @@ async fn a_round_ends_even_if_every_server_stalls() {
 
 #[tokio::test(start_paused = true)]
 async fn an_overflow_of_the_queue_starts_a_round() {
-    let (network, dir) = (Network::new(1, 100, |_| Kind::Good), tempfile::tempdir().unwrap());
+    let (network, dir) = (
+        Network::new(1, 100, |_| Kind::Good),
+        tempfile::tempdir().unwrap(),
+    );
     let node = Node::start(&network, 100, dir.path());
     node.until_round_ends().await;
     node.provider.add(&vec![cid(0); MAX_QUEUED + 1]);

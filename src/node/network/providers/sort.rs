@@ -72,7 +72,13 @@ impl Sorted {
                 buffer.clear();
             }
         }
-        Ok(Self { buckets, file, next_bucket: first_bucket, n_keys, n_skipped })
+        Ok(Self {
+            buckets,
+            file,
+            next_bucket: first_bucket,
+            n_keys,
+            n_skipped,
+        })
     }
 
     /// Returns the sorted, distinct keys of the next buckets.
@@ -82,7 +88,10 @@ impl Sorted {
         while (keys.len() as u64) < wanted
             && let Some(bucket) = self.buckets.get_mut(self.next_bucket)
         {
-            let Bucket { mut buffer, spilled } = std::mem::take(bucket);
+            let Bucket {
+                mut buffer,
+                spilled,
+            } = std::mem::take(bucket);
             if let Some(file) = &self.file {
                 for (offset, length) in spilled {
                     let end = buffer.len();
@@ -92,8 +101,9 @@ impl Sorted {
             }
             let mut rest = &buffer[..];
             while let Some((length, tail)) = rest.split_first() {
-                let (multihash, tail) =
-                    tail.split_at_checked(usize::from(*length)).ok_or(io::ErrorKind::InvalidData)?;
+                let (multihash, tail) = tail
+                    .split_at_checked(usize::from(*length))
+                    .ok_or(io::ErrorKind::InvalidData)?;
                 keys.push(Key::new(multihash));
                 rest = tail;
             }
@@ -108,8 +118,16 @@ impl Sorted {
 /// Creates a file without a name, which disappears when it is closed.
 fn temporary_file(dir: &Path) -> io::Result<File> {
     static N_CREATED: AtomicU64 = AtomicU64::new(0);
-    let path = dir.join(format!("provide-{}.tmp", N_CREATED.fetch_add(1, Ordering::Relaxed)));
-    let file = File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
+    let path = dir.join(format!(
+        "provide-{}.tmp",
+        N_CREATED.fetch_add(1, Ordering::Relaxed)
+    ));
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(&path)?;
     std::fs::remove_file(path)?;
     Ok(file)
 }
@@ -134,7 +152,10 @@ mod tests {
         let mut expected: Vec<Key> = (0..20).map(|n| Key::new(&multihash(n))).collect();
         expected.retain(|key| key.position >> 56 >= 64);
         expected.sort();
-        assert_eq!((sorted.n_keys, sorted.n_skipped), (6000, 300 * (20 - expected.len() as u64)));
+        assert_eq!(
+            (sorted.n_keys, sorted.n_skipped),
+            (6000, 300 * (20 - expected.len() as u64))
+        );
         assert_eq!(keys, expected);
     }
 }

@@ -67,7 +67,9 @@ pub(super) trait Dht: Send + Sync {
 
 /// Returns the first 64 bits of the Kademlia identifier of a multihash or a peer ID.
 pub(super) fn position(key: &[u8]) -> u64 {
-    Sha256::digest(key).first_chunk::<8>().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+    Sha256::digest(key)
+        .first_chunk::<8>()
+        .map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
 /// A multihash to announce. Keys are ordered by their position in the keyspace.
@@ -79,7 +81,10 @@ pub(super) struct Key {
 
 impl Key {
     pub(super) fn new(multihash: &[u8]) -> Self {
-        Self { position: position(multihash), multihash: multihash.into() }
+        Self {
+            position: position(multihash),
+            multihash: multihash.into(),
+        }
     }
 }
 
@@ -96,7 +101,9 @@ impl<'a> Iterator for Records<'a> {
 
     fn next(&mut self) -> Option<&'a [u8]> {
         let server = self.server;
-        self.keys.find(|(key, radius)| key.position ^ server <= *radius).map(|(key, _)| &*key.multihash)
+        self.keys
+            .find(|(key, radius)| key.position ^ server <= *radius)
+            .map(|(key, _)| &*key.multihash)
     }
 }
 
@@ -114,7 +121,10 @@ impl Prefix {
 
     /// Returns the other half of the parent prefix. `n_bits` must not be zero.
     fn sibling(self) -> Self {
-        Self { position: self.position ^ (1 << (64 - self.n_bits)), ..self }
+        Self {
+            position: self.position ^ (1 << (64 - self.n_bits)),
+            ..self
+        }
     }
 
     /// Returns how many of the sorted keys, from the first one on, have this prefix.
@@ -160,7 +170,11 @@ pub(super) struct Sweeper<D> {
 
 impl<D: Dht> Sweeper<D> {
     pub(super) fn new(dht: D) -> Self {
-        Self { dht, is_online: AtomicBool::new(false), is_large: AtomicBool::new(false) }
+        Self {
+            dht,
+            is_online: AtomicBool::new(false),
+            is_large: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn is_online(&self) -> bool {
@@ -170,7 +184,11 @@ impl<D: Dht> Sweeper<D> {
     /// Waits until a server responds, unless one responded to the last lookup.
     pub(super) async fn until_online(&self) {
         if !self.is_online() {
-            let key = Prefix { position: 0, n_bits: 0 }.lookup_key();
+            let key = Prefix {
+                position: 0,
+                n_bits: 0,
+            }
+            .lookup_key();
             self.look_up(&key, &mut BTreeMap::new()).await;
         }
     }
@@ -201,20 +219,32 @@ impl<D: Dht> Sweeper<D> {
                 rest = later;
             }
         }
-        counters.n_failed.fetch_add(unconfirmed.len() as u64, Relaxed);
+        counters
+            .n_failed
+            .fetch_add(unconfirmed.len() as u64, Relaxed);
         counters.n_workers.fetch_sub(1, Relaxed);
     }
 
     /// Finds the servers of the region of `first`, the first of `keys`. Returns how many keys these servers cover.
-    async fn explore(&self, first: &Key, keys: &[&Key], servers: &mut BTreeMap<u64, D::Server>) -> usize {
+    async fn explore(
+        &self,
+        first: &Key,
+        keys: &[&Key],
+        servers: &mut BTreeMap<u64, D::Server>,
+    ) -> usize {
         let mut region = self.look_up(&first.multihash, servers).await;
         // A region is about four times as large as what one lookup covers.
-        let expected = Prefix { n_bits: region.n_bits.saturating_sub(2), ..region };
+        let expected = Prefix {
+            n_bits: region.n_bits.saturating_sub(2),
+            ..region
+        };
         if region.n_bits > 0 && expected.n_leading(keys) <= FEW_KEYS {
             return 1;
         }
         let mut n_lookups = 1;
-        while region.n_bits > 0 && servers.keys().filter(|at| region.contains(**at)).count() < REPLICATION {
+        while region.n_bits > 0
+            && servers.keys().filter(|at| region.contains(**at)).count() < REPLICATION
+        {
             let mut gaps = vec![region.sibling()];
             while let Some(gap) = gaps.pop() {
                 if n_lookups == MAX_LOOKUPS {
@@ -223,7 +253,8 @@ impl<D: Dht> Sweeper<D> {
                 n_lookups += 1;
                 let covered = self.look_up(&gap.lookup_key(), servers).await;
                 gaps.extend(
-                    (gap.n_bits + 1..=covered.n_bits).map(|n_bits| Prefix { n_bits, ..covered }.sibling()),
+                    (gap.n_bits + 1..=covered.n_bits)
+                        .map(|n_bits| Prefix { n_bits, ..covered }.sibling()),
                 );
             }
             region.n_bits -= 1;
@@ -255,8 +286,15 @@ impl<D: Dht> Sweeper<D> {
             let mut distances: Vec<u64> = found.iter().map(|(at, _)| at ^ position).collect();
             distances.sort_unstable();
             servers.extend(found);
-            let n_bits = if is_full { distances[RELIABLE_RESULTS - 1].leading_zeros() + 1 } else { 0 };
-            return Prefix { position, n_bits: n_bits.min(MAX_PREFIX_BITS) };
+            let n_bits = if is_full {
+                distances[RELIABLE_RESULTS - 1].leading_zeros() + 1
+            } else {
+                0
+            };
+            return Prefix {
+                position,
+                n_bits: n_bits.min(MAX_PREFIX_BITS),
+            };
         }
     }
 
@@ -270,7 +308,10 @@ impl<D: Dht> Sweeper<D> {
         let keys = with_radii(keys, servers.keys().copied().collect());
         let mut sends = FuturesUnordered::new();
         for (at, server) in servers {
-            let records = Records { keys: keys.iter(), server: *at };
+            let records = Records {
+                keys: keys.iter(),
+                server: *at,
+            };
             if records.clone().next().is_some() {
                 sends.push(async move { self.dht.send(server, records).await.then_some(*at) });
             }
@@ -282,19 +323,24 @@ impl<D: Dht> Sweeper<D> {
         while let Ok(Some(result)) = timeout_at(deadline, sends.next()).await {
             confirmed.extend(result);
             if !confirmed.is_empty() && sends.len() * 2 <= n_servers {
-                deadline =
-                    deadline.min(Instant::now() + began.elapsed() * STRAGGLER_FACTOR + STRAGGLER_GRACE);
+                deadline = deadline
+                    .min(Instant::now() + began.elapsed() * STRAGGLER_FACTOR + STRAGGLER_GRACE);
             }
         }
         let mut unconfirmed = Vec::new();
         for (key, radius) in &keys {
-            let n_records = confirmed.iter().filter(|at| key.position ^ **at <= *radius).count();
+            let n_records = confirmed
+                .iter()
+                .filter(|at| key.position ^ **at <= *radius)
+                .count();
             counters.n_records.fetch_add(n_records as u64, Relaxed);
             if n_records == 0 {
                 unconfirmed.push(*key);
             }
         }
-        counters.n_announced.fetch_add((keys.len() - unconfirmed.len()) as u64, Relaxed);
+        counters
+            .n_announced
+            .fetch_add((keys.len() - unconfirmed.len()) as u64, Relaxed);
         unconfirmed
     }
 }
@@ -305,7 +351,12 @@ fn with_radii<'a>(keys: &[&'a Key], mut servers: Vec<u64>) -> Vec<(&'a Key, u64)
         if servers.len() <= REPLICATION {
             return u64::MAX;
         }
-        *servers.select_nth_unstable_by_key(REPLICATION - 1, |at| at ^ position).1 ^ position
+        *servers
+            .select_nth_unstable_by_key(REPLICATION - 1, |at| at ^ position)
+            .1
+            ^ position
     };
-    keys.iter().map(|key| (*key, radius(key.position))).collect()
+    keys.iter()
+        .map(|key| (*key, radius(key.position)))
+        .collect()
 }

@@ -15,10 +15,21 @@ impl ArchiveApi for Cluster {
         let (archives, mut state) = (&self.inner.archives, ArchiveState::default());
         let settings = &mut state.settings;
         // The names of users and tokens are for administrators only.
-        if self.caller.as_ref().is_none_or(|token| token.scope == Scope::Admin) {
+        if self
+            .caller
+            .as_ref()
+            .is_none_or(|token| token.scope == Scope::Admin)
+        {
             *settings = archives.own_settings().await;
-            let tokens = self.inner.tokens.get().into_iter().flat_map(|tokens| tokens.list());
-            let active = tokens.map(|token| token.details).filter(|token| token.is_active(Time::now()));
+            let tokens = self
+                .inner
+                .tokens
+                .get()
+                .into_iter()
+                .flat_map(|tokens| tokens.list());
+            let active = tokens
+                .map(|token| token.details)
+                .filter(|token| token.is_active(Time::now()));
             settings.tokens = active.map(|token| token.name).collect();
             archives.exchange(Some(settings)).await?;
         } else {
@@ -26,8 +37,10 @@ impl ArchiveApi for Cluster {
                 (archives.configured.get().and_then(|own| own.private), true);
             archives.exchange(None).await?;
         }
-        Record { runs: state.runs, archived_at: state.archived_at } =
-            archives.merge(Record::default()).await?;
+        Record {
+            runs: state.runs,
+            archived_at: state.archived_at,
+        } = archives.merge(Record::default()).await?;
         state.state_created_at = archives.state_created_at().await?;
         state.never_stored = self.inner.health.never_stored().await?;
         Ok(state)
@@ -35,7 +48,13 @@ impl ArchiveApi for Cluster {
 
     async fn record_run(&self, id: &str, is_good: bool) -> Result<()> {
         let archived_at = is_good.then(|| Time::now().truncate_to_secs());
-        self.inner.archives.merge(Record { runs: [id.to_owned()].into(), archived_at }).await?;
+        self.inner
+            .archives
+            .merge(Record {
+                runs: [id.to_owned()].into(),
+                archived_at,
+            })
+            .await?;
         self.inner.archives.exchange(None).await
     }
 

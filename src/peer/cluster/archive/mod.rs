@@ -95,20 +95,40 @@ impl Archives {
     /// Encodes a message with the stored record.
     async fn message(&self, settings: Option<ClusterSettings>) -> Result<Vec<u8>> {
         let record = self.merge(Record::default()).await?;
-        let heads = self.consensus.dag_heads().iter().flatten().map(ToString::to_string).collect();
-        encode(&Message { record, heads, settings })
+        let heads = self
+            .consensus
+            .dag_heads()
+            .iter()
+            .flatten()
+            .map(ToString::to_string)
+            .collect();
+        encode(&Message {
+            record,
+            heads,
+            settings,
+        })
     }
 
     /// Merges a trusted member's record. Its runs are taken only once this peer has that member's pins, or else a peer
     /// that lags behind and then survives alone would continue their lines without them.
     async fn receive(&self, Message { record, heads, .. }: &Message) -> Result<()> {
-        let known = self.merge(Record { archived_at: record.archived_at, ..Record::default() }).await?;
+        let known = self
+            .merge(Record {
+                archived_at: record.archived_at,
+                ..Record::default()
+            })
+            .await?;
         if record.runs.is_subset(&known.runs) {
             return Ok(());
         }
-        let heads: Result<Vec<_>> =
-            heads.iter().map(|head| parse_cid(head).map_err(internal_error)).collect();
-        if timeout(MERGE_TIMEOUT, self.consensus.merge_heads(None, &heads?)).await.is_ok() {
+        let heads: Result<Vec<_>> = heads
+            .iter()
+            .map(|head| parse_cid(head).map_err(internal_error))
+            .collect();
+        if timeout(MERGE_TIMEOUT, self.consensus.merge_heads(None, &heads?))
+            .await
+            .is_ok()
+        {
             self.merge(record.clone()).await?;
         }
         Ok(())
@@ -117,12 +137,17 @@ impl Archives {
     /// Merges a record into the stored one, and returns the result.
     async fn merge(&self, other: Record) -> Result<Record> {
         let db = Arc::clone(&self.db);
-        spawn_blocking(move || other.merge_into(&*db)).await.map_err(internal_error)?.map_err(internal_error)
+        spawn_blocking(move || other.merge_into(&*db))
+            .await
+            .map_err(internal_error)?
+            .map_err(internal_error)
     }
 
     /// Exchanges records with the other members. If `settings` are given, theirs are added.
     async fn exchange(&self, mut settings: Option<&mut ClusterSettings>) -> Result<()> {
-        let argument = self.message(settings.is_some().then(Default::default)).await?;
+        let argument = self
+            .message(settings.is_some().then(Default::default))
+            .await?;
         let (membership, argument) = (self.placement.membership(), &argument);
         let mut others = membership.members();
         others.retain(|peer| *peer != self.peer && !self.is_follower);
@@ -130,17 +155,26 @@ impl Archives {
             if membership.is_missing(&peer) {
                 return Ok(Message::default());
             }
-            let reply = self.rpc.call(peer, Call::Archive, argument.clone(), Some(CALL_TIMEOUT)).await;
-            let reply = reply.map_err(internal_error).and_then(|reply| decode(&reply));
+            let reply = self
+                .rpc
+                .call(peer, Call::Archive, argument.clone(), Some(CALL_TIMEOUT))
+                .await;
             let reply = reply
-                .inspect_err(|cause| debug!(target: "cluster", "asking {peer} about archives: {cause}"))
+                .map_err(internal_error)
+                .and_then(|reply| decode(&reply));
+            let reply = reply
+                .inspect_err(
+                    |cause| debug!(target: "cluster", "asking {peer} about archives: {cause}"),
+                )
                 .unwrap_or_default();
             self.receive(&reply).await.map(|()| reply)
         });
         let mut replies = replies.buffer_unordered(MAX_CONCURRENT);
         while let Some(reply) = replies.next().await {
             let reply = reply?;
-            let Some(all) = settings.as_deref_mut() else { continue };
+            let Some(all) = settings.as_deref_mut() else {
+                continue;
+            };
             all.partial |= reply.settings.as_ref().is_none_or(|other| other.partial);
             let mut other = reply.settings.unwrap_or_default();
             for ((_, list), (_, more)) in all.lists().into_iter().zip(other.lists()) {
@@ -155,11 +189,17 @@ impl Archives {
         let is_due = {
             let mut refreshed_at = self.refreshed_at.lock();
             let is_due = refreshed_at.is_none_or(|at| at.elapsed() >= REFRESH_EVERY);
-            *refreshed_at = if is_due { Some(Instant::now()) } else { *refreshed_at };
+            *refreshed_at = if is_due {
+                Some(Instant::now())
+            } else {
+                *refreshed_at
+            };
             is_due
         };
         if is_due {
-            timeout(REFRESH_TIMEOUT, self.exchange(None)).await.unwrap_or(Ok(()))?;
+            timeout(REFRESH_TIMEOUT, self.exchange(None))
+                .await
+                .unwrap_or(Ok(()))?;
         }
         self.merge(Record::default()).await
     }
@@ -170,7 +210,9 @@ impl Archives {
         match timeout(KEYS_TIMEOUT, self.ipfs.call::<Keys>("key/list?l=true")).await {
             Ok(Ok(Keys { keys })) => {
                 let keys = keys.into_iter().filter(|key| key.name != "self");
-                settings.ipns_keys.extend(keys.map(|key| format!("{} ({})", key.name, key.id)));
+                settings
+                    .ipns_keys
+                    .extend(keys.map(|key| format!("{} ({})", key.name, key.id)));
             }
             Ok(Err(_)) | Err(_) => settings.partial = true,
         }
@@ -185,7 +227,9 @@ impl Archives {
 }
 
 fn encode(message: &Message) -> Result<Vec<u8>> {
-    Ok(encode_bytes(&serde_json::to_vec(message).map_err(internal_error)?))
+    Ok(encode_bytes(
+        &serde_json::to_vec(message).map_err(internal_error)?,
+    ))
 }
 
 fn decode(data: &[u8]) -> Result<Message> {

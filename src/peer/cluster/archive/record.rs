@@ -28,18 +28,26 @@ impl Record {
         }
         kv::write(db, |transaction| {
             let merged = Self::read(transaction.as_read())?.merged(&self, now);
-            archive_runs::put(transaction, &serde_json::to_vec(&merged).unwrap_or_default())?;
+            archive_runs::put(
+                transaction,
+                &serde_json::to_vec(&merged).unwrap_or_default(),
+            )?;
             Ok(merged)
         })
     }
 
     /// A record that cannot be decoded counts as empty, which only makes the next run begin a new line.
     fn read(view: &dyn KvRead) -> Result<Self, store::Error> {
-        Ok(archive_runs::get(view)?.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default())
+        Ok(archive_runs::get(view)?
+            .and_then(|json| serde_json::from_slice(&json).ok())
+            .unwrap_or_default())
     }
 
     fn merged(&self, other: &Self, now: Time) -> Self {
-        let ids = self.runs.union(&other.runs).filter(|id| id.len() <= MAX_ID_BYTES);
+        let ids = self
+            .runs
+            .union(&other.runs)
+            .filter(|id| id.len() <= MAX_ID_BYTES);
         let mut runs: BTreeSet<String> = ids.cloned().collect();
         while runs.len() > MAX_RUNS {
             runs.pop_first();
@@ -47,7 +55,10 @@ impl Record {
         // A clock that is far ahead must not make the archive look fresh until that time.
         let is_plausible = |at: &Time| at.unix() <= now.unix() + 3600;
         let times = [self.archived_at, other.archived_at].into_iter().flatten();
-        Self { runs, archived_at: times.filter(is_plausible).max() }
+        Self {
+            runs,
+            archived_at: times.filter(is_plausible).max(),
+        }
     }
 }
 
@@ -63,10 +74,19 @@ mod tests {
             archived_at: Some(Time::from_unix(now.unix() + at, 0)),
         };
         record(5..MAX_RUNS + 5, 0).merge_into(&db).unwrap();
-        assert_eq!(record(0..9, -60).merge_into(&db).unwrap(), record(5..MAX_RUNS + 5, 0));
-        assert_eq!(record(0..0, 86400).merge_into(&db).unwrap().archived_at, Some(now));
+        assert_eq!(
+            record(0..9, -60).merge_into(&db).unwrap(),
+            record(5..MAX_RUNS + 5, 0)
+        );
+        assert_eq!(
+            record(0..0, 86400).merge_into(&db).unwrap().archived_at,
+            Some(now)
+        );
         kv::write(&db, archive_runs::clean).unwrap();
-        assert_eq!(Record::default().merge_into(&db).unwrap(), Record::default());
+        assert_eq!(
+            Record::default().merge_into(&db).unwrap(),
+            Record::default()
+        );
         assert!(kv::read(&db, archive_runs::state_created_at).unwrap() >= Some(now));
     }
 }

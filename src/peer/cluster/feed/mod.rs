@@ -59,7 +59,11 @@ struct Limits {
 }
 
 /// The default limits hold about 4,000 events in memory and 130,000 on disk.
-const LIMITS: Limits = Limits { memory: 1 << 20, disk: 32 << 20, write_every: Duration::from_secs(1) };
+const LIMITS: Limits = Limits {
+    memory: 1 << 20,
+    disk: 32 << 20,
+    write_every: Duration::from_secs(1),
+};
 
 /// A handle to the event log. Clones share the same log.
 #[derive(Clone)]
@@ -144,33 +148,42 @@ impl Feed {
         };
         let after = after.filter(|_| !is_gone).unwrap_or(newest);
         let (inner, closed) = (Arc::clone(&self.inner), self.inner.closed.clone());
-        let batches = stream::unfold((inner, updates, after), |(inner, mut updates, after)| async move {
-            loop {
-                let newest = *updates.borrow_and_update();
-                let (batch, last) = match inner.next(after).await {
-                    Next::Events { batch, last } => (batch, last),
-                    Next::Lost => {
-                        let missed = Event::mark(EventKind::Missed, newest);
-                        (Arc::new(EventBatch::new(vec![missed])), newest)
-                    }
-                    Next::Nothing => {
-                        updates.changed().await.ok()?;
-                        continue;
-                    }
-                };
-                return Some((batch, (inner, updates, last)));
-            }
-        });
-        EventFeed { after, is_gone, batches: batches.take_until(closed.cancelled_owned()).boxed() }
+        let batches = stream::unfold(
+            (inner, updates, after),
+            |(inner, mut updates, after)| async move {
+                loop {
+                    let newest = *updates.borrow_and_update();
+                    let (batch, last) = match inner.next(after).await {
+                        Next::Events { batch, last } => (batch, last),
+                        Next::Lost => {
+                            let missed = Event::mark(EventKind::Missed, newest);
+                            (Arc::new(EventBatch::new(vec![missed])), newest)
+                        }
+                        Next::Nothing => {
+                            updates.changed().await.ok()?;
+                            continue;
+                        }
+                    };
+                    return Some((batch, (inner, updates, last)));
+                }
+            },
+        );
+        EventFeed {
+            after,
+            is_gone,
+            batches: batches.take_until(closed.cancelled_owned()).boxed(),
+        }
     }
 
     /// Records a `started` event, and from then on every pin status change that the tracker reports.
     pub(super) fn record_tracker_events(&self, tracker: &Tracker, peer: PeerId, name: String) {
         let feed = self.clone();
         feed.record(Event::new(EventKind::Started).of(peer, &name));
-        tracker.report_to(Arc::new(move |pin: &Pin, status: TrackerStatus, error: &str| {
-            feed.record(Event::state(pin, status, error).of(peer, &name));
-        }));
+        tracker.report_to(Arc::new(
+            move |pin: &Pin, status: TrackerStatus, error: &str| {
+                feed.record(Event::state(pin, status, error).of(peer, &name));
+            },
+        ));
     }
 }
 
@@ -181,12 +194,19 @@ impl Inner {
 
     async fn next(self: &Arc<Self>, after: u64) -> Next {
         match self.ring().find(after) {
-            Lookup::Part(part) => return Next::Events { batch: Arc::clone(&part.batch), last: part.last },
+            Lookup::Part(part) => {
+                return Next::Events {
+                    batch: Arc::clone(&part.batch),
+                    last: part.last,
+                };
+            }
             Lookup::Nothing => return Next::Nothing,
             Lookup::NotInMemory => {}
         }
         let inner = Arc::clone(self);
-        let read = base::task::spawn_blocking(move || kv::read(&*inner.kv, |view| events::next(view, after)));
+        let read = base::task::spawn_blocking(move || {
+            kv::read(&*inner.kv, |view| events::next(view, after))
+        });
         let chunk = match read.await {
             Ok(Ok(Some(chunk))) if chunk.after <= after => chunk,
             Ok(Ok(_)) | Err(_) => return Next::Lost,
@@ -196,7 +216,10 @@ impl Inner {
             }
         };
         match EventBatch::from_lines(chunk.lines.into()) {
-            Ok(batch) => Next::Events { batch: Arc::new(batch), last: chunk.last },
+            Ok(batch) => Next::Events {
+                batch: Arc::new(batch),
+                last: chunk.last,
+            },
             Err(cause) => {
                 warn!(target: "cluster", "reading the log of events: {cause}");
                 Next::Lost
@@ -207,9 +230,17 @@ impl Inner {
     /// Publishes batches of new events to the readers until the log is stopped.
     async fn publish(self: Arc<Self>) {
         let mut published_at = None;
-        while self.stop.run_until_cancelled(self.has_new_events.notified()).await.is_some() {
-            let next_at = next_publish_at(Instant::now(), published_at, self.newest.receiver_count());
-            self.stop.run_until_cancelled(tokio::time::sleep_until(next_at)).await;
+        while self
+            .stop
+            .run_until_cancelled(self.has_new_events.notified())
+            .await
+            .is_some()
+        {
+            let next_at =
+                next_publish_at(Instant::now(), published_at, self.newest.receiver_count());
+            self.stop
+                .run_until_cancelled(tokio::time::sleep_until(next_at))
+                .await;
             self.seal();
             published_at = Some(Instant::now());
         }
@@ -217,7 +248,9 @@ impl Inner {
 
     fn seal(&self) {
         let newest = self.ring().seal();
-        let has_changed = self.newest.send_if_modified(|known| std::mem::replace(known, newest) != newest);
+        let has_changed = self
+            .newest
+            .send_if_modified(|known| std::mem::replace(known, newest) != newest);
         if has_changed {
             self.has_unsaved.notify_one();
         }
@@ -225,10 +258,19 @@ impl Inner {
 
     /// Writes new events to disk periodically, and once more when the log is stopped.
     async fn save(self: Arc<Self>) {
-        while self.stop.run_until_cancelled(self.has_unsaved.notified()).await.is_some() {
-            self.stop.run_until_cancelled(tokio::time::sleep(self.limits.write_every)).await;
+        while self
+            .stop
+            .run_until_cancelled(self.has_unsaved.notified())
+            .await
+            .is_some()
+        {
+            self.stop
+                .run_until_cancelled(tokio::time::sleep(self.limits.write_every))
+                .await;
             if !Arc::clone(&self).write().await {
-                self.stop.run_until_cancelled(tokio::time::sleep(WRITE_BACKOFF)).await;
+                self.stop
+                    .run_until_cancelled(tokio::time::sleep(WRITE_BACKOFF))
+                    .await;
                 self.has_unsaved.notify_one();
             }
         }
@@ -241,7 +283,9 @@ impl Inner {
         let written = base::task::spawn_blocking(move || {
             let appended = self.append();
             appended
-                .inspect_err(|cause| error!(target: "cluster", "writing the log of events: {cause}"))
+                .inspect_err(
+                    |cause| error!(target: "cluster", "writing the log of events: {cause}"),
+                )
                 .is_ok()
         });
         // The blocking task is cancelled if the runtime is shutting down.
@@ -254,8 +298,13 @@ impl Inner {
         let (mut n_bytes, mut last, until) = (*n_disk_bytes, 0, self.ring().sealed());
         kv::write(&*self.kv, |t| {
             while last < until {
-                let Some(chunk) = self.ring().unsaved(last) else { break };
-                (n_bytes, last) = (events::append(t, &chunk, n_bytes, self.limits.disk)?, chunk.last);
+                let Some(chunk) = self.ring().unsaved(last) else {
+                    break;
+                };
+                (n_bytes, last) = (
+                    events::append(t, &chunk, n_bytes, self.limits.disk)?,
+                    chunk.last,
+                );
             }
             Ok::<_, Error>(())
         })?;
@@ -268,8 +317,12 @@ impl Inner {
 /// Returns the time at which an event that arrives at `now` should be published to the readers.
 fn next_publish_at(now: Instant, published_at: Option<Instant>, n_readers: usize) -> Instant {
     let n_readers = u32::try_from(n_readers).unwrap_or(u32::MAX);
-    let pause = (Duration::from_secs(1) / WAKES_PER_SECOND).saturating_mul(n_readers).min(MAX_BATCH_DELAY);
-    published_at.map_or(now, |at| at + pause).max(now + BATCH_DELAY)
+    let pause = (Duration::from_secs(1) / WAKES_PER_SECOND)
+        .saturating_mul(n_readers)
+        .min(MAX_BATCH_DELAY);
+    published_at
+        .map_or(now, |at| at + pause)
+        .max(now + BATCH_DELAY)
 }
 
 /// Returns the current Unix time in microseconds.

@@ -67,14 +67,25 @@ impl Ring {
         // learns that it missed events.
         let last = if stored == 0 { now } else { stored };
         let (open, parts) = (Vec::new(), VecDeque::new());
-        Self { max_bytes, last, sealed: last, saved: last, open, parts, n_bytes: 0 }
+        Self {
+            max_bytes,
+            last,
+            sealed: last,
+            saved: last,
+            open,
+            parts,
+            n_bytes: 0,
+        }
     }
 
     /// Assigns an id to an event and appends it. Ids are timestamps, so the ids of events that were lost in a crash are
     /// not reused.
     pub(super) fn add(&mut self, event: Event, now: u64) {
         self.last = now.max(self.last + 1);
-        self.open.push(Event { id: self.last, ..event });
+        self.open.push(Event {
+            id: self.last,
+            ..event
+        });
         if self.open.len() >= MAX_PART_EVENTS {
             self.seal();
         }
@@ -85,7 +96,11 @@ impl Ring {
         if !self.open.is_empty() {
             let batch = Arc::new(EventBatch::new(std::mem::take(&mut self.open)));
             self.n_bytes += batch.lines().len();
-            self.parts.push_back(Arc::new(Part { after: self.sealed, last: self.last, batch }));
+            self.parts.push_back(Arc::new(Part {
+                after: self.sealed,
+                last: self.last,
+                batch,
+            }));
             self.sealed = self.last;
             self.trim();
         }
@@ -96,7 +111,12 @@ impl Ring {
     /// are evicted only above [`MAX_UNSAVED`] times that limit.
     fn trim(&mut self) {
         let is_old = |ring: &Self, part: &Part| {
-            let max_bytes = ring.max_bytes * if part.last <= ring.saved { 1 } else { MAX_UNSAVED };
+            let max_bytes = ring.max_bytes
+                * if part.last <= ring.saved {
+                    1
+                } else {
+                    MAX_UNSAVED
+                };
             ring.n_bytes > max_bytes && ring.parts.len() > 1
         };
         while let Some(part) = self.parts.front().filter(|part| is_old(self, part)) {
@@ -125,9 +145,16 @@ impl Ring {
 
     /// Returns the next chunk of unsaved events that follow the id `after`.
     pub(super) fn unsaved(&self, after: u64) -> Option<Chunk> {
-        let mut parts = self.parts.iter().skip_while(|part| part.last <= self.saved.max(after));
+        let mut parts = self
+            .parts
+            .iter()
+            .skip_while(|part| part.last <= self.saved.max(after));
         let first = parts.next()?;
-        let mut chunk = Chunk { after: first.after, last: first.last, lines: first.batch.lines().to_vec() };
+        let mut chunk = Chunk {
+            after: first.after,
+            last: first.last,
+            lines: first.batch.lines().to_vec(),
+        };
         for part in parts {
             if chunk.lines.len() + part.batch.lines().len() > MAX_CHUNK_BYTES {
                 break;
@@ -178,7 +205,8 @@ mod tests {
         );
         // Id 99 is older than the log, and id 204 was never assigned.
         assert!(
-            matches!(ring.find(99), Lookup::NotInMemory) && matches!(ring.find(204), Lookup::NotInMemory)
+            matches!(ring.find(99), Lookup::NotInMemory)
+                && matches!(ring.find(204), Lookup::NotInMemory)
         );
     }
 
@@ -189,7 +217,13 @@ mod tests {
         add(&mut ring, 2, 100);
         let chunk = ring.unsaved(0).unwrap();
         assert_eq!((chunk.after, chunk.last), (70, 102));
-        assert_eq!(EventBatch::from_lines(chunk.lines.into()).unwrap().events().len(), 3);
+        assert_eq!(
+            EventBatch::from_lines(chunk.lines.into())
+                .unwrap()
+                .events()
+                .len(),
+            3
+        );
         ring.set_saved(102);
         assert!(ring.unsaved(0).is_none());
         add(&mut ring, 40, 100);

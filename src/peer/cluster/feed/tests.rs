@@ -19,7 +19,10 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// Records one event for each number, with the number as its name.
 fn record(feed: &Feed, numbers: std::ops::Range<usize>) {
     for n in numbers {
-        feed.record(Event { name: n.to_string(), ..Event::new(EventKind::State) });
+        feed.record(Event {
+            name: n.to_string(),
+            ..Event::new(EventKind::State)
+        });
     }
 }
 
@@ -28,11 +31,17 @@ async fn read_to(feed: &mut EventFeed, last: &str) -> (Vec<String>, u64) {
     let mut names = Vec::new();
     loop {
         let batch = tokio::time::timeout(LIMIT, feed.batches.next()).await;
-        let batch = batch.unwrap_or_else(|_| panic!("{last} has not come after {names:?}")).unwrap();
+        let batch = batch
+            .unwrap_or_else(|_| panic!("{last} has not come after {names:?}"))
+            .unwrap();
         let after = feed.after;
         for event in batch.events().iter().filter(|event| event.id > after) {
             let is_missed = event.kind == EventKind::Missed;
-            names.push(if is_missed { "missed".into() } else { event.name.clone() });
+            names.push(if is_missed {
+                "missed".into()
+            } else {
+                event.name.clone()
+            });
             feed.after = event.id;
             if names.last().is_some_and(|name| name == last) {
                 return (names, event.id);
@@ -47,8 +56,14 @@ fn names(numbers: std::ops::Range<usize>) -> Vec<String> {
 
 /// Waits until the event with this id is on disk.
 async fn saved(feed: &Feed, id: u64) {
-    let last = || kv::read(&*feed.inner.kv, |view| store::events::extent(view)).unwrap().last;
-    eventually("the events are written", async || last() >= id).await.unwrap();
+    let last = || {
+        kv::read(&*feed.inner.kv, |view| store::events::extent(view))
+            .unwrap()
+            .last
+    };
+    eventually("the events are written", async || last() >= id)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -60,7 +75,10 @@ async fn readers_get_events_in_order_and_can_resume() {
     assert_eq!(read_to(&mut reader, "599").await.0, names(0..600));
     let middle = {
         let mut reader = feed.follow(Some(0)).await;
-        assert!(reader.is_gone, "an id older than the log must be reported as gone");
+        assert!(
+            reader.is_gone,
+            "an id older than the log must be reported as gone"
+        );
         record(&feed, 600..601);
         read_to(&mut reader, "600").await.1
     };
@@ -76,7 +94,11 @@ async fn readers_get_events_in_order_and_can_resume() {
 #[tokio::test]
 async fn slow_reader_falls_back_to_disk_and_is_told_of_gaps() {
     let tasks = Tasks::new();
-    let limits = Limits { memory: 8000, disk: 200_000, write_every: Duration::ZERO };
+    let limits = Limits {
+        memory: 8000,
+        disk: 200_000,
+        write_every: Duration::ZERO,
+    };
     let feed = Feed::start_with(Arc::new(Mem::new()), &tasks, limits);
     let mut slow = feed.follow(None).await;
     let begin = slow.after;
@@ -141,14 +163,20 @@ async fn closing_ends_readers_but_events_are_still_recorded() {
     tasks.stop();
     tasks.join(LIMIT).await;
     let extent_on_disk = kv::read(&*feed.inner.kv, |view| store::events::extent(view)).unwrap();
-    assert!(extent_on_disk.last > reader.after, "events must still be written after closing");
+    assert!(
+        extent_on_disk.last > reader.after,
+        "events must still be written after closing"
+    );
 }
 
 #[test]
 fn batch_delay_grows_with_readers_up_to_a_limit() {
     let now = Instant::now();
     let after = |published_at, n_readers| next_publish_at(now, published_at, n_readers) - now;
-    assert_eq!((after(None, 1000), after(Some(now), 1)), (BATCH_DELAY, BATCH_DELAY));
+    assert_eq!(
+        (after(None, 1000), after(Some(now), 1)),
+        (BATCH_DELAY, BATCH_DELAY)
+    );
     assert_eq!(after(Some(now), 1000), Duration::from_millis(500));
     assert_eq!(after(Some(now), 1_000_000), MAX_BATCH_DELAY);
     assert_eq!(

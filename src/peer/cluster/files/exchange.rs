@@ -67,13 +67,17 @@ impl Exchange {
             turn: AtomicUsize::new(0),
         });
         let (exchange, changes) = (Arc::clone(&this), records.changes.lock().take());
-        handles.tasks.spawn_until_stopped("sending file names", async move {
-            let Some(mut changes) = changes else { return };
-            let mut cids = Vec::new();
-            while changes.recv_many(&mut cids, MAX_RECORDS).await > 0 {
-                exchange.exchange(&exchange.partners(), std::mem::take(&mut cids)).await;
-            }
-        });
+        handles
+            .tasks
+            .spawn_until_stopped("sending file names", async move {
+                let Some(mut changes) = changes else { return };
+                let mut cids = Vec::new();
+                while changes.recv_many(&mut cids, MAX_RECORDS).await > 0 {
+                    exchange
+                        .exchange(&exchange.partners(), std::mem::take(&mut cids))
+                        .await;
+                }
+            });
         this
     }
 
@@ -89,7 +93,11 @@ impl Exchange {
         let mut paused = self.paused.lock();
         paused.retain(|_, until| *until > now);
         peers.retain(|peer| !paused.contains_key(peer));
-        let first = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(peers.len()).unwrap_or(0);
+        let first = self
+            .turn
+            .fetch_add(1, Ordering::Relaxed)
+            .checked_rem(peers.len())
+            .unwrap_or(0);
         peers.rotate_left(first);
         peers
     }
@@ -99,9 +107,14 @@ impl Exchange {
         if peers.is_empty() || cids.is_empty() {
             return false;
         }
-        let Ok(known) = self.records.get_committed(cids).await else { return false };
+        let Ok(known) = self.records.get_committed(cids).await else {
+            return false;
+        };
         let argument = wire::files::encode(&known);
-        let mut calls: FuturesUnordered<_> = peers.iter().map(|peer| self.call(*peer, &argument)).collect();
+        let mut calls: FuturesUnordered<_> = peers
+            .iter()
+            .map(|peer| self.call(*peer, &argument))
+            .collect();
         let mut has_reply = false;
         while let Some(is_done) = calls.next().await {
             has_reply |= is_done;
@@ -110,21 +123,39 @@ impl Exchange {
     }
 
     async fn call(&self, peer: PeerId, argument: &[u8]) -> bool {
-        let reply = self.members.request(peer, Call::Files, argument, Some(CALL_TIMEOUT)).await;
+        let reply = self
+            .members
+            .request(peer, Call::Files, argument, Some(CALL_TIMEOUT))
+            .await;
         let is_unsupported = reply.as_ref().is_err_and(rpc::Error::is_unknown_method);
         let merged = async {
-            self.merge(wire::files::decode(&reply.map_err(internal_error)?).map_err(internal_error)?).await
+            self.merge(
+                wire::files::decode(&reply.map_err(internal_error)?).map_err(internal_error)?,
+            )
+            .await
         };
-        let Err(cause) = merged.await else { return true };
+        let Err(cause) = merged.await else {
+            return true;
+        };
         debug!(target: "cluster", "cannot exchange sizes and file names with {peer}: {cause}");
-        let pause = if is_unsupported { UNSUPPORTED_PAUSE } else { FAILURE_PAUSE };
+        let pause = if is_unsupported {
+            UNSUPPORTED_PAUSE
+        } else {
+            FAILURE_PAUSE
+        };
         self.paused.lock().insert(peer, Instant::now() + pause);
         false
     }
 
     /// Stores what a member's records add to those of this peer. Returns the records in which this peer knows more.
-    pub(crate) async fn merge(&self, received: Vec<(Cid, FileRecord)>) -> Result<Vec<(Cid, FileRecord)>> {
-        let known = self.records.get_committed(received.iter().map(|(cid, _)| *cid).collect()).await?;
+    pub(crate) async fn merge(
+        &self,
+        received: Vec<(Cid, FileRecord)>,
+    ) -> Result<Vec<(Cid, FileRecord)>> {
+        let known = self
+            .records
+            .get_committed(received.iter().map(|(cid, _)| *cid).collect())
+            .await?;
         let (mut updates, mut reply) = (Vec::new(), Vec::new());
         for ((cid, learned), (_, before)) in received.into_iter().zip(known) {
             let mut merged = before.clone();
@@ -134,7 +165,11 @@ impl Exchange {
                 reply.push((cid, merged));
             }
             if is_new {
-                updates.push(Update { learned, is_shared: false, ..Update::new(cid) });
+                updates.push(Update {
+                    learned,
+                    is_shared: false,
+                    ..Update::new(cid)
+                });
             }
         }
         if !updates.is_empty() {

@@ -71,7 +71,11 @@ pub(crate) struct Learner {
 }
 
 impl Learner {
-    pub(super) fn start(handles: &Handles, records: &Arc<Records>, exchange: &Arc<Exchange>) -> Arc<Self> {
+    pub(super) fn start(
+        handles: &Handles,
+        records: &Arc<Records>,
+        exchange: &Arc<Exchange>,
+    ) -> Arc<Self> {
         let this = Arc::new(Self {
             peer: handles.peer,
             pinset: handles.consensus.pinset(),
@@ -83,8 +87,14 @@ impl Learner {
             has_waiting: Notify::new(),
             has_missed: AtomicBool::new(true),
         });
-        handles.tasks.spawn_until_stopped("learning the sizes of new pins", Arc::clone(&this).run_attempts());
-        handles.tasks.spawn_until_stopped("learning the sizes of all pins", Arc::clone(&this).run_rounds());
+        handles.tasks.spawn_until_stopped(
+            "learning the sizes of new pins",
+            Arc::clone(&this).run_attempts(),
+        );
+        handles.tasks.spawn_until_stopped(
+            "learning the sizes of all pins",
+            Arc::clone(&this).run_rounds(),
+        );
         this
     }
 
@@ -100,7 +110,9 @@ impl Learner {
     fn wait(&self, cid: Cid, n_attempts: u32) {
         let mut waiting = self.waiting.lock();
         if waiting.len() < MAX_WAITING {
-            waiting.entry(cid).or_insert((Instant::now() + FIRST_DELAY * (1 << n_attempts), n_attempts));
+            waiting
+                .entry(cid)
+                .or_insert((Instant::now() + FIRST_DELAY * (1 << n_attempts), n_attempts));
             self.has_waiting.notify_one();
         } else if n_attempts == 0 {
             self.has_missed.store(true, Ordering::Relaxed);
@@ -118,8 +130,12 @@ impl Learner {
     async fn run_attempts(self: Arc<Self>) {
         loop {
             let now = Instant::now();
-            let due: BTreeMap<Cid, (Instant, u32)> =
-                self.waiting.lock().extract_if(.., |_, (at, _)| *at <= now).take(MAX_RECORDS).collect();
+            let due: BTreeMap<Cid, (Instant, u32)> = self
+                .waiting
+                .lock()
+                .extract_if(.., |_, (at, _)| *at <= now)
+                .take(MAX_RECORDS)
+                .collect();
             if due.is_empty() {
                 let is_idle = self.waiting.lock().is_empty();
                 if is_idle {
@@ -129,13 +145,21 @@ impl Learner {
                 }
                 continue;
             }
-            let pins = due.keys().filter_map(|cid| self.pinset.get(cid).ok().flatten()).collect();
-            let lacking = self.attempt(pins, LOOKUP_PAUSE).await.unwrap_or_else(|cause| {
-                warn!(target: "cluster", "cannot learn the sizes of new pins: {cause}");
-                Vec::new()
-            });
+            let pins = due
+                .keys()
+                .filter_map(|cid| self.pinset.get(cid).ok().flatten())
+                .collect();
+            let lacking = self
+                .attempt(pins, LOOKUP_PAUSE)
+                .await
+                .unwrap_or_else(|cause| {
+                    warn!(target: "cluster", "cannot learn the sizes of new pins: {cause}");
+                    Vec::new()
+                });
             for pin in lacking {
-                if let Some((_, n_attempts)) = due.get(&pin.cid).filter(|(_, n)| n + 1 < MAX_ATTEMPTS) {
+                if let Some((_, n_attempts)) =
+                    due.get(&pin.cid).filter(|(_, n)| n + 1 < MAX_ATTEMPTS)
+                {
                     self.wait(pin.cid, n_attempts + 1);
                 }
             }
@@ -148,14 +172,22 @@ impl Learner {
         let pins = self.lacking(pins).await?;
         let mut partners = self.exchange.partners();
         partners.truncate(MAX_ASKED);
-        self.exchange.exchange(&partners, pins.iter().map(|pin| pin.cid).collect()).await;
+        self.exchange
+            .exchange(&partners, pins.iter().map(|pin| pin.cid).collect())
+            .await;
         self.ask_daemon(pins, pause).await
     }
 
     async fn lacking(&self, mut pins: Vec<Pin>) -> Result<Vec<Pin>> {
         pins.retain(is_content);
-        let records = self.records.get_committed(pins.iter().map(|pin| pin.cid).collect()).await?;
-        let pins = pins.into_iter().zip(records).filter(|(_, (_, record))| record.size.is_none());
+        let records = self
+            .records
+            .get_committed(pins.iter().map(|pin| pin.cid).collect())
+            .await?;
+        let pins = pins
+            .into_iter()
+            .zip(records)
+            .filter(|(_, (_, record))| record.size.is_none());
         Ok(pins.map(|(pin, _)| pin).collect())
     }
 
@@ -164,17 +196,20 @@ impl Learner {
         let (mut lacking, mut updates, mut stored_at) = (Vec::new(), Vec::new(), Instant::now());
         for pin in self.lacking(pins).await? {
             let holders = pin.allocations.as_deref().unwrap_or_default();
-            let has_failed =
-                || self.tracker.failure_of(&pin.cid).is_some() && self.ipfs.fetched_bytes(&pin.cid).is_none();
+            let has_failed = || {
+                self.tracker.failure_of(&pin.cid).is_some()
+                    && self.ipfs.fetched_bytes(&pin.cid).is_none()
+            };
             if !(holders.is_empty() || holders.contains(&self.peer)) || has_failed() {
                 lacking.push(pin);
                 continue;
             }
             match timeout(LOOKUP_TIMEOUT, self.ipfs.describe(&pin.cid)).await {
                 // If the pin is allocated to all peers, each asks its own daemon.
-                Ok(Ok(file)) => {
-                    updates.push(Update { is_shared: !holders.is_empty(), ..Update::of(pin.cid, &file) })
-                }
+                Ok(Ok(file)) => updates.push(Update {
+                    is_shared: !holders.is_empty(),
+                    ..Update::of(pin.cid, &file)
+                }),
                 // The daemon does not have the content yet, refuses to read it, or is down.
                 _ => lacking.push(pin),
             }
@@ -194,7 +229,10 @@ impl Learner {
         let (mut ended_at, mut was_alone) = (Instant::now(), false);
         loop {
             sleep(ROUND_CHECK_EVERY).await;
-            let n_pins = self.pinset.len().map_or(0, |n| u32::try_from(n).unwrap_or(u32::MAX));
+            let n_pins = self
+                .pinset
+                .len()
+                .map_or(0, |n| u32::try_from(n).unwrap_or(u32::MAX));
             let is_due = self.has_missed.swap(false, Ordering::Relaxed)
                 || ended_at.elapsed() >= MIN_ROUND_PAUSE.max(ROUND_PAUSE_PER_PIN * n_pins)
                 || (was_alone && !self.exchange.partners().is_empty());
@@ -218,7 +256,9 @@ impl Learner {
                     partners = self.exchange.partners();
                 }
                 let cids: Vec<Cid> = pins.iter().map(|pin| pin.cid).collect();
-                while !partners.is_empty() && !self.exchange.exchange(&partners[..1], cids.clone()).await {
+                while !partners.is_empty()
+                    && !self.exchange.exchange(&partners[..1], cids.clone()).await
+                {
                     partners.remove(0);
                 }
                 was_alone |= partners.is_empty();

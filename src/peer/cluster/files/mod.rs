@@ -17,7 +17,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use cluster_compat::api::{Error, FileInfoApi, Result};
 use cluster_compat::config;
-use cluster_compat::types::{Capacity, Cid, FetchPercentage, FileInfo, FilePin, FileQuery, Page, Pin};
+use cluster_compat::types::{
+    Capacity, Cid, FetchPercentage, FileInfo, FilePin, FileQuery, Page, Pin,
+};
 use state::consensus::{Consensus, operation};
 use store::Kv;
 
@@ -69,13 +71,24 @@ impl Files {
     }
 
     async fn join(&self, pins: Vec<Pin>) -> Result<Vec<FilePin>> {
-        let records = self.records.get(pins.iter().map(|pin| pin.cid).collect()).await?;
+        let records = self
+            .records
+            .get(pins.iter().map(|pin| pin.cid).collect())
+            .await?;
         let joined = pins.into_iter().zip(records);
-        Ok(joined.map(|(pin, (_, record))| FilePin { pin, file: record.into_info() }).collect())
+        Ok(joined
+            .map(|(pin, (_, record))| FilePin {
+                pin,
+                file: record.into_info(),
+            })
+            .collect())
     }
 
     async fn join_one(&self, pin: Pin) -> Result<FilePin> {
-        self.join(vec![pin]).await?.pop().ok_or_else(Error::not_found)
+        self.join(vec![pin])
+            .await?
+            .pop()
+            .ok_or_else(Error::not_found)
     }
 
     /// Returns what can be learned at once about the content of a pin.
@@ -93,11 +106,16 @@ impl FileInfoApi for Files {
 
     async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>> {
         let page = self.find_pins(query).await?;
-        Ok(Page { items: self.join(page.items).await?, next: page.next })
+        Ok(Page {
+            items: self.join(page.items).await?,
+            next: page.next,
+        })
     }
 
     async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>> {
-        let pins = cids.iter().filter_map(|cid| self.reader.get_local(cid).transpose());
+        let pins = cids
+            .iter()
+            .filter_map(|cid| self.reader.get_local(cid).transpose());
         let pins = pins.collect::<Result<_>>()?;
         self.join(pins).await
     }
@@ -110,9 +128,15 @@ impl FileInfoApi for Files {
 
     async fn set_file_names(&self, cid: Cid, names: &[&str]) -> Result<FilePin> {
         refuse_follower(&self.config)?;
-        let pin = operation(self.reader.get_fresh(&cid)).await?.ok_or_else(Error::not_found)?;
+        let pin = operation(self.reader.get_fresh(&cid))
+            .await?
+            .ok_or_else(Error::not_found)?;
         let names = names.iter().map(|name| (*name).to_owned()).collect();
-        let update = Update { names, replaces_names: true, ..Update::new(cid) };
+        let update = Update {
+            names,
+            replaces_names: true,
+            ..Update::new(cid)
+        };
         self.records.write(vec![update]).await?;
         self.join_one(pin).await
     }
@@ -136,11 +160,17 @@ impl FileInfoApi for Files {
     async fn capacity(&self, replicas: Option<u64>) -> Result<Capacity> {
         let mut peers = self.health.summary().await?.peers;
         peers.retain(|peer| peer.online && !peer.drained && self.consensus.is_trusted(&peer.id));
-        let disks: Vec<_> = peers.iter().filter_map(|peer| peer.used_bytes.zip(peer.total_bytes)).collect();
+        let disks: Vec<_> = peers
+            .iter()
+            .filter_map(|peer| peer.used_bytes.zip(peer.total_bytes))
+            .collect();
         // A pin gets as many replicas as there are peers, within its factors. A negative factor means all peers.
         let n_peers = disks.len() as u64;
         let max = u64::try_from(self.config.replication_factor_max).unwrap_or(n_peers);
         let min = u64::try_from(self.config.replication_factor_min).unwrap_or(1);
-        Ok(Capacity::new(&disks, replicas.unwrap_or_else(|| max.min(n_peers).max(min))))
+        Ok(Capacity::new(
+            &disks,
+            replicas.unwrap_or_else(|| max.min(n_peers).max(min)),
+        ))
     }
 }

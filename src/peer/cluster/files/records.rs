@@ -56,13 +56,21 @@ impl Update {
 
     /// Creates the update that stores the kind and the sizes of `file`.
     pub(super) fn of(cid: Cid, file: &FileInfo) -> Self {
-        Self { learned: FileRecord::new(file.kind, file.size, file.dag_size), ..Self::new(cid) }
+        Self {
+            learned: FileRecord::new(file.kind, file.size, file.dag_size),
+            ..Self::new(cid)
+        }
     }
 
     fn apply(&self, t: &mut dyn KvWrite, now: i64) -> Result<(), store::Error> {
         let is_foreign = match &self.named_by {
-            Some(party) => state::removed::get(t, &self.cid)?
-                .is_some_and(|removed| removed.pin.claims().iter().any(|claim| claim.party != *party)),
+            Some(party) => state::removed::get(t, &self.cid)?.is_some_and(|removed| {
+                removed
+                    .pin
+                    .claims()
+                    .iter()
+                    .any(|claim| claim.party != *party)
+            }),
             None => false,
         };
         files::update(t, &self.cid, |record| {
@@ -73,7 +81,9 @@ impl Update {
             if self.replaces_names {
                 record.clear_names(now);
             }
-            self.names.iter().for_each(|name| record.add_name(name, now));
+            self.names
+                .iter()
+                .for_each(|name| record.add_name(name, now));
         })
     }
 }
@@ -140,7 +150,11 @@ impl Records {
             });
             queued.len()
         };
-        if n_queued < MAX_QUEUED { self.has_queued.notify_one() } else { self.flush().await }
+        if n_queued < MAX_QUEUED {
+            self.has_queued.notify_one()
+        } else {
+            self.flush().await
+        }
     }
 
     /// Commits the queued updates. A failure loses them and is logged, because their pins have been acknowledged.
@@ -161,7 +175,9 @@ impl Records {
                 return Ok(());
             }
             let now = Time::now().unix_nanos();
-            kv::write(&*this.db, |t| updates.iter().try_for_each(|update| update.apply(t, now)))?;
+            kv::write(&*this.db, |t| {
+                updates.iter().try_for_each(|update| update.apply(t, now))
+            })?;
             for update in updates.iter().filter(|update| update.is_shared) {
                 let _ = this.unsent.try_send(update.cid);
             }
@@ -180,7 +196,11 @@ impl Records {
     pub(super) async fn get_committed(&self, cids: Vec<Cid>) -> Result<Vec<(Cid, FileRecord)>> {
         let db = Arc::clone(&self.db);
         blocking(move || {
-            kv::read(&*db, |view| cids.into_iter().map(|cid| Ok((cid, files::get(view, &cid)?))).collect())
+            kv::read(&*db, |view| {
+                cids.into_iter()
+                    .map(|cid| Ok((cid, files::get(view, &cid)?)))
+                    .collect()
+            })
         })
         .await
     }
@@ -188,12 +208,18 @@ impl Records {
     /// Deletes the records in one page whose pins are gone. Returns where the next page starts.
     pub(super) async fn trim_page(&self, after: Option<Cid>) -> Result<Option<Cid>> {
         let db = Arc::clone(&self.db);
-        let named_before = Time::now().unix_nanos().saturating_sub(PIN_GRACE.as_nanos() as i64);
+        let named_before = Time::now()
+            .unix_nanos()
+            .saturating_sub(PIN_GRACE.as_nanos() as i64);
         blocking(move || {
-            let (cids, next) =
-                kv::read(&*db, |view| files::unneeded(view, after, MAX_RECORDS, named_before))?;
+            let (cids, next) = kv::read(&*db, |view| {
+                files::unneeded(view, after, MAX_RECORDS, named_before)
+            })?;
             if !cids.is_empty() {
-                kv::write(&*db, |t| cids.iter().try_for_each(|cid| files::remove_unneeded(t, cid)))?;
+                kv::write(&*db, |t| {
+                    cids.iter()
+                        .try_for_each(|cid| files::remove_unneeded(t, cid))
+                })?;
             }
             Ok(next)
         })
@@ -204,5 +230,8 @@ impl Records {
 async fn blocking<T: Send + 'static>(
     job: impl FnOnce() -> Result<T, store::Error> + Send + 'static,
 ) -> Result<T> {
-    base::task::spawn_blocking(job).await.map_err(internal_error)?.map_err(internal_error)
+    base::task::spawn_blocking(job)
+        .await
+        .map_err(internal_error)?
+        .map_err(internal_error)
 }

@@ -64,12 +64,18 @@ pub(super) struct Member {
 
 impl Member {
     fn report(&self) -> Option<&Report> {
-        self.report.as_ref().ok().filter(|_| self.is_online).map(|member| &member.report)
+        self.report
+            .as_ref()
+            .ok()
+            .filter(|_| self.is_online)
+            .map(|member| &member.report)
     }
 
     fn is_daemon_up(&self) -> Option<bool> {
         let checked = (self.is_online && self.has_failed_daemon_check).then_some(false);
-        self.report().map(|report| report.daemon_error.is_empty()).or(checked)
+        self.report()
+            .map(|report| report.daemon_error.is_empty())
+            .or(checked)
     }
 
     /// Returns whether the member's replicas can be read, as far as is known.
@@ -87,17 +93,24 @@ impl Member {
     }
 
     fn label(&self) -> String {
-        if self.name.is_empty() { self.id.to_string() } else { self.name.clone() }
+        if self.name.is_empty() {
+            self.id.to_string()
+        } else {
+            self.name.clone()
+        }
     }
 
     /// Returns the used bytes of the member's repository, and its limit if it has one. Both are unknown while a fault
     /// makes the node report that nothing is free.
     fn disk(&self) -> (Option<u64>, Option<u64>) {
-        let is_known = |report: &&Report| report.daemon_error.is_empty() && !is_closed_by_fault(report);
+        let is_known =
+            |report: &&Report| report.daemon_error.is_empty() && !is_closed_by_fault(report);
         let repo = self.report().filter(is_known).map(|report| report.repo);
         // A node without free space reports its size as its limit, so an empty one reports a limit of zero.
         let limited = repo.filter(|repo| repo.storage_max > 0 || repo.repo_size == 0);
-        let limit = limited.map(|repo| repo.storage_max).filter(|limit| *limit < u64::MAX);
+        let limit = limited
+            .map(|repo| repo.storage_max)
+            .filter(|limit| *limit < u64::MAX);
         (repo.map(|repo| repo.repo_size), limit)
     }
 }
@@ -120,7 +133,10 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
     let mut peers = Vec::new();
     for member in &members {
         let n_allocated = replicas.n_allocated.get(&member.id).copied().unwrap_or(0);
-        let pins = facts.counts.covers_pinset.then_some(n_allocated + replicas.n_everywhere);
+        let pins = facts
+            .counts
+            .covers_pinset
+            .then_some(n_allocated + replicas.n_everywhere);
         let (used_bytes, total_bytes) = member.disk();
         peers.push(HealthPeer {
             id: member.id,
@@ -128,7 +144,10 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
             online: member.is_online,
             daemon_up: member.is_daemon_up(),
             drained: member.drain.is_some(),
-            build: member.report().map(|report| report.build.clone()).filter(|build| !build.is_empty()),
+            build: member
+                .report()
+                .map(|report| report.build.clone())
+                .filter(|build| !build.is_empty()),
             pins,
             used_bytes,
             total_bytes,
@@ -137,7 +156,11 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
     for (member, peer) in members.iter().zip(&peers) {
         // An untrusted peer that the cluster does not rely on must not be able to raise problems.
         if member.is_trusted || replicas.n_allocated.get(&member.id).is_some_and(|n| *n > 0) {
-            problems.extend(member_problems(member, peer.pins, SpaceRemedy::of(peer, &peers)));
+            problems.extend(member_problems(
+                member,
+                peer.pins,
+                SpaceRemedy::of(peer, &peers),
+            ));
         }
     }
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
@@ -147,7 +170,10 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
         HealthState::Unknown
     } else if replicas.unavailable.n_pins > 0 || !facts.broken_roots.is_empty() {
         HealthState::DataUnavailable
-    } else if problems.iter().any(|problem| problem.severity != Severity::Info) {
+    } else if problems
+        .iter()
+        .any(|problem| problem.severity != Severity::Info)
+    {
         HealthState::Degraded
     } else if notes.is_empty() {
         HealthState::Healthy
@@ -159,8 +185,14 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
         problems,
         peers,
         pins: Some(facts.n_pins),
-        used_bytes: members.iter().filter_map(|member| member.disk().0).reduce(u64::saturating_add),
-        total_bytes: members.iter().filter_map(|member| member.disk().1).reduce(u64::saturating_add),
+        used_bytes: members
+            .iter()
+            .filter_map(|member| member.disk().0)
+            .reduce(u64::saturating_add),
+        total_bytes: members
+            .iter()
+            .filter_map(|member| member.disk().1)
+            .reduce(u64::saturating_add),
         complete: notes.is_empty(),
         notes,
         checked_at: facts.now,
@@ -169,7 +201,13 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
 
 fn problem(kind: ProblemKind, severity: Severity, message: String, command: &str) -> HealthProblem {
     let command = format!("ipfs-cluster-ctl {command}");
-    HealthProblem { kind, severity, message, command, ..HealthProblem::default() }
+    HealthProblem {
+        kind,
+        severity,
+        message,
+        command,
+        ..HealthProblem::default()
+    }
 }
 
 /// Formats a number with the singular or the plural of a phrase, such as `1 pin has` or `2 pins have`.
@@ -195,7 +233,9 @@ fn cause(facts: &Facts, affected: &Affected) -> String {
         match facts.members.iter().find(|member| member.id == *peer) {
             None => format!("{peer} is not a member"),
             Some(member) if !member.is_online => format!("{} is offline", member.label()),
-            Some(member) if !member.works() => format!("the IPFS daemon of {} is offline", member.label()),
+            Some(member) if !member.works() => {
+                format!("the IPFS daemon of {} is offline", member.label())
+            }
             Some(member) if holder.replica == Replica::Lost => {
                 format!("the IPFS daemon of {} has lost content", member.label())
             }
@@ -204,138 +244,320 @@ fn cause(facts: &Facts, affected: &Affected) -> String {
         }
     };
     let causes: Vec<String> = affected.peers.iter().enumerate().map(describe).collect();
-    if causes.is_empty() { "too few peers are allocated".to_owned() } else { enumerate(&causes) }
+    if causes.is_empty() {
+        "too few peers are allocated".to_owned()
+    } else {
+        enumerate(&causes)
+    }
 }
 
 fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
-    let Replicas { unavailable, under_replicated, in_one_zone, fetching, never_stored, maybe_lost, .. } =
-        replicas;
+    let Replicas {
+        unavailable,
+        under_replicated,
+        in_one_zone,
+        fetching,
+        never_stored,
+        maybe_lost,
+        ..
+    } = replicas;
     let mut problems = Vec::new();
     let mut of_pins = |kind, severity, affected: &Affected, what: String, command: &str| {
         if affected.n_pins > 0 {
-            let message = format!("{} {what}.", counted(affected.n_pins, "pin has", "pins have"));
+            let message = format!(
+                "{} {what}.",
+                counted(affected.n_pins, "pin has", "pins have")
+            );
             let (pins, examples) = (Some(affected.n_pins), affected.examples.clone());
-            problems.push(HealthProblem { pins, examples, ..problem(kind, severity, message, command) });
+            problems.push(HealthProblem {
+                pins,
+                examples,
+                ..problem(kind, severity, message, command)
+            });
         }
     };
     // An offline peer may never have had the content, so its state is not presented as the cause.
     let what = format!("no available replica ({})", cause(facts, unavailable));
     let explain = |affected: &Affected| {
-        affected.examples.first().map_or_else(|| "audit".to_owned(), |cid| format!("why {cid}"))
+        affected
+            .examples
+            .first()
+            .map_or_else(|| "audit".to_owned(), |cid| format!("why {cid}"))
     };
-    of_pins(ProblemKind::PinsUnavailable, Severity::Critical, unavailable, what, &explain(unavailable));
+    of_pins(
+        ProblemKind::PinsUnavailable,
+        Severity::Critical,
+        unavailable,
+        what,
+        &explain(unavailable),
+    );
     let mut broken = Affected::default();
     broken.add(facts.broken_roots.len() as u64, &facts.broken_roots, &[]);
-    let what = "shards that are missing or incomplete; add the content again, or remove the pin".to_owned();
-    of_pins(ProblemKind::PinsUnavailable, Severity::Critical, &broken, what, "audit");
+    let what = "shards that are missing or incomplete; add the content again, or remove the pin"
+        .to_owned();
+    of_pins(
+        ProblemKind::PinsUnavailable,
+        Severity::Critical,
+        &broken,
+        what,
+        "audit",
+    );
     let what = "never been stored, because no peer could fetch the content".to_owned();
-    of_pins(ProblemKind::PinsFetching, Severity::Warning, never_stored, what, &explain(never_stored));
+    of_pins(
+        ProblemKind::PinsFetching,
+        Severity::Warning,
+        never_stored,
+        what,
+        &explain(never_stored),
+    );
     let what = "no replica, because the content was lost or has never arrived".to_owned();
-    of_pins(ProblemKind::PinsFetching, Severity::Warning, maybe_lost, what, &explain(maybe_lost));
-    let what = format!("too few replicas because {}", cause(facts, under_replicated));
-    of_pins(ProblemKind::PinsUnderReplicated, Severity::Warning, under_replicated, what, "audit");
-    let what = "replicas in the same failure domain, although another domain could hold one".to_owned();
-    of_pins(ProblemKind::PinsInOneZone, Severity::Warning, in_one_zone, what, "rebalance --dry-run");
+    of_pins(
+        ProblemKind::PinsFetching,
+        Severity::Warning,
+        maybe_lost,
+        what,
+        &explain(maybe_lost),
+    );
+    let what = format!(
+        "too few replicas because {}",
+        cause(facts, under_replicated)
+    );
+    of_pins(
+        ProblemKind::PinsUnderReplicated,
+        Severity::Warning,
+        under_replicated,
+        what,
+        "audit",
+    );
+    let what =
+        "replicas in the same failure domain, although another domain could hold one".to_owned();
+    of_pins(
+        ProblemKind::PinsInOneZone,
+        Severity::Warning,
+        in_one_zone,
+        what,
+        "rebalance --dry-run",
+    );
     let what = "no replica yet, because the content is still being fetched".to_owned();
-    of_pins(ProblemKind::PinsFetching, Severity::Info, fetching, what, "activity");
+    of_pins(
+        ProblemKind::PinsFetching,
+        Severity::Info,
+        fetching,
+        what,
+        "activity",
+    );
 
     if facts.lacks_leader {
         let message = "This peer knows no Raft leader, so pins cannot be changed. A majority of the members must be \
                        online and connected.";
-        problems.push(problem(ProblemKind::QuorumLost, Severity::Critical, message.into(), "health raft"));
+        problems.push(problem(
+            ProblemKind::QuorumLost,
+            Severity::Critical,
+            message.into(),
+            "health raft",
+        ));
     }
     match facts.repair {
-        RepairState::Suspended { n_failed, n_members } => {
+        RepairState::Suspended {
+            n_failed,
+            n_members,
+        } => {
             let message = format!(
                 "Repair is paused because {n_failed} of {n_members} members failed at once, which suggests a network \
                  partition. Start them again, or remove those that are lost."
             );
-            problems.push(problem(ProblemKind::RepairPaused, Severity::Warning, message, "peers ls"));
+            problems.push(problem(
+                ProblemKind::RepairPaused,
+                Severity::Warning,
+                message,
+                "peers ls",
+            ));
         }
         RepairState::Disabled if unavailable.n_pins + under_replicated.n_pins > 0 => {
             let message = "This peer does not replace lost replicas. To enable repair, set disable_repinning (true by \
                            default) and repair.dry_run to false in its configuration.";
-            problems.push(problem(ProblemKind::RepairPaused, Severity::Info, message.into(), "audit"));
+            problems.push(problem(
+                ProblemKind::RepairPaused,
+                Severity::Info,
+                message.into(),
+                "audit",
+            ));
         }
         RepairState::Disabled | RepairState::Active => {}
     }
     if facts.n_moves > 0 {
-        let message =
-            format!("{} moving to other peers.", counted(facts.n_moves, "replica is", "replicas are"));
-        let moving = problem(ProblemKind::RebalanceRunning, Severity::Info, message, "moves ls");
-        problems.push(HealthProblem { pins: Some(facts.n_moves), ..moving });
+        let message = format!(
+            "{} moving to other peers.",
+            counted(facts.n_moves, "replica is", "replicas are")
+        );
+        let moving = problem(
+            ProblemKind::RebalanceRunning,
+            Severity::Info,
+            message,
+            "moves ls",
+        );
+        problems.push(HealthProblem {
+            pins: Some(facts.n_moves),
+            ..moving
+        });
     }
     problems
 }
 
 /// Returns the problems of one member, to which `pins` pins are allocated. It has a `remedy` if it lacks space.
-fn member_problems(member: &Member, pins: Option<u64>, remedy: Option<SpaceRemedy>) -> Vec<HealthProblem> {
+fn member_problems(
+    member: &Member,
+    pins: Option<u64>,
+    remedy: Option<SpaceRemedy>,
+) -> Vec<HealthProblem> {
     let (mut problems, name, id) = (Vec::new(), member.label(), member.id);
     let is_stop_expected = member.is_in_maintenance || (member.drain.is_some() && pins == Some(0));
-    let outage = if is_stop_expected { Severity::Info } else { Severity::Warning };
+    let outage = if is_stop_expected {
+        Severity::Info
+    } else {
+        Severity::Warning
+    };
     if !member.is_online {
         let message = if member.is_in_maintenance {
             format!("Peer {name} is offline for maintenance.")
         } else if is_stop_expected {
-            format!("Peer {name} is drained and offline. Remove it with \"peers rm\" if it will not return.")
+            format!(
+                "Peer {name} is drained and offline. Remove it with \"peers rm\" if it will not return."
+            )
         } else {
-            format!("Peer {name} is offline. Start it again, or use \"peers replace\" if it is lost.")
+            format!(
+                "Peer {name} is offline. Start it again, or use \"peers replace\" if it is lost."
+            )
         };
-        problems.push(HealthProblem { pins, ..problem(ProblemKind::PeerOffline, outage, message, "audit") });
+        problems.push(HealthProblem {
+            pins,
+            ..problem(ProblemKind::PeerOffline, outage, message, "audit")
+        });
     } else if !member.works() {
-        let error = member.report().map(|report| format!(" ({})", report.daemon_error)).unwrap_or_default();
+        let error = member
+            .report()
+            .map(|report| format!(" ({})", report.daemon_error))
+            .unwrap_or_default();
         let message = format!("The IPFS daemon of {name} does not respond{error}.");
-        problems
-            .push(HealthProblem { pins, ..problem(ProblemKind::DaemonDown, outage, message, "peers ls") });
+        problems.push(HealthProblem {
+            pins,
+            ..problem(ProblemKind::DaemonDown, outage, message, "peers ls")
+        });
     }
     if let Some(report) = member.report().filter(|report| report.n_failing > 0) {
-        let mut message = format!("{} failing on {name}.", counted(report.n_failing, "pin is", "pins are"));
+        let mut message = format!(
+            "{} failing on {name}.",
+            counted(report.n_failing, "pin is", "pins are")
+        );
         if !report.last_error.is_empty() {
             message.push_str(&format!(
                 " The last error was: {}.",
                 report.last_error.trim_end_matches(['.', '\n'])
             ));
         }
-        let examples: Vec<_> = report.failing.iter().copied().take(MAX_HEALTH_EXAMPLES).collect();
-        let command = examples.first().map_or_else(|| "activity".to_owned(), |cid| format!("why {cid}"));
-        let failing = problem(ProblemKind::PinsFailing, Severity::Warning, message, &command);
-        problems.push(HealthProblem { pins: Some(report.n_failing), examples, ..failing });
+        let examples: Vec<_> = report
+            .failing
+            .iter()
+            .copied()
+            .take(MAX_HEALTH_EXAMPLES)
+            .collect();
+        let command = examples
+            .first()
+            .map_or_else(|| "activity".to_owned(), |cid| format!("why {cid}"));
+        let failing = problem(
+            ProblemKind::PinsFailing,
+            Severity::Warning,
+            message,
+            &command,
+        );
+        problems.push(HealthProblem {
+            pins: Some(report.n_failing),
+            examples,
+            ..failing
+        });
     }
-    if let Some(gaps) = member.report().map(|report| &report.mfs_gaps).filter(|gaps| !gaps.is_empty()) {
+    if let Some(gaps) = member
+        .report()
+        .map(|report| &report.mfs_gaps)
+        .filter(|gaps| !gaps.is_empty())
+    {
         let message = format!(
             "The MFS of {name} is replicated without {gaps}, because no online daemon has all of their blocks. Provide \
              the content, or remove it with \"ipfs files rm\"."
         );
-        problems.push(problem(ProblemKind::PinsFetching, Severity::Warning, message, "activity"));
+        problems.push(problem(
+            ProblemKind::PinsFetching,
+            Severity::Warning,
+            message,
+            "activity",
+        ));
     }
-    problems.extend(member.report().into_iter().flat_map(|report| store_problems(&name, &report.store)));
-    if let Some(fault) = member.report().map(|report| &report.network_fault).filter(|text| !text.is_empty()) {
+    problems.extend(
+        member
+            .report()
+            .into_iter()
+            .flat_map(|report| store_problems(&name, &report.store)),
+    );
+    if let Some(fault) = member
+        .report()
+        .map(|report| &report.network_fault)
+        .filter(|text| !text.is_empty())
+    {
         // The cluster still stores and replicates its pins, so this changes neither its state nor an exit code.
         let message = format!("The IPFS node of {name} is cut off from the IPFS network. {fault}");
         let cut_off = problem(ProblemKind::Other, Severity::Info, message, "");
-        problems.push(HealthProblem { command: "ipfs-cluster-service doctor".to_owned(), ..cut_off });
+        problems.push(HealthProblem {
+            command: "ipfs-cluster-service doctor".to_owned(),
+            ..cut_off
+        });
     }
-    if let Some(fault) = member.report().map(|report| &report.ipns_fault).filter(|text| !text.is_empty()) {
-        let message = format!("{name} cannot publish the IPNS record of {}.", fault.trim_end_matches('.'));
-        problems.push(problem(ProblemKind::Other, Severity::Warning, message, "names ls"));
+    if let Some(fault) = member
+        .report()
+        .map(|report| &report.ipns_fault)
+        .filter(|text| !text.is_empty())
+    {
+        let message = format!(
+            "{name} cannot publish the IPNS record of {}.",
+            fault.trim_end_matches('.')
+        );
+        problems.push(problem(
+            ProblemKind::Other,
+            Severity::Warning,
+            message,
+            "names ls",
+        ));
     }
-    if let Some(fault) = member.report().map(|report| &report.denylist_fault).filter(|text| !text.is_empty())
+    if let Some(fault) = member
+        .report()
+        .map(|report| &report.denylist_fault)
+        .filter(|text| !text.is_empty())
     {
         let message = format!("The denylists of {name} need attention: {fault}.");
         let denylist = problem(ProblemKind::Other, Severity::Warning, message, "");
-        problems.push(HealthProblem { command: "ipfs-cluster-service doctor".to_owned(), ..denylist });
+        problems.push(HealthProblem {
+            command: "ipfs-cluster-service doctor".to_owned(),
+            ..denylist
+        });
     }
     if let (Some(used), Some(total)) = member.disk()
         && let Some(remedy) = remedy
     {
         problems.push(space_problem(&name, used, total, remedy));
     }
-    if member.report().is_some_and(|report| report.is_database_full) {
+    if member
+        .report()
+        .is_some_and(|report| report.is_database_full)
+    {
         let message = format!(
             "The database of {name} is full, so the peer cannot record new pins. Free space on its disk, or raise \
              datastore.lmdb.map_size_bytes."
         );
-        problems.push(problem(ProblemKind::DiskFull, Severity::Warning, message, "peers ls"));
+        problems.push(problem(
+            ProblemKind::DiskFull,
+            Severity::Warning,
+            message,
+            "peers ls",
+        ));
     }
     if let Some(skew) = member.clock_skew.filter(|_| member.is_online) {
         let direction = if skew.0 < 0 { "behind" } else { "ahead of" };
@@ -343,17 +565,32 @@ fn member_problems(member: &Member, pins: Option<u64>, remedy: Option<SpaceRemed
         let message = format!(
             "The clock of {name} is about {seconds} s {direction} this peer's clock. Synchronize both with NTP."
         );
-        problems.push(problem(ProblemKind::ClockSkew, Severity::Warning, message, "health metrics ping"));
+        problems.push(problem(
+            ProblemKind::ClockSkew,
+            Severity::Warning,
+            message,
+            "health metrics ping",
+        ));
     }
     if let Some(drain) = member.drain.as_ref().filter(|drain| drain.left != Some(0)) {
         let mut message = format!("Peer {name} is being drained.");
         if drain.stuck > 0 {
             let stuck = counted(drain.stuck, "pin", "pins");
-            message.push_str(&format!(" {stuck} cannot move at present: {}.", drain.reason));
+            message.push_str(&format!(
+                " {stuck} cannot move at present: {}.",
+                drain.reason
+            ));
         }
-        let severity = if drain.stuck > 0 { Severity::Warning } else { Severity::Info };
+        let severity = if drain.stuck > 0 {
+            Severity::Warning
+        } else {
+            Severity::Info
+        };
         let draining = problem(ProblemKind::DrainRunning, severity, message, "peers ls");
-        problems.push(HealthProblem { pins: drain.left, ..draining });
+        problems.push(HealthProblem {
+            pins: drain.left,
+            ..draining
+        });
     }
     for problem in &mut problems {
         problem.peer = Some(id);
@@ -369,12 +606,27 @@ fn space_problem(name: &str, used: u64, total: u64, remedy: SpaceRemedy) -> Heal
             "The IPFS repository of {name} is empty but has no space, so it gets no pins. Free space on its disk, or \
              enlarge the disk."
         );
-        return problem(ProblemKind::DiskFull, Severity::Warning, message, "peers ls");
+        return problem(
+            ProblemKind::DiskFull,
+            Severity::Warning,
+            message,
+            "peers ls",
+        );
     }
-    let state = if used < total { "nearly full" } else { "full, so it gets no new pins" };
+    let state = if used < total {
+        "nearly full"
+    } else {
+        "full, so it gets no new pins"
+    };
     let (used, total, advice) = (size::bytes(used), size::bytes(total), remedy.advice());
-    let message = format!("The IPFS repository of {name} is {state}: {used} of {total} are used. {advice}");
-    problem(ProblemKind::DiskFull, Severity::Warning, message, remedy.command())
+    let message =
+        format!("The IPFS repository of {name} is {state}: {used} of {total} are used. {advice}");
+    problem(
+        ProblemKind::DiskFull,
+        Severity::Warning,
+        message,
+        remedy.command(),
+    )
 }
 
 /// Returns the problems of the block store of the member `name`.
@@ -383,7 +635,11 @@ fn space_problem(name: &str, used: u64, total: u64, remedy: SpaceRemedy) -> Heal
 /// have no `pins` count, because the tracker already reports those of the pinset as failing.
 fn store_problems(name: &str, store: &StoreReport) -> Vec<HealthProblem> {
     let mut problems = Vec::new();
-    let corrupt = counted(store.n_corrupt_blocks, "corrupt block was", "corrupt blocks were");
+    let corrupt = counted(
+        store.n_corrupt_blocks,
+        "corrupt block was",
+        "corrupt blocks were",
+    );
     if store.n_damaged_pins > 0 {
         let mut message = format!(
             "{} blocks on {name}, which is fetching them again. If no other IPFS node has them, add the content \
@@ -391,20 +647,38 @@ fn store_problems(name: &str, store: &StoreReport) -> Vec<HealthProblem> {
             counted(store.n_damaged_pins, "pin lacks", "pins lack")
         );
         if store.n_corrupt_blocks > 0 {
-            message.push_str(&format!(" {corrupt} found since the peer started, so check its disk."));
+            message.push_str(&format!(
+                " {corrupt} found since the peer started, so check its disk."
+            ));
         }
-        problems.push(problem(ProblemKind::PinsFailing, Severity::Warning, message, "status --filter error"));
+        problems.push(problem(
+            ProblemKind::PinsFailing,
+            Severity::Warning,
+            message,
+            "status --filter error",
+        ));
     } else if store.n_corrupt_blocks > 0 {
         let outcome = match store.n_repaired_pins {
             0 => "no pin lacks blocks now".to_owned(),
             n => format!("{} repaired", counted(n, "pin was", "pins were")),
         };
-        let message = format!("{corrupt} found on {name} since it started, and {outcome}. Check its disk.");
-        problems.push(problem(ProblemKind::DiskFull, Severity::Info, message, "peers ls"));
+        let message =
+            format!("{corrupt} found on {name} since it started, and {outcome}. Check its disk.");
+        problems.push(problem(
+            ProblemKind::DiskFull,
+            Severity::Info,
+            message,
+            "peers ls",
+        ));
     }
     for fault in &store.faults {
         let message = format!("The block store of {name} has a fault. {fault}");
-        problems.push(problem(ProblemKind::DiskFull, Severity::Warning, message, "peers ls"));
+        problems.push(problem(
+            ProblemKind::DiskFull,
+            Severity::Warning,
+            message,
+            "peers ls",
+        ));
     }
     problems
 }
@@ -419,7 +693,10 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
     }
     if !facts.counts.covers_pinset {
         let n_counted: u64 = facts.counts.groups.iter().map(|group| group.n_pins).sum();
-        notes.push(format!("The pins are still being counted: {n_counted} of {} so far.", facts.n_pins));
+        notes.push(format!(
+            "The pins are still being counted: {n_counted} of {} so far.",
+            facts.n_pins
+        ));
     } else if facts.counts_age > MAX_COUNTS_AGE {
         notes.push(format!(
             "The pin counts may lack the changes of the last {} s.",
@@ -428,12 +705,15 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
     }
     if facts.counts.n_unchecked > 0 {
         let unchecked = counted(facts.counts.n_unchecked, "pin was", "pins were");
-        notes
-            .push(format!("{unchecked} not checked, because the pinset has too many different allocations."));
+        notes.push(format!(
+            "{unchecked} not checked, because the pinset has too many different allocations."
+        ));
     }
     let is_unknown = |peer: &PeerId| !facts.members.iter().any(|member| member.id == *peer);
     if !facts.has_waited_for_pings && replicas.n_allocated.keys().any(is_unknown) {
-        notes.push("This peer has just started and has not heard from all allocated peers yet.".to_owned());
+        notes.push(
+            "This peer has just started and has not heard from all allocated peers yet.".to_owned(),
+        );
     }
     if replicas.n_unconfirmed > 0 {
         let unconfirmed = counted(replicas.n_unconfirmed, "older pin has", "older pins have");
@@ -452,12 +732,17 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
         let explained = |cause: &str| format!("{} ({})", member.label(), cause.replace('\n', " "));
         match &member.report {
             Err(cause) => silent.push(explained(cause)),
-            Ok(reported) if !reported.report.gap.is_empty() => partial.push(explained(&reported.report.gap)),
+            Ok(reported) if !reported.report.gap.is_empty() => {
+                partial.push(explained(&reported.report.gap))
+            }
             Ok(_) => {}
         }
     }
     if !silent.is_empty() {
-        notes.push(format!("The daemon, disk and failing pins of {} are unknown.", enumerate(&silent)));
+        notes.push(format!(
+            "The daemon, disk and failing pins of {} are unknown.",
+            enumerate(&silent)
+        ));
     }
     if !partial.is_empty() {
         notes.push(format!(

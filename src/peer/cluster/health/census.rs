@@ -29,7 +29,11 @@ pub(super) enum Allocation {
     /// On every member.
     Everywhere,
     /// On the given peers, which are sorted.
-    Peers { peers: Vec<PeerId>, min: usize, max: usize },
+    Peers {
+        peers: Vec<PeerId>,
+        min: usize,
+        max: usize,
+    },
 }
 
 impl Allocation {
@@ -45,7 +49,9 @@ impl Allocation {
         peers.sort_unstable();
         peers.dedup();
         let min = usize::try_from(pin.options.replication_factor_min).unwrap_or(0);
-        let max = usize::try_from(pin.options.replication_factor_max).unwrap_or(0).max(min);
+        let max = usize::try_from(pin.options.replication_factor_max)
+            .unwrap_or(0)
+            .max(min);
         Some(Self::Peers { peers, min, max })
     }
 }
@@ -100,8 +106,11 @@ impl Census {
         if let Some(number) = left {
             self.leave(number, &cid);
         }
-        let max_examples =
-            if self.numbers.len() < MAX_GROUPS_WITH_ALL_EXAMPLES { MAX_HEALTH_EXAMPLES } else { 1 };
+        let max_examples = if self.numbers.len() < MAX_GROUPS_WITH_ALL_EXAMPLES {
+            MAX_HEALTH_EXAMPLES
+        } else {
+            1
+        };
         if let Some(group) = joined.and_then(|number| self.groups.get_mut(usize::from(number)))
             && group.examples.len() < max_examples
         {
@@ -121,7 +130,11 @@ impl Census {
             return UNCHECKED;
         }
         let allocation = Arc::new(allocation);
-        let group = Group { allocation: Arc::clone(&allocation), n_pins: 1, examples: Vec::new() };
+        let group = Group {
+            allocation: Arc::clone(&allocation),
+            n_pins: 1,
+            examples: Vec::new(),
+        };
         let number = self.free.pop().unwrap_or(self.groups.len() as u16);
         match self.groups.get_mut(usize::from(number)) {
             Some(unused) => *unused = group,
@@ -147,12 +160,23 @@ impl Census {
     /// Returns whether another scan would improve the counts, because a group has lost all its examples or unchecked
     /// pins would now fit.
     pub(super) fn wants_scan(&self) -> bool {
-        self.groups.iter().any(|group| group.n_pins > 0 && group.examples.is_empty())
+        self.groups
+            .iter()
+            .any(|group| group.n_pins > 0 && group.examples.is_empty())
             || self.n_unchecked > 0 && self.numbers.len() < MAX_GROUPS
     }
 
     pub(super) fn counts(&self) -> Counts {
-        let groups = self.groups.iter().filter(|group| group.n_pins > 0).cloned().collect();
-        Counts { groups, covers_pinset: self.covers_pinset, n_unchecked: self.n_unchecked }
+        let groups = self
+            .groups
+            .iter()
+            .filter(|group| group.n_pins > 0)
+            .cloned()
+            .collect();
+        Counts {
+            groups,
+            covers_pinset: self.covers_pinset,
+            n_unchecked: self.n_unchecked,
+        }
     }
 }

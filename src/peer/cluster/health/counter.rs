@@ -63,7 +63,13 @@ pub(super) struct PinCounter {
 impl PinCounter {
     pub(super) fn new(pinset: Pinset, tasks: Tasks) -> Arc<Self> {
         let (active, requested) = (Mutex::new(None), Notify::new());
-        Arc::new(Self { pinset, tasks, active, requested, pass_ended: watch::channel(()).0 })
+        Arc::new(Self {
+            pinset,
+            tasks,
+            active,
+            requested,
+            pass_ended: watch::channel(()).0,
+        })
     }
 
     /// Records that a pin has changed. `None` means that any number of pins have been added.
@@ -71,7 +77,9 @@ impl PinCounter {
         self.with_active(|active| {
             active.stale_since.get_or_insert_with(Instant::now);
             active.needs_scan |= cid.is_none();
-            active.written.extend(cid.filter(|_| active.written.len() < MAX_WRITES));
+            active
+                .written
+                .extend(cid.filter(|_| active.written.len() < MAX_WRITES));
             if active.written.len() == EAGER_WRITES {
                 self.requested.notify_one();
             }
@@ -84,21 +92,36 @@ impl PinCounter {
 
     /// Starts counting if necessary, and waits briefly for the counts to become current.
     pub(super) async fn refresh(self: &Arc<Self>) {
-        let is_small = self.pinset.len().is_ok_and(|n_pins| n_pins <= MAX_AWAITED_PINS);
+        let is_small = self
+            .pinset
+            .len()
+            .is_ok_and(|n_pins| n_pins <= MAX_AWAITED_PINS);
         let (now, mut pass_ended) = (Instant::now(), self.pass_ended.subscribe());
         let deadline = {
             let mut active = self.active.lock();
             let active = active.get_or_insert_with(|| {
-                self.tasks.spawn_until_stopped("health census", Arc::clone(self).run());
+                self.tasks
+                    .spawn_until_stopped("health census", Arc::clone(self).run());
                 let (census, written, stale_since) = (Census::default(), HashSet::new(), Some(now));
-                Active { census, written, needs_scan: true, stale_since, started_at: now, requested_at: now }
+                Active {
+                    census,
+                    written,
+                    needs_scan: true,
+                    stale_since,
+                    started_at: now,
+                    requested_at: now,
+                }
             });
             active.requested_at = now;
             if active.stale_since.is_none() {
                 return;
             }
             let is_cold = is_small && !active.census.covers_pinset;
-            (now + WARM_WAIT).max(if is_cold { active.started_at + COLD_WAIT } else { now })
+            (now + WARM_WAIT).max(if is_cold {
+                active.started_at + COLD_WAIT
+            } else {
+                now
+            })
         };
         self.requested.notify_one();
         let _ = timeout_at(deadline, pass_ended.changed()).await;
@@ -106,8 +129,14 @@ impl PinCounter {
 
     /// Returns the counts, and how far they lag behind the pinset.
     pub(super) fn counts(&self) -> (Counts, Duration) {
-        let age = |active: &Active| active.stale_since.map(|since| since.elapsed()).unwrap_or_default();
-        self.with_active(|active| (active.census.counts(), age(active))).unwrap_or_default()
+        let age = |active: &Active| {
+            active
+                .stale_since
+                .map(|since| since.elapsed())
+                .unwrap_or_default()
+        };
+        self.with_active(|active| (active.census.counts(), age(active)))
+            .unwrap_or_default()
     }
 
     async fn run(self: Arc<Self>) {
@@ -115,12 +144,17 @@ impl PinCounter {
         loop {
             if let Err(cause) = self.run_pass(&mut rescan_at).await {
                 warn!(target: "cluster", "counting pins for the health summary: {cause}");
-                self.with_active(|active| (active.census, active.needs_scan) = (Census::default(), true));
+                self.with_active(|active| {
+                    (active.census, active.needs_scan) = (Census::default(), true)
+                });
                 sleep(PASS_INTERVAL).await;
             }
             self.pass_ended.send_replace(());
             let _ = timeout(PASS_INTERVAL, self.requested.notified()).await;
-            let unused = self.active.lock().take_if(|active| active.requested_at.elapsed() > IDLE_TIMEOUT);
+            let unused = self
+                .active
+                .lock()
+                .take_if(|active| active.requested_at.elapsed() > IDLE_TIMEOUT);
             if unused.is_some() {
                 return;
             }
@@ -131,7 +165,8 @@ impl PinCounter {
         let began = Instant::now();
         self.count_writes().await?;
         let is_due = self.with_active(|active| {
-            std::mem::take(&mut active.needs_scan) || began >= *rescan_at && active.census.wants_scan()
+            std::mem::take(&mut active.needs_scan)
+                || began >= *rescan_at && active.census.wants_scan()
         });
         if is_due == Some(true) {
             self.scan().await?;
@@ -153,7 +188,8 @@ impl PinCounter {
                     let (page, next) = counter.pinset.page(after, PAGE_PINS)?;
                     let now = Time::now();
                     counter.with_active(|active| {
-                        page.iter().for_each(|pin| active.census.set(pin.cid, Allocation::of(pin, now)));
+                        page.iter()
+                            .for_each(|pin| active.census.set(pin.cid, Allocation::of(pin, now)));
                     });
                     Ok(next)
                 })
@@ -170,14 +206,21 @@ impl PinCounter {
 
     /// Moves each written pin to the group that it belongs to now.
     async fn count_writes(self: &Arc<Self>) -> Result<(), state::Error> {
-        let written = self.with_active(|active| std::mem::take(&mut active.written)).unwrap_or_default();
+        let written = self
+            .with_active(|active| std::mem::take(&mut active.written))
+            .unwrap_or_default();
         if written.len() >= MAX_WRITES {
-            self.with_active(|active| (active.census, active.needs_scan) = (Census::default(), true));
+            self.with_active(|active| {
+                (active.census, active.needs_scan) = (Census::default(), true)
+            });
         } else if !written.is_empty() {
             self.read(move |counter| {
                 let now = Time::now();
                 written.into_iter().try_for_each(|cid| {
-                    let allocation = counter.pinset.get(&cid)?.and_then(|pin| Allocation::of(&pin, now));
+                    let allocation = counter
+                        .pinset
+                        .get(&cid)?
+                        .and_then(|pin| Allocation::of(&pin, now));
                     counter.with_active(|active| active.census.set(cid, allocation));
                     Ok(())
                 })

@@ -118,11 +118,15 @@ impl Health {
     pub(super) async fn summary(self: &Arc<Self>) -> Result<HealthSummary> {
         self.placement.membership().refresh().await;
         let asked = self.peers_to_ask();
-        let (_, _, raft) =
-            tokio::join!(self.counter.refresh(), self.reports.refresh(&asked), self.consensus.health(false));
+        let (_, _, raft) = tokio::join!(
+            self.counter.refresh(),
+            self.reports.refresh(&asked),
+            self.consensus.health(false)
+        );
         let lacks_leader = raft.is_some_and(|raft| raft.leader.is_none());
         let this = Arc::clone(self);
-        let summary = base::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader, assess));
+        let summary =
+            base::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader, assess));
         summary.await.map_err(internal_error)?
     }
 
@@ -130,7 +134,8 @@ impl Health {
     pub(super) async fn never_stored(self: &Arc<Self>) -> Result<Vec<Cid>> {
         let (asked, this) = (self.peers_to_ask(), Arc::clone(self));
         self.reports.wait_for(&asked).await;
-        let list = |facts: &Facts, spread: CouldSpread<'_>| Replicas::of(facts, spread).first_downloads;
+        let list =
+            |facts: &Facts, spread: CouldSpread<'_>| Replicas::of(facts, spread).first_downloads;
         base::task::spawn_blocking(move || this.evaluate(&asked, false, list))
             .await
             .map_err(internal_error)?
@@ -141,11 +146,19 @@ impl Health {
         let mut peers = BTreeSet::from([self.peer]);
         if !self.is_follower {
             let membership = self.placement.membership();
-            let online =
-                self.placement.conditions().peers.into_iter().filter(|peer| !membership.is_missing(peer));
+            let online = self
+                .placement
+                .conditions()
+                .peers
+                .into_iter()
+                .filter(|peer| !membership.is_missing(peer));
             let (trusted, untrusted): (Vec<PeerId>, Vec<PeerId>) =
                 online.partition(|peer| self.consensus.is_trusted(peer));
-            peers.extend(trusted.into_iter().chain(untrusted.into_iter().take(MAX_UNTRUSTED_REPORTS)));
+            peers.extend(
+                trusted
+                    .into_iter()
+                    .chain(untrusted.into_iter().take(MAX_UNTRUSTED_REPORTS)),
+            );
         }
         peers
     }
@@ -158,7 +171,8 @@ impl Health {
         assess: impl FnOnce(&Facts, CouldSpread<'_>) -> T,
     ) -> Result<T> {
         let (membership, conditions) = (self.placement.membership(), self.placement.conditions());
-        let (drains, (counts, counts_age)) = (self.placement.peers().drains(), self.counter.counts());
+        let (drains, (counts, counts_age)) =
+            (self.placement.peers().drains(), self.counter.counts());
         let member = |id: PeerId| {
             let report = match asked.contains(&id) {
                 true => self.reports.latest(&id),

@@ -42,10 +42,22 @@ pub(super) struct Affected {
 impl Affected {
     pub(super) fn add(&mut self, n_pins: u64, examples: &[Cid], holders: &[(PeerId, Holder)]) {
         self.n_pins += n_pins;
-        self.examples.extend(examples.iter().take(MAX_HEALTH_EXAMPLES - self.examples.len()));
-        let is_alone = !holders.iter().any(|(_, holder)| holder.replica.counts() && !holder.is_drained);
-        let is_cause = |holder: &Holder| holder.is_overdue() || is_alone && holder.replica.is_lacking();
-        self.peers.extend(holders.iter().copied().filter(|(_, holder)| is_cause(holder)));
+        self.examples.extend(
+            examples
+                .iter()
+                .take(MAX_HEALTH_EXAMPLES - self.examples.len()),
+        );
+        let is_alone = !holders
+            .iter()
+            .any(|(_, holder)| holder.replica.counts() && !holder.is_drained);
+        let is_cause =
+            |holder: &Holder| holder.is_overdue() || is_alone && holder.replica.is_lacking();
+        self.peers.extend(
+            holders
+                .iter()
+                .copied()
+                .filter(|(_, holder)| is_cause(holder)),
+        );
     }
 }
 
@@ -88,18 +100,28 @@ enum Verdict {
 
 /// Returns whether a peer cannot tell if it once had the content.
 fn may_have_had(holders: &[(PeerId, Holder)]) -> bool {
-    holders.iter().any(|(_, holder)| holder.replica == Replica::Missing)
+    holders
+        .iter()
+        .any(|(_, holder)| holder.replica == Replica::Missing)
 }
 
 fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
-    let count = |matches: fn(Holder) -> bool| holders.iter().filter(|(_, holder)| matches(*holder)).count();
+    let count = |matches: fn(Holder) -> bool| {
+        holders
+            .iter()
+            .filter(|(_, holder)| matches(*holder))
+            .count()
+    };
     let n_needed = match allocation {
         Allocation::Everywhere => holders.len(),
         Allocation::Peers { min, max, .. } => Replica::n_needed(holders.len(), *min, *max),
     };
     let n_held = count(|holder| holder.replica.counts());
     let n_unknown = count(|holder| holder.replica == Replica::Unknown);
-    let (has_failed, has_enough_peers) = (count(|holder| holder.has_failed) > 0, holders.len() >= n_needed);
+    let (has_failed, has_enough_peers) = (
+        count(|holder| holder.has_failed) > 0,
+        holders.len() >= n_needed,
+    );
     if n_held + n_unknown == 0 {
         // A peer that has never had the content may be the replacement of one that has lost all its disks. But a pin for
         // every peer is not reallocated, and each member that joins later cannot tell whether anybody had it.
@@ -120,11 +142,13 @@ fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
     // No drain replaces the replicas of a pin for every peer, so the members that stay must have their own.
     let is_stranded = *allocation == Allocation::Everywhere
         && count(|holder| !holder.is_drained && !holder.replica.is_lacking()) == 0;
-    let is_short = n_held + n_unknown < n_needed && (count(Holder::is_overdue) > 0 || !has_enough_peers);
+    let is_short =
+        n_held + n_unknown < n_needed && (count(Holder::is_overdue) > 0 || !has_enough_peers);
     if is_short || is_stranded {
         Verdict::UnderReplicated
     } else if n_held > 0
-        && !Purpose::Report.counts_untrusted(count(|holder| holder.replica.counts() && holder.is_trusted))
+        && !Purpose::Report
+            .counts_untrusted(count(|holder| holder.replica.counts() && holder.is_trusted))
     {
         Verdict::Untrusted
     } else {
@@ -141,25 +165,48 @@ struct Exception<'a> {
 impl Replicas {
     pub(super) fn of(facts: &Facts, could_spread: CouldSpread<'_>) -> Self {
         let members = facts.members.iter().map(|member| {
-            let (is_drained, is_trusted) =
-                (member.drain.is_some(), member.is_trusted || facts.counts_untrusted);
+            let (is_drained, is_trusted) = (
+                member.drain.is_some(),
+                member.is_trusted || facts.counts_untrusted,
+            );
             (
                 member.id,
-                Holder { replica: member.unlisted_replicas(), has_failed: false, is_drained, is_trusted },
+                Holder {
+                    replica: member.unlisted_replicas(),
+                    has_failed: false,
+                    is_drained,
+                    is_trusted,
+                },
             )
         });
         let members: HashMap<PeerId, Holder> = members.collect();
-        let replica = if facts.has_waited_for_pings { Replica::Lost } else { Replica::Unknown };
-        let stranger = Holder { replica, has_failed: false, is_drained: false, is_trusted: false };
+        let replica = if facts.has_waited_for_pings {
+            Replica::Lost
+        } else {
+            Replica::Unknown
+        };
+        let stranger = Holder {
+            replica,
+            has_failed: false,
+            is_drained: false,
+            is_trusted: false,
+        };
         // Anybody can become an untrusted peer, so a pin for every peer needs replicas on the trusted ones only.
-        let trusted: Vec<PeerId> =
-            facts.members.iter().filter(|member| member.is_trusted).map(|member| member.id).collect();
+        let trusted: Vec<PeerId> = facts
+            .members
+            .iter()
+            .filter(|member| member.is_trusted)
+            .map(|member| member.id)
+            .collect();
         let holders_of = |allocation: &Allocation| -> Vec<(PeerId, Holder)> {
             let peers = match allocation {
                 Allocation::Everywhere => &trusted,
                 Allocation::Peers { peers, .. } => peers,
             };
-            peers.iter().map(|peer| (*peer, members.get(peer).copied().unwrap_or(stranger))).collect()
+            peers
+                .iter()
+                .map(|peer| (*peer, members.get(peer).copied().unwrap_or(stranger)))
+                .collect()
         };
 
         let mut replicas = Self::default();
@@ -169,12 +216,16 @@ impl Replicas {
         for (cid, Exception { allocation, listed }) in &exceptions {
             let mut holders = holders_of(allocation);
             for (peer, holder) in &mut holders {
-                if let Some((_, replica, has_failed)) = listed.iter().find(|(lister, ..)| lister == peer) {
+                if let Some((_, replica, has_failed)) =
+                    listed.iter().find(|(lister, ..)| lister == peer)
+                {
                     (holder.replica, holder.has_failed) = (*replica, *has_failed);
                 }
             }
-            if matches!(judge(allocation, &holders), Verdict::Fetching | Verdict::NeverStored)
-                && !may_have_had(&holders)
+            if matches!(
+                judge(allocation, &holders),
+                Verdict::Fetching | Verdict::NeverStored
+            ) && !may_have_had(&holders)
             {
                 replicas.first_downloads.push(*cid);
             }
@@ -183,10 +234,16 @@ impl Replicas {
         }
         for group in &facts.counts.groups {
             let allocation: &Allocation = &group.allocation;
-            let n_others = group.n_pins.saturating_sub(n_listed.get(allocation).copied().unwrap_or(0));
+            let n_others = group
+                .n_pins
+                .saturating_sub(n_listed.get(allocation).copied().unwrap_or(0));
             if n_others > 0 {
-                let examples: Vec<Cid> =
-                    group.examples.iter().copied().filter(|cid| !exceptions.contains_key(cid)).collect();
+                let examples: Vec<Cid> = group
+                    .examples
+                    .iter()
+                    .copied()
+                    .filter(|cid| !exceptions.contains_key(cid))
+                    .collect();
                 replicas.record(allocation, &holders_of(allocation), n_others, &examples);
             }
             let Allocation::Peers { peers, max, .. } = allocation else {
@@ -230,9 +287,13 @@ fn exceptions(facts: &Facts) -> BTreeMap<Cid, Exception<'_>> {
     for member in facts.members.iter().filter(|member| member.works()) {
         let Ok(report) = &member.report else { continue };
         for (pin, allocation) in &report.unconfirmed {
-            let exception =
-                exceptions.entry(pin.cid).or_insert_with(|| Exception { allocation, listed: Vec::new() });
-            exception.listed.push((member.id, pin.replica, pin.has_failed));
+            let exception = exceptions.entry(pin.cid).or_insert_with(|| Exception {
+                allocation,
+                listed: Vec::new(),
+            });
+            exception
+                .listed
+                .push((member.id, pin.replica, pin.has_failed));
         }
     }
     exceptions

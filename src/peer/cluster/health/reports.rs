@@ -55,8 +55,9 @@ const MAX_FIRST_DOWNLOAD_AGE: time::Duration = time::Duration::from_mins(1);
 /// The statuses of a pin or unpin that has failed.
 const FAILED: TrackerStatus = TrackerStatus::PIN_ERROR.union(TrackerStatus::UNPIN_ERROR);
 /// The other statuses of an allocated pin that is not confirmed.
-const UNCONFIRMED: TrackerStatus =
-    TrackerStatus::PIN_QUEUED.union(TrackerStatus::PINNING).union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
+const UNCONFIRMED: TrackerStatus = TrackerStatus::PIN_QUEUED
+    .union(TrackerStatus::PINNING)
+    .union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
 
 /// A member's report, and what it means for the pins in the local pinset.
 #[derive(Debug, Default)]
@@ -162,14 +163,21 @@ impl Reports {
             self.consensus.refresh().await;
         });
         let is_behind = caught_up.await.is_err();
-        let of_daemon =
-            async { Ok::<_, kubo::Error>((self.ipfs.repo_stat().await?, self.tracker.unconfirmed().await)) };
+        let of_daemon = async {
+            Ok::<_, kubo::Error>((
+                self.ipfs.repo_stat().await?,
+                self.tracker.unconfirmed().await,
+            ))
+        };
         report.unconfirmed = Some(Vec::new());
         match timeout(DAEMON_TIMEOUT, of_daemon).await {
             Ok(Ok((repo, Ok(listed)))) => {
-                (report.repo, report.unconfirmed, report.gap) = (repo, Some(listed.pins), listed.gap)
+                (report.repo, report.unconfirmed, report.gap) =
+                    (repo, Some(listed.pins), listed.gap)
             }
-            Ok(Ok((repo, Err(cause)))) => (report.repo, report.gap) = (repo, shortened(&cause.to_string())),
+            Ok(Ok((repo, Err(cause)))) => {
+                (report.repo, report.gap) = (repo, shortened(&cause.to_string()))
+            }
             Ok(Err(cause)) => report.daemon_error = cause.to_string(),
             Err(_) => report.daemon_error = format!("no response within {DAEMON_TIMEOUT:?}"),
         }
@@ -179,12 +187,22 @@ impl Reports {
             report.gap = "its pinset lags behind".to_owned();
         }
         report.store = self.store.get().map(|report| report()).unwrap_or_default();
-        report.network_fault = self.network_fault.get().map(|fault| fault()).unwrap_or_default();
-        report.denylist_fault = self.denylist_fault.get().map(|fault| fault()).unwrap_or_default();
+        report.network_fault = self
+            .network_fault
+            .get()
+            .map(|fault| fault())
+            .unwrap_or_default();
+        report.denylist_fault = self
+            .denylist_fault
+            .get()
+            .map(|fault| fault())
+            .unwrap_or_default();
         report.mfs_gaps = self.mfs.gaps();
         report.ipns_fault = self.ipns.fault();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
-        let mut failing = self.tracker.failing_after(FailureCursor::default(), MAX_LISTED);
+        let mut failing = self
+            .tracker
+            .failing_after(FailureCursor::default(), MAX_LISTED);
         let n_unlisted = match failing.len() {
             MAX_LISTED => self.tracker.n_failing().saturating_sub(MAX_LISTED),
             _ => 0,
@@ -192,7 +210,10 @@ impl Reports {
         failing.retain(|failure| failure.status != TrackerStatus::REMOTE);
         report.n_failing = (failing.len() + n_unlisted) as u64;
         report.failing = failing.iter().map(|failure| failure.cid).collect();
-        report.last_error = failing.pop().map(|failure| failure.reason).unwrap_or_default();
+        report.last_error = failing
+            .pop()
+            .map(|failure| failure.reason)
+            .unwrap_or_default();
         report
     }
 
@@ -209,8 +230,16 @@ impl Reports {
     pub(super) async fn wait_for(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
         let mut arrived = self.arrived.subscribe();
         self.start_requests(peers);
-        let is_done = |_: &()| self.slots.lock().values().all(|slot| slot.awaited_until.is_none());
-        let _ = timeout(REPORT_TIMEOUT, async { arrived.wait_for(is_done).await.is_ok() }).await;
+        let is_done = |_: &()| {
+            self.slots
+                .lock()
+                .values()
+                .all(|slot| slot.awaited_until.is_none())
+        };
+        let _ = timeout(REPORT_TIMEOUT, async {
+            arrived.wait_for(is_done).await.is_ok()
+        })
+        .await;
     }
 
     fn start_requests(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
@@ -231,9 +260,12 @@ impl Reports {
             let this = Arc::clone(self);
             self.tasks.spawn_until_stopped("health report", async move {
                 let outcome = timeout(REPORT_TIMEOUT, this.request(peer)).await;
-                let outcome =
-                    outcome.unwrap_or_else(|_| Err(format!("no response within {REPORT_TIMEOUT:?}")));
-                let slot = Slot { latest: Some((Instant::now(), outcome)), awaited_until: None };
+                let outcome = outcome
+                    .unwrap_or_else(|_| Err(format!("no response within {REPORT_TIMEOUT:?}")));
+                let slot = Slot {
+                    latest: Some((Instant::now(), outcome)),
+                    awaited_until: None,
+                };
                 this.slots.lock().insert(peer, slot);
                 this.arrived.send_replace(());
             });
@@ -242,7 +274,12 @@ impl Reports {
 
     /// Returns the time until which to wait for running requests, or `None` if there is nothing to wait for.
     fn wait_deadline(&self) -> Option<Instant> {
-        let latest = self.slots.lock().values().filter_map(|slot| slot.awaited_until).max();
+        let latest = self
+            .slots
+            .lock()
+            .values()
+            .filter_map(|slot| slot.awaited_until)
+            .max();
         latest.filter(|deadline| *deadline > Instant::now())
     }
 
@@ -259,12 +296,23 @@ impl Reports {
         let mut report = if peer == self.peer {
             self.own(&[]).await
         } else {
-            self.request_remote(peer).await.map_err(|cause| cause.to_string())?
+            self.request_remote(peer)
+                .await
+                .map_err(|cause| cause.to_string())?
         };
-        let (pinset, listed) = (self.pinset.clone(), report.unconfirmed.take().unwrap_or_default());
-        let resolved = base::task::spawn_blocking(move || with_allocations(&pinset, &peer, listed)).await;
-        let unconfirmed = resolved.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())?;
-        Ok(Arc::new(MemberReport { report, unconfirmed }))
+        let (pinset, listed) = (
+            self.pinset.clone(),
+            report.unconfirmed.take().unwrap_or_default(),
+        );
+        let resolved =
+            base::task::spawn_blocking(move || with_allocations(&pinset, &peer, listed)).await;
+        let unconfirmed = resolved
+            .map_err(|cause| cause.to_string())?
+            .map_err(|cause| cause.to_string())?;
+        Ok(Arc::new(MemberReport {
+            report,
+            unconfirmed,
+        }))
     }
 
     /// Returns another member's report. What a Go peer or an older peer does not report is assembled from other calls.
@@ -273,14 +321,26 @@ impl Reports {
             heads: self.consensus.dag_heads().unwrap_or_default(),
             ..Position::default()
         });
-        let mut report = match self.members.request(peer, Call::Health, &heads, Some(REPORT_TIMEOUT)).await {
+        let mut report = match self
+            .members
+            .request(peer, Call::Health, &heads, Some(REPORT_TIMEOUT))
+            .await
+        {
             Ok(reply) => wire::health::decode(&reply)?,
             Err(rpc::Error::Server(_)) => {
-                match self.members.request(peer, Call::RepoStat, NOTHING, Some(REPORT_TIMEOUT)).await {
-                    Ok(reply) => Report { repo: wire::gc::decode_stat(&reply)?, ..Report::default() },
-                    Err(rpc::Error::Method(cause)) => {
-                        Report { daemon_error: shortened(&cause), ..Report::default() }
-                    }
+                match self
+                    .members
+                    .request(peer, Call::RepoStat, NOTHING, Some(REPORT_TIMEOUT))
+                    .await
+                {
+                    Ok(reply) => Report {
+                        repo: wire::gc::decode_stat(&reply)?,
+                        ..Report::default()
+                    },
+                    Err(rpc::Error::Method(cause)) => Report {
+                        daemon_error: shortened(&cause),
+                        ..Report::default()
+                    },
                     Err(cause) => return Err(cause),
                 }
             }
@@ -289,7 +349,11 @@ impl Reports {
         if report.unconfirmed.is_some() || !report.daemon_error.is_empty() {
             return Ok(report);
         }
-        if self.pinset.len().is_ok_and(|n_pins| n_pins <= MAX_PINS_FOR_GO_PEERS) {
+        if self
+            .pinset
+            .len()
+            .is_ok_and(|n_pins| n_pins <= MAX_PINS_FOR_GO_PEERS)
+        {
             self.add_statuses(peer, &mut report).await?;
         } else {
             report.gap = "Go peers and older peers are not asked about a large pinset".to_owned();
@@ -301,22 +365,31 @@ impl Reports {
     async fn add_statuses(&self, peer: PeerId, report: &mut Report) -> Result<(), rpc::Error> {
         let (mut unconfirmed, mut failing, now) = (Vec::new(), Vec::new(), Time::now());
         let filter = wire::status::encode_filter(FAILED.union(UNCONFIRMED));
-        let mut rows = self.members.request_list(peer, Call::StatusAll, vec![filter]);
+        let mut rows = self
+            .members
+            .request_list(peer, Call::StatusAll, vec![filter]);
         while let Some(reply) = rows.next().await {
             let row = wire::status::decode(&reply?, peer)?;
             let has_failed = row.short.status.0 & FAILED.0 != 0 || row.short.attempt_count > 1;
-            let is_direct = || matches!(self.pinset.get(&row.cid), Ok(Some(pin)) if pin.max_depth == 0);
+            let is_direct =
+                || matches!(self.pinset.get(&row.cid), Ok(Some(pin)) if pin.max_depth == 0);
             let replica = match Replica::of(&row.short) {
                 // A Go peer lists every direct pin as lost.
                 Replica::Lost if report.build.is_empty() && is_direct() => continue,
-                Replica::Missing if now < row.created.add(MAX_FIRST_DOWNLOAD_AGE) => Replica::Pending,
+                Replica::Missing if now < row.created.add(MAX_FIRST_DOWNLOAD_AGE) => {
+                    Replica::Pending
+                }
                 replica => replica,
             };
             if unconfirmed.len() == MAX_UNCONFIRMED {
                 report.gap = format!("it has more than {MAX_UNCONFIRMED} unfinished pins");
                 break;
             }
-            unconfirmed.push(Unconfirmed { cid: row.cid, replica, has_failed });
+            unconfirmed.push(Unconfirmed {
+                cid: row.cid,
+                replica,
+                has_failed,
+            });
             if has_failed {
                 failing.push(row.cid);
                 if !row.short.error.is_empty() {
@@ -343,10 +416,15 @@ fn with_allocations(
     listed: Vec<Unconfirmed>,
 ) -> Result<Vec<(Unconfirmed, Allocation)>, state::Error> {
     let (mut unconfirmed, mut seen, now) = (Vec::new(), HashSet::new(), Time::now());
-    for listed in listed.into_iter().filter(|listed| listed.replica.is_lacking() && seen.insert(listed.cid)) {
+    for listed in listed
+        .into_iter()
+        .filter(|listed| listed.replica.is_lacking() && seen.insert(listed.cid))
+    {
         let pin = pinset.get(&listed.cid)?.filter(|pin| !pin.is_remote(peer));
-        unconfirmed
-            .extend(pin.and_then(|pin| Allocation::of(&pin, now)).map(|allocation| (listed, allocation)));
+        unconfirmed.extend(
+            pin.and_then(|pin| Allocation::of(&pin, now))
+                .map(|allocation| (listed, allocation)),
+        );
     }
     Ok(unconfirmed)
 }

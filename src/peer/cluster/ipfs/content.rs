@@ -42,16 +42,26 @@ impl Content {
         }
     }
 
-    pub(crate) fn set_embedded_node(&self, blocks: Box<dyn BlockSource>, denylist: Option<NewFilter>) {
+    pub(crate) fn set_embedded_node(
+        &self,
+        blocks: Box<dyn BlockSource>,
+        denylist: Option<NewFilter>,
+    ) {
         let _ = self.daemons.embedded_blocks.set(blocks);
         if let Some(denylist) = denylist {
             let _ = self.denylist.set(denylist);
         }
     }
 
-    pub(crate) async fn stat(&self, caller: Option<&Token>, path: &ContentPath) -> Result<ContentEntry> {
+    pub(crate) async fn stat(
+        &self,
+        caller: Option<&Token>,
+        path: &ContentPath,
+    ) -> Result<ContentEntry> {
         let _memory = self.admit(caller).await?;
-        self.reader(path, self.pins.get_local(&path.root)?, false).stat().await
+        self.reader(path, self.pins.get_local(&path.root)?, false)
+            .stat()
+            .await
     }
 
     pub(crate) async fn list(
@@ -60,7 +70,12 @@ impl Content {
         path: &ContentPath,
     ) -> Result<Items<ContentEntry>> {
         let memory = self.admit(caller).await?;
-        Ok(holding(memory, self.reader(path, self.pins.get_local(&path.root)?, false).list().await?))
+        Ok(holding(
+            memory,
+            self.reader(path, self.pins.get_local(&path.root)?, false)
+                .list()
+                .await?,
+        ))
     }
 
     pub(crate) async fn read(
@@ -71,14 +86,20 @@ impl Content {
     ) -> Result<Items<Bytes>> {
         let memory = self.admit(caller).await?;
         let pin = self.pins.get_local(&path.root)?;
-        if format == ContentFormat::Car && path.segments.is_empty() && pin.as_ref().is_some_and(is_direct) {
+        if format == ContentFormat::Car
+            && path.segments.is_empty()
+            && pin.as_ref().is_some_and(is_direct)
+        {
             format = ContentFormat::Blocks(vec![path.root]);
         }
         let mut reader = self.reader(path, pin, matches!(format, ContentFormat::Blocks(_)));
         // Denied content stays pinned, so the operators must be able to archive it. An archive names no paths.
         if caller.is_none_or(|token| token.scope == Scope::Admin)
             && path.segments.is_empty()
-            && matches!(format, ContentFormat::Car | ContentFormat::Blocks(_) | ContentFormat::Raw)
+            && matches!(
+                format,
+                ContentFormat::Car | ContentFormat::Blocks(_) | ContentFormat::Raw
+            )
         {
             reader.filter = None;
         }
@@ -92,7 +113,12 @@ impl Content {
         from: &[u32],
     ) -> Result<Items<Bytes>> {
         let memory = self.admit(caller).await?;
-        Ok(holding(memory, self.reader(path, self.pins.get_local(&path.root)?, false).tree(from).await?))
+        Ok(holding(
+            memory,
+            self.reader(path, self.pins.get_local(&path.root)?, false)
+                .tree(from)
+                .await?,
+        ))
     }
 
     /// Checks that the caller may read content, and waits for the memory of its request.
@@ -116,9 +142,18 @@ impl Content {
         if let Some(pin) = &pin {
             peers.sort_by_key(|peer| pin.is_remote(peer));
         }
-        let holders = Holders::new(Arc::new(Arc::clone(&self.daemons)), peers, fetchable, self.tasks.clone());
+        let holders = Holders::new(
+            Arc::new(Arc::clone(&self.daemons)),
+            peers,
+            fetchable,
+            self.tasks.clone(),
+        );
         let filter = self.denylist.get().map(|new_filter| new_filter());
-        Reader { blocks: Arc::new(holders), path: path.clone(), filter }
+        Reader {
+            blocks: Arc::new(holders),
+            path: path.clone(),
+            filter,
+        }
     }
 }
 

@@ -81,15 +81,18 @@ impl DaemonConnector {
             return;
         }
         self.connect_swarms_after(delay);
-        self.tasks.spawn_until_stopped("connect daemons on demand", async move {
-            loop {
-                // A timeout only means that the periodic check is due.
-                let _ = tokio::time::timeout(DAEMON_CHECK_EVERY, this.connect_daemons.notified()).await;
-                if this.connect_missing_daemons().await {
-                    tokio::time::sleep(DAEMON_CHECK_PAUSE).await;
+        self.tasks
+            .spawn_until_stopped("connect daemons on demand", async move {
+                loop {
+                    // A timeout only means that the periodic check is due.
+                    let _ =
+                        tokio::time::timeout(DAEMON_CHECK_EVERY, this.connect_daemons.notified())
+                            .await;
+                    if this.connect_missing_daemons().await {
+                        tokio::time::sleep(DAEMON_CHECK_PAUSE).await;
+                    }
                 }
-            }
-        });
+            });
     }
 
     /// Connects the local IPFS daemon to the daemons of the trusted members that it is not connected to. Returns false
@@ -103,19 +106,27 @@ impl DaemonConnector {
         if self.retain_unconnected(&mut members).await.is_err() {
             return true;
         }
-        self.failures.lock().retain(|peer, _| members.contains(peer));
+        self.failures
+            .lock()
+            .retain(|peer, _| members.contains(peer));
         let connect = async |peer: PeerId| {
             let daemon = self.members.id_of(peer).await.map(|id| id.ipfs);
-            let is_other =
-                |id: &Option<PeerId>| id.is_none() || *id != self.members.last_ping(&self.peer).ipfs_id;
+            let is_other = |id: &Option<PeerId>| {
+                id.is_none() || *id != self.members.last_ping(&self.peer).ipfs_id
+            };
             let mut addresses = daemon
                 .filter(|daemon| is_other(&daemon.id))
                 .and_then(|daemon| daemon.addresses)
                 .unwrap_or_default();
-            addresses.extend(guessed_addresses(&addresses, self.network.ips_of(&peer).into_iter()));
+            addresses.extend(guessed_addresses(
+                &addresses,
+                self.network.ips_of(&peer).into_iter(),
+            ));
             // All addresses are dialled at once, because some of them may never respond.
-            let mut dials: FuturesUnordered<_> =
-                addresses.iter().map(|addr| self.ipfs.swarm_connect(addr)).collect();
+            let mut dials: FuturesUnordered<_> = addresses
+                .iter()
+                .map(|addr| self.ipfs.swarm_connect(addr))
+                .collect();
             while let Some(outcome) = dials.next().await {
                 let Err(cause) = outcome else {
                     self.failures.lock().remove(&peer);
@@ -128,7 +139,9 @@ impl DaemonConnector {
                 self.record_failure(peer);
             }
         };
-        stream::iter(members).for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, connect).await;
+        stream::iter(members)
+            .for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, connect)
+            .await;
         true
     }
 
@@ -140,15 +153,20 @@ impl DaemonConnector {
         }
         if !members.is_empty() {
             let connected = self.ipfs.swarm_peers().await?;
-            members.retain(|peer| daemon_of(peer).is_none_or(|daemon| !connected.contains(&daemon)));
+            members
+                .retain(|peer| daemon_of(peer).is_none_or(|daemon| !connected.contains(&daemon)));
         }
         Ok(())
     }
 
     /// Counts a failure to connect to a member's daemon. The first ones are retried soon, and then logged once.
     fn record_failure(&self, peer: PeerId) {
-        let n_failures =
-            *self.failures.lock().entry(peer).and_modify(|n| *n = n.saturating_add(1)).or_insert(1);
+        let n_failures = *self
+            .failures
+            .lock()
+            .entry(peer)
+            .and_modify(|n| *n = n.saturating_add(1))
+            .or_insert(1);
         match n_failures {
             0..WARN_AFTER_FAILURES => self.connect_daemons.notify_one(),
             WARN_AFTER_FAILURES => warn!(
@@ -163,16 +181,19 @@ impl DaemonConnector {
 
     pub(crate) fn connect_swarms_after(self: &Arc<Self>, delay: Duration) {
         let this = Arc::clone(self);
-        self.tasks.spawn_until_stopped("connect swarms", async move {
-            tokio::time::sleep(delay).await;
-            let mut others = this.consensus.peers().await.unwrap_or_default();
-            others.retain(|peer| *peer != this.peer);
-            // Asking every member for its addresses is needless if all daemons are connected already.
-            if others.is_empty() || this.retain_unconnected(&mut others).await.is_err() || !others.is_empty()
-            {
-                this.connect_swarms().await;
-            }
-        });
+        self.tasks
+            .spawn_until_stopped("connect swarms", async move {
+                tokio::time::sleep(delay).await;
+                let mut others = this.consensus.peers().await.unwrap_or_default();
+                others.retain(|peer| *peer != this.peer);
+                // Asking every member for its addresses is needless if all daemons are connected already.
+                if others.is_empty()
+                    || this.retain_unconnected(&mut others).await.is_err()
+                    || !others.is_empty()
+                {
+                    this.connect_swarms().await;
+                }
+            });
     }
 
     /// Connects the local IPFS daemon to the members' daemons. Trusted members go first, because an untrusted member
@@ -185,9 +206,14 @@ impl DaemonConnector {
         };
         let (mut members, mut untrusted) = (self.directory.peers(), Vec::new());
         while let Some(member) = members.next().await {
-            let Some(member) = member.ok().filter(|id| id.error.is_empty()) else { continue };
+            let Some(member) = member.ok().filter(|id| id.error.is_empty()) else {
+                continue;
+            };
             let addresses = member.ipfs.addresses.unwrap_or_default();
-            if member.id.is_some_and(|peer| self.consensus.is_trusted(&peer)) {
+            if member
+                .id
+                .is_some_and(|peer| self.consensus.is_trusted(&peer))
+            {
                 for addr in addresses {
                     connect(addr).await;
                 }
@@ -205,13 +231,21 @@ impl DaemonConnector {
 /// knows only the container's address, although its port may be published on the machine.
 fn guessed_addresses(listed: &[Multiaddr], ips: impl Iterator<Item = IpAddr>) -> Vec<Multiaddr> {
     let mut guessed = Vec::new();
-    for ip in
-        ips.map(Protocol::from).filter(|ip| listed.iter().all(|addr| addr.iter().next().as_ref() != Some(ip)))
-    {
-        for addr in listed.iter().filter(|addr| addr.iter().all(|part| part != Protocol::P2pCircuit)) {
+    for ip in ips.map(Protocol::from).filter(|ip| {
+        listed
+            .iter()
+            .all(|addr| addr.iter().next().as_ref() != Some(ip))
+    }) {
+        for addr in listed
+            .iter()
+            .filter(|addr| addr.iter().all(|part| part != Protocol::P2pCircuit))
+        {
             let addr = addr.replace(0, |own| (own.tag() == ip.tag()).then(|| ip.clone()));
-            guessed
-                .extend(addr.filter(|addr| !guessed.contains(addr) && guessed.len() < MAX_GUESSED_ADDRESSES));
+            guessed.extend(
+                addr.filter(|addr| {
+                    !guessed.contains(addr) && guessed.len() < MAX_GUESSED_ADDRESSES
+                }),
+            );
         }
     }
     guessed

@@ -47,13 +47,26 @@ const COMMANDS: [&str; 13] = [
 ];
 
 /// The commands whose output can be long. So can that of `pin/ls` without an argument.
-const DOWNLOADS: [&str; 7] = ["block/get", "cat", "dag/export", "dag/get", "get", "ls", "refs"];
+const DOWNLOADS: [&str; 7] = [
+    "block/get",
+    "cat",
+    "dag/export",
+    "dag/get",
+    "get",
+    "ls",
+    "refs",
+];
 
 /// The only request for the daemon's configuration that is allowed, because other sections contain secrets.
 const IMPORT_SETTINGS: &str = "config?arg=Import";
 
 /// The response headers that describe a command's output.
-const HEADERS: [&str; 4] = ["content-type", "x-stream-output", "x-chunked-output", "x-content-length"];
+const HEADERS: [&str; 4] = [
+    "content-type",
+    "x-stream-output",
+    "x-chunked-output",
+    "x-content-length",
+];
 
 /// The size of the largest block that is read for a client. It is twice what IPFS nodes can exchange.
 const MAX_BLOCK_BYTES: usize = 8 << 20;
@@ -101,7 +114,11 @@ impl Daemons {
 
     /// Returns this peer, followed by the trusted peers that are online. A follower returns only itself.
     pub(crate) fn peers(&self) -> Vec<PeerId> {
-        let online = self.monitor.latest_valid(PING).into_iter().filter_map(|ping| ping.peer);
+        let online = self
+            .monitor
+            .latest_valid(PING)
+            .into_iter()
+            .filter_map(|ping| ping.peer);
         let others = online.filter(|peer| {
             *peer != self.peer && self.consensus.is_trusted(peer) && !self.config.follower_mode
         });
@@ -149,17 +166,29 @@ impl Daemons {
     ) -> Result<DaemonResponse> {
         let slot = self.transfers.take(peer, transfer).await;
         let argument = wire::daemon::encode_bytes(command.as_bytes());
-        let mut replies = self.members.request_list(peer, Call::Query, vec![argument]).map_err(peer_error);
-        let head =
-            replies.try_next().await?.ok_or_else(|| internal_error(format!("{peer} sent no response")))?;
+        let mut replies = self
+            .members
+            .request_list(peer, Call::Query, vec![argument])
+            .map_err(peer_error);
+        let head = replies
+            .try_next()
+            .await?
+            .ok_or_else(|| internal_error(format!("{peer} sent no response")))?;
         let headers = match wire::daemon::decode_head(&head).map_err(internal_error)? {
             Ok(headers) => headers,
             Err(message) => return Ok(DaemonResponse::Failure(message)),
         };
-        let header =
-            |name| Some((HeaderName::from_static(name), HeaderValue::from_str(headers.get(name)?).ok()?));
-        let body =
-            replies.map(|reply| wire::daemon::decode_bytes(&reply?).map(Bytes::from).map_err(internal_error));
+        let header = |name| {
+            Some((
+                HeaderName::from_static(name),
+                HeaderValue::from_str(headers.get(name)?).ok()?,
+            ))
+        };
+        let body = replies.map(|reply| {
+            wire::daemon::decode_bytes(&reply?)
+                .map(Bytes::from)
+                .map_err(internal_error)
+        });
         Ok(DaemonResponse::Output {
             headers: HEADERS.into_iter().filter_map(header).collect(),
             body: holding(memory, holding(slot, body.boxed())),
@@ -170,7 +199,8 @@ impl Daemons {
         if command == MFS_ROOT_QUERY {
             return Ok(match self.placement.own_mfs_root().await {
                 Ok(root) => {
-                    let json = serde_json::json!({ "Hash": root.as_ref().map(Cid::to_string) }).to_string();
+                    let json = serde_json::json!({ "Hash": root.as_ref().map(Cid::to_string) })
+                        .to_string();
                     DaemonResponse::Output {
                         headers: HeaderMap::new(),
                         body: stream::iter([Ok(Bytes::from(json))]).boxed(),
@@ -200,16 +230,22 @@ impl Daemons {
         }
         match self.ipfs.run(command).await {
             Ok(kubo::Output { headers, body }) => {
-                let header = |name| Some((HeaderName::from_static(name), headers.get(name)?.clone()));
+                let header =
+                    |name| Some((HeaderName::from_static(name), headers.get(name)?.clone()));
                 let headers: HeaderMap = HEADERS.into_iter().filter_map(header).collect();
-                Ok(DaemonResponse::Output { headers, body: body.map_err(daemon_error).boxed() })
+                Ok(DaemonResponse::Output {
+                    headers,
+                    body: body.map_err(daemon_error).boxed(),
+                })
             }
-            Err(kubo::Error::Daemon { message, status: 400 | 500, .. }) => {
-                Ok(DaemonResponse::Failure(message))
-            }
-            Err(kubo::Error::Refused { body, status: 400, .. }) => {
-                Ok(DaemonResponse::Failure(body.trim_end().to_owned()))
-            }
+            Err(kubo::Error::Daemon {
+                message,
+                status: 400 | 500,
+                ..
+            }) => Ok(DaemonResponse::Failure(message)),
+            Err(kubo::Error::Refused {
+                body, status: 400, ..
+            }) => Ok(DaemonResponse::Failure(body.trim_end().to_owned())),
             Err(cause) => Err(internal_error(cause)),
         }
     }
@@ -229,7 +265,11 @@ impl Daemons {
             let body = body.map_ok(|chunk| wire::daemon::encode_bytes(&chunk));
             Ok::<_, Error>(stream::iter([Ok(wire::daemon::encode_head(&head))]).chain(body))
         };
-        replies.into_stream().try_flatten().map_err(|cause| Failure::Method(cause.message)).boxed()
+        replies
+            .into_stream()
+            .try_flatten()
+            .map_err(|cause| Failure::Method(cause.message))
+            .boxed()
     }
 
     /// Returns whether some daemon has all blocks of a DAG, or with `is_direct` its root block. Nothing is fetched.
@@ -256,22 +296,33 @@ impl Daemons {
                 response => is_unknown |= response.is_none(),
             }
         }
-        if is_unknown { ContentState::Unknown } else { ContentState::Missing }
+        if is_unknown {
+            ContentState::Unknown
+        } else {
+            ContentState::Missing
+        }
     }
 }
 
 #[async_trait::async_trait]
 impl BlockReader for Arc<Daemons> {
     fn in_process(&self, location: Location) -> Option<&dyn BlockSource> {
-        self.embedded_blocks.get().filter(|_| location == Location::Stored(self.peer)).map(|blocks| &**blocks)
+        self.embedded_blocks
+            .get()
+            .filter(|_| location == Location::Stored(self.peer))
+            .map(|blocks| &**blocks)
     }
 
     async fn read_block(&self, location: Location, cid: Cid) -> Result<Bytes> {
-        let command = format!("block/get?arg={cid}&offline={}", location != Location::Network);
+        let command = format!(
+            "block/get?arg={cid}&offline={}",
+            location != Location::Network
+        );
         let response = match location {
             // The request has reserved the memory for its blocks.
             Location::Stored(peer) if peer != self.peer => {
-                self.query_other(peer, &command, Share::default(), Transfer::Download).await
+                self.query_other(peer, &command, Share::default(), Transfer::Download)
+                    .await
             }
             Location::Stored(_) => self.query_own(&command).await,
             Location::Network => {
@@ -286,7 +337,9 @@ impl BlockReader for Arc<Daemons> {
         let mut block = Vec::new();
         while let Some(piece) = body.try_next().await? {
             if block.len() + piece.len() > MAX_BLOCK_BYTES {
-                return Err(Error::internal(format!("the block has more than {MAX_BLOCK_BYTES} bytes")));
+                return Err(Error::internal(format!(
+                    "the block has more than {MAX_BLOCK_BYTES} bytes"
+                )));
             }
             block.extend_from_slice(&piece);
         }

@@ -98,12 +98,19 @@ impl Window {
     }
 
     fn is_open(&self) -> bool {
-        self.roots.lock().as_ref().is_some_and(|roots| roots.len() < MAX_ROOTS)
+        self.roots
+            .lock()
+            .as_ref()
+            .is_some_and(|roots| roots.len() < MAX_ROOTS)
     }
 
     /// Adds a DAG whose blocks were all stored since [`GcWindows::held`] returned. Returns false if it is too late.
     pub(crate) fn add_stored(&self, cid: Cid) -> bool {
-        self.push(Root { cid, is_direct: false, is_complete: true })
+        self.push(Root {
+            cid,
+            is_direct: false,
+            is_complete: true,
+        })
     }
 }
 
@@ -127,7 +134,11 @@ impl GcWindows {
             if lock == LockState::Unsupported {
                 return false;
             }
-            if window.push(Root { cid: pin.cid, is_direct: pin.max_depth == 0, is_complete: false }) {
+            if window.push(Root {
+                cid: pin.cid,
+                is_direct: pin.max_depth == 0,
+                is_complete: false,
+            }) {
                 self.tracker.protect_later(pin);
                 return true;
             }
@@ -142,44 +153,64 @@ impl GcWindows {
 
     /// Returns the open window, or opens one. Waits briefly for its lock.
     async fn open(self: &Arc<Self>) -> (Arc<Window>, LockState) {
-        let open = || self.current.lock().clone().filter(|window| window.is_open());
+        let open = || {
+            self.current
+                .lock()
+                .clone()
+                .filter(|window| window.is_open())
+        };
         let window = match open() {
             Some(window) => window,
             None => {
                 let slot = Arc::clone(&self.slots).acquire_owned().await;
                 let mut current = self.current.lock();
-                current.clone().filter(|window| window.is_open()).unwrap_or_else(|| {
-                    let (lock, roots) =
-                        (watch::Sender::new(LockState::Requested), Mutex::new(Some(Vec::new())));
-                    let window = Arc::clone(current.insert(Arc::new(Window {
-                        opened_at: Instant::now(),
-                        lock,
-                        roots,
-                    })));
-                    let (this, running) = (Arc::clone(self), Arc::clone(&window));
-                    self.tasks.spawn("window of the GC lock", async move {
-                        this.run(&running).await;
-                        drop(slot);
-                    });
-                    window
-                })
+                current
+                    .clone()
+                    .filter(|window| window.is_open())
+                    .unwrap_or_else(|| {
+                        let (lock, roots) = (
+                            watch::Sender::new(LockState::Requested),
+                            Mutex::new(Some(Vec::new())),
+                        );
+                        let window = Arc::clone(current.insert(Arc::new(Window {
+                            opened_at: Instant::now(),
+                            lock,
+                            roots,
+                        })));
+                        let (this, running) = (Arc::clone(self), Arc::clone(&window));
+                        self.tasks.spawn("window of the GC lock", async move {
+                            this.run(&running).await;
+                            drop(slot);
+                        });
+                        window
+                    })
             }
         };
         let mut lock = window.lock.subscribe();
-        let _ = timeout_at(window.opened_at + MAX_WAIT, lock.wait_for(|lock| *lock != LockState::Requested))
-            .await;
+        let _ = timeout_at(
+            window.opened_at + MAX_WAIT,
+            lock.wait_for(|lock| *lock != LockState::Requested),
+        )
+        .await;
         let lock = *lock.borrow();
         (window, lock)
     }
 
     async fn run(&self, window: &Window) {
         let stop = self.tasks.token();
-        let Some(lock) = stop.run_until_cancelled(self.ipfs.lock_gc(LOCK_TIMEOUT)).await else { return };
-        window.lock.send_replace(match (lock.is_held(), lock.is_unsupported()) {
-            (true, _) => LockState::Held,
-            (_, true) => LockState::Unsupported,
-            _ => LockState::Failed,
-        });
+        let Some(lock) = stop
+            .run_until_cancelled(self.ipfs.lock_gc(LOCK_TIMEOUT))
+            .await
+        else {
+            return;
+        };
+        window
+            .lock
+            .send_replace(match (lock.is_held(), lock.is_unsupported()) {
+                (true, _) => LockState::Held,
+                (_, true) => LockState::Unsupported,
+                _ => LockState::Failed,
+            });
         let (until, mut n_before) = (Instant::now() + WINDOW, 0);
         while stop.run_until_cancelled(sleep(CHECK_EVERY)).await.is_some()
             && Instant::now() < until
@@ -204,16 +235,20 @@ impl GcWindows {
     /// Returns whether the pinset needs a root, or is about to, and the tracker has not pinned it yet.
     fn is_exposed(&self, root: &Root) -> bool {
         self.pending.is_expected(&root.cid)
-            || self
-                .pinset
-                .get(&root.cid)
-                .map_or(true, |pin| pin.is_some_and(|pin| !self.tracker.has_pinned(&pin)))
+            || self.pinset.get(&root.cid).map_or(true, |pin| {
+                pin.is_some_and(|pin| !self.tracker.has_pinned(&pin))
+            })
     }
 
     /// Releases the lock with a temporary pin of the content that still needs it.
     async fn close(&self, lock: GcLock, roots: Vec<Root>) -> Result<(), kubo::Error> {
-        let lookups = stream::iter(roots).map(|root| self.look_up(root)).buffer_unordered(MAX_LOOKUPS);
-        let local: Vec<Local> = lookups.try_filter_map(async |local| Ok(local)).try_collect().await?;
+        let lookups = stream::iter(roots)
+            .map(|root| self.look_up(root))
+            .buffer_unordered(MAX_LOOKUPS);
+        let local: Vec<Local> = lookups
+            .try_filter_map(async |local| Ok(local))
+            .try_collect()
+            .await?;
         if local.is_empty() {
             return Ok(());
         }
@@ -227,7 +262,9 @@ impl GcWindows {
         }
         debug!(target: "cluster", "protecting {} new pins with a temporary pin", local.len());
         let cids: Vec<Cid> = local.iter().map(|(cid, _)| *cid).collect();
-        lock.pin_temporarily(links.into_nodes(), &cids, n_bytes).await.map(drop)
+        lock.pin_temporarily(links.into_nodes(), &cids, n_bytes)
+            .await
+            .map(drop)
     }
 
     /// Finds out what the daemon has of a root, unless the tracker pins it first.
@@ -238,7 +275,11 @@ impl GcWindows {
                 return Ok(Some((cid, Some(0))));
             }
             if !ipfs.has_block(&cid).await.or_else(|cause| {
-                if matches!(cause, kubo::Error::Refused { .. }) { Ok(false) } else { Err(cause) }
+                if matches!(cause, kubo::Error::Refused { .. }) {
+                    Ok(false)
+                } else {
+                    Err(cause)
+                }
             })? {
                 return Ok(None);
             }
@@ -246,7 +287,10 @@ impl GcWindows {
                 return Ok(Some((cid, None)));
             }
             let n_bytes = ipfs.stored_size_of(&cid).await.unwrap_or(0);
-            Ok(Some((cid, ipfs.has_all(&cid, n_bytes).await.then_some(n_bytes))))
+            Ok(Some((
+                cid,
+                ipfs.has_all(&cid, n_bytes).await.then_some(n_bytes),
+            )))
         };
         let pinned = async {
             while self.is_exposed(&root) {

@@ -84,8 +84,22 @@ impl Holders {
         fetchable: Fetchable,
         tasks: Tasks,
     ) -> Self {
-        let order = Mutex::new(peers.into_iter().map(Location::Stored).chain([Location::Network]).collect());
-        Self { search: Arc::new(Search { daemons, order, fetchable }), recent: Mutex::default(), tasks }
+        let order = Mutex::new(
+            peers
+                .into_iter()
+                .map(Location::Stored)
+                .chain([Location::Network])
+                .collect(),
+        );
+        Self {
+            search: Arc::new(Search {
+                daemons,
+                order,
+                fetchable,
+            }),
+            recent: Mutex::default(),
+            tasks,
+        }
     }
 
     fn start(&self, cid: Cid) -> Read {
@@ -98,7 +112,9 @@ impl Holders {
             }
         });
         response
-            .map(|block| block.unwrap_or_else(|_| Err(read::Error::message("the peer is stopping"))))
+            .map(|block| {
+                block.unwrap_or_else(|_| Err(read::Error::message("the peer is stopping")))
+            })
             .boxed()
             .shared()
     }
@@ -106,7 +122,10 @@ impl Holders {
     /// Starts to read a block, or joins a recent read of it.
     fn read(&self, cid: Cid) -> Read {
         let mut recent = self.recent.lock();
-        let known = recent.iter().position(|(other, _)| *other == cid).and_then(|at| recent.remove(at));
+        let known = recent
+            .iter()
+            .position(|(other, _)| *other == cid)
+            .and_then(|at| recent.remove(at));
         let read = known.map_or_else(|| self.start(cid), |(_, read)| read);
         if recent.len() == MAX_RECENT {
             recent.pop_front();
@@ -142,7 +161,8 @@ impl Search {
         let mut running = FuturesUnordered::new();
         loop {
             // A slow holder is no reason to store another copy in the local daemon.
-            let next = waiting.pop_front_if(|next| *next != Location::Network || running.is_empty());
+            let next =
+                waiting.pop_front_if(|next| *next != Location::Network || running.is_empty());
             running.extend(next.map(|location| self.ask(location, cid)));
             match timeout(HEDGE_AFTER, running.next()).await {
                 Ok(Some(Some(block))) => return Ok(block),
@@ -158,17 +178,27 @@ impl Search {
     }
 
     async fn ask(&self, location: Location, cid: Cid) -> Option<Bytes> {
-        let limit = if location == Location::Network { FETCH_TIMEOUT } else { READ_TIMEOUT };
+        let limit = if location == Location::Network {
+            FETCH_TIMEOUT
+        } else {
+            READ_TIMEOUT
+        };
         let in_process = self.daemons.in_process(location);
         let read = async {
             match in_process {
                 Some(blocks) => blocks.block(cid).await.map_err(|cause| cause.to_string()),
-                None => self.daemons.read_block(location, cid).await.map_err(|cause| cause.message),
+                None => self
+                    .daemons
+                    .read_block(location, cid)
+                    .await
+                    .map_err(|cause| cause.message),
             }
         };
         let block = timeout(limit, read).await.ok()?;
         let block = block
-            .inspect_err(|cause| debug!(target: "cluster", "reading {cid} from {location:?}: {cause}"))
+            .inspect_err(
+                |cause| debug!(target: "cluster", "reading {cid} from {location:?}: {cause}"),
+            )
             .ok()?;
         // Kubo does not verify what it reads from its disk. A hash function that only Kubo has cannot be checked.
         if in_process.is_none()
@@ -177,7 +207,9 @@ impl Search {
             warn!(target: "cluster", "the block {cid} from {location:?} does not match its hash");
             return None;
         }
-        self.order.lock().sort_by_key(|other| (*other != location, *other == Location::Network));
+        self.order
+            .lock()
+            .sort_by_key(|other| (*other != location, *other == Location::Network));
         Some(block)
     }
 }

@@ -45,7 +45,10 @@ struct Target {
 
 impl Target {
     fn of(versions: &Versions, name: &str) -> Option<Self> {
-        versions.as_ref()?.get(name).map(|version| Self { cid: version.cid, sequence: version.stamp })
+        versions.as_ref()?.get(name).map(|version| Self {
+            cid: version.cid,
+            sequence: version.stamp,
+        })
     }
 }
 
@@ -62,7 +65,9 @@ impl Record {
         let (mut fields, mut record) = (Fields::new(bytes), Self::default());
         while let Some(field) = fields.next().ok()? {
             match field {
-                (1, Value::Bytes(value)) => record.value = String::from_utf8_lossy(value).into_owned(),
+                (1, Value::Bytes(value)) => {
+                    record.value = String::from_utf8_lossy(value).into_owned()
+                }
                 (5, Value::Varint(sequence)) => record.sequence = sequence,
                 _ => {}
             }
@@ -73,7 +78,8 @@ impl Record {
     /// Fails unless the daemon may choose the sequence number for `target` itself. It keeps the number of a record with
     /// the same value, and outbids any other.
     fn check_replaceable(&self, target: Target, now_micros: u64) -> Result<(), String> {
-        let is_same = self.sequence >= target.sequence && self.value == format!("/ipfs/{}", target.cid);
+        let is_same =
+            self.sequence >= target.sequence && self.value == format!("/ipfs/{}", target.cid);
         if is_same || self.sequence > now_micros.saturating_add(MAX_STAMP_LEAD) {
             return Ok(());
         }
@@ -116,13 +122,26 @@ pub(crate) struct IpnsPublisher {
 
 impl IpnsPublisher {
     pub(crate) fn new(ipfs: &kubo::Client, tasks: &Tasks) -> Arc<Self> {
-        Arc::new(Self { ipfs: ipfs.clone(), tasks: tasks.clone(), statuses: Mutex::default() })
+        Arc::new(Self {
+            ipfs: ipfs.clone(),
+            tasks: tasks.clone(),
+            statuses: Mutex::default(),
+        })
     }
 
-    pub(crate) fn start(self: &Arc<Self>, config: &config::Names, versions: &watch::Receiver<Versions>) {
+    pub(crate) fn start(
+        self: &Arc<Self>,
+        config: &config::Names,
+        versions: &watch::Receiver<Versions>,
+    ) {
         for (name, key) in &config.ipns_keys {
             self.update(name, |status| status.key.clone_from(key));
-            let follow = Arc::clone(self).follow(name.clone(), key.clone(), config.clone(), versions.clone());
+            let follow = Arc::clone(self).follow(
+                name.clone(),
+                key.clone(),
+                config.clone(),
+                versions.clone(),
+            );
             self.tasks.spawn_until_stopped("ipns record", follow);
         }
     }
@@ -136,8 +155,13 @@ impl IpnsPublisher {
     /// Describes the records that cannot be published, for the health summary. Empty if there are none.
     pub(crate) fn fault(&self) -> String {
         let statuses = self.statuses.lock();
-        let failed = statuses.iter().filter(|(_, status)| !status.error.is_empty());
-        failed.map(|(name, status)| format!("{name}: {}", status.error)).collect::<Vec<_>>().join("; ")
+        let failed = statuses
+            .iter()
+            .filter(|(_, status)| !status.error.is_empty());
+        failed
+            .map(|(name, status)| format!("{name}: {}", status.error))
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 
     fn update<T>(&self, name: &str, change: impl FnOnce(&mut IpnsStatus) -> T) -> T {
@@ -155,8 +179,14 @@ impl IpnsPublisher {
         let mut backoff = FIRST_RETRY_PAUSE;
         loop {
             let target = Target::of(&versions.borrow_and_update(), &name);
-            let error = self.publish(&name, &key, &config, target).await.err().unwrap_or_default();
-            let previous = self.update(&name, |status| std::mem::replace(&mut status.error, error.clone()));
+            let error = self
+                .publish(&name, &key, &config, target)
+                .await
+                .err()
+                .unwrap_or_default();
+            let previous = self.update(&name, |status| {
+                std::mem::replace(&mut status.error, error.clone())
+            });
             let pause = if error.is_empty() {
                 backoff = FIRST_RETRY_PAUSE;
                 REFRESH_EVERY
@@ -167,7 +197,12 @@ impl IpnsPublisher {
                 let next = (backoff * 2).min(MAX_RETRY_PAUSE);
                 std::mem::replace(&mut backoff, next)
             };
-            let changed = async { versions.wait_for(|now| Target::of(now, &name) != target).await.is_ok() };
+            let changed = async {
+                versions
+                    .wait_for(|now| Target::of(now, &name) != target)
+                    .await
+                    .is_ok()
+            };
             if tokio::time::timeout(pause, changed).await == Ok(false) {
                 return;
             }
@@ -188,10 +223,15 @@ impl IpnsPublisher {
                 "the IPFS daemon has no key {key:?}; create it with \"ipfs key gen\", or import it"
             ));
         };
-        if self.update(name, |status| std::mem::replace(&mut status.name, id.clone())) != id {
+        if self.update(name, |status| {
+            std::mem::replace(&mut status.name, id.clone())
+        }) != id
+        {
             info!(target: "cluster", "the IPNS name of {name} is /ipns/{id}");
         }
-        let Some(target @ Target { cid, sequence }) = target else { return Ok(()) };
+        let Some(target @ Target { cid, sequence }) = target else {
+            return Ok(());
+        };
         // The content may be on other members only, so it is not resolved. A daemon without DHT peers stores the record,
         // and announces it later.
         let command = format!(
@@ -200,10 +240,16 @@ impl IpnsPublisher {
             escape(key),
             escape(&config.ipns_ttl.to_string()),
         );
-        let published = match self.ipfs.call::<IgnoredAny>(&format!("{command}&sequence={sequence}")).await {
+        let published = match self
+            .ipfs
+            .call::<IgnoredAny>(&format!("{command}&sequence={sequence}"))
+            .await
+        {
             Err(kubo::Error::Daemon { message, .. }) if message.contains("sequence") => {
                 let now_micros = u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0);
-                self.record(&id).await?.check_replaceable(target, now_micros)?;
+                self.record(&id)
+                    .await?
+                    .check_replaceable(target, now_micros)?;
                 self.ipfs.call(&command).await
             }
             published => published,
@@ -221,9 +267,12 @@ impl IpnsPublisher {
         for is_offline in [false, true] {
             let command = format!("routing/get?arg=/ipns/{}&offline={is_offline}", escape(id));
             match self.ipfs.call::<Routed>(&command).await {
-                Ok(found) => {
-                    records.extend(STANDARD.decode(found.extra).ok().and_then(|bytes| Record::decode(&bytes)))
-                }
+                Ok(found) => records.extend(
+                    STANDARD
+                        .decode(found.extra)
+                        .ok()
+                        .and_then(|bytes| Record::decode(&bytes)),
+                ),
                 Err(cause) => fault = describe(cause),
             }
         }
@@ -238,7 +287,9 @@ impl IpnsPublisher {
 fn describe(error: kubo::Error) -> String {
     match error {
         kubo::Error::Daemon { message, .. } => format!("the IPFS daemon says: {message}"),
-        kubo::Error::Unreachable { cause, .. } => format!("the IPFS daemon does not respond: {cause}"),
+        kubo::Error::Unreachable { cause, .. } => {
+            format!("the IPFS daemon does not respond: {cause}")
+        }
         error => error.to_string(),
     }
 }
@@ -249,7 +300,13 @@ mod tests {
 
     #[test]
     fn record_of_a_later_version_is_never_outbid() {
-        let (target, now) = (Target { cid: "bafkqaaa".parse().unwrap(), sequence: 100 }, 1000);
+        let (target, now) = (
+            Target {
+                cid: "bafkqaaa".parse().unwrap(),
+                sequence: 100,
+            },
+            1000,
+        );
         for (value, sequence, is_replaceable) in [
             ("/ipfs/bafkqaaa", 100, true),
             ("/ipfs/bafkqaaa", 200, true),
@@ -261,7 +318,9 @@ mod tests {
             let mut bytes = Vec::new();
             base::protobuf::put_bytes(&mut bytes, 1, value.as_bytes());
             base::protobuf::put_number(&mut bytes, 5, sequence);
-            let checked = Record::decode(&bytes).unwrap().check_replaceable(target, now);
+            let checked = Record::decode(&bytes)
+                .unwrap()
+                .check_replaceable(target, now);
             assert_eq!(checked.is_ok(), is_replaceable, "{value} {sequence}");
         }
     }

@@ -33,7 +33,11 @@ pub(crate) struct Orphans {
 }
 
 impl Orphans {
-    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>, reader: &Arc<PinReader>) -> Arc<Self> {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -47,8 +51,16 @@ impl Orphans {
 
     /// Lists the orphans (daemon pins that are not allocated to their peer) of all members, or of this peer if `local`
     /// is set. If `wanted` asks for removal, those that the cluster itself pinned are unpinned.
-    pub(crate) fn orphans_of_members(self: &Arc<Self>, wanted: Wanted, local: bool) -> Items<Orphan> {
-        let is_allowed = if wanted.removes { refuse_follower(&self.config) } else { Ok(()) };
+    pub(crate) fn orphans_of_members(
+        self: &Arc<Self>,
+        wanted: Wanted,
+        local: bool,
+    ) -> Items<Orphan> {
+        let is_allowed = if wanted.removes {
+            refuse_follower(&self.config)
+        } else {
+            Ok(())
+        };
         if let Err(cause) = is_allowed.and_then(|()| self.sync.require()) {
             return stream::iter([Err(cause)]).boxed();
         }
@@ -61,7 +73,11 @@ impl Orphans {
             match members {
                 Ok(members) => {
                     let of = move |peer| this.orphans_of(peer, wanted);
-                    stream::iter(members).map(of).flatten_unordered(MAX_CONCURRENT_REQUESTS).map(Ok).boxed()
+                    stream::iter(members)
+                        .map(of)
+                        .flatten_unordered(MAX_CONCURRENT_REQUESTS)
+                        .map(Ok)
+                        .boxed()
                 }
                 Err(cause) => stream::iter([Err(cause)]).boxed(),
             }
@@ -79,10 +95,17 @@ impl Orphans {
         let rows = async move {
             this.sync.require().map_err(|cause| cause.message)?;
             if wanted.removes {
-                this.reader.read_barrier().await.map_err(|cause| cause.message)?;
+                this.reader
+                    .read_barrier()
+                    .await
+                    .map_err(|cause| cause.message)?;
                 this.sync.catch_up().await.map_err(|cause| cause.message)?;
             }
-            Ok::<_, String>(this.tracker.orphans(wanted).map_err(|cause| cause.to_string()))
+            Ok::<_, String>(
+                this.tracker
+                    .orphans(wanted)
+                    .map_err(|cause| cause.to_string()),
+            )
         };
         stream::once(rows).try_flatten().boxed()
     }
@@ -95,7 +118,14 @@ impl Orphans {
             let peername = peername.clone();
             move |error: String| {
                 let (name, peername) = (String::new(), peername.clone());
-                Orphan { cid: None, name, peer, peername, from_cluster: false, error }
+                Orphan {
+                    cid: None,
+                    name,
+                    peer,
+                    peername,
+                    from_cluster: false,
+                    error,
+                }
             }
         };
         let rows = match peer == self.peer {
@@ -107,12 +137,12 @@ impl Orphans {
                     vec![wire::orphan::encode_wanted(&wanted)],
                 );
                 // A member that refuses the call, as followers do, contributes no rows.
-                let replies =
-                    replies.filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
+                let replies = replies.filter(|reply| {
+                    future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal))
+                });
                 let rows = replies.map(move |reply| match reply {
-                    Ok(reply) => {
-                        wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())
-                    }
+                    Ok(reply) => wire::orphan::decode(&reply, peer, &peername)
+                        .map_err(|cause| cause.to_string()),
                     Err(rpc::Error::Server(_)) => Err(UNSUPPORTED_BY_GO_PEER.to_owned()),
                     Err(cause) => Err(cause.to_string()),
                 });

@@ -37,16 +37,35 @@ pub(super) struct Reader {
 impl Reader {
     /// Resolves the path to its last block.
     async fn open(self) -> Result<(Source, Cid), Error> {
-        let Self { blocks, path: ContentPath { root, segments }, filter } = self;
-        let source = Source::new(Arc::new(Blocks { blocks, inlined: Default::default() })).filtered(filter);
-        let segments = segments.iter().map(|name| byte_text::from_bytes(name)).collect();
-        let path = Path::Immutable { namespace: Namespace::Ipfs, root, inlined: None, segments };
+        let Self {
+            blocks,
+            path: ContentPath { root, segments },
+            filter,
+        } = self;
+        let source = Source::new(Arc::new(Blocks {
+            blocks,
+            inlined: Default::default(),
+        }))
+        .filtered(filter);
+        let segments = segments
+            .iter()
+            .map(|name| byte_text::from_bytes(name))
+            .collect();
+        let path = Path::Immutable {
+            namespace: Namespace::Ipfs,
+            root,
+            inlined: None,
+            segments,
+        };
         path::check_limits(&path.to_string())?;
         source.enter(&path)?;
         let resolved = path::resolve(&source, &path).await?;
         source.enter_resolved(&path, &resolved).await?;
         if !resolved.remainder.is_empty() {
-            return Err(Error::NoPath(format!("the path ends at a value inside the block {}", resolved.cid)));
+            return Err(Error::NoPath(format!(
+                "the path ends at a value inside the block {}",
+                resolved.cid
+            )));
         }
         Ok((source, resolved.cid))
     }
@@ -67,20 +86,25 @@ impl Reader {
             FileKind::Directory => Entries::open(&source, cid).await.map_err(api_error)?,
             _ => None,
         };
-        let entries =
-            entries.ok_or_else(|| api::Error::bad_request(format!("{:?} is not a directory", entry.name)))?;
+        let entries = entries.ok_or_else(|| {
+            api::Error::bad_request(format!("{:?} is not a directory", entry.name))
+        })?;
         let links = stream::try_unfold(entries, |mut entries| async move {
             Ok::<_, Error>(entries.next().await?.map(|link| (link, entries)))
         });
         Ok(items(
-            links.map_ok(move |link| describe_link(source.clone(), link)).try_buffered(CONCURRENT_READS),
+            links
+                .map_ok(move |link| describe_link(source.clone(), link))
+                .try_buffered(CONCURRENT_READS),
         ))
     }
 
     /// Streams the blocks of the tree at the path, from a position on.
     pub(super) async fn tree(self, from: &[u32]) -> api::Result<Items<Bytes>> {
         let (source, cid) = self.open().await.map_err(api_error)?;
-        Ok(items(tree::write(source, cid, from).await.map_err(api_error)?))
+        Ok(items(
+            tree::write(source, cid, from).await.map_err(api_error)?,
+        ))
     }
 
     /// Streams the content at the path.
@@ -91,7 +115,9 @@ impl Reader {
             ContentFormat::File { offset, length } => {
                 let entry = describe(&source, cid, &name).await.map_err(api_error)?;
                 entry.require_file().map_err(api::Error::bad_request)?;
-                let end = length.map_or(entry.size, |length| offset.saturating_add(length).min(entry.size));
+                let end = length.map_or(entry.size, |length| {
+                    offset.saturating_add(length).min(entry.size)
+                });
                 Ok(items(unixfs::bytes(source, cid, offset..end)))
             }
             ContentFormat::Tar { name: root_name } => {
@@ -100,7 +126,10 @@ impl Reader {
                     entry.require_file().map_err(api::Error::bad_request)?;
                 }
                 let entry = unixfs::stat(&source, cid).await.map_err(api_error)?;
-                let times = tar::Times { now: Time::now().unix(), has_fractions: false };
+                let times = tar::Times {
+                    now: Time::now().unix(),
+                    has_fractions: false,
+                };
                 Ok(items(tar::pack(source, entry, root_name, times)))
             }
             ContentFormat::Car => {
@@ -120,12 +149,16 @@ impl Reader {
             ContentFormat::Blocks(cids) => {
                 let read = move |cid: Cid| {
                     let source = source.clone();
-                    async move { Ok::<_, Error>(car::section(&cid.to_bytes(), &source.block(cid).await?)) }
+                    async move {
+                        Ok::<_, Error>(car::section(&cid.to_bytes(), &source.block(cid).await?))
+                    }
                 };
                 let mut sections = items(stream::iter(cids).map(read).buffered(CONCURRENT_READS));
                 let first = sections.try_next().await?;
                 let header = car::section(&ipld::car::header(&[cid]), &[]);
-                Ok(stream::iter([header].into_iter().chain(first).map(Ok)).chain(sections).boxed())
+                Ok(stream::iter([header].into_iter().chain(first).map(Ok))
+                    .chain(sections)
+                    .boxed())
             }
             ContentFormat::Raw => Ok(items(stream::iter([source.block(cid).await]))),
         }
@@ -152,7 +185,11 @@ impl BlockSource for Blocks {
             Some(data) => data,
             None => self.blocks.block(cid).await?,
         };
-        let found = ipld::stored_apart(&Block { cid, data: data.clone(), is_spare: false });
+        let found = ipld::stored_apart(&Block {
+            cid,
+            data: data.clone(),
+            is_spare: false,
+        });
         let mut inlined = self.inlined.lock();
         if inlined.len() + found.len() > MAX_INLINED {
             inlined.clear();
@@ -162,7 +199,8 @@ impl BlockSource for Blocks {
     }
 
     fn prefetch(&self, cids: &mut dyn Iterator<Item = Cid>) {
-        self.blocks.prefetch(&mut cids.filter(|cid| self.inlined(cid).is_none()));
+        self.blocks
+            .prefetch(&mut cids.filter(|cid| self.inlined(cid).is_none()));
     }
 }
 
@@ -178,18 +216,31 @@ async fn describe(source: &Source, cid: Cid, name: &[u8]) -> Result<ContentEntry
         unixfs::EntryKind::Symlink(target) => (FileKind::Symlink, Some(path_escape_raw(target))),
     };
     let mtime = entry.mtime.map(|(seconds, _)| seconds);
-    Ok(ContentEntry { target, mode: entry.mode, mtime, ..ContentEntry::new(name, cid, kind, entry.total) })
+    Ok(ContentEntry {
+        target,
+        mode: entry.mode,
+        mtime,
+        ..ContentEntry::new(name, cid, kind, entry.total)
+    })
 }
 
 async fn describe_link(source: Source, link: PbLink) -> Result<ContentEntry, Error> {
     // The link to a raw block has its size, so a listing need not read small files.
     if link.cid.codec() == ipld::RAW && link.tsize > 0 {
-        return Ok(ContentEntry::new(&link.name, link.cid, FileKind::File, link.tsize));
+        return Ok(ContentEntry::new(
+            &link.name,
+            link.cid,
+            FileKind::File,
+            link.tsize,
+        ));
     }
     match describe(&source, link.cid, &link.name).await {
-        Err(Error::NotFound(_) | Error::Denied) => {
-            Ok(ContentEntry::new(&link.name, link.cid, FileKind::Unknown, link.tsize))
-        }
+        Err(Error::NotFound(_) | Error::Denied) => Ok(ContentEntry::new(
+            &link.name,
+            link.cid,
+            FileKind::Unknown,
+            link.tsize,
+        )),
         described => described,
     }
 }
@@ -199,7 +250,10 @@ fn items<T>(items: impl Stream<Item = Result<T, Error>> + Send + 'static) -> Ite
 }
 
 fn api_error(cause: Error) -> api::Error {
-    let not_found = |message| api::Error { kind: ErrorKind::NotFound, message };
+    let not_found = |message| api::Error {
+        kind: ErrorKind::NotFound,
+        message,
+    };
     match cause {
         Error::NotFound(cid) => not_found(format!("no online peer has the block {cid}")),
         Error::NoPath(message) => not_found(message),

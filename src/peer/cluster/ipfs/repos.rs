@@ -40,11 +40,14 @@ impl Repos {
     pub(crate) async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
         let own = self.peer;
         if local {
-            return Ok(GlobalRepoGc { peer_map: [(own.to_string(), self.gc_local().await?)].into() });
+            return Ok(GlobalRepoGc {
+                peer_map: [(own.to_string(), self.gc_local().await?)].into(),
+            });
         }
         let members = self.consensus.peers().await.map_err(internal_error)?;
-        let (trusted, untrusted): (Vec<_>, Vec<_>) =
-            members.into_iter().partition(|peer| self.consensus.is_trusted(peer));
+        let (trusted, untrusted): (Vec<_>, Vec<_>) = members
+            .into_iter()
+            .partition(|peer| self.consensus.is_trusted(peer));
         let in_turn = async {
             let mut collected = Vec::new();
             for peer in trusted {
@@ -52,7 +55,10 @@ impl Repos {
             }
             collected
         };
-        let at_once: Vec<_> = untrusted.into_iter().map(|peer| self.gc_member(peer)).collect();
+        let at_once: Vec<_> = untrusted
+            .into_iter()
+            .map(|peer| self.gc_member(peer))
+            .collect();
         let (trusted, untrusted) = tokio::join!(in_turn, future::join_all(at_once));
         let mut all = GlobalRepoGc::default();
         for (peer, collected) in trusted.into_iter().chain(untrusted).flatten() {
@@ -99,7 +105,10 @@ impl Repos {
     }
 
     async fn gc_remote(&self, peer: PeerId) -> Result<RepoGc, rpc::Error> {
-        let reply = self.members.request(peer, Call::RepoGcLocal, NOTHING, None).await?;
+        let reply = self
+            .members
+            .request(peer, Call::RepoGcLocal, NOTHING, None)
+            .await?;
         Ok(wire::gc::decode(&reply, peer)?)
     }
 
@@ -107,9 +116,13 @@ impl Repos {
     /// do.
     pub(crate) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
         let members = self.consensus.peers().await.map_err(internal_error)?;
-        let requests = members.into_iter().map(|peer| async move { (peer, self.stat_of(peer).await) });
-        let responses: Vec<_> =
-            stream::iter(requests).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
+        let requests = members
+            .into_iter()
+            .map(|peer| async move { (peer, self.stat_of(peer).await) });
+        let responses: Vec<_> = stream::iter(requests)
+            .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+            .collect()
+            .await;
         let mut sum = None::<IpfsRepoStat>;
         let mut last_failure = None;
         for (peer, response) in responses {
@@ -134,12 +147,21 @@ impl Repos {
 
     async fn stat_of(&self, peer: PeerId) -> Result<IpfsRepoStat, String> {
         if peer == self.peer {
-            return self.ipfs.repo_stat().await.map_err(|cause| cause.to_string());
+            return self
+                .ipfs
+                .repo_stat()
+                .await
+                .map_err(|cause| cause.to_string());
         }
         let requests = async {
-            let reply = self.members.request(peer, Call::RepoStat, NOTHING, None).await?;
+            let reply = self
+                .members
+                .request(peer, Call::RepoStat, NOTHING, None)
+                .await?;
             Ok(wire::gc::decode_stat(&reply)?)
         };
-        requests.await.map_err(|cause: rpc::Error| cause.to_string())
+        requests
+            .await
+            .map_err(|cause: rpc::Error| cause.to_string())
     }
 }

@@ -76,7 +76,15 @@ impl TempPinReleaser {
     }
 
     async fn needs_protection(&self, pin: &Pin) -> bool {
-        let (Self { ipfs, peer, tracker, .. }, cid) = (self, &pin.cid);
+        let (
+            Self {
+                ipfs,
+                peer,
+                tracker,
+                ..
+            },
+            cid,
+        ) = (self, &pin.cid);
         if pin.pin_type == PinType::Meta {
             return false;
         }
@@ -85,7 +93,10 @@ impl TempPinReleaser {
             // The temporary pin may protect the only replica, so it stays until the allocated peers confirm that they
             // have the content.
             true => tracker.retention_of(pin).await.is_none(),
-            false => ipfs.pin_ls_cid(cid, depth).await.is_ok_and(|status| status.is_pinned(depth)),
+            false => ipfs
+                .pin_ls_cid(cid, depth)
+                .await
+                .is_ok_and(|status| status.is_pinned(depth)),
         };
         if is_safe {
             ipfs.on_replicated(cid);

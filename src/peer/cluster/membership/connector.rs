@@ -123,7 +123,8 @@ impl Connector {
     /// Starts the reconciliation loop.
     pub(crate) fn spawn_reconciliation(self: &Arc<Self>) {
         let this = Arc::clone(self);
-        self.tasks.spawn_until_stopped("member connections", async move { this.reconcile().await });
+        self.tasks
+            .spawn_until_stopped("member connections", async move { this.reconcile().await });
     }
 
     async fn reconcile(&self) {
@@ -141,7 +142,11 @@ impl Connector {
             let members = self.consensus.peers().await.unwrap_or_default();
             let before = std::mem::replace(
                 &mut reached,
-                members.iter().copied().filter(|peer| connected.contains(peer)).collect(),
+                members
+                    .iter()
+                    .copied()
+                    .filter(|peer| connected.contains(peer))
+                    .collect(),
             );
             if reached != before {
                 changed_at = Instant::now();
@@ -151,8 +156,15 @@ impl Connector {
             }
             let missing = self.missing(members, &connected);
             let is_settled = missing.is_empty() && changed_at.elapsed() > SETTLED_EVERY;
-            due_at = Instant::now() + if is_settled { SETTLED_EVERY } else { RECONCILE_EVERY };
-            for (peer, (attempt, since)) in dialling.extract_if(.., |peer, _| !missing.contains(peer)) {
+            due_at = Instant::now()
+                + if is_settled {
+                    SETTLED_EVERY
+                } else {
+                    RECONCILE_EVERY
+                };
+            for (peer, (attempt, since)) in
+                dialling.extract_if(.., |peer, _| !missing.contains(peer))
+            {
                 attempt.abort();
                 if connected.contains(&peer) && since.elapsed() >= WARN_AFTER {
                     info!(target: "cluster", "member {peer} is reachable again");
@@ -196,11 +208,15 @@ impl Connector {
         loop {
             // The addresses must outlast a long partition. Each has a peer ID, so storing it cannot fail.
             if !self.was_removed(peer).await {
-                last_known.iter().for_each(|addr| _ = self.network.learn_addr(addr));
+                last_known
+                    .iter()
+                    .for_each(|addr| _ = self.network.learn_addr(addr));
             }
             let mut sources = self.network.connected_peers();
             sources.retain(|source| self.consensus.is_trusted(source));
-            let source = sources.get((base::task::jitter() * sources.len() as f64) as usize).copied();
+            let source = sources
+                .get((base::task::jitter() * sources.len() as f64) as usize)
+                .copied();
             if let Some(source) = source {
                 // The dial goes ahead even if the other member is slow.
                 let learned = self.learn_addresses(source, |member| *member == peer);
@@ -214,7 +230,12 @@ impl Connector {
                 warn!(target: "cluster", "cannot reach member {peer}, and will keep trying: {cause}");
             }
             let is_long_offline = began.elapsed() >= LONG_OFFLINE_AFTER;
-            tokio::time::sleep(if is_long_offline { LONG_OFFLINE_BACKOFF } else { backoff }).await;
+            tokio::time::sleep(if is_long_offline {
+                LONG_OFFLINE_BACKOFF
+            } else {
+                backoff
+            })
+            .await;
             backoff = MAX_BACKOFF.min(backoff * 2);
         }
     }
@@ -222,18 +243,39 @@ impl Connector {
     /// Returns whether a peer that is being dialled has been removed. The loop notices that only at its next tick.
     async fn was_removed(&self, peer: PeerId) -> bool {
         if self.consensus.can_remove() {
-            self.consensus.peers().await.is_ok_and(|members| !members.contains(&peer))
+            self.consensus
+                .peers()
+                .await
+                .is_ok_and(|members| !members.contains(&peer))
         } else {
-            self.monitor.last_received(PING).iter().all(|(heard, _)| *heard != peer)
+            self.monitor
+                .last_received(PING)
+                .iter()
+                .all(|(heard, _)| *heard != peer)
         }
     }
 
     /// Asks `source` for the addresses of its members, stores those of the `wanted` ones, and returns these members.
-    async fn learn_addresses(&self, source: PeerId, wanted: impl Fn(&PeerId) -> bool) -> HashSet<PeerId> {
-        let known = self.members.id_of(source).await.and_then(|id| id.cluster_peers_addresses);
-        let is_wanted =
-            |addr: &Multiaddr| multiaddr_peer(addr).is_some_and(|peer| peer != self.peer && wanted(&peer));
-        let known = known.into_iter().flatten().filter(is_wanted).take(MAX_DIALED_ADDRESSES);
-        known.filter_map(|addr| self.network.learn_addr(&addr).ok()).collect()
+    async fn learn_addresses(
+        &self,
+        source: PeerId,
+        wanted: impl Fn(&PeerId) -> bool,
+    ) -> HashSet<PeerId> {
+        let known = self
+            .members
+            .id_of(source)
+            .await
+            .and_then(|id| id.cluster_peers_addresses);
+        let is_wanted = |addr: &Multiaddr| {
+            multiaddr_peer(addr).is_some_and(|peer| peer != self.peer && wanted(&peer))
+        };
+        let known = known
+            .into_iter()
+            .flatten()
+            .filter(is_wanted)
+            .take(MAX_DIALED_ADDRESSES);
+        known
+            .filter_map(|addr| self.network.learn_addr(&addr).ok())
+            .collect()
     }
 }

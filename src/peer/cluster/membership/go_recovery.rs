@@ -49,12 +49,14 @@ impl GoRecovery {
             members: Arc::clone(members),
         };
         let every = handles.config.monitor_ping_interval.to_std();
-        handles.tasks.spawn_until_stopped("recovering Go members", async move {
-            loop {
-                sleep(every).await;
-                sleep(this.round().await * IDLE_FACTOR).await;
-            }
-        });
+        handles
+            .tasks
+            .spawn_until_stopped("recovering Go members", async move {
+                loop {
+                    sleep(every).await;
+                    sleep(this.round().await * IDLE_FACTOR).await;
+                }
+            });
     }
 
     /// Checks each Go member once. Returns the time that those without lost pins took to say so.
@@ -63,14 +65,22 @@ impl GoRecovery {
             self.network.speaks(peer, PROTOCOL) && !self.network.speaks(peer, SNAPSHOT_PROTOCOL)
         };
         let mut spent = Duration::ZERO;
-        for peer in self.placement.membership().live_members().into_iter().filter(is_go) {
+        for peer in self
+            .placement
+            .membership()
+            .live_members()
+            .into_iter()
+            .filter(is_go)
+        {
             let began = Instant::now();
             match self.recover(peer).await {
                 Ok(0) => spent += began.elapsed(),
                 Ok(n_pins) => {
                     info!(target: "cluster", "asked the Go peer {peer} to recover {n_pins} lost pins")
                 }
-                Err(cause) => debug!(target: "cluster", "cannot recover the lost pins of {peer}: {cause}"),
+                Err(cause) => {
+                    debug!(target: "cluster", "cannot recover the lost pins of {peer}: {cause}")
+                }
             }
         }
         spent
@@ -78,9 +88,16 @@ impl GoRecovery {
 
     async fn recover(&self, peer: PeerId) -> Result<usize, rpc::Error> {
         let filter = wire::status::encode_filter(TrackerStatus::UNEXPECTEDLY_UNPINNED);
-        let (mut rows, mut lost) =
-            (self.members.request_list(peer, Call::StatusAll, vec![filter]), Vec::new());
-        while let Some(row) = rows.try_next().await?.filter(|_| lost.len() < MAX_PER_ROUND) {
+        let (mut rows, mut lost) = (
+            self.members
+                .request_list(peer, Call::StatusAll, vec![filter]),
+            Vec::new(),
+        );
+        while let Some(row) = rows
+            .try_next()
+            .await?
+            .filter(|_| lost.len() < MAX_PER_ROUND)
+        {
             let cid = wire::status::decode(&row, peer)?.cid;
             // A Go peer lists every direct pin as lost. Its own recovery pins those again.
             if matches!(self.consensus.pinset().get(&cid), Ok(Some(pin)) if pin.max_depth != 0) {
@@ -90,7 +107,12 @@ impl GoRecovery {
         drop(rows);
         for cid in &lost {
             self.members
-                .request(peer, Call::Recover, &Writer::one(|out| out.cid(cid)), Some(REQUEST_TIMEOUT))
+                .request(
+                    peer,
+                    Call::Recover,
+                    &Writer::one(|out| out.cid(cid)),
+                    Some(REQUEST_TIMEOUT),
+                )
                 .await?;
             sleep(RECOVER_PAUSE).await;
         }

@@ -76,7 +76,9 @@ impl Joiner {
 
     /// Starts the task that joins through the first address that works. It retries until this peer has joined a cluster.
     pub(crate) fn join_in_background(self: &Arc<Self>, mut addrs: Vec<Multiaddr>) {
-        addrs.iter().for_each(|addr| info!(target: "service", "Bootstrapping to {addr}"));
+        addrs
+            .iter()
+            .for_each(|addr| info!(target: "service", "Bootstrapping to {addr}"));
         addrs.retain(|addr| multiaddr_peer(addr) != Some(self.peer));
         if addrs.is_empty() {
             return;
@@ -98,7 +100,10 @@ impl Joiner {
     }
 
     fn is_alone(&self) -> bool {
-        self.monitor.latest_valid(PING).iter().all(|ping| ping.peer == Some(self.peer))
+        self.monitor
+            .latest_valid(PING)
+            .iter()
+            .all(|ping| ping.peer == Some(self.peer))
     }
 
     /// Tries the addresses in turn until one works, and returns whether this peer is now a member. Failures in `logged`
@@ -106,18 +111,27 @@ impl Joiner {
     async fn join_once(self: &Arc<Self>, addrs: &[Multiaddr], logged: &mut Vec<String>) -> bool {
         let mut has_joined = false;
         // All addresses are remembered, including those that are never tried. `join` reports the unusable ones.
-        let peers = futures::future::join_all(addrs.iter().map(|addr| self.network.import_addr(addr))).await;
+        let peers =
+            futures::future::join_all(addrs.iter().map(|addr| self.network.import_addr(addr)))
+                .await;
         for (n, (addr, peer)) in addrs.iter().zip(peers).enumerate() {
-            match self.join(addr).await.map_err(|cause| format!("bootstrap to {addr} failed: {cause}")) {
+            match self
+                .join(addr)
+                .await
+                .map_err(|cause| format!("bootstrap to {addr} failed: {cause}"))
+            {
                 // A `/dnsaddr` name can stand for this peer itself, which must not end the search.
                 Ok(()) if peer.is_ok_and(|peer| peer == self.peer) => has_joined = true,
                 Ok(()) => {
                     if n + 1 < addrs.len() {
                         // If peers start together, this one may not know the others yet.
                         let connector = Arc::clone(&self.connector);
-                        self.tasks.spawn_until_stopped("dial bootstrap peers", async move {
-                            connector.connect_to_known_peers(connector.low_water()).await
-                        });
+                        self.tasks
+                            .spawn_until_stopped("dial bootstrap peers", async move {
+                                connector
+                                    .connect_to_known_peers(connector.low_water())
+                                    .await
+                            });
                     }
                     return true;
                 }
@@ -130,21 +144,32 @@ impl Joiner {
         }
         // A CRDT peer always counts itself as a member, so it needs another peer's ping as evidence.
         let is_member = match self.consensus.can_remove() {
-            true => self.consensus.peers().await.is_ok_and(|members| members.contains(&self.peer)),
+            true => self
+                .consensus
+                .peers()
+                .await
+                .is_ok_and(|members| members.contains(&self.peer)),
             false => !self.is_alone(),
         };
         has_joined || is_member
     }
 
     async fn join(self: &Arc<Self>, addr: &Multiaddr) -> Result<()> {
-        let peer = self.network.import_addr(addr).await.map_err(internal_error)?;
+        let peer = self
+            .network
+            .import_addr(addr)
+            .await
+            .map_err(internal_error)?;
         if peer == self.peer {
             return Ok(());
         }
         self.connector.connect_to_members_of(peer).await;
         // The contacted member will request this peer's identity, at the address that this connection comes from.
         let own = Writer::one(|out| out.peer(&self.peer));
-        self.members.request(peer, Call::PeerAdd, &own, Some(JOIN_TIMEOUT)).await.map_err(internal_error)?;
+        self.members
+            .request(peer, Call::PeerAdd, &own, Some(JOIN_TIMEOUT))
+            .await
+            .map_err(internal_error)?;
         self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
         if self.consensus.can_remove() {
             // A member that joined just before this peer may be needed for the quorum at any moment.
@@ -152,12 +177,14 @@ impl Joiner {
         }
         self.publisher.publish_informers().await;
         self.publisher.ping().await;
-        self.daemon_connector.connect_swarms_after(self.config.monitor_ping_interval.to_std());
+        self.daemon_connector
+            .connect_swarms_after(self.config.monitor_ping_interval.to_std());
         info!(target: "cluster", "{}: joined {peer}'s cluster", self.peer);
         let this = Arc::clone(self);
-        self.tasks.spawn_until_stopped("recover after join", async move {
-            this.pinset_watch.recover_lost_now().await
-        });
+        self.tasks
+            .spawn_until_stopped("recover after join", async move {
+                this.pinset_watch.recover_lost_now().await
+            });
         Ok(())
     }
 }

@@ -52,7 +52,10 @@ pub(crate) struct WaitBudget {
 
 impl WaitBudget {
     pub(crate) const fn new(per_step: Duration) -> Self {
-        Self { left: REQUEST_TIMEOUT, per_step }
+        Self {
+            left: REQUEST_TIMEOUT,
+            per_step,
+        }
     }
 
     /// Awaits `step` and charges the elapsed time to the member's budget of waiting time. Returns `None` if the budget
@@ -69,7 +72,11 @@ impl WaitBudget {
         // If much more time has passed than the budget allowed, this peer's own client was slow and the future was not
         // being polled. That time is not charged to the member.
         let was_polling = begun.elapsed() < self.left + Duration::from_secs(1);
-        let left = if was_polling { self.left.saturating_sub(begun.elapsed()) } else { self.left };
+        let left = if was_polling {
+            self.left.saturating_sub(begun.elapsed())
+        } else {
+            self.left
+        };
         self.left = (left + self.per_step).min(REQUEST_TIMEOUT);
         Some(done)
     }
@@ -82,7 +89,9 @@ fn limit_replies(replies: Replies, max_rows: usize) -> Replies {
         let (mut replies, mut budget, n_rows) = state?;
         match budget.wait(replies.next()).await {
             None => Some((Err(rpc::Error::Deadline(REQUEST_TIMEOUT)), None)),
-            Some(Some(_)) if n_rows == max_rows => Some((Err(rpc::Error::TooMuch("rows", max_rows)), None)),
+            Some(Some(_)) if n_rows == max_rows => {
+                Some((Err(rpc::Error::TooMuch("rows", max_rows)), None))
+            }
             Some(reply) => Some((reply?, Some((replies, budget, n_rows + 1)))),
         }
     })
@@ -101,7 +110,10 @@ pub(crate) struct MemberClient {
 impl MemberClient {
     /// Requests a peer's description of itself, which includes its daemon and the members that it knows.
     pub(crate) async fn id_of(&self, peer: PeerId) -> Option<cluster_compat::types::Id> {
-        let reply = self.request(peer, Call::Id, rpc::NOTHING, Some(REQUEST_TIMEOUT)).await.ok()?;
+        let reply = self
+            .request(peer, Call::Id, rpc::NOTHING, Some(REQUEST_TIMEOUT))
+            .await
+            .ok()?;
         wire::id::decode(&reply).ok()
     }
 
@@ -132,7 +144,8 @@ impl MemberClient {
         argument: &[u8],
         limit: Option<Duration>,
     ) -> Result<Bytes, rpc::Error> {
-        let limit = limit.or_else(|| (!self.consensus.is_trusted(&peer)).then_some(REQUEST_TIMEOUT));
+        let limit =
+            limit.or_else(|| (!self.consensus.is_trusted(&peer)).then_some(REQUEST_TIMEOUT));
         tokio::select! {
             biased;
             reply = self.rpc.call(peer, call, argument.to_vec(), limit) => reply,
@@ -151,8 +164,11 @@ impl MemberClient {
         let arguments = stream::iter(arguments.into_iter().map(Into::into)).boxed();
         let replies = self.rpc.stream(peer, call, arguments);
         if !self.consensus.is_trusted(&peer) {
-            let n_pins =
-                self.consensus.pinset().len().map_or(0, |n| usize::try_from(n).unwrap_or(usize::MAX));
+            let n_pins = self
+                .consensus
+                .pinset()
+                .len()
+                .map_or(0, |n| usize::try_from(n).unwrap_or(usize::MAX));
             return limit_replies(replies, n_pins.saturating_add(MAX_EXTRA_ROWS));
         }
         stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
@@ -176,7 +192,8 @@ impl MemberClient {
         loop {
             let now = Time::now();
             let is_alive = self.monitor.latest_of(PING, peer).is_some_and(|ping| {
-                !ping.is_discarded_at(now) && now.unix_nanos().saturating_sub(ping.received_at) < lifetime
+                !ping.is_discarded_at(now)
+                    && now.unix_nanos().saturating_sub(ping.received_at) < lifetime
             });
             if !is_alive {
                 return;
@@ -210,31 +227,58 @@ impl MemberClient {
     /// Returns the IPFS daemons of the other online members to which a pin is allocated.
     pub(crate) fn daemons_holding(&self, cid: &Cid) -> Vec<PeerId> {
         // A failed read only costs the preference for these daemons.
-        let Ok(Some(pin)) = self.consensus.pinset().get(cid) else { return Vec::new() };
+        let Ok(Some(pin)) = self.consensus.pinset().get(cid) else {
+            return Vec::new();
+        };
         let allocations = pin.allocations.unwrap_or_default();
-        let holds =
-            |peer: PeerId| peer != self.peer && (allocations.is_empty() || allocations.contains(&peer));
-        let pings = self.monitor.latest_valid(PING).into_iter().filter(|ping| ping.peer.is_some_and(holds));
-        pings.filter_map(|ping| Ping::parse(&ping.value).ipfs_id).collect()
+        let holds = |peer: PeerId| {
+            peer != self.peer && (allocations.is_empty() || allocations.contains(&peer))
+        };
+        let pings = self
+            .monitor
+            .latest_valid(PING)
+            .into_iter()
+            .filter(|ping| ping.peer.is_some_and(holds));
+        pings
+            .filter_map(|ping| Ping::parse(&ping.value).ipfs_id)
+            .collect()
     }
 
     /// Returns each other online member with its IPFS daemon, and whether the member is trusted.
     pub(crate) fn daemons_by_member(&self) -> Vec<(PeerId, net::Contact, bool)> {
-        let pings = self.monitor.latest_valid(PING).into_iter().filter(|ping| ping.peer != Some(self.peer));
-        let contact = |Ping { ipfs_id, ipfs_addresses: mut addrs, .. }: Ping| {
-            for addr in addrs.iter_mut().filter(|addr| addr.protocol_stack().last() == Some("p2p")) {
+        let pings = self
+            .monitor
+            .latest_valid(PING)
+            .into_iter()
+            .filter(|ping| ping.peer != Some(self.peer));
+        let contact = |Ping {
+                           ipfs_id,
+                           ipfs_addresses: mut addrs,
+                           ..
+                       }: Ping| {
+            for addr in addrs
+                .iter_mut()
+                .filter(|addr| addr.protocol_stack().last() == Some("p2p"))
+            {
                 addr.pop();
             }
-            Some(net::Contact { peer: ipfs_id?, addrs })
+            Some(net::Contact {
+                peer: ipfs_id?,
+                addrs,
+            })
         };
         let member = |peer, ping| Some((peer, contact(ping)?, self.consensus.is_trusted(&peer)));
-        pings.filter_map(|ping| member(ping.peer?, Ping::parse(&ping.value))).collect()
+        pings
+            .filter_map(|ping| member(ping.peer?, Ping::parse(&ping.value)))
+            .collect()
     }
 
     /// Returns the contents of a peer's last ping, or empty values if there is none.
     pub(crate) fn last_ping(&self, peer: &PeerId) -> Ping {
         let metric = self.monitor.latest_of(PING, peer);
-        metric.map(|metric| Ping::parse(&metric.value)).unwrap_or_default()
+        metric
+            .map(|metric| Ping::parse(&metric.value))
+            .unwrap_or_default()
     }
 }
 
@@ -281,7 +325,10 @@ mod tests {
             r#"{{"peer_name":"a","ipfs_id":"{daemon}","ipfs_addresses":["/ip4/1.2.3.4/tcp/1","?"],"x":1}}"#
         ));
         assert_eq!(ping.peer_name, "a");
-        assert_eq!(ping.ipfs_id.map(|id| id.to_string()).as_deref(), Some(daemon));
+        assert_eq!(
+            ping.ipfs_id.map(|id| id.to_string()).as_deref(),
+            Some(daemon)
+        );
         assert_eq!(ping.ipfs_addresses.len(), 1);
         for invalid in ["", "not json", "[]", r#"{"ipfs_id":null}"#] {
             assert_eq!(Ping::parse(invalid), Ping::default(), "{invalid}");
@@ -298,8 +345,14 @@ mod tests {
             let mut rows: Vec<_> = limit_replies(rows.boxed(), 20_000).collect().await;
             (rows.pop().unwrap().unwrap_err().to_string(), rows.len())
         };
-        assert_eq!(list(Duration::from_secs(3600)).await, ("context deadline exceeded".into(), 0));
-        assert_eq!(list(Duration::from_secs(2)).await, ("context deadline exceeded".into(), 7));
+        assert_eq!(
+            list(Duration::from_secs(3600)).await,
+            ("context deadline exceeded".into(), 0)
+        );
+        assert_eq!(
+            list(Duration::from_secs(2)).await,
+            ("context deadline exceeded".into(), 7)
+        );
         assert_eq!(
             list(Duration::from_millis(1)).await,
             ("an answer of more than 20000 rows".into(), 20_000)

@@ -56,18 +56,31 @@ impl PeerDirectory {
     pub(crate) async fn id(&self) -> Id {
         let ipfs = match self.ipfs.id().await {
             Ok(id) => id,
-            Err(cause) => IpfsId { error: cause.to_string(), ..IpfsId::default() },
+            Err(cause) => IpfsId {
+                error: cause.to_string(),
+                ..IpfsId::default()
+            },
         };
         let (members, error) = match self.consensus.peers().await {
             Ok(members) => (Some(members), String::new()),
             Err(cause) => (None, cause.to_string()),
         };
-        let others: Vec<_> = members.iter().flatten().filter(|peer| **peer != self.peer).copied().collect();
+        let others: Vec<_> = members
+            .iter()
+            .flatten()
+            .filter(|peer| **peer != self.peer)
+            .copied()
+            .collect();
         let addresses = self.network.listen_addrs();
         let own = libp2p_suffix(self.peer);
         Id {
             id: Some(self.peer),
-            addresses: Some(addresses.into_iter().map(|addr| addr.with(own.clone())).collect()),
+            addresses: Some(
+                addresses
+                    .into_iter()
+                    .map(|addr| addr.with(own.clone()))
+                    .collect(),
+            ),
             cluster_peers: members,
             cluster_peers_addresses: Some(self.network.addrs_of(&others)),
             version: VERSION.into(),
@@ -82,7 +95,11 @@ impl PeerDirectory {
     /// Returns this peer's listen addresses, each with the peer id appended.
     pub(crate) fn own_addrs(&self) -> Vec<Multiaddr> {
         let own = libp2p_suffix(self.peer);
-        self.network.listen_addrs().into_iter().map(|addr| addr.with(own.clone())).collect()
+        self.network
+            .listen_addrs()
+            .into_iter()
+            .map(|addr| addr.with(own.clone()))
+            .collect()
     }
 
     /// Lists every member's description of itself, in the order the responses arrive. A member that does not respond
@@ -99,7 +116,9 @@ impl PeerDirectory {
                 let this = Arc::clone(&this);
                 async move { this.description_of(peer, until).await.map(Ok) }
             });
-            stream::iter(requests).buffer_unordered(MAX_CONCURRENT_REQUESTS).filter_map(std::future::ready)
+            stream::iter(requests)
+                .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+                .filter_map(std::future::ready)
         };
         stream::once(responses).flatten().boxed()
     }
@@ -108,7 +127,9 @@ impl PeerDirectory {
         if peer == self.peer {
             return Some(self.id().await);
         }
-        let mut replies = self.rpc.stream(peer, Call::IdStream, stream::empty().boxed());
+        let mut replies = self
+            .rpc
+            .stream(peer, Call::IdStream, stream::empty().boxed());
         let requests = async {
             let reply = replies.next().await.unwrap_or(Err(rpc::Error::NoAnswer))?;
             let id = wire::id::decode(&reply)?;
@@ -118,24 +139,37 @@ impl PeerDirectory {
         };
         let response = tokio::time::timeout_at(until, requests).await;
         match response.unwrap_or(Err(rpc::Error::Deadline(REQUEST_TIMEOUT))) {
-            Ok(id) => Some(Id { id: Some(peer), ..id }),
+            Ok(id) => Some(Id {
+                id: Some(peer),
+                ..id
+            }),
             Err(cause) if cause.is_refusal() => {
                 debug!(target: "cluster", %peer, "{cause}");
                 None
             }
-            Err(cause) => Some(Id { id: Some(peer), error: cause.to_string(), ..Id::default() }),
+            Err(cause) => Some(Id {
+                id: Some(peer),
+                error: cause.to_string(),
+                ..Id::default()
+            }),
         }
     }
 
     /// Adds a peer to the cluster and returns its description of itself.
     pub(crate) async fn peer_add(&self, peer: PeerId) -> Result<Id> {
-        self.consensus.add_peer(peer).await.map_err(internal_error)?;
+        self.consensus
+            .add_peer(peer)
+            .await
+            .map_err(internal_error)?;
         info!(target: "cluster", "Peer added {peer}");
         if peer == self.peer {
             return Ok(self.id().await);
         }
         let requests = async {
-            let reply = self.members.request(peer, Call::Id, NOTHING, Some(REQUEST_TIMEOUT)).await?;
+            let reply = self
+                .members
+                .request(peer, Call::Id, NOTHING, Some(REQUEST_TIMEOUT))
+                .await?;
             Ok::<_, rpc::Error>(wire::id::decode(&reply)?)
         };
         let mut id = requests.await.map_err(|cause| {
@@ -165,18 +199,28 @@ impl PeerDirectory {
         let members = self.consensus.peers().await.map_err(internal_error)?;
         let requests = members.into_iter().map(|peer| async move {
             let links = self.links_of(peer).await;
-            let own = links.as_ref().ok().and_then(|ids| ids.iter().find(|id| id.id == Some(peer)));
-            let daemon = own.filter(|own| own.ipfs.error.is_empty()).and_then(|own| own.ipfs.id);
+            let own = links
+                .as_ref()
+                .ok()
+                .and_then(|ids| ids.iter().find(|id| id.id == Some(peer)));
+            let daemon = own
+                .filter(|own| own.ipfs.error.is_empty())
+                .and_then(|own| own.ipfs.id);
             let swarm = match daemon {
                 Some(_) => self.swarm_of(peer).await,
                 None => Vec::new(),
             };
             (peer, links, daemon, swarm)
         });
-        let responses: Vec<_> = stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+        let responses: Vec<_> = stream::iter(requests)
+            .buffered(MAX_CONCURRENT_REQUESTS)
+            .collect()
+            .await;
         for (peer, links, daemon, swarm) in responses {
             let name = peer.to_string();
-            graph.cluster_trust_links.insert(name.clone(), self.consensus.is_trusted(&peer));
+            graph
+                .cluster_trust_links
+                .insert(name.clone(), self.consensus.is_trusted(&peer));
             let reached = graph.cluster_links.entry(name.clone()).or_default();
             let ids = match links {
                 Ok(ids) => ids,
@@ -209,7 +253,10 @@ impl PeerDirectory {
     /// Returns the members that `peer` can reach, including itself.
     async fn links_of(self: &Arc<Self>, peer: PeerId) -> Result<Vec<Id>, String> {
         let ids: Vec<Id> = if peer == self.peer {
-            self.peers().filter_map(|id| std::future::ready(id.ok())).collect().await
+            self.peers()
+                .filter_map(|id| std::future::ready(id.ok()))
+                .collect()
+                .await
         } else {
             let replies = self.rpc.stream(peer, Call::Peers, stream::empty().boxed());
             let requests = async {
@@ -226,7 +273,9 @@ impl PeerDirectory {
                 Ok::<_, rpc::Error>(ids)
             };
             let late = rpc::Error::Deadline(PEERS_TIMEOUT);
-            let requests = tokio::time::timeout(PEERS_TIMEOUT, requests).await.unwrap_or(Err(late));
+            let requests = tokio::time::timeout(PEERS_TIMEOUT, requests)
+                .await
+                .unwrap_or(Err(late));
             requests.map_err(|cause| cause.to_string())?
         };
         Ok(ids.into_iter().filter(|id| id.error.is_empty()).collect())
@@ -237,8 +286,13 @@ impl PeerDirectory {
         if peer == self.peer {
             return self.ipfs.swarm_peers().await.unwrap_or_default();
         }
-        let reply = self.members.request(peer, Call::SwarmPeers, NOTHING, Some(REQUEST_TIMEOUT)).await;
-        let peers = reply.ok().and_then(|reply| Reader::new(&reply).peers().ok());
+        let reply = self
+            .members
+            .request(peer, Call::SwarmPeers, NOTHING, Some(REQUEST_TIMEOUT))
+            .await;
+        let peers = reply
+            .ok()
+            .and_then(|reply| Reader::new(&reply).peers().ok());
         peers.flatten().unwrap_or_default()
     }
 }

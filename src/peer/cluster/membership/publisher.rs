@@ -74,11 +74,17 @@ impl MetricPublisher {
     /// respond, its last known identity is repeated.
     pub(crate) async fn ping(&self) {
         let daemon = self.ipfs.id().await;
-        self.tracker.on_daemon_id(daemon.as_ref().ok().and_then(|daemon| daemon.id));
+        self.tracker
+            .on_daemon_id(daemon.as_ref().ok().and_then(|daemon| daemon.id));
         if let Ok(daemon) = daemon
             && let Some(id) = daemon.id
         {
-            let shown = daemon.addresses.unwrap_or_default().into_iter().filter(may_be_announced).collect();
+            let shown = daemon
+                .addresses
+                .unwrap_or_default()
+                .into_iter()
+                .filter(may_be_announced)
+                .collect();
             self.daemon_seen.set(id, shown);
         }
         let (ipfs_id, ipfs_addresses) = self.daemon_seen.get();
@@ -88,7 +94,11 @@ impl MetricPublisher {
             ipfs_addresses: ipfs_addresses.iter().map(Multiaddr::to_string).collect(),
         };
         let value = String::from_utf8(cluster_compat::go::json::to_vec(&value)).unwrap_or_default();
-        let ttl = self.config.monitor_ping_interval.0.saturating_mul(i64::from(PINGS_PER_TTL));
+        let ttl = self
+            .config
+            .monitor_ping_interval
+            .0
+            .saturating_mul(i64::from(PINGS_PER_TTL));
         self.monitor.publish(Metric {
             name: PING.into(),
             peer: Some(self.peer),
@@ -115,19 +125,23 @@ impl MetricPublisher {
     /// Starts the task that publishes all metrics early for a peer that has just connected or returned, so that the two
     /// need not wait a ping interval to count each other as members.
     fn spawn_greetings(self: &Arc<Self>) {
-        let Some(mut subscribers) = self.monitor.subscribers() else { return };
+        let Some(mut subscribers) = self.monitor.subscribers() else {
+            return;
+        };
         let (this, mut n_before) = (Arc::clone(self), *subscribers.borrow_and_update());
-        self.tasks.spawn_until_stopped("metrics for new subscribers", async move {
-            while subscribers.changed().await.is_ok() {
-                tokio::time::sleep(GREETING_DELAY).await;
-                let n_subscribers = *subscribers.borrow_and_update();
-                if n_subscribers >= std::mem::replace(&mut n_before, n_subscribers).max(1) {
-                    this.publish_informers().await;
-                    this.ping().await;
-                    tokio::time::sleep(GREETING_PAUSE_PER_PEER * n_subscribers.min(100) as u32).await;
+        self.tasks
+            .spawn_until_stopped("metrics for new subscribers", async move {
+                while subscribers.changed().await.is_ok() {
+                    tokio::time::sleep(GREETING_DELAY).await;
+                    let n_subscribers = *subscribers.borrow_and_update();
+                    if n_subscribers >= std::mem::replace(&mut n_before, n_subscribers).max(1) {
+                        this.publish_informers().await;
+                        this.ping().await;
+                        tokio::time::sleep(GREETING_PAUSE_PER_PEER * n_subscribers.min(100) as u32)
+                            .await;
+                    }
                 }
-            }
-        });
+            });
     }
 
     fn spawn_informer(self: &Arc<Self>, informer: Arc<Informer>) {
@@ -155,18 +169,27 @@ impl MetricPublisher {
     async fn publish_informer(&self, informer: &Informer) -> Duration {
         let metrics = informer.metrics().await;
         let now = Time::now().unix_nanos();
-        let left = metrics.iter().filter(|metric| metric.valid).map(|metric| metric.expire - now).min();
+        let left = metrics
+            .iter()
+            .filter(|metric| metric.valid)
+            .map(|metric| metric.expire - now)
+            .min();
         let is_drained = self.placement.peers().is_drained(&self.peer);
         for metric in metrics {
             match is_drained {
                 // A drained peer withdraws its metrics, so that no allocator, including Go's, gives it new pins.
                 true => self.monitor.withdraw(&metric.name, self.peer),
-                false => self.monitor.publish(Metric { peer: Some(self.peer), ..metric }),
+                false => self.monitor.publish(Metric {
+                    peer: Some(self.peer),
+                    ..metric
+                }),
             }
         }
         self.n_publications.send_modify(|n| *n += 1);
         match left {
-            Some(left) => Duration::from_nanos(u64::try_from(left / 2).unwrap_or(0)).max(MIN_INFORMER_PAUSE),
+            Some(left) => {
+                Duration::from_nanos(u64::try_from(left / 2).unwrap_or(0)).max(MIN_INFORMER_PAUSE)
+            }
             None => INFORMER_PAUSE,
         }
     }
@@ -215,7 +238,9 @@ struct PingValue<'a> {
 /// addresses.
 fn may_be_announced(addr: &Multiaddr) -> bool {
     match addr.iter().next() {
-        Some(Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_)) => true,
+        Some(Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_)) => {
+            true
+        }
         Some(Protocol::Ip4(ip)) => {
             !(ip.is_unspecified()
                 || ip.is_loopback()
@@ -224,7 +249,10 @@ fn may_be_announced(addr: &Multiaddr) -> bool {
                 || ip.is_broadcast())
         }
         Some(Protocol::Ip6(ip)) => {
-            !(ip.is_unspecified() || ip.is_loopback() || ip.is_unicast_link_local() || ip.is_multicast())
+            !(ip.is_unspecified()
+                || ip.is_loopback()
+                || ip.is_unicast_link_local()
+                || ip.is_multicast())
         }
         _ => false,
     }

@@ -40,7 +40,11 @@ pub(crate) struct PeerRemoval {
 }
 
 impl PeerRemoval {
-    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>, auditor: &Arc<Auditor>) -> Arc<Self> {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        auditor: &Arc<Auditor>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -75,7 +79,10 @@ impl PeerRemoval {
                     debug!(target: "cluster", "cannot remove {peer} from the member list of {other}: {cause}");
                 }
             });
-            requests.buffer_unordered(MAX_CONCURRENT_REQUESTS).collect::<()>().await;
+            requests
+                .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+                .collect::<()>()
+                .await;
             return Ok(());
         }
         self.remove_local(peer).await
@@ -110,7 +117,10 @@ impl PeerRemoval {
 
     /// Logs how many pins no other peer holds than an offline member that is about to be removed.
     async fn warn_about_last_replicas(&self, peer: PeerId) {
-        let only_there = self.auditor.pins_at_risk(peer).try_filter(|pin| future::ready(pin.remaining == 0));
+        let only_there = self
+            .auditor
+            .pins_at_risk(peer)
+            .try_filter(|pin| future::ready(pin.remaining == 0));
         let counted = only_there.try_fold((0_u64, None), |(n_pins, example), pin| {
             future::ok((n_pins + 1, example.or(Some(pin.cid))))
         });
@@ -139,8 +149,10 @@ impl PeerRemoval {
         if !membership.is_online(&peer) || membership.members() == [peer] {
             return Ok(());
         }
-        let mut only_there =
-            self.auditor.pins_at_risk(peer).try_filter(|pin| future::ready(pin.remaining == 0));
+        let mut only_there = self
+            .auditor
+            .pins_at_risk(peer)
+            .try_filter(|pin| future::ready(pin.remaining == 0));
         match only_there.try_next().await? {
             None => Ok(()),
             Some(pin) => Err(Error::internal(format!(

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use base::task::spawn_blocking;
 use cluster_compat::api::Result;
-use cluster_compat::types::{Cid, NameVersion, Party, Pin, PublishedName, VersionClaim, VersionState};
+use cluster_compat::types::{
+    Cid, NameVersion, Party, Pin, PublishedName, VersionClaim, VersionState,
+};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
@@ -59,14 +61,19 @@ impl NameDirectory {
             all: watch::Sender::default(),
             current: watch::Sender::default(),
         });
-        handles.tasks.spawn_until_stopped("published names", Arc::clone(&this).announce_changes());
+        handles
+            .tasks
+            .spawn_until_stopped("published names", Arc::clone(&this).announce_changes());
         this
     }
 
     /// Records that a pin was written, or was removed if `pin` is `None`.
     pub(crate) fn on_change(&self, cid: Cid, pin: Option<&Pin>) {
-        let names: BTreeSet<String> =
-            pin.into_iter().flat_map(Pin::version_claims).map(|claim| claim.name).collect();
+        let names: BTreeSet<String> = pin
+            .into_iter()
+            .flat_map(Pin::version_claims)
+            .map(|claim| claim.name)
+            .collect();
         let before = match names.is_empty() {
             true => self.cids.lock().remove(&cid),
             false => self.cids.lock().insert(cid, names.clone()),
@@ -111,14 +118,18 @@ impl NameDirectory {
         }
         let mut pins = self.pins(None).await?;
         pins.push(pin.clone());
-        let versions = PublishedName::from_pins(&pins).into_iter().flat_map(|name| name.versions);
+        let versions = PublishedName::from_pins(&pins)
+            .into_iter()
+            .flat_map(|name| name.versions);
         let surplus: Vec<Party> = versions
             .filter(|version| version.cid == pin.cid && version.state == VersionState::Releasing)
             .flat_map(|version| version.claims)
             .map(|claim| claim.party(&pin.cid))
             .collect();
-        let (mut released, mut claims): (Vec<_>, Vec<_>) =
-            pin.claims().into_iter().partition(|claim| surplus.contains(&claim.party));
+        let (mut released, mut claims): (Vec<_>, Vec<_>) = pin
+            .claims()
+            .into_iter()
+            .partition(|claim| surplus.contains(&claim.party));
         if let Some(mut claim) = released.pop().filter(|_| claims.is_empty()) {
             claim.party = Party::users();
             claims.push(claim);
@@ -137,10 +148,19 @@ impl NameDirectory {
         }
         self.scan().await?;
         let is_wanted = |names: &BTreeSet<String>| name.is_none_or(|name| names.contains(name));
-        let cids: Vec<Cid> =
-            self.cids.lock().iter().filter(|(_, names)| is_wanted(names)).map(|(cid, _)| *cid).collect();
+        let cids: Vec<Cid> = self
+            .cids
+            .lock()
+            .iter()
+            .filter(|(_, names)| is_wanted(names))
+            .map(|(cid, _)| *cid)
+            .collect();
         let pinset = self.consensus.pinset();
-        let read = move || cids.iter().filter_map(|cid| pinset.get(cid).transpose()).collect();
+        let read = move || {
+            cids.iter()
+                .filter_map(|cid| pinset.get(cid).transpose())
+                .collect()
+        };
         let pins: Result<Vec<Pin>, _> = spawn_blocking(read).await.map_err(internal_error)?;
         pins.map_err(internal_error)
     }
@@ -196,14 +216,23 @@ impl NameDirectory {
         }
         for version in found.iter().flat_map(|name| &name.versions) {
             // The removal of an unknown CID is ignored, and may have happened since the names were read.
-            let is_new = self.cids.lock().entry(version.cid).or_default().insert(version.name.clone());
+            let is_new = self
+                .cids
+                .lock()
+                .entry(version.cid)
+                .or_default()
+                .insert(version.name.clone());
             if is_new {
                 self.mark_dirty(version.name.clone());
             }
         }
         let mut changes: BTreeMap<String, Option<PublishedName>> =
             dirty.into_iter().map(|name| (name, None)).collect();
-        changes.extend(found.into_iter().map(|name| (name.name.clone(), Some(name))));
+        changes.extend(
+            found
+                .into_iter()
+                .map(|name| (name.name.clone(), Some(name))),
+        );
         self.current.send_if_modified(|known| {
             let mut is_modified = known.is_none();
             let known = Arc::make_mut(known.get_or_insert_default());

@@ -3,7 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use cluster_compat::api::{Error, Result};
-use cluster_compat::types::{DEFAULT_KEEP, MAX_KEEP, NameVersion, Pin, PinMode, PinOptions, VersionClaim};
+use cluster_compat::types::{
+    DEFAULT_KEEP, MAX_KEEP, NameVersion, Pin, PinMode, PinOptions, VersionClaim,
+};
 use state::consensus::operation;
 
 use super::publisher::{Publisher, now_micros};
@@ -32,7 +34,9 @@ impl Draft {
         options: &PinOptions,
     ) -> Result<Arc<Self>> {
         if let Some(keep) = keep.filter(|keep| !(1..=MAX_KEEP).contains(keep)) {
-            return Err(Error::bad_request(format!("keep must be from 1 to {MAX_KEEP}, not {keep}")));
+            return Err(Error::bad_request(format!(
+                "keep must be from 1 to {MAX_KEEP}, not {keep}"
+            )));
         }
         refuse(&[
             ("an expiry", !options.expire_at.is_zero()),
@@ -56,9 +60,15 @@ impl Draft {
         }
         let mut claim = VersionClaim::default();
         name.clone_into(&mut claim.name);
-        claim.keep = keep.or(found.as_ref().map(|found| found.keep)).unwrap_or(DEFAULT_KEEP);
+        claim.keep = keep
+            .or(found.as_ref().map(|found| found.keep))
+            .unwrap_or(DEFAULT_KEEP);
         claim.stamp = publisher.stamp_after(found.as_ref());
-        Ok(Arc::new(Self { publisher: Arc::clone(publisher), claim, written: OnceLock::new() }))
+        Ok(Arc::new(Self {
+            publisher: Arc::clone(publisher),
+            claim,
+            written: OnceLock::new(),
+        }))
     }
 
     /// Applies a client's request for a pin as the claim of the next version.
@@ -68,10 +78,19 @@ impl Draft {
         publisher.writer.reader.read_barrier().await?;
         let _turn = publisher.numbering.lock().await;
         let found = publisher.directory.get(&self.claim.name).await?;
-        let claims = found.iter().flat_map(|found| &found.versions).flat_map(|version| &version.claims);
-        let (last, last_id) = claims.map(|claim| (claim.number, claim.id)).max().unwrap_or_default();
+        let claims = found
+            .iter()
+            .flat_map(|found| &found.versions)
+            .flat_map(|version| &version.claims);
+        let (last, last_id) = claims
+            .map(|claim| (claim.number, claim.id))
+            .max()
+            .unwrap_or_default();
         let mut claim = self.claim.clone();
-        (claim.number, claim.id) = (last.saturating_add(1), now_micros().max(last_id.saturating_add(1)));
+        (claim.number, claim.id) = (
+            last.saturating_add(1),
+            now_micros().max(last_id.saturating_add(1)),
+        );
         if let Change::Claim(pin, _) = &mut request.change {
             pin.options.name = format!("{}@{}", claim.name, claim.number);
         }
@@ -84,7 +103,9 @@ impl Draft {
 /// Fails if a request has one of the options that are marked `true`.
 pub(super) fn refuse(options: &[(&str, bool)]) -> Result<()> {
     match options.iter().find(|(_, is_set)| *is_set) {
-        Some((what, _)) => Err(Error::bad_request(format!("a version cannot be published with {what}"))),
+        Some((what, _)) => Err(Error::bad_request(format!(
+            "a version cannot be published with {what}"
+        ))),
         None => Ok(()),
     }
 }

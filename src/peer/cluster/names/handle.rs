@@ -19,8 +19,15 @@ pub struct PublishedNames {
 impl PublishedNames {
     /// Returns the current version of a name, if it has one. Fails if the peer does not know the pinset.
     pub async fn current(&self, name: &str) -> Result<Option<NameVersion>, String> {
-        let directory = self.directory.upgrade().ok_or("the cluster peer has stopped")?;
-        Ok(directory.get(name).await.map_err(|cause| cause.message)?.and_then(|name| name.current))
+        let directory = self
+            .directory
+            .upgrade()
+            .ok_or("the cluster peer has stopped")?;
+        Ok(directory
+            .get(name)
+            .await
+            .map_err(|cause| cause.message)?
+            .and_then(|name| name.current))
     }
 
     /// Returns a receiver of the current version of every name. Its value is `None` until the peer knows the pinset.
@@ -33,6 +40,9 @@ impl Cluster {
     /// Returns a handle that reads the current versions of the published names.
     pub fn published_names(&self) -> PublishedNames {
         let directory = &self.inner.names.directory;
-        PublishedNames { directory: Arc::downgrade(directory), changes: directory.current.subscribe() }
+        PublishedNames {
+            directory: Arc::downgrade(directory),
+            changes: directory.current.subscribe(),
+        }
     }
 }

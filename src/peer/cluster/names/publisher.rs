@@ -55,7 +55,9 @@ impl Publisher {
             own: Mutex::default(),
         });
         if !handles.config.follower_mode {
-            handles.tasks.spawn_until_stopped("switching names", Switcher::new(handles, &this).run());
+            handles
+                .tasks
+                .spawn_until_stopped("switching names", Switcher::new(handles, &this).run());
         }
         this
     }
@@ -72,21 +74,42 @@ impl Publisher {
 
     /// Returns a stamp that is higher than those of a name and of this peer's earlier requests.
     pub(super) fn stamp_after(&self, name: Option<&PublishedName>) -> u64 {
-        let claims = name.iter().flat_map(|name| &name.versions).flat_map(|version| &version.claims);
+        let claims = name
+            .iter()
+            .flat_map(|name| &name.versions)
+            .flat_map(|version| &version.claims);
         let mut clock = self.clock.lock();
-        *clock = claims.map(|claim| claim.stamp).fold(*clock, u64::max).saturating_add(1).max(now_micros());
+        *clock = claims
+            .map(|claim| claim.stamp)
+            .fold(*clock, u64::max)
+            .saturating_add(1)
+            .max(now_micros());
         *clock
     }
 
     /// Applies a request that makes `claim`, and returns the pin and the version.
-    pub(super) async fn write(&self, claim: VersionClaim, request: Request) -> Result<(Pin, NameVersion)> {
+    pub(super) async fn write(
+        &self,
+        claim: VersionClaim,
+        request: Request,
+    ) -> Result<(Pin, NameVersion)> {
         let (cid, party) = (request.cid, claim.party(&request.cid));
-        let pin = self.writer.apply(Request { party: party.clone(), ..request }).await?;
+        let pin = self
+            .writer
+            .apply(Request {
+                party: party.clone(),
+                ..request
+            })
+            .await?;
         // The next request must see this one, even if writes are batched.
         self.writer.reader.get_submitted(&cid).await?;
         self.own.lock().push(claim.clone());
         self.directory.on_change(cid, Some(&pin));
-        let factors = pin.claims().iter().find(|own| own.party == party).map(|own| own.factors());
+        let factors = pin
+            .claims()
+            .iter()
+            .find(|own| own.party == party)
+            .map(|own| own.factors());
         let version = NameVersion::new(claim, cid, factors.unwrap_or(pin.options.factors()));
         Ok((pin, version))
     }
@@ -107,17 +130,37 @@ impl Publisher {
                 ))
             })?,
         };
-        let stored =
-            self.writer.reader.get_local(&version.cid)?.as_ref().map(Pin::claims).unwrap_or_default();
+        let stored = self
+            .writer
+            .reader
+            .get_local(&version.cid)?
+            .as_ref()
+            .map(Pin::claims)
+            .unwrap_or_default();
         let (mut claim, options) = stored
             .into_iter()
-            .filter_map(|stored| Some((VersionClaim::of(&stored.party, &version.cid)?, stored.options)))
+            .filter_map(|stored| {
+                Some((
+                    VersionClaim::of(&stored.party, &version.cid)?,
+                    stored.options,
+                ))
+            })
             .find(|(claim, _)| version.claims.iter().any(|own| own.is_same_version(claim)))
             .ok_or_else(|| {
-                Error::bad_request(format!("version {} has just been released", version.version))
+                Error::bad_request(format!(
+                    "version {} has just been released",
+                    version.version
+                ))
             })?;
-        (claim.stamp, claim.keep, claim.is_active) = (self.stamp_after(Some(&found)), found.keep, false);
-        let pin = Pin::with_options(version.cid, PinOptions { pin_update: None, ..options });
+        (claim.stamp, claim.keep, claim.is_active) =
+            (self.stamp_after(Some(&found)), found.keep, false);
+        let pin = Pin::with_options(
+            version.cid,
+            PinOptions {
+                pin_update: None,
+                ..options
+            },
+        );
         let request = Request::claim(claim.party(&pin.cid), pin, Options::Replace);
         Ok(self.write(claim, Request { author, ..request }).await?.1)
     }
@@ -130,17 +173,20 @@ impl Publisher {
         author: &str,
     ) -> Result<Vec<NameVersion>> {
         let found = self.read(name).await?.ok_or_else(|| unknown_name(name))?;
-        let removed =
-            match wanted.map(|wanted| found.version(wanted)).transpose().map_err(Error::bad_request)? {
-                Some(version) if version.state == VersionState::Current => {
-                    return Err(Error::bad_request(format!(
-                        "version {} of {name} is current; roll back first, or remove the whole name",
-                        version.version
-                    )));
-                }
-                Some(version) => vec![version.clone()],
-                None => found.versions.clone(),
-            };
+        let removed = match wanted
+            .map(|wanted| found.version(wanted))
+            .transpose()
+            .map_err(Error::bad_request)?
+        {
+            Some(version) if version.state == VersionState::Current => {
+                return Err(Error::bad_request(format!(
+                    "version {} of {name} is current; roll back first, or remove the whole name",
+                    version.version
+                )));
+            }
+            Some(version) => vec![version.clone()],
+            None => found.versions.clone(),
+        };
         let mut left = found.versions;
         for _ in 0..MAX_REMOVALS {
             left.retain(|version| removed.iter().any(|other| other.is_same(version)));
@@ -152,16 +198,27 @@ impl Publisher {
             for version in &left {
                 self.release(version, author).await?;
             }
-            left = self.directory.get(name).await?.map(|name| name.versions).unwrap_or_default();
+            left = self
+                .directory
+                .get(name)
+                .await?
+                .map(|name| name.versions)
+                .unwrap_or_default();
         }
-        Err(Error::internal(format!("{name} kept changing during its removal; try again")))
+        Err(Error::internal(format!(
+            "{name} kept changing during its removal; try again"
+        )))
     }
 
     /// Ends the claims that a version had when it was read. A rollback since then keeps it.
     pub(super) async fn release(&self, version: &NameVersion, author: &str) -> Result<()> {
         for claim in &version.claims {
             let request = Request::new(version.cid, claim.party(&version.cid), Change::Release);
-            self.change(Request { author: author.to_owned(), ..request }).await?;
+            self.change(Request {
+                author: author.to_owned(),
+                ..request
+            })
+            .await?;
         }
         Ok(())
     }
@@ -181,6 +238,10 @@ pub(super) fn now_micros() -> u64 {
 }
 
 pub(super) fn unknown_name(name: &str) -> Error {
-    let message = format!("nothing is published under the name {name:?}; `names ls` lists the names");
-    Error { kind: ErrorKind::NotFound, message }
+    let message =
+        format!("nothing is published under the name {name:?}; `names ls` lists the names");
+    Error {
+        kind: ErrorKind::NotFound,
+        message,
+    }
 }

@@ -52,7 +52,11 @@ pub(super) struct Switcher {
 
 impl Switcher {
     pub(super) fn new(handles: &Handles, publisher: &Arc<Publisher>) -> Self {
-        Self { peer: handles.peer, placement: handles.placement.clone(), publisher: Arc::clone(publisher) }
+        Self {
+            peer: handles.peer,
+            placement: handles.placement.clone(),
+            publisher: Arc::clone(publisher),
+        }
     }
 
     pub(super) async fn run(self) {
@@ -60,8 +64,13 @@ impl Switcher {
         changes.mark_changed();
         let (mut steps, mut running) = (BTreeMap::<Key, Step>::new(), FuturesUnordered::new());
         loop {
-            let next = steps.iter().filter_map(|(key, step)| Some((step.due?, key))).min();
-            let next = next.filter(|_| running.len() < MAX_RUNNING).map(|(due, key)| (due, key.clone()));
+            let next = steps
+                .iter()
+                .filter_map(|(key, step)| Some((step.due?, key)))
+                .min();
+            let next = next
+                .filter(|_| running.len() < MAX_RUNNING)
+                .map(|(due, key)| (due, key.clone()));
             let due = next.as_ref().map_or_else(Instant::now, |(due, _)| *due);
             tokio::select! {
                 biased;
@@ -94,12 +103,19 @@ impl Switcher {
         let mut steps = BTreeMap::new();
         let mut own = self.publisher.own.lock();
         for version in names.values().flat_map(|name| &name.versions) {
-            let is_own = own.extract_if(.., |claim| version.claims.contains(claim)).count() > 0;
+            let is_own = own
+                .extract_if(.., |claim| version.claims.contains(claim))
+                .count()
+                > 0;
             let Some(key) = key_of(version) else { continue };
             let mut step = before.remove(&key).unwrap_or_else(|| {
                 let first = if key.1 { GRACE } else { TURN };
                 let delay = first + TURN * n_closer(&version.cid, &self.peer, &members);
-                Step { version: version.clone(), since: now, due: Some(now + delay) }
+                Step {
+                    version: version.clone(),
+                    since: now,
+                    due: Some(now + delay),
+                }
             });
             if is_own && !key.1 {
                 step.due = step.due.map(|_| now);
@@ -125,21 +141,40 @@ impl Switcher {
             return Ok(());
         }
         // Another member may have taken the step, or a client may have rolled back or removed the name.
-        let versions =
-            self.publisher.read(&planned.name).await?.map(|name| name.versions).unwrap_or_default();
-        let Some(version) = versions.iter().find(|version| key_of(version).as_ref() == Some(key)) else {
+        let versions = self
+            .publisher
+            .read(&planned.name)
+            .await?
+            .map(|name| name.versions)
+            .unwrap_or_default();
+        let Some(version) = versions
+            .iter()
+            .find(|version| key_of(version).as_ref() == Some(key))
+        else {
             return Ok(());
         };
         if *is_release {
-            let NameVersion { name, version: number, cid, .. } = version;
+            let NameVersion {
+                name,
+                version: number,
+                cid,
+                ..
+            } = version;
             info!(target: "cluster", "releasing version {number} of {name}, which is {cid}");
             return self.publisher.release(version, "").await;
         }
         let later = self.latest_replicated_after(version, &versions).await?;
         let (version, party) = later.unwrap_or_else(|| (version, party.clone()));
-        let NameVersion { name, version: number, cid, .. } = version;
+        let NameVersion {
+            name,
+            version: number,
+            cid,
+            ..
+        } = version;
         info!(target: "cluster", "switching {name} to version {number}, which is {cid}");
-        self.publisher.change(Request::new(*cid, party, Change::Activate)).await
+        self.publisher
+            .change(Request::new(*cid, party, Change::Activate))
+            .await
     }
 
     /// Returns the last version that was requested after `version` and has its replicas, with the party to activate.
@@ -166,7 +201,9 @@ impl Switcher {
     /// Returns whether a version has its own minimum of replicas.
     async fn is_replicated(&self, version: &NameVersion) -> Result<bool> {
         let writer = &self.publisher.writer;
-        let Some(pin) = writer.reader.get_local(&version.cid)? else { return Ok(false) };
+        let Some(pin) = writer.reader.get_local(&version.cid)? else {
+            return Ok(false);
+        };
         let count = writer.replicas.count(&pin, Purpose::Release).await;
         Ok(match u64::try_from(version.replication_factor_min) {
             Ok(min @ 1..) => count.confirmed >= min,
@@ -178,6 +215,10 @@ impl Switcher {
 /// Returns the step that a version needs, if any.
 fn key_of(version: &NameVersion) -> Option<Key> {
     let is_release = version.state == VersionState::Releasing;
-    let claim: &VersionClaim = if is_release { version.claims.first() } else { version.awaited() }?;
+    let claim: &VersionClaim = if is_release {
+        version.claims.first()
+    } else {
+        version.awaited()
+    }?;
     Some((claim.party(&version.cid), is_release))
 }

@@ -56,13 +56,18 @@ impl PinAllocator {
         existing: Option<&Pin>,
         options: &PinOptions,
     ) -> Result<Vec<PeerId>> {
-        let (Some(existing), Ok(max)) = (existing, usize::try_from(options.replication_factor_max)) else {
+        let (Some(existing), Ok(max)) = (existing, usize::try_from(options.replication_factor_max))
+        else {
             return self.allocate(cid, &[], options, &[]);
         };
-        let (was_everywhere, current) = (existing.is_pin_everywhere(), self.possible_holders(existing));
+        let (was_everywhere, current) = (
+            existing.is_pin_everywhere(),
+            self.possible_holders(existing),
+        );
         if !was_everywhere {
             let n_usable = current.iter().filter(|peer| self.is_usable(peer)).count();
-            let is_same_factor = options.replication_factor_max == existing.options.replication_factor_max;
+            let is_same_factor =
+                options.replication_factor_max == existing.options.replication_factor_max;
             if is_same_factor && current.len() > max && n_usable >= max {
                 // The pin has more allocations than its maximum because a replica is being moved. Keep them all; the
                 // placement controller decides which one to drop.
@@ -74,14 +79,19 @@ impl PinAllocator {
         }
         let holders = Box::pin(self.placement.holders_among(cid, &current)).await;
         let chosen = match was_everywhere {
-            true if options.user_allocations.as_ref().is_some_and(|peers| !peers.is_empty()) => {
+            true if options
+                .user_allocations
+                .as_ref()
+                .is_some_and(|peers| !peers.is_empty()) =>
+            {
                 self.allocate(cid, &[], options, &[])?
             }
             true => {
                 // The pin was allocated to every peer, and in that case Go allocates as if no peer had the content. If
                 // our allocation fails, repeat it Go's way, so that the error message shows the same peer counts.
                 let go_error = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
-                self.allocate(cid, &holders.pinned, options, &holders.pinned).map_err(go_error)?
+                self.allocate(cid, &holders.pinned, options, &holders.pinned)
+                    .map_err(go_error)?
             }
             false => {
                 let view = self.placement.view();
@@ -89,7 +99,8 @@ impl PinAllocator {
                     .unknown
                     .iter()
                     .filter(|peer| view.is_in_maintenance(peer) && current.len() <= max);
-                let counted: Vec<PeerId> = holders.pinned.iter().chain(maintained).copied().collect();
+                let counted: Vec<PeerId> =
+                    holders.pinned.iter().chain(maintained).copied().collect();
                 self.allocate(cid, &current, options, &counted)?
             }
         };
@@ -109,7 +120,9 @@ impl PinAllocator {
     fn is_usable(&self, peer: &PeerId) -> bool {
         let now = Time::now();
         let is_valid = |name: &String| {
-            self.monitor.latest_of(name, peer).is_some_and(|metric| !metric.is_discarded_at(now))
+            self.monitor
+                .latest_of(name, peer)
+                .is_some_and(|metric| !metric.is_discarded_at(now))
         };
         self.placement.may_hold(peer) && self.allocate_by.iter().all(is_valid)
     }
@@ -135,10 +148,21 @@ impl PinAllocator {
         blacklist: &[PeerId],
         sent: &SentBytes,
     ) -> Result<Vec<PeerId>> {
-        let mut metrics: Vec<_> =
-            self.allocate_by.iter().map(|name| (name.clone(), self.monitor.latest_valid(name))).collect();
-        for metric in metrics.iter_mut().filter(|(name, _)| name == FREE_SPACE).flat_map(|(_, all)| all) {
-            let n_bytes = metric.peer.and_then(|peer| sent.get(&peer)).copied().unwrap_or(0);
+        let mut metrics: Vec<_> = self
+            .allocate_by
+            .iter()
+            .map(|name| (name.clone(), self.monitor.latest_valid(name)))
+            .collect();
+        for metric in metrics
+            .iter_mut()
+            .filter(|(name, _)| name == FREE_SPACE)
+            .flat_map(|(_, all)| all)
+        {
+            let n_bytes = metric
+                .peer
+                .and_then(|peer| sent.get(&peer))
+                .copied()
+                .unwrap_or(0);
             metric.weight = metric.weight.saturating_sub_unsigned(n_bytes);
         }
         let chosen = allocate(&AllocateArgs {
@@ -163,8 +187,12 @@ impl PinAllocator {
     /// Records the current metrics as the ones that were used to allocate an upload's CID. The `why` command shows
     /// them.
     pub(crate) fn record_choice(&self, cid: &Cid) {
-        let metrics = self.allocate_by.iter().map(|name| (name.clone(), self.monitor.latest_valid(name)));
-        self.choices.record(*cid, Time::now(), metrics.collect(), &[]);
+        let metrics = self
+            .allocate_by
+            .iter()
+            .map(|name| (name.clone(), self.monitor.latest_valid(name)));
+        self.choices
+            .record(*cid, Time::now(), metrics.collect(), &[]);
     }
 
     /// Chooses the destinations for the blocks of an upload: the peers that a pin with these options would get, or all
@@ -174,7 +202,8 @@ impl PinAllocator {
         options: &PinOptions,
         excluded: &[PeerId],
     ) -> Result<Vec<PeerId>> {
-        self.allocate_shard(options, excluded, &SentBytes::new()).await
+        self.allocate_shard(options, excluded, &SentBytes::new())
+            .await
     }
 
     /// Like [`Self::allocate_blocks`], for an upload that has already sent some shards. The metrics of free space are too
@@ -192,8 +221,12 @@ impl PinAllocator {
         pin.options.check_expiry().map_err(internal_error)?;
         self.wait_for_own_metrics().await;
         if pin.options.replication_factor_min < 0 {
-            let mut live: Vec<PeerId> =
-                self.monitor.latest_valid(PING).into_iter().filter_map(|metric| metric.peer).collect();
+            let mut live: Vec<PeerId> = self
+                .monitor
+                .latest_valid(PING)
+                .into_iter()
+                .filter_map(|metric| metric.peer)
+                .collect();
             live.retain(|peer| !excluded.contains(peer));
             if live.is_empty() {
                 live.push(self.peer);

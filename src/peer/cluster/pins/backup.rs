@@ -64,7 +64,9 @@ impl Backups {
         let this = Arc::clone(self);
         with_memory(&self.slots, BACKUP_BYTES, move || {
             let memory = this.list_memory.clone();
-            with_memory(&memory, BACKUP_BYTES, move || stream::once(this.start_backup()).flatten().boxed())
+            with_memory(&memory, BACKUP_BYTES, move || {
+                stream::once(this.start_backup()).flatten().boxed()
+            })
         })
     }
 
@@ -73,17 +75,25 @@ impl Backups {
             return stream::iter([Err(cause)]).boxed();
         }
         let confirm = async {
-            let majority = self.sync.confirm_with_majority(self.placement.membership().members());
+            let majority = self
+                .sync
+                .confirm_with_majority(self.placement.membership().members());
             let (caught_up, confirmed) = tokio::join!(self.sync.catch_up(), majority);
-            let (caught_up, prepared) = (caught_up.and(confirmed), self.consensus.prepare_backup().await);
-            prepared.map_err(|cause| cause.to_string()).and(caught_up.map_err(|cause| cause.message))
+            let (caught_up, prepared) = (
+                caught_up.and(confirmed),
+                self.consensus.prepare_backup().await,
+            );
+            prepared
+                .map_err(|cause| cause.to_string())
+                .and(caught_up.map_err(|cause| cause.message))
         };
         let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, confirm).await;
         let unconfirmed = match confirmed {
             Ok(confirmed) => confirmed.err(),
-            Err(_) => {
-                Some(format!("no confirmation from the cluster within {} s", CONFIRM_TIMEOUT.as_secs()))
-            }
+            Err(_) => Some(format!(
+                "no confirmation from the cluster within {} s",
+                CONFIRM_TIMEOUT.as_secs()
+            )),
         };
         let (batches, mut received) = mpsc::channel(1);
         // The backup thread ends when the receiver is dropped. If the thread panics, the client sees a backup that
@@ -93,7 +103,9 @@ impl Backups {
                 let _ = batches.blocking_send(vec![Err(cause)]);
             }
         }));
-        stream::poll_fn(move |cx| received.poll_recv(cx)).flat_map(stream::iter).boxed()
+        stream::poll_fn(move |cx| received.poll_recv(cx))
+            .flat_map(stream::iter)
+            .boxed()
     }
 
     /// Copies the pinset and sends it as batches of lines. `unconfirmed` is the reason why the copy may be outdated, if
@@ -104,7 +116,9 @@ impl Backups {
         batches: &mpsc::Sender<Vec<Result<Line>>>,
     ) -> Result<()> {
         let (pinset, created_at) = (self.consensus.pinset(), Time::now());
-        let mut snapshot = pinset.snapshot(&self.scratch, || batches.is_closed()).map_err(internal_error)?;
+        let mut snapshot = pinset
+            .snapshot(&self.scratch, || batches.is_closed())
+            .map_err(internal_error)?;
         let mut warnings = Vec::new();
         if let Some(unconfirmed) = unconfirmed {
             warnings.push(format!(
@@ -112,7 +126,10 @@ impl Backups {
             ));
         }
         if snapshot.n_unreadable() > 0 {
-            warnings.push(format!("{} stored pins cannot be read and are left out", snapshot.n_unreadable()));
+            warnings.push(format!(
+                "{} stored pins cannot be read and are left out",
+                snapshot.n_unreadable()
+            ));
         }
         let (mut encoder, header) =
             Encoder::begin(self.peer, created_at, warnings.join("; ")).map_err(internal_error)?;
@@ -122,7 +139,9 @@ impl Backups {
             n_bytes += line.as_bytes().len();
             batch.push(Ok(line));
             if n_bytes >= BATCH_BYTES {
-                batches.blocking_send(std::mem::take(&mut batch)).map_err(internal_error)?;
+                batches
+                    .blocking_send(std::mem::take(&mut batch))
+                    .map_err(internal_error)?;
                 n_bytes = 0;
             }
         }

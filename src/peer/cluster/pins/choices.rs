@@ -30,9 +30,18 @@ impl ChoiceLog {
     /// Records an allocation. It supersedes earlier entries for the same CID.
     pub(crate) fn record(&self, cid: Cid, at: Time, metrics: Metrics, preferred: &[PeerId]) {
         let mut entries = self.entries.lock();
-        let shared = entries.back().map(|(_, _, last, _)| last).filter(|last| ***last == metrics).cloned();
+        let shared = entries
+            .back()
+            .map(|(_, _, last, _)| last)
+            .filter(|last| ***last == metrics)
+            .cloned();
         let is_new = shared.is_none();
-        entries.push_back((cid, at, shared.unwrap_or_else(|| Arc::new(metrics)), preferred.to_vec()));
+        entries.push_back((
+            cid,
+            at,
+            shared.unwrap_or_else(|| Arc::new(metrics)),
+            preferred.to_vec(),
+        ));
         if entries.len() > MAX_ENTRIES {
             entries.pop_front();
         }
@@ -44,9 +53,20 @@ impl ChoiceLog {
     /// Returns the most recent allocation of a CID. `by` is the id of this peer.
     pub(crate) fn latest(&self, cid: &Cid, by: PeerId) -> Option<Choice> {
         let entries = self.entries.lock();
-        let (_, at, metrics, preferred) = entries.iter().rev().find(|(logged_cid, ..)| logged_cid == cid)?;
-        let metrics = metrics.iter().flat_map(|(_, metrics)| metrics.iter().cloned()).collect();
-        Some(Choice { at: *at, by, preferred: preferred.clone(), metrics })
+        let (_, at, metrics, preferred) = entries
+            .iter()
+            .rev()
+            .find(|(logged_cid, ..)| logged_cid == cid)?;
+        let metrics = metrics
+            .iter()
+            .flat_map(|(_, metrics)| metrics.iter().cloned())
+            .collect();
+        Some(Choice {
+            at: *at,
+            by,
+            preferred: preferred.clone(),
+            metrics,
+        })
     }
 }
 
@@ -54,13 +74,23 @@ impl ChoiceLog {
 /// [`MAX_COPIES`] snapshots.
 fn drop_oldest_copies(entries: &mut VecDeque<Entry>) {
     let changes = |entries: &VecDeque<Entry>| {
-        entries.iter().zip(entries.iter().skip(1)).filter(|(a, b)| !Arc::ptr_eq(&a.2, &b.2)).count()
+        entries
+            .iter()
+            .zip(entries.iter().skip(1))
+            .filter(|(a, b)| !Arc::ptr_eq(&a.2, &b.2))
+            .count()
     };
     if changes(entries) < MAX_COPIES {
         return;
     }
-    if let Some(first) = entries.front().map(|(_, _, metrics, _)| Arc::clone(metrics)) {
-        while entries.front().is_some_and(|(_, _, metrics, _)| Arc::ptr_eq(metrics, &first)) {
+    if let Some(first) = entries
+        .front()
+        .map(|(_, _, metrics, _)| Arc::clone(metrics))
+    {
+        while entries
+            .front()
+            .is_some_and(|(_, _, metrics, _)| Arc::ptr_eq(metrics, &first))
+        {
             entries.pop_front();
         }
     }
@@ -71,18 +101,32 @@ mod tests {
     use super::*;
 
     fn cid(n: u64) -> Cid {
-        Cid::new_v1(0x55, multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap())
+        Cid::new_v1(
+            0x55,
+            multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap(),
+        )
     }
 
     fn metrics(weight: i64) -> Metrics {
-        vec![("freespace".into(), vec![Metric { weight, ..Metric::default() }])]
+        vec![(
+            "freespace".into(),
+            vec![Metric {
+                weight,
+                ..Metric::default()
+            }],
+        )]
     }
 
     #[test]
     fn keeps_recent_choices_and_bounds_copies_of_metrics() {
         let choices = ChoiceLog::default();
         for n in 0..500_u64 {
-            choices.record(cid(n), Time::from_unix(n as i64, 0), metrics((n / 2) as i64), &[]);
+            choices.record(
+                cid(n),
+                Time::from_unix(n as i64, 0),
+                metrics((n / 2) as i64),
+                &[],
+            );
         }
         let me = PeerId::random();
         assert!(choices.latest(&cid(0), me).is_none());

@@ -41,15 +41,28 @@ pub(crate) struct Conflicts {
 
 impl Conflicts {
     pub(crate) fn new(handles: &Handles, writer: &Arc<PinWriter>) -> Self {
-        let (peer, consensus, placement) =
-            (handles.peer, Arc::clone(&handles.consensus), handles.placement.clone());
-        Self { peer, consensus, placement, writer: Arc::clone(writer), reported_at: Arc::default() }
+        let (peer, consensus, placement) = (
+            handles.peer,
+            Arc::clone(&handles.consensus),
+            handles.placement.clone(),
+        );
+        Self {
+            peer,
+            consensus,
+            placement,
+            writer: Arc::clone(writer),
+            reported_at: Arc::default(),
+        }
     }
 
     pub(crate) fn start(&self, tasks: &Tasks) {
-        let (conflicts, every) =
-            (self.clone(), (self.placement.membership().turn() / CHECKS_PER_TURN).min(MAX_PAUSE));
-        tasks.every("conflicts", every, true, move || conflicts.clone().resolve_due());
+        let (conflicts, every) = (
+            self.clone(),
+            (self.placement.membership().turn() / CHECKS_PER_TURN).min(MAX_PAUSE),
+        );
+        tasks.every("conflicts", every, true, move || {
+            conflicts.clone().resolve_due()
+        });
     }
 
     pub(crate) fn insert(&self, cid: Cid) {
@@ -70,7 +83,9 @@ impl Conflicts {
             .get_local(&cid)?
             .is_some_and(|pin| pin.options.has_marks() && Some(factors(&pin)) != before)
         {
-            self.writer.apply(Request::new(cid, Party::users(), Change::Refill)).await?;
+            self.writer
+                .apply(Request::new(cid, Party::users(), Change::Refill))
+                .await?;
         }
         Ok(())
     }

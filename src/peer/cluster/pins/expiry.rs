@@ -46,7 +46,11 @@ pub(crate) struct Expiry {
 }
 
 impl Expiry {
-    pub(crate) fn new(handles: &Handles, reader: &Arc<PinReader>, writer: &Arc<PinWriter>) -> Arc<Self> {
+    pub(crate) fn new(
+        handles: &Handles,
+        reader: &Arc<PinReader>,
+        writer: &Arc<PinWriter>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -82,7 +86,9 @@ impl Expiry {
                 Some(quorum) => quorum,
                 None => cached_quorum.insert(Quorum::gather(self).await?),
             };
-            let Some(due) = quorum.due_at(self, &listed, now) else { continue };
+            let Some(due) = quorum.due_at(self, &listed, now) else {
+                continue;
+            };
             if listed.is_expired_at(due) {
                 info!(target: "cluster", "Unpinning {}: pin expired at {}", listed.cid, listed.options.expire_at);
             }
@@ -109,8 +115,11 @@ impl Quorum {
                 && ping.is_some_and(|ping| !ping.value.is_empty() && !ping.is_discarded_at(now))
         };
         let is_counted = |peer: &PeerId| {
-            let is_retired = membership.offline_for(peer).is_some_and(|span| span >= COUNTED_WHILE_OFFLINE);
-            !membership.is_missing(peer) || !is_retired && !expiry.placement.peers().is_drained(peer)
+            let is_retired = membership
+                .offline_for(peer)
+                .is_some_and(|span| span >= COUNTED_WHILE_OFFLINE);
+            !membership.is_missing(peer)
+                || !is_retired && !expiry.placement.peers().is_drained(peer)
         };
         let mut others = membership.members();
         others.retain(|peer| *peer != expiry.peer && is_counted(peer));
@@ -128,7 +137,8 @@ impl Quorum {
         }
         let mut differing = HashSet::new();
         for peer in &others {
-            let compared = tokio::time::timeout(REQUEST_TIMEOUT, expiry.consensus.differing(*peer)).await;
+            let compared =
+                tokio::time::timeout(REQUEST_TIMEOUT, expiry.consensus.differing(*peer)).await;
             let compared = compared.map_err(|_| format!("{peer} does not respond"))?;
             // Comparing pinsets yields `None` for a Go peer, which does not support the comparison.
             differing.extend(

@@ -4,21 +4,33 @@
 //! its parts. A part stays while another sharded pin or a running upload needs it.
 
 use cluster_compat::api::{ErrorKind, Result};
-use cluster_compat::types::{Cid, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors};
+use cluster_compat::types::{
+    Cid, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors,
+};
 use tracing::{info, warn};
 
 use crate::cluster::writes::{Change, PinWriter, Request};
 
 /// Prepares the parts of a sharded pin for the change of its root from `before` to `now`. The request can be repeated
 /// after a partial failure.
-pub(crate) async fn prepare(writer: &PinWriter, before: &Pin, now: &Pin, change: &Change) -> Result<()> {
+pub(crate) async fn prepare(
+    writer: &PinWriter,
+    before: &Pin,
+    now: &Pin,
+    change: &Change,
+) -> Result<()> {
     let mut edit = match change {
         // The pin is no longer sharded, or an upload has written its parts itself.
         _ if now.pin_type != PinType::Meta => return Ok(()),
-        Change::Claim(pin, _) if pin.reference.is_some() && pin.reference == now.reference => return Ok(()),
+        Change::Claim(pin, _) if pin.reference.is_some() && pin.reference == now.reference => {
+            return Ok(());
+        }
         Change::Edit(edit) => edit.clone(),
         _ if now.options.factors() == before.options.factors() => PinEdit::default(),
-        _ => PinEdit { replication_factor_min: Some(0), ..PinEdit::default() },
+        _ => PinEdit {
+            replication_factor_min: Some(0),
+            ..PinEdit::default()
+        },
     };
     // These writes win over a concurrent unpin of the root, so its parts must win too.
     if matches!(change, Change::Claim(..) | Change::Join) || edit.expire_at.is_some() {
@@ -30,19 +42,42 @@ pub(crate) async fn prepare(writer: &PinWriter, before: &Pin, now: &Pin, change:
     edit.metadata.retain(|key, _| !is_mark(key));
     let parts = writer.shards.parts_of(before).await?;
     let shared = writer.shards.used_parts(Some(before.cid)).await?;
-    let changes_factors = edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
+    let changes_factors =
+        edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
     for part in read_parts(writer, parts).await? {
         let suffix = part.options.name.strip_prefix(&before.options.name);
-        let name = edit.name.as_ref().zip(suffix).map(|(name, suffix)| format!("{name}{suffix}"));
-        let (mut factors, mut of_part) = (now.options.factors(), PinEdit { name, ..edit.clone() });
+        let name = edit
+            .name
+            .as_ref()
+            .zip(suffix)
+            .map(|(name, suffix)| format!("{name}{suffix}"));
+        let (mut factors, mut of_part) = (
+            now.options.factors(),
+            PinEdit {
+                name,
+                ..edit.clone()
+            },
+        );
         if shared.contains(&part.cid) {
             // Another sharded pin uses this shard too, so the edit may only raise its replication factors.
-            (factors, of_part) = (larger_factors(factors, part.options.factors()), PinEdit::default());
+            (factors, of_part) = (
+                larger_factors(factors, part.options.factors()),
+                PinEdit::default(),
+            );
         }
         // The cluster DAG keeps its replication factors, because it is pinned on every peer.
         let factors = (changes_factors && part.pin_type == PinType::Shard).then_some(factors);
-        (of_part.replication_factor_min, of_part.replication_factor_max) = factors.unzip();
-        writer.apply(Request::new(part.cid, Party::users(), Change::EditPart(of_part))).await?;
+        (
+            of_part.replication_factor_min,
+            of_part.replication_factor_max,
+        ) = factors.unzip();
+        writer
+            .apply(Request::new(
+                part.cid,
+                Party::users(),
+                Change::EditPart(of_part),
+            ))
+            .await?;
     }
     Ok(())
 }
@@ -52,7 +87,11 @@ pub(crate) async fn keep(writer: &PinWriter, root: &Pin, parts: Vec<Cid>) -> Res
     // The cluster DAG comes first, because it tells whose parts they are if the root is never written.
     for cid in parts.into_iter().rev() {
         writer
-            .apply(Request::new(cid, Party::users(), Change::KeepPart(Box::new(part_of(root, cid)))))
+            .apply(Request::new(
+                cid,
+                Party::users(),
+                Change::KeepPart(Box::new(part_of(root, cid))),
+            ))
             .await?;
     }
     Ok(())
@@ -61,13 +100,36 @@ pub(crate) async fn keep(writer: &PinWriter, root: &Pin, parts: Vec<Cid>) -> Res
 /// Returns the pin of a part as it follows from its root.
 fn part_of(root: &Pin, cid: Cid) -> Pin {
     let is_index = root.reference == Some(cid);
-    let name = format!("{}-{}", root.options.name, if is_index { "clusterDAG" } else { "shard" });
-    let mut options = PinOptions { name, ..PinOptions::default() };
-    options.set_factors(if is_index { (-1, -1) } else { root.options.factors() });
-    let part = Pin { timestamp: root.timestamp, ..Pin::with_options(cid, options) };
+    let name = format!(
+        "{}-{}",
+        root.options.name,
+        if is_index { "clusterDAG" } else { "shard" }
+    );
+    let mut options = PinOptions {
+        name,
+        ..PinOptions::default()
+    };
+    options.set_factors(if is_index {
+        (-1, -1)
+    } else {
+        root.options.factors()
+    });
+    let part = Pin {
+        timestamp: root.timestamp,
+        ..Pin::with_options(cid, options)
+    };
     match is_index {
-        true => Pin { pin_type: PinType::ClusterDag, max_depth: 0, reference: Some(root.cid), ..part },
-        false => Pin { pin_type: PinType::Shard, max_depth: 1, ..part },
+        true => Pin {
+            pin_type: PinType::ClusterDag,
+            max_depth: 0,
+            reference: Some(root.cid),
+            ..part
+        },
+        false => Pin {
+            pin_type: PinType::Shard,
+            max_depth: 1,
+            ..part
+        },
     }
 }
 
@@ -109,9 +171,13 @@ async fn read_parts(writer: &PinWriter, cids: Vec<Cid>) -> Result<Vec<Pin>> {
     let mut parts = Vec::new();
     for cid in cids {
         match writer.reader.get_submitted(&cid).await? {
-            Some(pin) if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) => parts.push(pin),
+            Some(pin) if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) => {
+                parts.push(pin)
+            }
             // A cluster DAG may link to an ordinary pin.
-            Some(_) => warn!(target: "cluster", "{cid} in a cluster DAG is not a shard and stays pinned"),
+            Some(_) => {
+                warn!(target: "cluster", "{cid} in a cluster DAG is not a shard and stays pinned")
+            }
             None => {}
         }
     }

@@ -26,7 +26,9 @@ impl NextRun {
     }
 
     fn get(&self) -> Option<Time> {
-        Some(self.0.load(Ordering::Relaxed)).filter(|at| *at != 0).map(Time::from_unix_nanos)
+        Some(self.0.load(Ordering::Relaxed))
+            .filter(|at| *at != 0)
+            .map(Time::from_unix_nanos)
     }
 }
 

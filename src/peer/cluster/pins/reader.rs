@@ -6,7 +6,8 @@ use base::memory::Memory;
 use cluster_compat::api::{Error, Items, Result};
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    Cid, FileQuery, MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinTypes, Shortlist, USUAL_PIN_BYTES,
+    Cid, FileQuery, MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinTypes, Shortlist,
+    USUAL_PIN_BYTES,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use state::Stored;
@@ -26,7 +27,10 @@ pub(crate) struct PinReader {
 
 impl PinReader {
     pub(crate) fn new(handles: &Handles) -> Arc<Self> {
-        Arc::new(Self { consensus: Arc::clone(&handles.consensus), list_memory: handles.list_memory.clone() })
+        Arc::new(Self {
+            consensus: Arc::clone(&handles.consensus),
+            list_memory: handles.list_memory.clone(),
+        })
     }
 
     /// Waits until this peer's pinset has every acknowledged write. In Raft mode this fails without a quorum.
@@ -43,7 +47,10 @@ impl PinReader {
 
     /// Reads a pin like [`Self::get_current`], after also committing a write of the CID that waits in a CRDT batch.
     pub(crate) async fn get_fresh(&self, cid: &Cid) -> Result<Option<Pin>> {
-        self.consensus.refresh_pin(cid).await.map_err(internal_error)?;
+        self.consensus
+            .refresh_pin(cid)
+            .await
+            .map_err(internal_error)?;
         self.get_local(cid)
     }
 
@@ -57,14 +64,28 @@ impl PinReader {
 
     /// Streams the pins that have a metadata entry.
     pub(crate) fn with_metadata(&self, key: &str, value: &str) -> Items<Pin> {
-        let query = PinQuery { metadata: [(key.to_owned(), value.to_owned())].into(), ..PinQuery::default() };
-        let pages = self.consensus.pinset().pages_of(query).map_err(internal_error);
-        pages.map_ok(|pins| stream::iter(pins.into_iter().map(Ok))).try_flatten().boxed()
+        let query = PinQuery {
+            metadata: [(key.to_owned(), value.to_owned())].into(),
+            ..PinQuery::default()
+        };
+        let pages = self
+            .consensus
+            .pinset()
+            .pages_of(query)
+            .map_err(internal_error);
+        pages
+            .map_ok(|pins| stream::iter(pins.into_iter().map(Ok)))
+            .try_flatten()
+            .boxed()
     }
 
     /// Reads a pin like [`Self::get_current`], but fails if the pin does not exist.
     pub(crate) async fn get_existing(&self, cid: &Cid) -> Result<Pin> {
-        Ok(self.get_current(cid).await?.ok_or_else(Error::not_found)?.pin)
+        Ok(self
+            .get_current(cid)
+            .await?
+            .ok_or_else(Error::not_found)?
+            .pin)
     }
 
     /// Reads a pin from this peer's copy of the pinset, which may be outdated.
@@ -76,7 +97,10 @@ impl PinReader {
     pub(crate) fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let pinset = self.consensus.pinset();
         with_memory(&self.list_memory, LIST_BYTES, move || {
-            pinset.of_types(types).map(|item| item.map_err(internal_error)).boxed()
+            pinset
+                .of_types(types)
+                .map(|item| item.map_err(internal_error))
+                .boxed()
         })
     }
 
@@ -88,17 +112,29 @@ impl PinReader {
 
     /// Like [`Self::find_pins`], with conditions on the size, kind and file name.
     pub(crate) async fn find_files(&self, query: FileQuery) -> Result<Page<Pin>> {
-        let n_bytes = query.pins.limit.unwrap_or(MAX_PAGE_PINS).saturating_mul(USUAL_PIN_BYTES) as u64;
-        let _share = self.list_memory.take(LIST_BYTES.saturating_add(n_bytes)).await;
+        let n_bytes = query
+            .pins
+            .limit
+            .unwrap_or(MAX_PAGE_PINS)
+            .saturating_mul(USUAL_PIN_BYTES) as u64;
+        let _share = self
+            .list_memory
+            .take(LIST_BYTES.saturating_add(n_bytes))
+            .await;
         if let Some(page) = self.indexed(query.clone()).await? {
             return Ok(page);
         }
         let pinset = self.consensus.pinset();
-        let (mut pages, mut shortlist) =
-            (pinset.pages(), Shortlist::new(&query.pins).map_err(Error::bad_request)?);
+        let (mut pages, mut shortlist) = (
+            pinset.pages(),
+            Shortlist::new(&query.pins).map_err(Error::bad_request)?,
+        );
         while let Some(mut pins) = pages.try_next().await.map_err(internal_error)? {
-            pinset.retain_matching(&query, &mut pins).map_err(internal_error)?;
-            pins.into_iter().for_each(|pin| shortlist.push_matching(pin));
+            pinset
+                .retain_matching(&query, &mut pins)
+                .map_err(internal_error)?;
+            pins.into_iter()
+                .for_each(|pin| shortlist.push_matching(pin));
         }
         Ok(shortlist.finish())
     }
@@ -107,17 +143,23 @@ impl PinReader {
     async fn indexed(&self, query: FileQuery) -> Result<Option<Page<Pin>>> {
         let pinset = self.consensus.pinset();
         let found = base::task::spawn_blocking(move || pinset.find_files(query)).await;
-        found.map_err(|cause| Error::internal(cause.to_string()))?.map_err(|cause| match cause {
-            state::Error::Query(cause) => Error::bad_request(cause),
-            cause => internal_error(cause),
-        })
+        found
+            .map_err(|cause| Error::internal(cause.to_string()))?
+            .map_err(|cause| match cause {
+                state::Error::Query(cause) => Error::bad_request(cause),
+                cause => internal_error(cause),
+            })
     }
 
     /// Lists the pins that expired before `now`: the earliest first, or in pinset order while the index is not
     /// available.
     pub(crate) fn expired(self: &Arc<Self>, now: Time) -> Items<Pin> {
         let this = Arc::clone(self);
-        let first = PinQuery { sort: Some(PinSort::Expires), limit: Some(PAGE_PINS), ..PinQuery::default() };
+        let first = PinQuery {
+            sort: Some(PinSort::Expires),
+            limit: Some(PAGE_PINS),
+            ..PinQuery::default()
+        };
         let pages = stream::try_unfold(Some(first), move |query| {
             let this = Arc::clone(&this);
             async move {
@@ -126,11 +168,17 @@ impl PinReader {
                     return Ok(Some((this.allocations(PinTypes::ALL), None)));
                 };
                 let is_over = page.items.last().is_some_and(|pin| !pin.is_expired_at(now));
-                let next = page.next.filter(|_| !is_over).map(|cursor| PinQuery { cursor, ..query });
+                let next = page
+                    .next
+                    .filter(|_| !is_over)
+                    .map(|cursor| PinQuery { cursor, ..query });
                 let pins: Items<Pin> = stream::iter(page.items.into_iter().map(Ok)).boxed();
                 Ok::<_, Error>(Some((pins, next)))
             }
         });
-        pages.try_flatten().try_filter(move |pin| future::ready(pin.is_expired_at(now))).boxed()
+        pages
+            .try_flatten()
+            .try_filter(move |pin| future::ready(pin.is_expired_at(now)))
+            .boxed()
     }
 }

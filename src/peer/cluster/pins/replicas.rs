@@ -35,11 +35,19 @@ impl ReplicaCounter {
     }
 
     /// Asks the allocated peers, and returns the replicas of a pin that count.
-    pub(crate) fn count<'a>(&'a self, pin: &'a Pin, purpose: Purpose) -> BoxFuture<'a, ReplicaCount> {
+    pub(crate) fn count<'a>(
+        &'a self,
+        pin: &'a Pin,
+        purpose: Purpose,
+    ) -> BoxFuture<'a, ReplicaCount> {
         async move {
             match pin.pin_type {
                 PinType::Meta => self.count_shards(pin, purpose).await,
-                _ => self.placement.count_replicas(std::slice::from_ref(pin), purpose).await.remove(0),
+                _ => self
+                    .placement
+                    .count_replicas(std::slice::from_ref(pin), purpose)
+                    .await
+                    .remove(0),
             }
         }
         .boxed()
@@ -51,11 +59,18 @@ impl ReplicaCounter {
     }
 
     /// Like [`Self::count`] for a few dozen CIDs at most, with one request to each peer. CIDs without a pin are left out.
-    pub(crate) async fn count_all(&self, cids: &[Cid], purpose: Purpose) -> Result<Vec<ReplicaCount>> {
-        let pins: Result<Vec<Pin>> =
-            cids.iter().filter_map(|cid| self.reader.get_local(cid).transpose()).collect();
-        let (sharded, whole): (Vec<Pin>, Vec<Pin>) =
-            pins?.into_iter().partition(|pin| pin.pin_type == PinType::Meta);
+    pub(crate) async fn count_all(
+        &self,
+        cids: &[Cid],
+        purpose: Purpose,
+    ) -> Result<Vec<ReplicaCount>> {
+        let pins: Result<Vec<Pin>> = cids
+            .iter()
+            .filter_map(|cid| self.reader.get_local(cid).transpose())
+            .collect();
+        let (sharded, whole): (Vec<Pin>, Vec<Pin>) = pins?
+            .into_iter()
+            .partition(|pin| pin.pin_type == PinType::Meta);
         let mut counts = self.placement.count_replicas(&whole, purpose).await;
         for pin in &sharded {
             counts.push(self.count(pin, purpose).await);
@@ -85,7 +100,10 @@ impl ReplicaCounter {
             let mut shards = Vec::new();
             for cid in cids {
                 let Some(shard) = self.reader.get_local(cid)? else {
-                    return Ok(ReplicaCount::uncounted(root, format!("its shard {cid} is not pinned")));
+                    return Ok(ReplicaCount::uncounted(
+                        root,
+                        format!("its shard {cid} is not pinned"),
+                    ));
                 };
                 shards.push(shard);
             }
@@ -102,8 +120,10 @@ impl ReplicaCounter {
                 Ok(count)
             }
             _ => {
-                let mut count =
-                    ReplicaCount::uncounted(root, "its shards do not contain its root block".into());
+                let mut count = ReplicaCount::uncounted(
+                    root,
+                    "its shards do not contain its root block".into(),
+                );
                 count.lost = true;
                 Ok(count)
             }

@@ -78,13 +78,17 @@ impl ShardKeeper {
             broken: Mutex::default(),
             changed: Notify::new(),
         });
-        handles.tasks.spawn_until_stopped("shard keeper", Arc::clone(&this).run());
+        handles
+            .tasks
+            .spawn_until_stopped("shard keeper", Arc::clone(&this).run());
         this
     }
 
     /// Records that any member has written a pin. `None` means that many pins may have changed.
     pub(crate) fn on_pinned(&self, pin: Option<&Pin>) {
-        if pin.is_none_or(|pin| pin.pin_type != PinType::Data || self.broken.lock().contains(&pin.cid)) {
+        if pin.is_none_or(|pin| {
+            pin.pin_type != PinType::Data || self.broken.lock().contains(&pin.cid)
+        }) {
             self.has_sharded_pins.store(true, Ordering::Relaxed);
             self.changed.notify_one();
         }
@@ -110,13 +114,22 @@ impl ShardKeeper {
             let began = Instant::now();
             before = self.pass(&before).await.unwrap_or_else(|cause| {
                 warn!(target: "cluster", "checking the parts of sharded pins: {cause}");
-                Findings { is_waiting: true, ..Findings::default() }
+                Findings {
+                    is_waiting: true,
+                    ..Findings::default()
+                }
             });
             // Most of a slow pass is spent waiting for daemons, so the pause has a limit.
             sleep((began.elapsed() * IDLE_FACTOR).clamp(MIN_PAUSE, MIN_PAUSE * IDLE_FACTOR)).await;
             if before.is_waiting || !before.missing.is_empty() || !before.abandoned.is_empty() {
-                let has_changed = timeout(pause - MIN_PAUSE, self.changed.notified()).await.is_ok();
-                pause = if has_changed { MIN_PAUSE } else { MAX_PAUSE.min(pause * 2) };
+                let has_changed = timeout(pause - MIN_PAUSE, self.changed.notified())
+                    .await
+                    .is_ok();
+                pause = if has_changed {
+                    MIN_PAUSE
+                } else {
+                    MAX_PAUSE.min(pause * 2)
+                };
             } else {
                 self.changed.notified().await;
                 pause = MIN_PAUSE;
@@ -126,8 +139,13 @@ impl ShardKeeper {
 
     async fn pass(&self, before: &Findings) -> Result<Findings> {
         self.has_sharded_pins.store(false, Ordering::Relaxed);
-        let types = PinTypes(PinType::Meta.bit() | PinType::ClusterDag.bit() | PinType::Shard.bit());
-        let mut pins = self.consensus.pinset().of_types(types).map_err(internal_error);
+        let types =
+            PinTypes(PinType::Meta.bit() | PinType::ClusterDag.bit() | PinType::Shard.bit());
+        let mut pins = self
+            .consensus
+            .pinset()
+            .of_types(types)
+            .map_err(internal_error);
         let (mut roots, mut unused) = (Vec::new(), BTreeSet::new());
         while let Some(pin) = pins.try_next().await? {
             self.has_sharded_pins.store(true, Ordering::Relaxed);
@@ -139,7 +157,9 @@ impl ShardKeeper {
         self.broken.lock().retain(|cid| roots.contains(cid));
         let (mut found, mut are_all_read) = (Findings::default(), true);
         for root in roots {
-            let Some(root) = self.writer.reader.get_local(&root)? else { continue };
+            let Some(root) = self.writer.reader.get_local(&root)? else {
+                continue;
+            };
             let parts = self.writer.shards.parts_of(&root).await;
             are_all_read &= parts.is_ok();
             let parts = parts.unwrap_or_else(|_| root.reference.into_iter().collect());
@@ -166,11 +186,20 @@ impl ShardKeeper {
         before: &Findings,
         found: &mut Findings,
     ) -> Result<()> {
-        let PinWriter { reader, shards, replicas, .. } = &*self.writer;
+        let PinWriter {
+            reader,
+            shards,
+            replicas,
+            ..
+        } = &*self.writer;
         parts.retain(|cid| matches!(reader.get_local(cid), Ok(None)));
         found.missing.extend(&parts);
         let was_broken = self.broken.lock().contains(&root.cid);
-        let has_root = if parts.is_empty() { shards.contain_root(root).await.ok() } else { None };
+        let has_root = if parts.is_empty() {
+            shards.contain_root(root).await.ok()
+        } else {
+            None
+        };
         let is_broken = !parts.is_empty()
             || has_root == Some(false)
             || was_broken && !replicas.has(root, Threshold::One, Purpose::Report).await;
@@ -180,7 +209,8 @@ impl ShardKeeper {
             false => self.broken.lock().remove(&root.cid),
         };
         parts.retain(|cid| before.missing.contains(cid));
-        if !parts.is_empty() && self.may_act().await && reader.get_fresh(&root.cid).await?.is_some() {
+        if !parts.is_empty() && self.may_act().await && reader.get_fresh(&root.cid).await?.is_some()
+        {
             info!(target: "cluster", "restoring {} parts of the sharded pin {}", parts.len(), root.cid);
             parts::keep(&self.writer, root, parts).await?;
         }
@@ -189,22 +219,33 @@ impl ShardKeeper {
 
     /// Releases those of the `unused` parts that are known to be abandoned. Any other may belong to an upload of a Go peer
     /// or to a restore, which write the root last and make no claims.
-    async fn release(&self, unused: &BTreeSet<Cid>, before: &Findings, found: &mut Findings) -> Result<()> {
+    async fn release(
+        &self,
+        unused: &BTreeSet<Cid>,
+        before: &Findings,
+        found: &mut Findings,
+    ) -> Result<()> {
         let (reader, now) = (&self.writer.reader, Time::now());
         let mut ended_at = BTreeMap::<Cid, Time>::new();
         for cid in unused {
-            let Some(index) = reader.get_local(cid)?.filter(|pin| pin.pin_type == PinType::ClusterDag) else {
+            let Some(index) = reader
+                .get_local(cid)?
+                .filter(|pin| pin.pin_type == PinType::ClusterDag)
+            else {
                 continue;
             };
-            let (Some(at), Ok(shards)) =
-                (self.root_ended_at(&index).await?, self.writer.shards.shards_in(*cid).await)
-            else {
+            let (Some(at), Ok(shards)) = (
+                self.root_ended_at(&index).await?,
+                self.writer.shards.shards_in(*cid).await,
+            ) else {
                 continue;
             };
             ended_at.extend(shards.iter().chain([cid]).map(|part| (*part, at)));
         }
         for cid in unused {
-            let Some(part) = reader.get_local(cid)? else { continue };
+            let Some(part) = reader.get_local(cid)? else {
+                continue;
+            };
             let uploads: Vec<Party> = part.claims().into_iter().map(|claim| claim.party).collect();
             let killed: Vec<Party> = uploads
                 .into_iter()
@@ -224,16 +265,24 @@ impl ShardKeeper {
             found.abandoned.insert(*cid);
             if before.abandoned.contains(cid) && self.may_act().await {
                 for party in killed {
-                    self.writer.apply(Request::new(*cid, party, Change::Release)).await?;
+                    self.writer
+                        .apply(Request::new(*cid, party, Change::Release))
+                        .await?;
                 }
             }
         }
-        let mut due: Vec<Cid> = found.abandoned.intersection(&before.abandoned).copied().collect();
+        let mut due: Vec<Cid> = found
+            .abandoned
+            .intersection(&before.abandoned)
+            .copied()
+            .collect();
         if due.is_empty() || !self.may_act().await {
             return Ok(());
         }
         // A cluster DAG goes last, because it tells whose parts the others are.
-        due.sort_by_cached_key(|cid| matches!(reader.get_local(cid), Ok(Some(pin)) if pin.max_depth == 0));
+        due.sort_by_cached_key(
+            |cid| matches!(reader.get_local(cid), Ok(Some(pin)) if pin.max_depth == 0),
+        );
         info!(target: "cluster", "releasing {} parts of sharded pins that have no root", due.len());
         parts::remove_unused(&self.writer, due).await
     }
@@ -241,18 +290,30 @@ impl ShardKeeper {
     /// Returns when the root of a cluster DAG stopped needing it, if that is known. A pin that has replaced a sharded one
     /// needs its shards as a source until it is stored.
     async fn root_ended_at(&self, index: &Pin) -> Result<Option<Time>> {
-        let Some(cid) = index.reference else { return Ok(None) };
-        let Some(root) = self.writer.reader.get_local(&cid)? else { return self.removed_at(cid).await };
+        let Some(cid) = index.reference else {
+            return Ok(None);
+        };
+        let Some(root) = self.writer.reader.get_local(&cid)? else {
+            return self.removed_at(cid).await;
+        };
         let is_stored = root.timestamp >= index.timestamp
-            && self.writer.replicas.has(&root, Threshold::Minimum, Purpose::Release).await;
+            && self
+                .writer
+                .replicas
+                .has(&root, Threshold::Minimum, Purpose::Release)
+                .await;
         Ok(is_stored.then_some(root.timestamp))
     }
 
     async fn removed_at(&self, cid: Cid) -> Result<Option<Time>> {
         let db = Arc::clone(&self.db);
-        let record =
-            base::task::spawn_blocking(move || kv::read(&*db, |view| state::removed::get(view, &cid)));
-        let record = record.await.map_err(internal_error)?.map_err(internal_error)?;
+        let record = base::task::spawn_blocking(move || {
+            kv::read(&*db, |view| state::removed::get(view, &cid))
+        });
+        let record = record
+            .await
+            .map_err(internal_error)?
+            .map_err(internal_error)?;
         Ok(record.map(|record| record.removed_at))
     }
 }

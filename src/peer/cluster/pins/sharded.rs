@@ -65,17 +65,30 @@ impl ShardedPins {
         for cid in self.parts_of(meta).await? {
             self.tracker.recover(&cid).await.map_err(internal_error)?;
         }
-        self.tracker.recover(&meta.cid).await.map_err(internal_error)
+        self.tracker
+            .recover(&meta.cid)
+            .await
+            .map_err(internal_error)
     }
 
     /// Returns the CIDs of a sharded pin's shards, followed by the CID of its cluster DAG.
     pub(crate) async fn parts_of(&self, meta: &Pin) -> Result<Vec<Cid>> {
-        Ok(self.shards_of(meta).await?.iter().copied().chain(meta.reference).collect())
+        Ok(self
+            .shards_of(meta)
+            .await?
+            .iter()
+            .copied()
+            .chain(meta.reference)
+            .collect())
     }
 
     /// Returns the CIDs of a sharded pin's shards.
     pub(crate) async fn shards_of(&self, meta: &Pin) -> Result<Arc<[Cid]>> {
-        self.shards_in(meta.reference.ok_or_else(|| Error::internal("metaPin.Reference is unset"))?).await
+        self.shards_in(
+            meta.reference
+                .ok_or_else(|| Error::internal("metaPin.Reference is unset"))?,
+        )
+        .await
     }
 
     /// Returns the CIDs of the shards in a cluster DAG.
@@ -90,8 +103,12 @@ impl ShardedPins {
                 let pinset = self.consensus.pinset();
                 let is_part = |cid: &Cid| pinset.is_known(cid).unwrap_or(false);
                 if !links.iter().any(is_part) {
-                    let Ok(below) = self.links(first).await else { return Ok(links.into()) };
-                    if below.len() == ipld::adder::MAX_INDEX_LINKS && below.iter().all(is_index_node) {
+                    let Ok(below) = self.links(first).await else {
+                        return Ok(links.into());
+                    };
+                    if below.len() == ipld::adder::MAX_INDEX_LINKS
+                        && below.iter().all(is_index_node)
+                    {
                         let leaves = stream::iter(links).map(|leaf| self.links(leaf));
                         links = leaves.buffered(MAX_READING).try_concat().await?;
                     }
@@ -110,7 +127,9 @@ impl ShardedPins {
         if self.contain(meta, meta.cid).await? {
             return Ok(true);
         }
-        let Some(block) = ipld::inline_block(&meta.cid) else { return Ok(false) };
+        let Some(block) = ipld::inline_block(&meta.cid) else {
+            return Ok(false);
+        };
         // An inlined root needs no shard, but the blocks that it links to do.
         let mut tops = Vec::new();
         ipld::each_nested_link(&meta.cid, &block, &mut |link| {
@@ -128,7 +147,10 @@ impl ShardedPins {
 
     /// Returns whether a shard of a sharded pin lists the block `root`.
     async fn contain(&self, meta: &Pin, root: Cid) -> Result<bool> {
-        let (shards, key) = (self.shards_of(meta).await?, (meta.reference.unwrap_or_default(), root));
+        let (shards, key) = (
+            self.shards_of(meta).await?,
+            (meta.reference.unwrap_or_default(), root),
+        );
         if let Some(has_root) = self.has_root.lock().get(&key) {
             return Ok(*has_root);
         }
@@ -143,8 +165,10 @@ impl ShardedPins {
             // A shard of thousands of blocks links to intermediate nodes, and its first one is full.
             if !has_root && links.iter().all(is_index_node) {
                 for (n, leaf) in links.into_iter().enumerate() {
-                    let below =
-                        self.read_node(leaf).await.map(|node| shard_links(&node).unwrap_or_default())?;
+                    let below = self
+                        .read_node(leaf)
+                        .await
+                        .map(|node| shard_links(&node).unwrap_or_default())?;
                     has_root = lists_root(&below);
                     if has_root || n == 0 && below.len() < ipld::adder::MAX_INDEX_LINKS {
                         break;
@@ -162,13 +186,20 @@ impl ShardedPins {
     /// Returns the shards and cluster DAGs of all sharded pins. Fails if one of them cannot be read, because it may need
     /// any shard.
     pub(crate) async fn used_parts(&self, except: Option<Cid>) -> Result<HashSet<Cid>> {
-        let roots = self.consensus.pinset().of_types(PinTypes(PinType::Meta.bit())).map_err(internal_error);
-        let others =
-            roots.try_filter(|root| future::ready(Some(root.cid) != except && root.reference.is_some()));
+        let roots = self
+            .consensus
+            .pinset()
+            .of_types(PinTypes(PinType::Meta.bit()))
+            .map_err(internal_error);
+        let others = roots
+            .try_filter(|root| future::ready(Some(root.cid) != except && root.reference.is_some()));
         let parts = others.map_ok(|root| async move {
             let parts = self.parts_of(&root).await;
             parts.map_err(|cause| {
-                internal_error(format!("the shards of {} are unknown: {}", root.cid, cause.message))
+                internal_error(format!(
+                    "the shards of {} are unknown: {}",
+                    root.cid, cause.message
+                ))
             })
         });
         let mut used = HashSet::new();
@@ -196,7 +227,10 @@ impl ShardedPins {
             None
         };
         let read = async move {
-            let local = self.ipfs.block_get(&node).map(|read| read.map(|block| block.to_vec()));
+            let local = self
+                .ipfs
+                .block_get(&node)
+                .map(|read| read.map(|block| block.to_vec()));
             match future::select(pin!(local), pin!(remote)).await {
                 Either::Left((Ok(block), _)) | Either::Right((Some(block), _)) => Ok(block),
                 Either::Left((Err(cause), remote)) => remote.await.ok_or_else(|| cause.to_string()),
@@ -206,16 +240,28 @@ impl ShardedPins {
         async move {
             let read = timeout(READ_TIMEOUT, read).await;
             read.unwrap_or_else(|_| Err(format!("no online daemon has {node}")))
-                .map_err(|cause| internal_error(format!("error reading clusterDAG block from ipfs: {cause}")))
+                .map_err(|cause| {
+                    internal_error(format!("error reading clusterDAG block from ipfs: {cause}"))
+                })
         }
         .boxed()
     }
 
     async fn read_from(&self, peer: PeerId, node: Cid) -> Option<Vec<u8>> {
-        let response = self.daemons.query(peer, &format!("block/get?arg={node}&offline=true")).await;
-        let Ok(DaemonResponse::Output { mut body, .. }) = response else { return None };
+        let response = self
+            .daemons
+            .query(peer, &format!("block/get?arg={node}&offline=true"))
+            .await;
+        let Ok(DaemonResponse::Output { mut body, .. }) = response else {
+            return None;
+        };
         let mut block = Vec::new();
-        while let Some(chunk) = body.try_next().await.ok().filter(|_| block.len() <= MAX_NODE_BYTES)? {
+        while let Some(chunk) = body
+            .try_next()
+            .await
+            .ok()
+            .filter(|_| block.len() <= MAX_NODE_BYTES)?
+        {
             block.extend_from_slice(&chunk);
         }
         Some(block)

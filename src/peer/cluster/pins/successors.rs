@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::Result;
-use cluster_compat::types::{Cid, Party, PeerId, Pin, Purpose, REVIEW_KEY, REVIEW_SUCCESSOR, Threshold};
+use cluster_compat::types::{
+    Cid, Party, PeerId, Pin, Purpose, REVIEW_KEY, REVIEW_SUCCESSOR, Threshold,
+};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
@@ -55,7 +57,9 @@ impl Successors {
             changed: Notify::new(),
         });
         if !handles.config.follower_mode {
-            handles.tasks.spawn_until_stopped("successors", Arc::clone(&this).run());
+            handles
+                .tasks
+                .spawn_until_stopped("successors", Arc::clone(&this).run());
         }
         this
     }
@@ -87,8 +91,11 @@ impl Successors {
         loop {
             let _ = timeout_at(next_at, self.changed.notified()).await;
             let searched = self.search(&mut schedule).await;
-            next_at =
-                schedule.values().map(|(at, _)| *at).min().unwrap_or_else(|| Instant::now() + IDLE_EVERY);
+            next_at = schedule
+                .values()
+                .map(|(at, _)| *at)
+                .min()
+                .unwrap_or_else(|| Instant::now() + IDLE_EVERY);
             if let Err(cause) = searched {
                 warn!(target: "cluster", "replaced pins are kept for now: {cause}");
                 next_at = Instant::now() + MAX_BACKOFF;
@@ -100,13 +107,25 @@ impl Successors {
     /// Checks the replaced pins that are due.
     async fn search(&self, schedule: &mut Schedule) -> Result<()> {
         let (membership, now) = (self.placement.membership(), Instant::now());
-        schedule.extend(self.own.lock().drain(..).map(|cid| (cid, (now, FIRST_BACKOFF))));
-        let (mut pins, mut next) =
-            (self.writer.reader.with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR), Schedule::new());
+        schedule.extend(
+            self.own
+                .lock()
+                .drain(..)
+                .map(|cid| (cid, (now, FIRST_BACKOFF))),
+        );
+        let (mut pins, mut next) = (
+            self.writer
+                .reader
+                .with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR),
+            Schedule::new(),
+        );
         while let Some(pin) = pins.try_next().await? {
             let (mut at, mut backoff) = schedule.get(&pin.cid).copied().unwrap_or_else(|| {
                 let n_closer = n_closer(&pin.cid, &self.peer, &membership.live_members());
-                (now + MAX_BACKOFF + membership.turn() * n_closer, MAX_BACKOFF)
+                (
+                    now + MAX_BACKOFF + membership.turn() * n_closer,
+                    MAX_BACKOFF,
+                )
             });
             if at <= now {
                 for claim in pin.claims() {
@@ -122,9 +141,17 @@ impl Successors {
 
     /// Ends the claim of a party if it is a successor that is replicated or has been removed.
     async fn check(&self, cid: Cid, party: Party) -> Result<()> {
-        let (Some(successor), reader) = (party.successor_cid(), &self.writer.reader) else { return Ok(()) };
+        let (Some(successor), reader) = (party.successor_cid(), &self.writer.reader) else {
+            return Ok(());
+        };
         let change = match reader.get_submitted(&successor).await? {
-            Some(pin) if self.writer.replicas.has(&pin, Threshold::Minimum, Purpose::Release).await => {
+            Some(pin)
+                if self
+                    .writer
+                    .replicas
+                    .has(&pin, Threshold::Minimum, Purpose::Release)
+                    .await =>
+            {
                 Change::Succeed
             }
             // The successor was written before the claim, but can arrive after it.

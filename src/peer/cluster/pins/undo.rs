@@ -77,14 +77,16 @@ impl Undo {
             names: Arc::clone(names),
         });
         let trimming = Arc::clone(&this);
-        handles.tasks.every("trimming removed pins", TRIM_EVERY, false, move || {
-            let this = Arc::clone(&trimming);
-            async move {
-                if let Err(cause) = this.trim().await {
-                    warn!(target: "cluster", "cannot forget the oldest removed pins: {cause}");
+        handles
+            .tasks
+            .every("trimming removed pins", TRIM_EVERY, false, move || {
+                let this = Arc::clone(&trimming);
+                async move {
+                    if let Err(cause) = this.trim().await {
+                        warn!(target: "cluster", "cannot forget the oldest removed pins: {cause}");
+                    }
                 }
-            }
-        });
+            });
         this
     }
 
@@ -132,16 +134,26 @@ impl Undo {
         let (mut n_kept, mut after) = ([0_u64; 2], None);
         loop {
             let page = self.page(after).await?;
-            let Some(last) = page.last().cloned() else { return Ok(()) };
+            let Some(last) = page.last().cloned() else {
+                return Ok(());
+            };
             let classified = self.read(move |view| {
                 let classify = |position: Position| {
-                    let record = position.cid().filter(|_| is_full).map(|cid| removed::get(view, &cid));
-                    let claims = record.transpose()?.flatten().map(|record| record.pin.claims());
-                    let is_restricted =
-                        claims.is_some_and(|all| all.iter().all(|claim| claim.party.is_restricted()));
+                    let record = position
+                        .cid()
+                        .filter(|_| is_full)
+                        .map(|cid| removed::get(view, &cid));
+                    let claims = record
+                        .transpose()?
+                        .flatten()
+                        .map(|record| record.pin.claims());
+                    let is_restricted = claims
+                        .is_some_and(|all| all.iter().all(|claim| claim.party.is_restricted()));
                     Ok((position, is_restricted))
                 };
-                page.into_iter().map(classify).collect::<Result<Vec<_>, store::Error>>()
+                page.into_iter()
+                    .map(classify)
+                    .collect::<Result<Vec<_>, store::Error>>()
             });
             let mut surplus = classified.await?;
             surplus.retain(|(position, is_restricted)| {
@@ -151,7 +163,9 @@ impl Undo {
             });
             if !surplus.is_empty() {
                 self.write(move |t| {
-                    surplus.iter().try_for_each(|(position, _)| removed::forget_at(t, position))
+                    surplus
+                        .iter()
+                        .try_for_each(|(position, _)| removed::forget_at(t, position))
                 })
                 .await?;
             }
@@ -165,7 +179,11 @@ impl Undo {
             let mut page = Vec::new();
             removed::scan(view, after.as_ref(), |position| {
                 page.push(position);
-                if page.len() < PAGE_RECORDS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                if page.len() < PAGE_RECORDS {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
             })?;
             Ok(page)
         })
@@ -175,21 +193,33 @@ impl Undo {
     /// Returns the record of a CID with the claims that the pinset lacks, unless there are none.
     async fn record(&self, cid: Cid) -> Result<Option<RemovedPin>> {
         let record = self.read(move |view| removed::get(view, &cid)).await?;
-        let Some(mut record) = record.filter(|record| record.removed_at > self.horizon(None)) else {
+        let Some(mut record) = record.filter(|record| record.removed_at > self.horizon(None))
+        else {
             return Ok(None);
         };
-        let present = self.writer.reader.get_local(&cid)?.as_ref().map(Pin::claims).unwrap_or_default();
+        let present = self
+            .writer
+            .reader
+            .get_local(&cid)?
+            .as_ref()
+            .map(Pin::claims)
+            .unwrap_or_default();
         let mut claims = record.pin.claims();
         if !present.is_empty() && record.pin.has_versions() {
             // No content is lost while the pin is there, so only the versions that their name would keep are offered.
             let version = |claim: &Claim| VersionClaim::of(&claim.party, &cid);
             let has = |claims: &[Claim], wanted: &VersionClaim| {
-                claims.iter().filter_map(version).any(|other| other.is_same_version(wanted))
+                claims
+                    .iter()
+                    .filter_map(version)
+                    .any(|other| other.is_same_version(wanted))
             };
             let mut restored = record.pin.clone();
             self.names.prepare_restore(&mut restored).await?;
             let kept = restored.claims();
-            claims.retain(|claim| version(claim).is_none_or(|own| has(&kept, &own) && !has(&present, &own)));
+            claims.retain(|claim| {
+                version(claim).is_none_or(|own| has(&kept, &own) && !has(&present, &own))
+            });
         }
         // An expiry of one claim has removed nothing if the pin is still there, and a restore would make it permanent.
         claims.retain(|claim| {
@@ -209,19 +239,29 @@ impl Undo {
             let this = Arc::clone(&pager);
             async move {
                 let page = this.page(after).await?;
-                Ok::<_, Error>(page.last().cloned().map(|last| (stream::iter(page).map(Ok), Some(last))))
+                Ok::<_, Error>(
+                    page.last()
+                        .cloned()
+                        .map(|last| (stream::iter(page).map(Ok), Some(last))),
+                )
             }
         });
         let positions = pages
             .try_flatten()
             .take(usize::try_from(self.limits.max_pins.saturating_mul(2)).unwrap_or(usize::MAX));
-        let recent =
-            positions.try_take_while(move |position: &Position| future::ready(Ok(position.time() > horizon)));
+        let recent = positions.try_take_while(move |position: &Position| {
+            future::ready(Ok(position.time() > horizon))
+        });
         let records = recent.try_filter_map(move |position| {
             let this = Arc::clone(&this);
             async move {
-                let Some(cid) = position.cid() else { return Ok(None) };
-                Ok(this.record(cid).await?.filter(|record| !record.pin.is_internal()))
+                let Some(cid) = position.cid() else {
+                    return Ok(None);
+                };
+                Ok(this
+                    .record(cid)
+                    .await?
+                    .filter(|record| !record.pin.is_internal()))
             }
         });
         records.boxed()
@@ -237,26 +277,43 @@ impl Undo {
         // An upper cluster pins again by itself what it still needs.
         let has_client = |record: &RemovedPin| {
             future::ready(
-                record.pin.has_versions() || record.pin.claims().iter().any(|claim| claim.party.is_client()),
+                record.pin.has_versions()
+                    || record
+                        .pin
+                        .claims()
+                        .iter()
+                        .any(|claim| claim.party.is_client()),
             )
         };
-        let restored = self.list(Some(since)).try_filter(has_client).map_ok(move |record| {
-            let (this, author) = (Arc::clone(&this), author.clone());
-            async move {
-                let restored = this.restore(record.pin.cid, &author).await;
-                Ok(restored.unwrap_or_else(|cause| RestoredPin::failed(record.pin, cause.message)))
-            }
-        });
+        let restored = self
+            .list(Some(since))
+            .try_filter(has_client)
+            .map_ok(move |record| {
+                let (this, author) = (Arc::clone(&this), author.clone());
+                async move {
+                    let restored = this.restore(record.pin.cid, &author).await;
+                    Ok(restored
+                        .unwrap_or_else(|cause| RestoredPin::failed(record.pin, cause.message)))
+                }
+            });
         restored.try_buffered(MAX_RESTORING).boxed()
     }
 
     /// Restores a removed pin, and checks whether its content is still there.
     pub(crate) async fn restore(&self, cid: Cid, author: &str) -> Result<RestoredPin> {
         refuse_follower(&self.config)?;
-        let is_pinned = operation(self.writer.reader.get_fresh(&cid)).await?.is_some();
-        let Some(record) = self.record(cid).await?.filter(|record| !record.pin.is_internal()) else {
+        let is_pinned = operation(self.writer.reader.get_fresh(&cid))
+            .await?
+            .is_some();
+        let Some(record) = self
+            .record(cid)
+            .await?
+            .filter(|record| !record.pin.is_internal())
+        else {
             return Err(match is_pinned {
-                true => Error::bad_request(format!("{cid} is pinned, so there is nothing to restore")),
+                true => {
+                    Error::bad_request(format!("{cid} is pinned, so there is nothing to restore"))
+                }
                 false => Error {
                     message: format!(
                         "this peer does not remember a removed pin of {cid}; unless it was forgotten, a peer that has been a member for longer may"
@@ -266,7 +323,11 @@ impl Undo {
             });
         };
         let mut roots = vec![cid];
-        if let Some(index) = record.pin.reference.filter(|_| record.pin.pin_type == PinType::Meta) {
+        if let Some(index) = record
+            .pin
+            .reference
+            .filter(|_| record.pin.pin_type == PinType::Meta)
+        {
             roots = self.restore_parts(&record.pin, index, author).await?;
         }
         let (pin, was_expired) = self.write_back(record.pin, author).await?;
@@ -274,7 +335,8 @@ impl Undo {
         for root in roots {
             match timeout(
                 CONTENT_TIMEOUT,
-                self.daemons.find_content(root, pin.pin_type == PinType::Data && pin.max_depth == 0),
+                self.daemons
+                    .find_content(root, pin.pin_type == PinType::Data && pin.max_depth == 0),
             )
             .await
             {
@@ -291,8 +353,13 @@ impl Undo {
     /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of those that hold its content. If no
     /// daemon has the list of the shards, the root gets them back when that list returns.
     async fn restore_parts(&self, meta: &Pin, index: Cid, author: &str) -> Result<Vec<Cid>> {
-        let shards =
-            self.writer.shards.shards_in(index).await.map(|shards| shards.to_vec()).unwrap_or_default();
+        let shards = self
+            .writer
+            .shards
+            .shards_in(index)
+            .await
+            .map(|shards| shards.to_vec())
+            .unwrap_or_default();
         let mut forgotten = Vec::new();
         for cid in shards.iter().chain([&index]) {
             match self.record(*cid).await? {
@@ -301,20 +368,31 @@ impl Undo {
             }
         }
         parts::keep(&self.writer, meta, forgotten).await?;
-        Ok(if shards.is_empty() { vec![index] } else { shards })
+        Ok(if shards.is_empty() {
+            vec![index]
+        } else {
+            shards
+        })
     }
 
     /// Writes the claims of a removed pin again. Returns the pin, and whether an expiry time had to be removed.
     async fn write_back(&self, mut pin: Pin, author: &str) -> Result<(Pin, bool)> {
         let (mut claims, now, mut was_expired) = (pin.claims(), Time::now(), false);
-        for claim in claims.iter_mut().filter(|claim: &&mut Claim| claim.is_expired_at(now)) {
+        for claim in claims
+            .iter_mut()
+            .filter(|claim: &&mut Claim| claim.is_expired_at(now))
+        {
             (claim.options.expire_at, was_expired) = (Time::ZERO, true);
         }
         pin.set_claims(claims);
         self.names.prepare_restore(&mut pin).await?;
         let request = Request::new(pin.cid, Party::users(), Change::Restore(Box::new(pin)));
         Ok((
-            operation(self.writer.apply(Request { author: author.to_owned(), ..request })).await?,
+            operation(self.writer.apply(Request {
+                author: author.to_owned(),
+                ..request
+            }))
+            .await?,
             was_expired,
         ))
     }
@@ -322,7 +400,10 @@ impl Undo {
     /// Makes all members forget a removed pin.
     pub(crate) async fn forget(&self, cid: Cid) -> Result<()> {
         refuse_follower(&self.config)?;
-        if self.record(cid).await?.is_none() && operation(self.writer.reader.get_fresh(&cid)).await?.is_some()
+        if self.record(cid).await?.is_none()
+            && operation(self.writer.reader.get_fresh(&cid))
+                .await?
+                .is_some()
         {
             return Err(Error::bad_request(format!(
                 "{cid} is pinned; remove the pin before it can be forgotten"
@@ -340,13 +421,17 @@ impl Undo {
             .await
         {
             // Go peers and older peers lack the call, and remember nothing.
-            Err(cause) if !cause.is_unknown_method() => {
-                Some(format!("{peer} ({})", cause.to_string().lines().next().unwrap_or_default()))
-            }
+            Err(cause) if !cause.is_unknown_method() => Some(format!(
+                "{peer} ({})",
+                cause.to_string().lines().next().unwrap_or_default()
+            )),
             _ => None,
         };
-        let missed: Vec<String> =
-            future::join_all(others.into_iter().map(tell)).await.into_iter().flatten().collect();
+        let missed: Vec<String> = future::join_all(others.into_iter().map(tell))
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
         match missed.is_empty() {
             true => Ok(()),
             false => Err(Error::internal(format!(
@@ -360,12 +445,19 @@ impl Undo {
     pub(crate) async fn forget_local(&self, cid: Cid, heads: &[Cid]) -> Result<()> {
         let caught_up = timeout(
             CONTENT_TIMEOUT,
-            future::join(self.consensus.merge_heads(None, heads), self.consensus.refresh()),
+            future::join(
+                self.consensus.merge_heads(None, heads),
+                self.consensus.refresh(),
+            ),
         );
-        caught_up.await.map_err(|_| Error::internal("its pinset lags behind"))?;
+        caught_up
+            .await
+            .map_err(|_| Error::internal("its pinset lags behind"))?;
         let mut cids = vec![cid];
-        if let Some(index) =
-            self.read(move |view| removed::get(view, &cid)).await?.and_then(|record| record.pin.reference)
+        if let Some(index) = self
+            .read(move |view| removed::get(view, &cid))
+            .await?
+            .and_then(|record| record.pin.reference)
         {
             cids.push(index);
             cids.extend(
@@ -377,6 +469,7 @@ impl Undo {
                     .iter(),
             );
         }
-        self.write(move |t| cids.iter().try_for_each(|cid| removed::forget(t, cid))).await
+        self.write(move |t| cids.iter().try_for_each(|cid| removed::forget(t, cid)))
+            .await
     }
 }

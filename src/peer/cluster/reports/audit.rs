@@ -7,8 +7,8 @@ use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, Purpose, TrackerStatus,
-    parse_peer_id,
+    AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, Purpose,
+    TrackerStatus, parse_peer_id,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc::Call;
@@ -57,13 +57,20 @@ impl Audit {
         let mut orphans = auditor.orphans.orphans_of_members(Wanted::default(), false);
         while let Some(orphan) = orphans.next().await.filter(|_| strays.len() < MAX_STRAYS) {
             if let Ok(orphan) = orphan
-                && let Some(cid) =
-                    orphan.cid.filter(|cid| matches!(auditor.reader.get_local(cid), Ok(Some(_))))
+                && let Some(cid) = orphan
+                    .cid
+                    .filter(|cid| matches!(auditor.reader.get_local(cid), Ok(Some(_))))
             {
                 strays.entry(cid).or_default().push(orphan.peer);
             }
         }
-        Self { now: auditor.placement.slowest_clock(), auditor, missing, strays, sharded: Mutex::default() }
+        Self {
+            now: auditor.placement.slowest_clock(),
+            auditor,
+            missing,
+            strays,
+            sharded: Mutex::default(),
+        }
     }
 
     /// Builds the audit row of a pin. Returns `None` for the root of a sharded pin, whose row is built after those of
@@ -74,9 +81,18 @@ impl Audit {
             self.sharded.lock().push(pin);
             return None;
         }
-        for peer in self.strays.get(&pin.cid).into_iter().flatten().filter(|peer| pin.is_remote(peer)) {
-            if let Some(mut short) =
-                info.peer_map.get(&peer.to_string()).filter(|short| short.retained.is_none()).cloned()
+        for peer in self
+            .strays
+            .get(&pin.cid)
+            .into_iter()
+            .flatten()
+            .filter(|peer| pin.is_remote(peer))
+        {
+            if let Some(mut short) = info
+                .peer_map
+                .get(&peer.to_string())
+                .filter(|short| short.retained.is_none())
+                .cloned()
             {
                 short.status = TrackerStatus::PINNED;
                 info.add_view(peer, short);
@@ -89,18 +105,30 @@ impl Audit {
         // The statuses alone would count the word of untrusted peers.
         if row.held > 0 && !auditor.config.follower_mode {
             let count = auditor.placement.count_listed(&pin, &info);
-            for peer in count.lacking.into_iter().filter(|peer| peer.status == TrackerStatus::PINNED) {
-                (row.held, row.missing) = (row.held.saturating_sub(1), row.max.min(row.missing + 1));
+            for peer in count
+                .lacking
+                .into_iter()
+                .filter(|peer| peer.status == TrackerStatus::PINNED)
+            {
+                (row.held, row.missing) =
+                    (row.held.saturating_sub(1), row.max.min(row.missing + 1));
                 row.peers.push(peer);
             }
         }
         for peer in row.peers.iter_mut().filter(|peer| peer.peername.is_empty()) {
             peer.peername = self.auditor.members.last_ping(&peer.peer).peer_name;
         }
-        let peers =
-            pin.allocations.as_deref().filter(|peers| peers.len() > 1 && peers.len() as u64 <= row.max);
-        row.shared_zone =
-            peers.is_some_and(|peers| auditor.placement.view().better_spread(&pin.cid, peers).is_some());
+        let peers = pin
+            .allocations
+            .as_deref()
+            .filter(|peers| peers.len() > 1 && peers.len() as u64 <= row.max);
+        row.shared_zone = peers.is_some_and(|peers| {
+            auditor
+                .placement
+                .view()
+                .better_spread(&pin.cid, peers)
+                .is_some()
+        });
         Some(row)
     }
 
@@ -108,10 +136,23 @@ impl Audit {
     async fn sharded_row(&self, meta: Pin) -> AuditRow {
         let row = AuditRow::compose(&meta, &GlobalPinInfo::default(), &[], self.now);
         let count = self.auditor.replicas.count(&meta, Purpose::Report).await;
-        let min = if meta.is_pin_everywhere() { count.wanted.max(count.minimum) } else { count.minimum };
-        let max = u64::try_from(meta.options.replication_factor_max).unwrap_or(0).max(min);
+        let min = if meta.is_pin_everywhere() {
+            count.wanted.max(count.minimum)
+        } else {
+            count.minimum
+        };
+        let max = u64::try_from(meta.options.replication_factor_max)
+            .unwrap_or(0)
+            .max(min);
         let missing = count.wanted.max(min).saturating_sub(count.confirmed);
-        AuditRow { min, max, held: count.confirmed, missing, peers: count.lacking, ..row }
+        AuditRow {
+            min,
+            max,
+            held: count.confirmed,
+            missing,
+            peers: count.lacking,
+            ..row
+        }
     }
 }
 
@@ -169,9 +210,11 @@ impl Auditor {
                     async move { Ok(audit.sharded_row(meta).await) }
                 })
             });
-            pins.try_filter_map(move |(pin, info)| future::ok(audit.row(pin, info))).chain(sharded.flatten())
+            pins.try_filter_map(move |(pin, info)| future::ok(audit.row(pin, info)))
+                .chain(sharded.flatten())
         });
-        rows.try_filter(move |row| future::ready(includes_healthy || !row.is_sound())).boxed()
+        rows.try_filter(move |row| future::ready(includes_healthy || !row.is_sound()))
+            .boxed()
     }
 
     /// Lists every pin of the pinset with its status on all members.
@@ -188,26 +231,38 @@ impl Auditor {
             }
         });
         let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
-        let infos = self.statuses.gather_lists(own.boxed(), Call::StatusAll, vec![filter]);
+        let infos = self
+            .statuses
+            .gather_lists(own.boxed(), Call::StatusAll, vec![filter]);
         let auditor = Arc::clone(self);
         let budget = Arc::new(Mutex::new(WaitBudget::new(TIME_PER_DIRECT_PIN)));
         let with_pin = move |mut info: GlobalPinInfo| {
             let (auditor, budget) = (Arc::clone(&auditor), Arc::clone(&budget));
             async move {
-                let Some(pin) = info.cid.map(|cid| auditor.reader.get_local(&cid)).transpose()?.flatten()
+                let Some(pin) = info
+                    .cid
+                    .map(|cid| auditor.reader.get_local(&cid))
+                    .transpose()?
+                    .flatten()
                 else {
                     return Ok(None);
                 };
                 if pin.max_depth == 0 {
                     let mut left = *budget.lock();
-                    auditor.correct_direct_pin(&pin.cid, &mut info, &mut left).await;
+                    auditor
+                        .correct_direct_pin(&pin.cid, &mut info, &mut left)
+                        .await;
                     *budget.lock() = left;
                 }
                 Ok(Some((pin, info)))
             }
         };
-        let end = stream::once(async move { failure.get().map(|cause| Err(Error::internal(cause))) });
-        infos.try_filter_map(with_pin).chain(end.filter_map(future::ready)).boxed()
+        let end =
+            stream::once(async move { failure.get().map(|cause| Err(Error::internal(cause))) });
+        infos
+            .try_filter_map(with_pin)
+            .chain(end.filter_map(future::ready))
+            .boxed()
     }
 
     /// Queries the status of a direct pin again on the members that listed it as lost. Go peers list every direct pin
@@ -218,13 +273,18 @@ impl Auditor {
         info: &mut GlobalPinInfo,
         untrusted: &mut WaitBudget,
     ) {
-        let lost =
-            info.peer_map.iter().filter(|(_, short)| short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED);
+        let lost = info
+            .peer_map
+            .iter()
+            .filter(|(_, short)| short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED);
         let peers: Vec<PeerId> = lost.filter_map(|(id, _)| parse_peer_id(id).ok()).collect();
         for peer in peers.into_iter().filter(|peer| *peer != self.peer) {
             let row = self.statuses.request_row(peer, Call::Status, cid);
-            let row =
-                if self.consensus.is_trusted(&peer) { Some(row.await) } else { untrusted.wait(row).await };
+            let row = if self.consensus.is_trusted(&peer) {
+                Some(row.await)
+            } else {
+                untrusted.wait(row).await
+            };
             if let Some(Ok(row)) = row {
                 info.add_view(&peer, row.short);
             }
@@ -236,7 +296,9 @@ impl Auditor {
         let auditor = Arc::clone(self);
         let pins = async move {
             refuse_follower(&auditor.config)?;
-            Ok::<_, Error>(auditor.pins_at_risk(auditor.placement.peers().known_member(&peer).await?))
+            Ok::<_, Error>(
+                auditor.pins_at_risk(auditor.placement.peers().known_member(&peer).await?),
+            )
         };
         stream::once(pins).try_flatten().boxed()
     }

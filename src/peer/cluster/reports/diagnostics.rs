@@ -25,7 +25,8 @@ use crate::cluster::pins::reader::PinReader;
 use crate::placement::Placement;
 
 /// The error shown for a Go peer, which does not implement the call.
-pub(crate) const UNSUPPORTED_BY_GO_PEER: &str = "it is a Go peer, which does not report its activity";
+pub(crate) const UNSUPPORTED_BY_GO_PEER: &str =
+    "it is a Go peer, which does not report its activity";
 
 /// Answers the `why`, `fetching`, `summary` and `activity` requests.
 pub(crate) struct Diagnostics {
@@ -77,39 +78,64 @@ impl Diagnostics {
             // Query the IPFS daemon, because the report also shows replicas on peers that the pin is not allocated to.
             TrackerStatus::REMOTE | TrackerStatus::UNPINNED => {
                 let held = self.ipfs.pin_ls_cid(cid, -1).await;
-                held.ok().map(|held| held.to_tracker_status() == TrackerStatus::PINNED)
+                held.ok()
+                    .map(|held| held.to_tracker_status() == TrackerStatus::PINNED)
             }
             _ => None,
         };
         let next_try = match status {
             TrackerStatus::UNEXPECTEDLY_UNPINNED => self.pinset_watch.next_recover_at(),
-            TrackerStatus::PIN_ERROR | TrackerStatus::UNPIN_ERROR => {
-                self.tracker.failure_of(cid).and_then(|failure| failure.next_at)
-            }
+            TrackerStatus::PIN_ERROR | TrackerStatus::UNPIN_ERROR => self
+                .tracker
+                .failure_of(cid)
+                .and_then(|failure| failure.next_at),
             _ => None,
         };
         let blocks = self.tracker.n_blocks(cid);
-        Known { row, next_try, held, blocks, choice: self.allocator.last_choice(cid) }
+        Known {
+            row,
+            next_try,
+            held,
+            blocks,
+            choice: self.allocator.last_choice(cid),
+        }
     }
 
     /// Requests a member's report about a CID. A Go peer can only provide the pin status.
     async fn request_report(&self, peer: PeerId, cid: &Cid) -> Result<Known, String> {
         let argument = Writer::one(|out| out.cid(cid));
-        match self.members.request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT)).await {
+        match self
+            .members
+            .request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT))
+            .await
+        {
             Ok(reply) => wire::why::decode(&reply, peer).map_err(|cause| cause.to_string()),
             Err(rpc::Error::Server(_)) => {
-                let reply = self.members.request(peer, Call::Status, &argument, Some(REQUEST_TIMEOUT)).await;
+                let reply = self
+                    .members
+                    .request(peer, Call::Status, &argument, Some(REQUEST_TIMEOUT))
+                    .await;
                 let row = wire::status::decode(&reply.map_err(|cause| cause.to_string())?, peer);
                 let row = row.map_err(|cause| cause.to_string())?;
                 let held = (row.short.status == TrackerStatus::PINNED).then_some(true);
-                Ok(Known { row, next_try: None, held, blocks: None, choice: None })
+                Ok(Known {
+                    row,
+                    next_try: None,
+                    held,
+                    blocks: None,
+                    choice: None,
+                })
             }
             Err(cause) => Err(cause.to_string()),
         }
     }
 
     /// Collects the reports of several peers about a CID.
-    async fn collect_reports(&self, peers: Vec<PeerId>, cid: &Cid) -> Vec<(PeerId, Result<Known, String>)> {
+    async fn collect_reports(
+        &self,
+        peers: Vec<PeerId>,
+        cid: &Cid,
+    ) -> Vec<(PeerId, Result<Known, String>)> {
         let responses = stream::iter(peers).map(|peer| async move {
             let report = match peer == self.peer {
                 true => Ok(self.local_report(cid).await),
@@ -122,23 +148,42 @@ impl Diagnostics {
 
     /// Returns the progress of the members that are fetching a CID. Members that do not respond are left out.
     pub(crate) async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
-        Ok(self.fetching_with_bytes(cid).await?.into_iter().map(|(fetching, _)| fetching).collect())
+        Ok(self
+            .fetching_with_bytes(cid)
+            .await?
+            .into_iter()
+            .map(|(fetching, _)| fetching)
+            .collect())
     }
 
     /// Like [`Self::fetching`], with the number of fetched bytes of each member that knows it.
-    pub(crate) async fn fetching_with_bytes(&self, cid: Cid) -> Result<Vec<(Fetching, Option<u64>)>> {
-        let responses = stream::iter(self.members.visible_members().await?).map(|peer| async move {
-            if peer == self.peer {
-                return Some((
-                    Fetching { peer, blocks: self.tracker.n_blocks(&cid)? },
-                    self.ipfs.fetched_bytes(&cid),
-                ));
-            }
-            let argument = Writer::one(|out| out.cid(&cid));
-            let reply = self.members.request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT)).await.ok()?;
-            let blocks = wire::why::decode(&reply, peer).ok()?.blocks?;
-            Some((Fetching { peer, blocks }, wire::why::decode_bytes(&reply).ok()?))
-        });
+    pub(crate) async fn fetching_with_bytes(
+        &self,
+        cid: Cid,
+    ) -> Result<Vec<(Fetching, Option<u64>)>> {
+        let responses =
+            stream::iter(self.members.visible_members().await?).map(|peer| async move {
+                if peer == self.peer {
+                    return Some((
+                        Fetching {
+                            peer,
+                            blocks: self.tracker.n_blocks(&cid)?,
+                        },
+                        self.ipfs.fetched_bytes(&cid),
+                    ));
+                }
+                let argument = Writer::one(|out| out.cid(&cid));
+                let reply = self
+                    .members
+                    .request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT))
+                    .await
+                    .ok()?;
+                let blocks = wire::why::decode(&reply, peer).ok()?.blocks?;
+                Some((
+                    Fetching { peer, blocks },
+                    wire::why::decode_bytes(&reply).ok()?,
+                ))
+            });
         let responses: Vec<_> = responses.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
         Ok(responses.into_iter().flatten().collect())
     }
@@ -150,22 +195,42 @@ impl Diagnostics {
         let mut queried = members.clone();
         let allocated = match &pin {
             // Such a pin is also allocated to the members that are offline.
-            Some(pin) if pin.is_pin_everywhere() && pin.pin_type != PinType::Meta && !self.is_follower => {
-                self.placement.membership().missing_peers().iter().map(|offline| offline.id).collect()
+            Some(pin)
+                if pin.is_pin_everywhere()
+                    && pin.pin_type != PinType::Meta
+                    && !self.is_follower =>
+            {
+                self.placement
+                    .membership()
+                    .missing_peers()
+                    .iter()
+                    .map(|offline| offline.id)
+                    .collect()
             }
             Some(pin) => pin.allocations.clone().unwrap_or_default(),
             None => Vec::<PeerId>::new(),
         };
         queried.extend(allocated.into_iter().filter(|peer| !members.contains(peer)));
         let mut responses = self.collect_reports(queried, &cid).await;
-        let choices = responses.iter_mut().filter_map(|(_, report)| report.as_mut().ok()?.choice.take());
+        let choices = responses
+            .iter_mut()
+            .filter_map(|(_, report)| report.as_mut().ok()?.choice.take());
         let choice = choices.max_by_key(|choice| choice.at.unix_nanos());
-        let peers = responses
-            .into_iter()
-            .map(|(peer, report)| self.peer_row(peer, report, pin.as_ref(), members.contains(&peer)));
+        let peers = responses.into_iter().map(|(peer, report)| {
+            self.peer_row(peer, report, pin.as_ref(), members.contains(&peer))
+        });
         let peers = peers.collect();
-        let metrics = self.allocate_by.iter().flat_map(|name| self.monitor.latest_valid(name));
-        Ok(Why { cid, pin, peers, choice, metrics: metrics.collect() })
+        let metrics = self
+            .allocate_by
+            .iter()
+            .flat_map(|name| self.monitor.latest_valid(name));
+        Ok(Why {
+            cid,
+            pin,
+            peers,
+            choice,
+            metrics: metrics.collect(),
+        })
     }
 
     fn peer_row(
@@ -177,15 +242,22 @@ impl Diagnostics {
     ) -> WhyPeer {
         let (short, held, next_try) = match report {
             Ok(report) => (report.row.short, report.held, report.next_try),
-            Err(cause) => {
-                (self.members.status_from_ping(&peer, TrackerStatus::CLUSTER_ERROR, cause), None, None)
-            }
+            Err(cause) => (
+                self.members
+                    .status_from_ping(&peer, TrackerStatus::CLUSTER_ERROR, cause),
+                None,
+                None,
+            ),
         };
-        let last_seen = self.monitor.latest_of(PING, &peer).map(|ping| ping.received_at);
+        let last_seen = self
+            .monitor
+            .latest_of(PING, &peer)
+            .map(|ping| ping.received_at);
         WhyPeer {
             peer,
             peername: short.peername,
-            allocated: pin.is_some_and(|pin| pin.pin_type != PinType::Meta && !pin.is_remote(&peer)),
+            allocated: pin
+                .is_some_and(|pin| pin.pin_type != PinType::Meta && !pin.is_remote(&peer)),
             member,
             status: short.status,
             timestamp: short.timestamp,
@@ -224,7 +296,10 @@ impl Diagnostics {
                 let this = Arc::clone(&this);
                 async move { Ok(this.activity_of(peer).await) }
             };
-            stream::iter(members).map(request).buffered(MAX_CONCURRENT_REQUESTS).boxed()
+            stream::iter(members)
+                .map(request)
+                .buffered(MAX_CONCURRENT_REQUESTS)
+                .boxed()
         };
         stream::once(responses).flatten().boxed()
     }
@@ -243,9 +318,17 @@ impl Diagnostics {
         }
         let name = self.placement.membership().name_of(&peer);
         let read = |reply: bytes::Bytes| wire::activity::decode(&reply, peer, name.clone());
-        match self.members.request(peer, Call::Activity, NOTHING, Some(REQUEST_TIMEOUT)).await {
-            Ok(reply) => read(reply).unwrap_or_else(|cause| Activity::silent(peer, name, cause.to_string())),
-            Err(rpc::Error::Server(_)) => Activity::silent(peer, name, UNSUPPORTED_BY_GO_PEER.into()),
+        match self
+            .members
+            .request(peer, Call::Activity, NOTHING, Some(REQUEST_TIMEOUT))
+            .await
+        {
+            Ok(reply) => {
+                read(reply).unwrap_or_else(|cause| Activity::silent(peer, name, cause.to_string()))
+            }
+            Err(rpc::Error::Server(_)) => {
+                Activity::silent(peer, name, UNSUPPORTED_BY_GO_PEER.into())
+            }
             Err(cause) => Activity::silent(peer, name, cause.to_string()),
         }
     }

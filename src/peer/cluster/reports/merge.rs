@@ -53,8 +53,11 @@ pub(crate) fn merge_rows(
     if members.len() == 1 {
         // A single member's list needs no merging. If it fails, it just ends, because there are no other rows to attach
         // the error to.
-        let rows =
-            members.into_iter().map(|(_, rows)| rows).next().unwrap_or_else(|| stream::empty().boxed());
+        let rows = members
+            .into_iter()
+            .map(|(_, rows)| rows)
+            .next()
+            .unwrap_or_else(|| stream::empty().boxed());
         let rows = rows.scan((), |(), row| std::future::ready(row.ok()));
         return rows.map(PinInfo::into_global).boxed();
     }
@@ -62,7 +65,10 @@ pub(crate) fn merge_rows(
     let merge = Merge {
         own,
         active: if emits_early {
-            members.iter().enumerate().fold(0, |bits, (index, _)| bits | 1 << index)
+            members
+                .iter()
+                .enumerate()
+                .fold(0, |bits, (index, _)| bits | 1 << index)
         } else {
             0
         },
@@ -72,7 +78,11 @@ pub(crate) fn merge_rows(
         emits_early,
         members: members
             .into_iter()
-            .map(|(peer, rows)| Member { peer, rows: Some(rows), n_rows: 0 })
+            .map(|(peer, rows)| Member {
+                peer,
+                rows: Some(rows),
+                n_rows: 0,
+            })
             .collect(),
         failed: Vec::new(),
         unfinished: HashMap::new(),
@@ -80,7 +90,10 @@ pub(crate) fn merge_rows(
         finished: VecDeque::new(),
         row_of,
     };
-    stream::unfold(merge, |mut merge| async move { Some((merge.next().await?, merge)) }).boxed()
+    stream::unfold(merge, |mut merge| async move {
+        Some((merge.next().await?, merge))
+    })
+    .boxed()
 }
 
 struct Member {
@@ -132,7 +145,8 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
 
     /// Reads the rows that are available without waiting. Returns `Ready` if any member made progress.
     fn poll_members(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let is_full = self.unfinished.len() > MAX_UNFINISHED || self.n_excess_bytes > MAX_EXCESS_BYTES;
+        let is_full =
+            self.unfinished.len() > MAX_UNFINISHED || self.n_excess_bytes > MAX_EXCESS_BYTES;
         let lagging = if is_full { self.lagging() } else { u128::MAX };
         let mut progress = Poll::Pending;
         for index in 0..self.members.len() {
@@ -141,7 +155,9 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
             }
             let mut n_excess_bytes = 0;
             for _ in 0..ROWS_PER_TURN {
-                let Some(rows) = &mut self.members[index].rows else { break };
+                let Some(rows) = &mut self.members[index].rows else {
+                    break;
+                };
                 match rows.poll_next_unpin(cx) {
                     Poll::Pending => break,
                     Poll::Ready(Some(Ok(row))) => n_excess_bytes += self.on_row(index, row),
@@ -219,7 +235,10 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         if !self.emits_early && self.n_active > 0 {
             return;
         }
-        let complete = self.unfinished.iter().filter(|(_, entry)| entry.sent_by & self.active == self.active);
+        let complete = self
+            .unfinished
+            .iter()
+            .filter(|(_, entry)| entry.sent_by & self.active == self.active);
         let complete: Vec<Cid> = complete.map(|(cid, _)| *cid).collect();
         for cid in complete {
             self.finish(&cid);
@@ -227,7 +246,13 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
     }
 
     fn finish(&mut self, cid: &Cid) {
-        let Some(Entry { mut info, sent_by, n_excess_bytes, .. }) = self.unfinished.remove(cid) else {
+        let Some(Entry {
+            mut info,
+            sent_by,
+            n_excess_bytes,
+            ..
+        }) = self.unfinished.remove(cid)
+        else {
             return;
         };
         self.n_excess_bytes -= n_excess_bytes;
@@ -304,8 +329,14 @@ mod tests {
     }
 
     fn merge(members: Vec<Rows>) -> impl Stream<Item = GlobalPinInfo> {
-        let members = members.into_iter().enumerate().map(|(n, rows)| (peer(n), rows)).collect();
-        merge_rows(peer(0), members, |_, error| short(TrackerStatus::CLUSTER_ERROR, error))
+        let members = members
+            .into_iter()
+            .enumerate()
+            .map(|(n, rows)| (peer(n), rows))
+            .collect();
+        merge_rows(peer(0), members, |_, error| {
+            short(TrackerStatus::CLUSTER_ERROR, error)
+        })
     }
 
     /// Formats an entry as `name:` and one character per peer: `.` for no row, `p` for pinned, `e` for an error.
@@ -319,7 +350,10 @@ mod tests {
     }
 
     async fn all(members: Vec<Rows>) -> Vec<String> {
-        let mut entries: Vec<String> = merge(members).map(|info| format_entry(&info)).collect().await;
+        let mut entries: Vec<String> = merge(members)
+            .map(|info| format_entry(&info))
+            .collect()
+            .await;
         entries.sort();
         entries
     }
@@ -346,7 +380,14 @@ mod tests {
             list(vec![Err(RowError::Refused)]),
         ]);
         assert_eq!(entries.await, ["one:pe.", "zero:pe."]);
-        assert!(all(vec![list(vec![Err(RowError::Failed("gone".into()))]), list(vec![])]).await.is_empty());
+        assert!(
+            all(vec![
+                list(vec![Err(RowError::Failed("gone".into()))]),
+                list(vec![])
+            ])
+            .await
+            .is_empty()
+        );
     }
 
     #[tokio::test]
@@ -360,14 +401,20 @@ mod tests {
     #[tokio::test]
     async fn entry_is_emitted_once_all_members_have_sent_a_row() {
         let (mut slow, rows) = mpsc::channel(8);
-        let mut entries =
-            Box::pin(merge(vec![list(vec![row(0, 0, "zero"), row(0, 1, "one")]), rows.boxed()]));
+        let mut entries = Box::pin(merge(vec![
+            list(vec![row(0, 0, "zero"), row(0, 1, "one")]),
+            rows.boxed(),
+        ]));
         assert!(entries.next().now_or_never().is_none());
         slow.try_send(row(1, 0, "zero")).unwrap();
-        let first = tokio::time::timeout(Duration::from_secs(20), entries.next()).await.unwrap().unwrap();
+        let first = tokio::time::timeout(Duration::from_secs(20), entries.next())
+            .await
+            .unwrap()
+            .unwrap();
         assert_eq!(format_entry(&first), "zero:pp.");
         assert!(entries.next().now_or_never().is_none());
-        slow.try_send(Err(RowError::Failed("broken".into()))).unwrap();
+        slow.try_send(Err(RowError::Failed("broken".into())))
+            .unwrap();
         let rest: Vec<String> = entries.map(|info| format_entry(&info)).collect().await;
         assert_eq!(rest, ["one:pe."]);
     }

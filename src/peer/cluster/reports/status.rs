@@ -7,7 +7,9 @@ use std::sync::Arc;
 use cluster_compat::api::{Error, Items, Result};
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus};
+use cluster_compat::types::{
+    Cid, GlobalPinInfo, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus,
+};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc;
@@ -34,7 +36,10 @@ const MAX_ROW_BYTES: usize = 16 << 10;
 
 /// Statuses of pins with a pending or failed operation. A peer can list these without querying its IPFS daemon.
 const PENDING_OR_FAILED: TrackerStatus = TrackerStatus(
-    TrackerStatus::ERROR.0 | TrackerStatus::PINNING.0 | TrackerStatus::UNPINNING.0 | TrackerStatus::QUEUED.0,
+    TrackerStatus::ERROR.0
+        | TrackerStatus::PINNING.0
+        | TrackerStatus::UNPINNING.0
+        | TrackerStatus::QUEUED.0,
 );
 
 /// Maximum number of concurrent status requests when the pins of two peers are compared.
@@ -74,12 +79,15 @@ impl StatusQueries {
     }
 
     pub(crate) async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
-        self.status_with(cid, local, self.tracker.status(&cid)).await
+        self.status_with(cid, local, self.tracker.status(&cid))
+            .await
     }
 
     pub(crate) async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
         let own = self.tracker.statuses(cids).await;
-        let statuses = own.into_iter().map(|own| self.status_with(own.cid, local, future::ready(own)));
+        let statuses = own
+            .into_iter()
+            .map(|own| self.status_with(own.cid, local, future::ready(own)));
         future::join_all(statuses).await
     }
 
@@ -95,16 +103,29 @@ impl StatusQueries {
         }
         match self.reader.get_local(&cid)? {
             None => self.unpinned_status(cid).await,
-            Some(pin) => self.gather_status(&pin, Call::Status, async { Ok(own.await) }).await,
+            Some(pin) => {
+                self.gather_status(&pin, Call::Status, async { Ok(own.await) })
+                    .await
+            }
         }
     }
 
-    pub(crate) fn status_all(self: &Arc<Self>, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
+    pub(crate) fn status_all(
+        self: &Arc<Self>,
+        filter: TrackerStatus,
+        local: bool,
+    ) -> Items<GlobalPinInfo> {
         let own = self.tracker.status_all(filter);
         if local {
-            return own.map(|item| item.map(PinInfo::into_global).map_err(internal_error)).boxed();
+            return own
+                .map(|item| item.map(PinInfo::into_global).map_err(internal_error))
+                .boxed();
         }
-        self.gather_lists(own, Call::StatusAll, vec![wire::status::encode_filter(filter)])
+        self.gather_lists(
+            own,
+            Call::StatusAll,
+            vec![wire::status::encode_filter(filter)],
+        )
     }
 
     /// Collects the status of a pin from the members. Allocated peers are queried with `call`, and this peer's row
@@ -117,14 +138,28 @@ impl StatusQueries {
     ) -> Result<GlobalPinInfo> {
         let members = self.members.visible_members().await?;
         let is_everywhere = pin.is_pin_everywhere() || self.config.follower_mode;
-        let queried =
-            if is_everywhere { members.clone() } else { pin.allocations.clone().unwrap_or_default() };
+        let queried = if is_everywhere {
+            members.clone()
+        } else {
+            pin.allocations.clone().unwrap_or_default()
+        };
         // The CID and the name are initialized from the pinset, so they are set even if no member returns a row.
-        let mut global =
-            GlobalPinInfo { cid: Some(pin.cid), name: pin.options.name.clone(), ..Default::default() };
+        let mut global = GlobalPinInfo {
+            cid: Some(pin.cid),
+            name: pin.options.name.clone(),
+            ..Default::default()
+        };
         let remote = members.iter().filter(|peer| !queried.contains(peer));
-        let remote = future::join_all(remote.map(|peer| self.remote_row(pin, *peer)).collect::<Vec<_>>());
-        let others: Vec<PeerId> = queried.iter().filter(|peer| **peer != self.peer).copied().collect();
+        let remote = future::join_all(
+            remote
+                .map(|peer| self.remote_row(pin, *peer))
+                .collect::<Vec<_>>(),
+        );
+        let others: Vec<PeerId> = queried
+            .iter()
+            .filter(|peer| **peer != self.peer)
+            .copied()
+            .collect();
         let others = stream::iter(others)
             .map(|peer| async move { (peer, self.request_row(peer, call, &pin.cid).await) })
             .buffer_unordered(MAX_CONCURRENT_REQUESTS)
@@ -139,7 +174,8 @@ impl StatusQueries {
         remote.into_iter().for_each(|row| global.add(row));
         // The merged status takes the pin's fields from the row that is added last, so add the rows in allocation
         // order, as the Go implementation does.
-        let position_of = |peer: &PeerId| queried.iter().position(|queried_peer| queried_peer == peer);
+        let position_of =
+            |peer: &PeerId| queried.iter().position(|queried_peer| queried_peer == peer);
         if let Some(own) = own {
             responses.push((self.peer, own.map_err(RowError::Failed)));
         }
@@ -151,7 +187,12 @@ impl StatusQueries {
                 Err(RowError::Failed(cause)) => {
                     let own = self.peer;
                     error!(target: "cluster", "{own}: error in broadcast response from {peer}: {cause}");
-                    global.add(self.placeholder_row(pin, &peer, TrackerStatus::CLUSTER_ERROR, cause));
+                    global.add(self.placeholder_row(
+                        pin,
+                        &peer,
+                        TrackerStatus::CLUSTER_ERROR,
+                        cause,
+                    ));
                 }
             }
         }
@@ -165,17 +206,31 @@ impl StatusQueries {
         if peer == self.peer {
             row.short.retained = self.tracker.retained(&pin.cid);
         } else if self.placement.retains_replicas(&peer) {
-            let own =
-                tokio::time::timeout(RETAINED_TIMEOUT, self.request_row(peer, Call::Status, &pin.cid)).await;
-            row.short.retained = own.ok().and_then(Result::ok).and_then(|own| own.short.retained);
+            let own = tokio::time::timeout(
+                RETAINED_TIMEOUT,
+                self.request_row(peer, Call::Status, &pin.cid),
+            )
+            .await;
+            row.short.retained = own
+                .ok()
+                .and_then(Result::ok)
+                .and_then(|own| own.short.retained);
         }
         row
     }
 
-    pub(crate) async fn request_row(&self, peer: PeerId, call: Call, cid: &Cid) -> Result<PinInfo, RowError> {
+    pub(crate) async fn request_row(
+        &self,
+        peer: PeerId,
+        call: Call,
+        cid: &Cid,
+    ) -> Result<PinInfo, RowError> {
         let argument = Writer::one(|out| out.cid(cid));
-        let reply =
-            self.members.request(peer, call, &argument, Some(REQUEST_TIMEOUT)).await.map_err(to_row_error)?;
+        let reply = self
+            .members
+            .request(peer, call, &argument, Some(REQUEST_TIMEOUT))
+            .await
+            .map_err(to_row_error)?;
         wire::status::decode(&reply, peer).map_err(|cause| RowError::Failed(cause.to_string()))
     }
 
@@ -188,7 +243,9 @@ impl StatusQueries {
     ) -> Items<GlobalPinInfo> {
         let this = Arc::clone(self);
         let me = self.peer;
-        let own: Rows = own.map(|item| item.map_err(|cause| RowError::Failed(cause.to_string()))).boxed();
+        let own: Rows = own
+            .map(|item| item.map_err(|cause| RowError::Failed(cause.to_string())))
+            .boxed();
         let list = async move {
             let members = match this.members.visible_members().await {
                 Ok(members) => members,
@@ -216,8 +273,9 @@ impl StatusQueries {
                 let reply = replies.next().await?;
                 return match reply.map(|reply| (wire::status::decode(&reply, peer), reply.len())) {
                     Ok((Ok(row), n_bytes)) if this.is_oversized(&row, n_bytes) => {
-                        let error =
-                            format!("a row of {n_bytes} bytes exceeds its pin by more than {MAX_ROW_BYTES}");
+                        let error = format!(
+                            "a row of {n_bytes} bytes exceeds its pin by more than {MAX_ROW_BYTES}"
+                        );
                         Some((Err(RowError::Failed(error)), None))
                     }
                     Ok((Ok(row), _)) => Some((Ok(row), Some((this, replies)))),
@@ -234,8 +292,13 @@ impl StatusQueries {
     /// Whether an untrusted member's row is much larger than its pin. Such rows are rejected, because rows are buffered
     /// in memory until the other members' rows arrive.
     fn is_oversized(&self, row: &PinInfo, n_bytes: usize) -> bool {
-        let pin_bytes =
-            || self.reader.get_local(&row.cid).ok().flatten().map_or(0, |pin| wire::pin::encode(&pin).len());
+        let pin_bytes = || {
+            self.reader
+                .get_local(&row.cid)
+                .ok()
+                .flatten()
+                .map_or(0, |pin| wire::pin::encode(&pin).len())
+        };
         n_bytes > MAX_ROW_BYTES
             && !self.consensus.is_trusted(&row.peer)
             && n_bytes > MAX_ROW_BYTES + pin_bytes()
@@ -244,17 +307,31 @@ impl StatusQueries {
     /// Builds the status of a CID that is not in the pinset. Every member is reported as `unpinned` without being
     /// queried.
     async fn unpinned_status(&self, cid: Cid) -> Result<GlobalPinInfo> {
-        let pin = Pin { timestamp: Time::now(), allocations: Some(Vec::new()), ..Pin::new(cid) };
+        let pin = Pin {
+            timestamp: Time::now(),
+            allocations: Some(Vec::new()),
+            ..Pin::new(cid)
+        };
         let mut global = GlobalPinInfo::default();
         for peer in self.members.visible_members().await? {
             let row = self.placeholder_row(&pin, &peer, TrackerStatus::UNPINNED, String::new());
-            global.add(PinInfo { origins: None, metadata: None, ..row });
+            global.add(PinInfo {
+                origins: None,
+                metadata: None,
+                ..row
+            });
         }
         Ok(global)
     }
 
     /// Builds a status row on behalf of a member that did not report one.
-    fn placeholder_row(&self, pin: &Pin, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfo {
+    fn placeholder_row(
+        &self,
+        pin: &Pin,
+        peer: &PeerId,
+        status: TrackerStatus,
+        error: String,
+    ) -> PinInfo {
         PinInfo {
             cid: pin.cid,
             name: pin.options.name.clone(),
@@ -267,7 +344,12 @@ impl StatusQueries {
         }
     }
 
-    fn placeholder_status(&self, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfoShort {
+    fn placeholder_status(
+        &self,
+        peer: &PeerId,
+        status: TrackerStatus,
+        error: String,
+    ) -> PinInfoShort {
         if *peer != self.peer {
             return self.members.status_from_ping(peer, status, error);
         }
@@ -291,7 +373,10 @@ impl StatusQueries {
         }
         match self.reader.get_local(&cid)? {
             None => self.unpinned_status(cid).await,
-            Some(pin) => self.gather_status(&pin, Call::Recover, self.recover_local(&cid)).await,
+            Some(pin) => {
+                self.gather_status(&pin, Call::Recover, self.recover_local(&cid))
+                    .await
+            }
         }
     }
 
@@ -308,7 +393,9 @@ impl StatusQueries {
     pub(crate) fn recover_all(self: &Arc<Self>, local: bool) -> Items<GlobalPinInfo> {
         let own = self.tracker.recover_all();
         if local {
-            return own.map(|item| item.map(PinInfo::into_global).map_err(internal_error)).boxed();
+            return own
+                .map(|item| item.map(PinInfo::into_global).map_err(internal_error))
+                .boxed();
         }
         self.gather_lists(own, Call::RecoverAllLocal, Vec::new())
     }
@@ -319,18 +406,27 @@ impl StatusQueries {
         let this = Arc::clone(self);
         let infos = async move {
             if !this.members.visible_members().await?.contains(&other) {
-                return Err(Error::bad_request(format!("{other} is not a member of the cluster")));
+                return Err(Error::bad_request(format!(
+                    "{other} is not a member of the cluster"
+                )));
             }
             let Some(cids) = this.candidate_cids(other).await? else {
                 let (me, other) = (this.peer.to_string(), other.to_string());
                 let all = this.status_all(TrackerStatus::UNDEFINED, false);
-                return Ok(all.try_filter(move |info| future::ready(!info.agree(&me, &other))).boxed());
+                return Ok(all
+                    .try_filter(move |info| future::ready(!info.agree(&me, &other)))
+                    .boxed());
             };
             let infos = stream::iter(cids).map(move |cid| {
                 let this = Arc::clone(&this);
                 async move { this.if_differing(cid, other).await }
             });
-            Ok::<_, Error>(infos.buffered(MAX_CONCURRENT).try_filter_map(future::ok).boxed())
+            Ok::<_, Error>(
+                infos
+                    .buffered(MAX_CONCURRENT)
+                    .try_filter_map(future::ok)
+                    .boxed(),
+            )
         };
         stream::once(infos).try_flatten().boxed()
     }
@@ -338,20 +434,32 @@ impl StatusQueries {
     /// Returns the CIDs on which two peers may disagree: pinset differences and the pending or failed operations of
     /// either peer. Returns `None` if the pinsets cannot be compared.
     async fn candidate_cids(self: &Arc<Self>, other: PeerId) -> Result<Option<BTreeSet<Cid>>> {
-        let unreachable = |cause: &dyn std::fmt::Display| Error::internal(format!("{other}: {cause}"));
-        let differing = self.consensus.differing(other).await.map_err(|cause| unreachable(&cause))?;
-        let Some(differing) = differing else { return Ok(None) };
+        let unreachable =
+            |cause: &dyn std::fmt::Display| Error::internal(format!("{other}: {cause}"));
+        let differing = self
+            .consensus
+            .differing(other)
+            .await
+            .map_err(|cause| unreachable(&cause))?;
+        let Some(differing) = differing else {
+            return Ok(None);
+        };
         let mut cids: BTreeSet<Cid> = differing.into_iter().collect();
         let mut own = self.tracker.status_all(PENDING_OR_FAILED);
         while let Some(info) = own.next().await {
             cids.insert(info.map_err(internal_error)?.cid);
         }
-        let mut theirs =
-            self.request_rows(other, Call::StatusAll, vec![wire::status::encode_filter(PENDING_OR_FAILED)]);
+        let mut theirs = self.request_rows(
+            other,
+            Call::StatusAll,
+            vec![wire::status::encode_filter(PENDING_OR_FAILED)],
+        );
         while let Some(info) = theirs.next().await {
             match info {
                 Ok(info) => _ = cids.insert(info.cid),
-                Err(RowError::Refused) => return Err(unreachable(&"it does not respond to this peer")),
+                Err(RowError::Refused) => {
+                    return Err(unreachable(&"it does not respond to this peer"));
+                }
                 Err(RowError::Failed(cause)) => return Err(unreachable(&cause)),
             }
         }
@@ -359,8 +467,10 @@ impl StatusQueries {
     }
 
     async fn if_differing(&self, cid: Cid, other: PeerId) -> Result<Option<GlobalPinInfo>> {
-        let (own, theirs) =
-            tokio::join!(self.tracker.status(&cid), self.request_row(other, Call::Status, &cid));
+        let (own, theirs) = tokio::join!(
+            self.tracker.status(&cid),
+            self.request_row(other, Call::Status, &cid)
+        );
         let theirs = theirs.map_err(|ended| match ended {
             RowError::Refused => Error::internal(format!("{other} does not respond to this peer")),
             RowError::Failed(cause) => Error::internal(format!("{other}: {cause}")),
@@ -368,7 +478,11 @@ impl StatusQueries {
         let mut info = GlobalPinInfo::default();
         // The merged status takes the pin's fields from the row that is added last. The order matters because one of
         // the two peers may not know the pin.
-        let rows = if own.name.is_empty() { [own, theirs] } else { [theirs, own] };
+        let rows = if own.name.is_empty() {
+            [own, theirs]
+        } else {
+            [theirs, own]
+        };
         rows.into_iter().for_each(|row| info.add(row));
         Ok((!info.agree(&self.peer.to_string(), &other.to_string())).then_some(info))
     }

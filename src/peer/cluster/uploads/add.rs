@@ -12,8 +12,8 @@ use base::task::Tasks;
 use cluster_compat::api;
 use cluster_compat::api::{ErrorKind, Items, LocalBlocks, Upload};
 use cluster_compat::types::{
-    AddParams, Cid, FileInfo, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId, Pin, PinOptions,
-    PinType,
+    AddParams, Cid, FileInfo, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId, Pin,
+    PinOptions, PinType,
 };
 use futures::{StreamExt as _, stream};
 use ipld::adder;
@@ -89,7 +89,8 @@ impl Uploads {
         client: Client,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone())) {
+        if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone()))
+        {
             return stream::iter([Err(refusal)]).boxed();
         }
         self.import(params, options, self.host(client), upload)
@@ -116,7 +117,9 @@ impl Uploads {
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
         with_memory(&self.memory, adder::memory_of(&params), move || {
-            import_with(params, options, upload, Arc::new(host)).map(|item| item.map_err(Into::into)).boxed()
+            import_with(params, options, upload, Arc::new(host))
+                .map(|item| item.map_err(Into::into))
+                .boxed()
         })
     }
 }
@@ -154,25 +157,62 @@ struct LocalDestination {
 impl LocalDestination {
     /// Protects the blocks of an upload until the tracker has pinned `roots`.
     async fn protect(&self, roots: &[Cid], may_lack: bool) -> Result<(), kubo::Error> {
-        let Uploads { ipfs, tracker, writer, consensus, .. } = &*self.uploads;
-        self.guards.lock().extend(roots.iter().map(|root| (*root, writer.protector.guard(*root))));
+        let Uploads {
+            ipfs,
+            tracker,
+            writer,
+            consensus,
+            ..
+        } = &*self.uploads;
+        self.guards.lock().extend(
+            roots
+                .iter()
+                .map(|root| (*root, writer.protector.guard(*root))),
+        );
         if !may_lack
             && !self.needs_pin
-            && self.ingest.store_in_window(&writer.protector.windows, roots).await?
+            && self
+                .ingest
+                .store_in_window(&writer.protector.windows, roots)
+                .await?
         {
-            roots.iter().for_each(|root| tracker.protect_later(&Pin::new(*root)));
+            roots
+                .iter()
+                .for_each(|root| tracker.protect_later(&Pin::new(*root)));
             return Ok(());
         }
         // Kubo would drop and recreate an existing pin, and needs long to read a large DAG. It cannot pin a partial one.
         if !may_lack && (self.needs_pin || self.ingest.is_short()) {
-            let n_pins = consensus.pinset().len().ok().and_then(|n_pins| usize::try_from(n_pins).ok());
-            if ipfs.unpinned_among(roots.to_vec(), n_pins.unwrap_or(usize::MAX)).await.len() == roots.len() {
-                self.guards.lock().values_mut().for_each(|guard| guard.on_daemon_pin(false));
-                return tracker.protect_with(roots, self.ingest.pin_roots(roots)).await;
+            let n_pins = consensus
+                .pinset()
+                .len()
+                .ok()
+                .and_then(|n_pins| usize::try_from(n_pins).ok());
+            if ipfs
+                .unpinned_among(roots.to_vec(), n_pins.unwrap_or(usize::MAX))
+                .await
+                .len()
+                == roots.len()
+            {
+                self.guards
+                    .lock()
+                    .values_mut()
+                    .for_each(|guard| guard.on_daemon_pin(false));
+                return tracker
+                    .protect_with(roots, self.ingest.pin_roots(roots))
+                    .await;
             }
         }
-        self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?.submitted();
-        roots.iter().for_each(|root| tracker.protect_later(&Pin::new(*root)));
+        self.ingest
+            .keep_until(AwaitedPins {
+                cids: roots,
+                is_remote: false,
+            })
+            .await?
+            .submitted();
+        roots
+            .iter()
+            .for_each(|root| tracker.protect_later(&Pin::new(*root)));
         Ok(())
     }
 
@@ -203,7 +243,10 @@ impl adder::Guard for TempPinGuard {
 #[async_trait]
 impl adder::Hold for LocalDestination {
     async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String> {
-        self.ingest.store(blocks).await.map_err(|cause| cause.to_string())
+        self.ingest
+            .store(blocks)
+            .await
+            .map_err(|cause| cause.to_string())
     }
 
     fn on_only_replica(&self) {
@@ -211,13 +254,22 @@ impl adder::Hold for LocalDestination {
     }
 
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error> {
-        self.protect(roots, may_lack).await.or_else(|cause| self.on_protection_failure(&cause))?;
+        self.protect(roots, may_lack)
+            .await
+            .or_else(|cause| self.on_protection_failure(&cause))?;
         // The guards undo the pins in the daemon, so the importer has none to undo.
         Ok(Vec::new())
     }
 
     async fn keep_until(&self, pin: Cid) -> Result<Box<dyn adder::Guard>, Error> {
-        match self.ingest.keep_until(AwaitedPins { cids: &[pin], is_remote: false }).await {
+        match self
+            .ingest
+            .keep_until(AwaitedPins {
+                cids: &[pin],
+                is_remote: false,
+            })
+            .await
+        {
             Ok(protected) => Ok(Box::new(TempPinGuard(Some(protected)))),
             Err(cause) => self
                 .on_protection_failure(&cause)
@@ -259,17 +311,28 @@ impl UploadHost {
         let cid = pin.cid;
         if let Some(restored) = &self.restored {
             if cid != restored.cid {
-                let text = format!("the CAR file has the root {cid} instead of {}", restored.cid);
+                let text = format!(
+                    "the CAR file has the root {cid} instead of {}",
+                    restored.cid
+                );
                 return Err(api::Error::bad_request(text).into());
             }
-            let change = Change::Restore(Box::new(Pin { allocations: pin.allocations, ..restored.clone() }));
+            let change = Change::Restore(Box::new(Pin {
+                allocations: pin.allocations,
+                ..restored.clone()
+            }));
             return Ok(self.uploads.writer.apply(self.request(cid, change)).await?);
         }
         let change = match pin.pin_type {
             PinType::Meta => return self.pin_meta(pin).await,
             PinType::Shard | PinType::ClusterDag => {
                 self.parts.lock().insert(cid);
-                for peer in pin.allocations.iter().flatten().filter(|_| pin.pin_type == PinType::Shard) {
+                for peer in pin
+                    .allocations
+                    .iter()
+                    .flatten()
+                    .filter(|_| pin.pin_type == PinType::Shard)
+                {
                     *self.sent.lock().entry(*peer).or_default() += pin.options.shard_size;
                 }
                 Change::ClaimPart(Box::new(pin), self.party.clone())
@@ -287,14 +350,19 @@ impl UploadHost {
     async fn pin_meta(&self, meta: Pin) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
         let pin = writer
-            .apply(self.request(meta.cid, Change::Claim(Box::new(meta.clone()), self.client.options)))
+            .apply(self.request(
+                meta.cid,
+                Change::Claim(Box::new(meta.clone()), self.client.options),
+            ))
             .await?;
         let cleanup = async {
             writer.reader.get_submitted(&meta.cid).await?;
             for cid in writer.shards.parts_of(&meta).await? {
                 // If the pin has kept its old shards, the new ones are removed when the upload ends.
                 if pin.reference == meta.reference && self.parts.lock().contains(&cid) {
-                    writer.apply(Request::new(cid, self.party.clone(), Change::Release)).await?;
+                    writer
+                        .apply(Request::new(cid, self.party.clone(), Change::Release))
+                        .await?;
                     self.parts.lock().remove(&cid);
                 }
             }
@@ -324,11 +392,19 @@ impl Host for UploadHost {
     }
 
     async fn allocate(&self, options: &PinOptions) -> Result<Vec<PeerId>, Error> {
-        let Uploads { peer, allocator, connect_daemons, .. } = &*self.uploads;
+        let Uploads {
+            peer,
+            allocator,
+            connect_daemons,
+            ..
+        } = &*self.uploads;
         let sent = self.sent.lock().clone();
         let without_self = match self.client.local {
             LocalBlocks::Only => return Ok(vec![allocator.local_destination()?]),
-            LocalBlocks::Never => allocator.allocate_shard(options, &[*peer], &sent).await.ok(),
+            LocalBlocks::Never => allocator
+                .allocate_shard(options, &[*peer], &sent)
+                .await
+                .ok(),
             _ => None,
         };
         // The client may read the content through the local daemon next, and a destination that fails must fetch it.
@@ -349,15 +425,19 @@ impl Host for UploadHost {
         if hold.is_some() && !destinations.contains(&self.uploads.peer) {
             destinations.push(self.uploads.peer);
         }
-        self.uploads.block_sender.stream_blocks(destinations, hold, blocks).await
+        self.uploads
+            .block_sender
+            .stream_blocks(destinations, hold, blocks)
+            .await
     }
 
     fn hold(&self, destinations: &[PeerId]) -> Option<Arc<dyn adder::Hold>> {
         // Go peers do not protect received blocks from garbage collection. If all destinations are Go peers, this peer
         // keeps a replica until they have pinned the content.
         let network = &self.uploads.network;
-        let is_go =
-            |peer: &PeerId| network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, SNAPSHOT_PROTOCOL);
+        let is_go = |peer: &PeerId| {
+            network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, SNAPSHOT_PROTOCOL)
+        };
         let has_only_go_peers = self.uploads.consensus.kind() == "crdt"
             && self.client.local != LocalBlocks::Never
             && !destinations.is_empty()
@@ -373,7 +453,11 @@ impl Host for UploadHost {
             ingest: Ingest::new(uploads.ipfs.clone(), uploads.tasks.clone()),
             is_alone: AtomicBool::new(false),
             needs_pin: self.client.options == Options::Merge
-                && uploads.writer.protector.is_kubo_mode.load(Ordering::Relaxed),
+                && uploads
+                    .writer
+                    .protector
+                    .is_kubo_mode
+                    .load(Ordering::Relaxed),
             guards: Arc::clone(&self.guards),
             uploads,
         }))
@@ -385,8 +469,10 @@ impl Host for UploadHost {
 
     fn check_roots(&self, roots: &[Cid]) -> Result<(), Error> {
         if self.client.draft.is_some() && roots.len() > 1 {
-            let text =
-                format!("a version needs one root, not {}; wrap the files in a directory", roots.len());
+            let text = format!(
+                "a version needs one root, not {}; wrap the files in a directory",
+                roots.len()
+            );
             return Err(api::Error::bad_request(text).into());
         }
         Ok(())
@@ -395,7 +481,9 @@ impl Host for UploadHost {
     fn describe(&self, root: Cid, file: FileInfo) {
         let mut files = self.files.lock();
         match files.get_mut(&root) {
-            Some(first) if first.other_names.len() < MAX_FILE_NAMES => first.other_names.push(file.name),
+            Some(first) if first.other_names.len() < MAX_FILE_NAMES => {
+                first.other_names.push(file.name)
+            }
             Some(_) => {}
             None => drop(files.insert(root, file)),
         }
@@ -417,10 +505,16 @@ impl Host for UploadHost {
                 pin.options.name = name;
             }
         }
-        let was_removed = matches!((pinset.contains(&cid), pinset.is_known(&cid)), (Ok(false), Ok(true)));
+        let was_removed = matches!(
+            (pinset.contains(&cid), pinset.is_known(&cid)),
+            (Ok(false), Ok(true))
+        );
         let pin = self.write_pin(pin).await?;
         if let Some(file) = file {
-            self.uploads.records.on_upload(cid, &file, party, was_removed).await;
+            self.uploads
+                .records
+                .on_upload(cid, &file, party, was_removed)
+                .await;
         }
         Ok(pin)
     }
@@ -435,29 +529,39 @@ impl Host for UploadHost {
         let (done, end) = oneshot::channel();
         let (uploads, party) = (Arc::clone(&self.uploads), self.party.clone());
         self.parts.lock().retain(|cid| !cids.contains(cid));
-        self.uploads.tasks.spawn("taking back the pins of a failed add", async move {
-            // Without a Raft leader each write would time out, so the client gets its error without waiting for them.
-            let has_leader = uploads.consensus.health(false).await.is_none_or(|raft| raft.leader.is_some());
-            let done = Some(done).filter(|_| has_leader);
-            let writer = &uploads.writer;
-            let rollback = async {
-                for cid in &cids {
-                    info!(target: "adder", "releasing {cid}: its add has failed");
-                    if let Err(cause) = writer.apply(Request::new(*cid, party.clone(), Change::Release)).await
-                        && cause.kind != ErrorKind::NotFound
-                    {
-                        return Err(cause);
+        self.uploads
+            .tasks
+            .spawn("taking back the pins of a failed add", async move {
+                // Without a Raft leader each write would time out, so the client gets its error without waiting for them.
+                let has_leader = uploads
+                    .consensus
+                    .health(false)
+                    .await
+                    .is_none_or(|raft| raft.leader.is_some());
+                let done = Some(done).filter(|_| has_leader);
+                let writer = &uploads.writer;
+                let rollback = async {
+                    for cid in &cids {
+                        info!(target: "adder", "releasing {cid}: its add has failed");
+                        if let Err(cause) = writer
+                            .apply(Request::new(*cid, party.clone(), Change::Release))
+                            .await
+                            && cause.kind != ErrorKind::NotFound
+                        {
+                            return Err(cause);
+                        }
+                    }
+                    parts::remove_unused(writer, cids.clone()).await
+                };
+                match rollback.await {
+                    // The receiver is closed if the import was cancelled.
+                    Ok(()) => drop(done.map(|done| done.send(()))),
+                    Err(cause) => {
+                        warn!(target: "adder", "the shards of a failed add stay pinned: {cause}")
                     }
                 }
-                parts::remove_unused(writer, cids.clone()).await
-            };
-            match rollback.await {
-                // The receiver is closed if the import was cancelled.
-                Ok(()) => drop(done.map(|done| done.send(()))),
-                Err(cause) => warn!(target: "adder", "the shards of a failed add stay pinned: {cause}"),
-            }
-            cids.iter().for_each(|cid| uploads.ipfs.on_unpinned(cid));
-        });
+                cids.iter().for_each(|cid| uploads.ipfs.on_unpinned(cid));
+            });
         end
     }
 }

@@ -84,8 +84,11 @@ impl BlockSender {
         hold: Option<Arc<dyn Hold>>,
         blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error> {
-        let others: BTreeSet<PeerId> =
-            destinations.iter().copied().filter(|peer| *peer != self.peer).collect();
+        let others: BTreeSet<PeerId> = destinations
+            .iter()
+            .copied()
+            .filter(|peer| *peer != self.peer)
+            .collect();
         let mut slots = Vec::new();
         for peer in others {
             slots.push(self.transfers.take(peer, Transfer::Upload).await);
@@ -96,7 +99,8 @@ impl BlockSender {
         let _stop_when_dropped = stop.clone().drop_guard();
         self.tasks.spawn("blocks of an add", async move {
             // A panic must fail only this upload, not the process.
-            let work = AssertUnwindSafe(this.send_blocks(&destinations, hold, blocks)).catch_unwind();
+            let work =
+                AssertUnwindSafe(this.send_blocks(&destinations, hold, blocks)).catch_unwind();
             if let Some(ended) = stop.run_until_cancelled_owned(work).await {
                 // A send error is ignored, because the caller may no longer be waiting for the transfer's result.
                 let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
@@ -123,7 +127,10 @@ impl BlockSender {
             let cut = CancellationToken::new();
             let (queue, end) = if *peer == self.peer {
                 let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
-                (Queue::Own(tx), self.send_to_own(hold.clone(), rx).left_future())
+                (
+                    Queue::Own(tx),
+                    self.send_to_own(hold.clone(), rx).left_future(),
+                )
             } else {
                 let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
                 (Queue::Other(tx), self.send_to(*peer, rx).right_future())
@@ -138,17 +145,24 @@ impl BlockSender {
         // normally.
         let feed = async {
             while let Some(batch) = blocks.recv().await {
-                let needs_bytes = queues.iter().any(|(_, queue, ..)| matches!(queue, Queue::Other(_)));
+                let needs_bytes = queues
+                    .iter()
+                    .any(|(_, queue, ..)| matches!(queue, Queue::Other(_)));
                 let encoded: Vec<Bytes> = match needs_bytes {
-                    true => batch.iter().map(|block| wire::add::encode(block).into()).collect(),
+                    true => batch
+                        .iter()
+                        .map(|block| wire::add::encode(block).into())
+                        .collect(),
                     false => Vec::new(),
                 };
                 let is_alone = queues.len() == 1;
                 let has_trusted = queues.iter().any(|(peer, ..)| is_trusted(peer));
                 let mut pushes = Vec::new();
                 for (peer, queue, _, budget) in &mut queues {
-                    let (pushed, is_optional) =
-                        (queue.push(&batch, &encoded, is_alone), has_trusted && !is_trusted(peer));
+                    let (pushed, is_optional) = (
+                        queue.push(&batch, &encoded, is_alone),
+                        has_trusted && !is_trusted(peer),
+                    );
                     pushes.push(async move {
                         if is_optional {
                             budget.wait(pushed).await.unwrap_or(PushOutcome::TimedOut)
@@ -173,7 +187,10 @@ impl BlockSender {
                 });
             }
             // Only the destinations that accepted every batch can succeed.
-            queues.into_iter().map(|(peer, ..)| peer).collect::<Vec<PeerId>>()
+            queues
+                .into_iter()
+                .map(|(peer, ..)| peer)
+                .collect::<Vec<PeerId>>()
         };
         let mut feed = pin!(feed);
         let mut ended = Vec::new();
@@ -209,7 +226,11 @@ impl BlockSender {
         loop {
             let next = match (n_trusted, n_succeeded) {
                 (0, _) => {
-                    let limit = if n_succeeded > 0 { REQUEST_TIMEOUT } else { DESTINATION_TIMEOUT };
+                    let limit = if n_succeeded > 0 {
+                        REQUEST_TIMEOUT
+                    } else {
+                        DESTINATION_TIMEOUT
+                    };
                     let at = deadline.get_or_insert_with(|| tokio::time::Instant::now() + limit);
                     tokio::time::timeout_at(*at, ends.next()).await
                 }
@@ -231,7 +252,9 @@ impl BlockSender {
         if n_succeeded == 0 {
             return Err(self.all_failed_error(&failures));
         }
-        hold.iter().filter(|_| !is_stored_elsewhere).for_each(|hold| hold.on_only_replica());
+        hold.iter()
+            .filter(|_| !is_stored_elsewhere)
+            .for_each(|hold| hold.on_only_replica());
         metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - n_succeeded) as u64);
         Ok(())
     }
@@ -242,10 +265,16 @@ impl BlockSender {
             let name = match *peer == self.peer {
                 true => self.config.peername.clone(),
                 false => {
-                    self.members.status_from_ping(peer, TrackerStatus::UNDEFINED, String::new()).peername
+                    self.members
+                        .status_from_ping(peer, TrackerStatus::UNDEFINED, String::new())
+                        .peername
                 }
             };
-            let name = if name.is_empty() { peer.to_string() } else { name };
+            let name = if name.is_empty() {
+                peer.to_string()
+            } else {
+                name
+            };
             format!("{name}: {cause}")
         });
         let mut reasons: Vec<String> = named.collect();
@@ -262,14 +291,23 @@ impl BlockSender {
     ) -> Result<(), String> {
         let stored = match hold {
             Some(hold) => hold.store(blocks).await,
-            None => self.ipfs.block_stream(blocks).await.map_err(|cause| cause.to_string()),
+            None => self
+                .ipfs
+                .block_stream(blocks)
+                .await
+                .map_err(|cause| cause.to_string()),
         };
         log_failure(&self.peer, stored)
     }
 
-    async fn send_to(&self, peer: PeerId, blocks: mpsc::Receiver<Vec<Bytes>>) -> Result<(), String> {
-        let batches =
-            stream::unfold(blocks, |mut blocks| async move { Some((blocks.recv().await?, blocks)) });
+    async fn send_to(
+        &self,
+        peer: PeerId,
+        blocks: mpsc::Receiver<Vec<Bytes>>,
+    ) -> Result<(), String> {
+        let batches = stream::unfold(blocks, |mut blocks| async move {
+            Some((blocks.recv().await?, blocks))
+        });
         let blocks = batches.flat_map(stream::iter);
         let mut replies = self.rpc.stream(peer, Call::BlockStream, blocks.boxed());
         // The block stream needs no timeout: an offline peer is detected by its expired pings, and a slow peer by its
@@ -307,7 +345,9 @@ impl Queue {
             // If the local daemon is the only destination, no timeout is needed here, because the IPFS client has its
             // own.
             Self::Own(_) if is_alone => Ok(pushed.await),
-            Self::Own(_) | Self::Other(_) => tokio::time::timeout(DESTINATION_TIMEOUT, pushed).await,
+            Self::Own(_) | Self::Other(_) => {
+                tokio::time::timeout(DESTINATION_TIMEOUT, pushed).await
+            }
         };
         match outcome {
             Ok(true) => PushOutcome::Accepted,

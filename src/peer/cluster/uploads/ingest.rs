@@ -84,12 +84,19 @@ struct ClosedSegment {
 
 impl Ingest {
     pub(crate) fn new(ipfs: kubo::Client, tasks: Tasks) -> Self {
-        Self { ipfs, tasks, segments: Mutex::default() }
+        Self {
+            ipfs,
+            tasks,
+            segments: Mutex::default(),
+        }
     }
 
     /// Writes blocks to the daemon until the channel ends. It may be called again for more blocks.
     pub(crate) async fn store(&self, mut blocks: mpsc::Receiver<Batch>) -> Result<(), Error> {
-        if let Some(sealed) = self.pin_small(|segment| segment.seal(AwaitedPins::default())).await? {
+        if let Some(sealed) = self
+            .pin_small(|segment| segment.seal(AwaitedPins::default()))
+            .await?
+        {
             self.record(Ok(sealed))?;
         }
         let mut first = blocks.recv().await.ok_or(Error::NoBlocks)?;
@@ -97,13 +104,19 @@ impl Ingest {
             let segments = self.segments.lock();
             segments.sealed.is_empty() && segments.last.is_none() && segments.failure.is_none()
         };
-        while is_start && first.len() <= MAX_SMALL_BLOCKS && size_of_batch(&first) <= MAX_SMALL_BYTES {
+        while is_start
+            && first.len() <= MAX_SMALL_BLOCKS
+            && size_of_batch(&first) <= MAX_SMALL_BYTES
+        {
             let Some(batch) = blocks.recv().await else {
                 let is_stored = !self.ipfs.continues_burst();
                 if is_stored {
                     self.ipfs.put_blocks(first.clone()).await?;
                 }
-                self.segments.lock().small = Some(SmallUpload { blocks: first, is_stored });
+                self.segments.lock().small = Some(SmallUpload {
+                    blocks: first,
+                    is_stored,
+                });
                 return Ok(());
             };
             first.extend(batch);
@@ -112,7 +125,11 @@ impl Ingest {
     }
 
     /// Writes `first` and the remaining blocks in segments.
-    async fn store_locked(&self, first: Batch, mut blocks: mpsc::Receiver<Batch>) -> Result<(), Error> {
+    async fn store_locked(
+        &self,
+        first: Batch,
+        mut blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), Error> {
         let mut next = Some(first);
         while let Some(first) = next {
             let mut segment = Segment::new(self.ipfs.lock_gc(LOCK_TIMEOUT).await);
@@ -140,16 +157,24 @@ impl Ingest {
         let Some(SmallUpload { blocks, is_stored }) = self.segments.lock().small.take() else {
             return Ok(None);
         };
-        let unstored = blocks.iter().filter(|block| !is_stored && !block.is_spare).cloned().collect();
+        let unstored = blocks
+            .iter()
+            .filter(|block| !is_stored && !block.is_spare)
+            .cloned()
+            .collect();
         let mut segment = Segment::new(self.ipfs.lock_gc_later(unstored, SMALL_PIN_TIMEOUT));
         segment.add(&blocks);
         match pin(segment).await {
             Ok(pinned) => return Ok(Some(pinned)),
-            Err(cause) => debug!(target: "adder", "writing the blocks again under the GC lock: {cause}"),
+            Err(cause) => {
+                debug!(target: "adder", "writing the blocks again under the GC lock: {cause}")
+            }
         }
         let no_more = mpsc::channel(1).1;
         let stored = Box::pin(self.store_locked(blocks, no_more)).await;
-        stored.inspect_err(|cause| self.segments.lock().failure = Some(cause.clone())).map(|()| None)
+        stored
+            .inspect_err(|cause| self.segments.lock().failure = Some(cause.clone()))
+            .map(|()| None)
     }
 
     /// Returns whether the upload has needed no temporary pin so far.
@@ -171,8 +196,12 @@ impl Ingest {
             .as_ref()
             .filter(|small| !small.is_stored)
             .map(|small| small.blocks.clone());
-        let Some(mut blocks) = unstored else { return Ok(false) };
-        let Some(window) = windows.held().await else { return Ok(false) };
+        let Some(mut blocks) = unstored else {
+            return Ok(false);
+        };
+        let Some(window) = windows.held().await else {
+            return Ok(false);
+        };
         blocks.retain(|block| !block.is_spare);
         self.ipfs.put_blocks(blocks).await?;
         Ok(roots.iter().all(|root| window.add_stored(*root)))
@@ -199,7 +228,12 @@ impl Ingest {
                 Err(cause @ Error::Daemon { .. }) => return Err(cause),
                 // The daemon is busy. The temporary pins protect the blocks until the tracker has pinned the roots.
                 Err(_) => {
-                    self.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?.submitted();
+                    self.keep_until(AwaitedPins {
+                        cids: roots,
+                        is_remote: false,
+                    })
+                    .await?
+                    .submitted();
                     return Ok(false);
                 }
             }
@@ -228,16 +262,22 @@ impl Ingest {
         let deadline = segment.deadline;
         let unclaimed = Arc::new(Mutex::new(Some(segment)));
         let (mut respond_to, sealed) = oneshot::channel();
-        self.segments.lock().last = Some(ClosedSegment { unclaimed: Arc::clone(&unclaimed), sealed });
-        self.tasks.spawn_until_stopped("sealing a segment of an upload", async move {
-            tokio::select! {
-                () = sleep_until(deadline) => {}
-                () = respond_to.closed() => return,
-            }
-            let Some(segment) = unclaimed.lock().take() else { return };
-            // If the upload has already ended, the send fails and drops the guard, which releases the temporary pin.
-            let _ = respond_to.send(segment.seal(AwaitedPins::default()).await);
+        self.segments.lock().last = Some(ClosedSegment {
+            unclaimed: Arc::clone(&unclaimed),
+            sealed,
         });
+        self.tasks
+            .spawn_until_stopped("sealing a segment of an upload", async move {
+                tokio::select! {
+                    () = sleep_until(deadline) => {}
+                    () = respond_to.closed() => return,
+                }
+                let Some(segment) = unclaimed.lock().take() else {
+                    return;
+                };
+                // If the upload has already ended, the send fails and drops the guard, which releases the temporary pin.
+                let _ = respond_to.send(segment.seal(AwaitedPins::default()).await);
+            });
     }
 
     /// Returns the upload's most recent run of blocks if the GC lock still protects it. Otherwise waits until a
@@ -248,7 +288,11 @@ impl Ingest {
             if let Some(segment) = last.unclaimed.lock().take() {
                 return Ok(Some(segment));
             }
-            self.record(last.sealed.await.unwrap_or(Err(Error::Limit(kubo::Cause::Canceled))))?;
+            self.record(
+                last.sealed
+                    .await
+                    .unwrap_or(Err(Error::Limit(kubo::Cause::Canceled))),
+            )?;
         }
         self.segments.lock().failure.clone().map_or(Ok(None), Err)
     }
@@ -286,7 +330,12 @@ impl Segment {
     }
 
     /// Forwards batches of blocks to the IPFS daemon until the input ends or it is time to release the GC lock.
-    async fn feed(&mut self, first: Batch, blocks: &mut mpsc::Receiver<Batch>, to: mpsc::Sender<Batch>) {
+    async fn feed(
+        &mut self,
+        first: Batch,
+        blocks: &mut mpsc::Receiver<Batch>,
+        to: mpsc::Sender<Batch>,
+    ) {
         let mut next = Some(first);
         while let Some(batch) = next {
             self.add(&batch);
@@ -297,13 +346,18 @@ impl Segment {
             if Instant::now() >= self.deadline {
                 return;
             }
-            next = timeout_at(self.deadline, blocks.recv()).await.ok().flatten();
+            next = timeout_at(self.deadline, blocks.recv())
+                .await
+                .ok()
+                .flatten();
         }
     }
 
     /// Protects the segment's blocks with a temporary pin and releases the GC lock.
     async fn seal(self, pins: AwaitedPins<'_>) -> Result<TempPinGuard, Error> {
-        self.lock.pin_temporarily_for(self.blocks.into_nodes(), pins, self.n_bytes).await
+        self.lock
+            .pin_temporarily_for(self.blocks.into_nodes(), pins, self.n_bytes)
+            .await
     }
 }
 

@@ -45,6 +45,9 @@ pub(crate) async fn store_blocks(
         }
         stored.await.map_err(failed)?;
     }
-    let pins = AwaitedPins { cids: &root_finder.into_roots(), is_remote: true };
+    let pins = AwaitedPins {
+        cids: &root_finder.into_roots(),
+        is_remote: true,
+    };
     ingest.keep_until(pins).await.map(drop).map_err(failed)
 }

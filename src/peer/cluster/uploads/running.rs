@@ -15,8 +15,15 @@ pub(crate) struct RunningUploads {
 
 impl RunningUploads {
     pub(crate) fn new(peer: PeerId) -> Self {
-        let prefix = peer.to_bytes().last_chunk().copied().map_or(0, u32::from_be_bytes);
-        Self { prefix, running: Mutex::default() }
+        let prefix = peer
+            .to_bytes()
+            .last_chunk()
+            .copied()
+            .map_or(0, u32::from_be_bytes);
+        Self {
+            prefix,
+            running: Mutex::default(),
+        }
     }
 
     /// Returns the party of a new upload.
@@ -33,6 +40,7 @@ impl RunningUploads {
 
     /// Returns whether an upload ran through this peer, and no longer does.
     pub(crate) fn was_killed(&self, party: &Party) -> bool {
-        party.id().starts_with(&format!("{:08x}", self.prefix)) && !self.running.lock().contains(party)
+        party.id().starts_with(&format!("{:08x}", self.prefix))
+            && !self.running.lock().contains(party)
     }
 }

@@ -69,7 +69,10 @@ impl Coordinators {
         members.retain(|peer| *peer == self.peer || connected.contains(peer));
         let all = members.clone();
         members.sort_by_cached_key(|peer| n_closer(cid, peer, &all));
-        members.into_iter().take_while(|peer| *peer != self.peer).collect()
+        members
+            .into_iter()
+            .take_while(|peer| *peer != self.peer)
+            .collect()
     }
 
     /// Sends a request to the first of `peers` that accepts it, and waits until its result is visible on this peer.
@@ -78,22 +81,37 @@ impl Coordinators {
         let (cid, version) = (request.cid, self.version_of(&request.cid)?);
         let sent_height = version.height;
         let (call, argument) = match (&request.change, request.party.upper_peer()) {
-            (Change::Edit(edit), _) => {
-                (Call::Edit, wire::edit::encode_request(&EditRequest { cid, edit: edit.clone(), version }))
-            }
+            (Change::Edit(edit), _) => (
+                Call::Edit,
+                wire::edit::encode_request(&EditRequest {
+                    cid,
+                    edit: edit.clone(),
+                    version,
+                }),
+            ),
             (_, Some(through)) => {
-                let (pin, is_release) =
-                    (request.wanted().cloned().unwrap_or_else(|| Pin::new(cid)), request.wanted().is_none());
+                let (pin, is_release) = (
+                    request.wanted().cloned().unwrap_or_else(|| Pin::new(cid)),
+                    request.wanted().is_none(),
+                );
                 (
                     Call::PinForUpper,
-                    wire::edit::encode_upper(&UpperRequest { pin, through, is_release, version }),
+                    wire::edit::encode_upper(&UpperRequest {
+                        pin,
+                        through,
+                        is_release,
+                        version,
+                    }),
                 )
             }
             _ => return Ok(None),
         };
         for peer in peers {
             let response = async {
-                let reply = self.members.request(*peer, call, &argument, Some(REQUEST_TIMEOUT)).await?;
+                let reply = self
+                    .members
+                    .request(*peer, call, &argument, Some(REQUEST_TIMEOUT))
+                    .await?;
                 Ok::<_, rpc::Error>(wire::edit::decode_response(&reply)?)
             };
             match response.await {
@@ -107,8 +125,12 @@ impl Coordinators {
                     self.catch_up(&cid, &new, Some(*peer), is_reached).await;
                     return Ok(Some(pin));
                 }
-                Ok(None) => debug!(target: "cluster", "{peer} declines to coordinate a write of {cid}"),
-                Err(rpc::Error::Method(cause)) if cause == PIN_NOT_FOUND => return Err(Error::not_found()),
+                Ok(None) => {
+                    debug!(target: "cluster", "{peer} declines to coordinate a write of {cid}")
+                }
+                Err(rpc::Error::Method(cause)) if cause == PIN_NOT_FOUND => {
+                    return Err(Error::not_found());
+                }
                 Err(rpc::Error::Method(cause)) => return Err(internal_error(cause)),
                 // These requests are idempotent, so it does not matter whether the failed peer has applied it.
                 Err(cause) => {
@@ -124,11 +146,16 @@ impl Coordinators {
     }
 
     /// Waits for the version of the pin that the sender of a request has. Returns whether this peer may coordinate it.
-    pub(super) async fn catch_up_with_sender(&self, request: &Request, version: &PinVersion) -> bool {
+    pub(super) async fn catch_up_with_sender(
+        &self,
+        request: &Request,
+        version: &PinVersion,
+    ) -> bool {
         // An older peer sends only a height, which never arrives if this peer has just removed the pin.
         let is_required = matches!(request.change, Change::Edit(_)) || !version.nodes.is_empty();
         // The heads that stand for an absent pin depend on all other writes, so a busy peer can miss the time limit.
-        self.catch_up(&request.cid, version, None, |own| own >= version.height).await
+        self.catch_up(&request.cid, version, None, |own| own >= version.height)
+            .await
             || !is_required
             || version.height == 0
     }
@@ -159,6 +186,8 @@ impl Coordinators {
                 false => self.consensus.merge_heads(source, &version.nodes).await,
             }
         });
-        timeout(VERSION_TIMEOUT, future::select(polled, fetched)).await.is_ok()
+        timeout(VERSION_TIMEOUT, future::select(polled, fetched))
+            .await
+            .is_ok()
     }
 }

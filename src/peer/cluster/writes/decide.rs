@@ -63,36 +63,74 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
     let party = &request.party;
     let existing = match (&request.change, facts.existing) {
         (Change::Claim(pin, options), _) => return claim::claim(request, pin, *options, facts),
-        (Change::ClaimPart(pin, upload), _) => return claim_part(party, Pin::clone(pin), upload, facts),
+        (Change::ClaimPart(pin, upload), _) => {
+            return claim_part(party, Pin::clone(pin), upload, facts);
+        }
         (Change::KeepPart(_), Some(existing)) => {
-            return Ok((existing.clone(), if is_part(existing) { Action::Write } else { Action::None }));
+            return Ok((
+                existing.clone(),
+                if is_part(existing) {
+                    Action::Write
+                } else {
+                    Action::None
+                },
+            ));
         }
         (Change::KeepPart(pin), None) => {
-            let action =
-                if has_replicas(pin) { Action::Allocate { is_required: true } } else { Action::Write };
-            return Ok((Pin { allocations: Some(Vec::new()), ..Pin::clone(pin) }, action));
+            let action = if has_replicas(pin) {
+                Action::Allocate { is_required: true }
+            } else {
+                Action::Write
+            };
+            return Ok((
+                Pin {
+                    allocations: Some(Vec::new()),
+                    ..Pin::clone(pin)
+                },
+                action,
+            ));
         }
         // A pin from an archive keeps its time, and its peers have been chosen for its content. A part gets the present
         // time, or it would look abandoned until its root is restored.
         (Change::Restore(pin), None) if request.source == Source::Upload => {
-            let timestamp = if is_part(pin) { facts.now } else { pin.timestamp };
-            return Ok((Pin { timestamp, ..Pin::clone(pin) }, Action::Write));
+            let timestamp = if is_part(pin) {
+                facts.now
+            } else {
+                pin.timestamp
+            };
+            return Ok((
+                Pin {
+                    timestamp,
+                    ..Pin::clone(pin)
+                },
+                Action::Write,
+            ));
         }
         (Change::Restore(pin), None) => {
-            let mut pin = Pin { timestamp: facts.now, ..Pin::clone(pin) };
+            let mut pin = Pin {
+                timestamp: facts.now,
+                ..Pin::clone(pin)
+            };
             pin.options.user_allocations.clone_from(&pin.allocations);
-            let action =
-                if has_replicas(&pin) { Action::Allocate { is_required: false } } else { Action::Write };
+            let action = if has_replicas(&pin) {
+                Action::Allocate { is_required: false }
+            } else {
+                Action::Write
+            };
             return Ok((pin, action));
         }
         (_, existing) => existing.ok_or_else(Error::not_found)?,
     };
     let mut claims = existing.claims();
-    let is_released = |claim: &Claim| claim.party == *party || is_users(party) && claim.party.is_client();
+    let is_released =
+        |claim: &Claim| claim.party == *party || is_users(party) && claim.party.is_client();
     match &request.change {
         Change::Claim(..) | Change::ClaimPart(..) | Change::KeepPart(_) => {}
         Change::Edit(_) if is_part(existing) => {
-            return Err(Error::internal(format!("{} is a part of a sharded pin", existing.cid)));
+            return Err(Error::internal(format!(
+                "{} is a part of a sharded pin",
+                existing.cid
+            )));
         }
         Change::Edit(edit) | Change::EditPart(edit) => return self::edit(existing, edit, facts),
         Change::Refill if has_replicas(existing) => {
@@ -100,9 +138,13 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         }
         Change::Refill => {}
         Change::RemovePart(seen) => {
-            let is_needed =
-                |claim: &Claim| claim.party.kind() == PartyKind::Upload && !claim.is_expired_at(facts.now);
-            if is_part(existing) && encode(existing) == encode(seen) && !claims.iter().any(is_needed) {
+            let is_needed = |claim: &Claim| {
+                claim.party.kind() == PartyKind::Upload && !claim.is_expired_at(facts.now)
+            };
+            if is_part(existing)
+                && encode(existing) == encode(seen)
+                && !claims.iter().any(is_needed)
+            {
                 claims.clear();
             }
         }
@@ -114,14 +156,19 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             // A claim that has expired only awaits its removal, so it gives way to a restored one.
             let mut missing = pin.claims();
             claims.retain(|own| {
-                !own.is_expired_at(facts.now) || missing.iter().all(|other| other.party != own.party)
+                !own.is_expired_at(facts.now)
+                    || missing.iter().all(|other| other.party != own.party)
             });
             // A version that the archive has as active needs no further replicas to become current.
             for mut version in pin.version_claims().filter(|version| version.is_active) {
                 version.is_active = false;
                 activate(&mut claims, &version.party(&pin.cid), pin);
             }
-            missing.retain(|claim| claims.iter().all(|other| !other.party.is_equivalent(&claim.party)));
+            missing.retain(|claim| {
+                claims
+                    .iter()
+                    .all(|other| !other.party.is_equivalent(&claim.party))
+            });
             return Ok(with_claims(restored, [claims, missing].concat(), facts));
         }
         _ if party.kind() != PartyKind::Upload
@@ -129,7 +176,9 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         {
             return Err(Error::internal(match existing.pin_type {
                 PinType::Shard => "cannot unpin a shard directly. Unpin content root CID instead",
-                PinType::ClusterDag => "cannot unpin a Cluster DAG directly. Unpin content root CID instead",
+                PinType::ClusterDag => {
+                    "cannot unpin a Cluster DAG directly. Unpin content root CID instead"
+                }
                 _ => "unrecognized pin type",
             }));
         }
@@ -138,19 +187,29 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         Change::Release | Change::Supersede { .. } if is_users(party) && existing.is_internal() => {
             return Err(Error::not_found());
         }
-        Change::Release if is_users(party) && !claims.iter().any(is_released) => refuse_version(existing)?,
+        Change::Release if is_users(party) && !claims.iter().any(is_released) => {
+            refuse_version(existing)?
+        }
         Change::Release => claims.retain(|claim| !is_released(claim)),
         Change::Supersede { .. } if !claims.iter().any(is_released) => {}
-        Change::Supersede { successor, keeps_claims } => {
-            let own = claims.iter().find(|claim| claim.party == *party && party.is_restricted());
+        Change::Supersede {
+            successor,
+            keeps_claims,
+        } => {
+            let own = claims
+                .iter()
+                .find(|claim| claim.party == *party && party.is_restricted());
             let mut options = own.map_or(&existing.options, |own| &own.options).clone();
             // A restricted party must not get around its size budget this way.
             options.metadata.take_if(|_| own.is_some());
             let mut claim = Claim::new(Party::successor(*successor), options);
             claim.options.clear_owners();
             claims.retain(|other| *keeps_claims || !is_released(other));
-            claim.supersedes =
-                claims.iter().filter(|other| is_released(other)).map(|other| other.party.clone()).collect();
+            claim.supersedes = claims
+                .iter()
+                .filter(|other| is_released(other))
+                .map(|other| other.party.clone())
+                .collect();
             add_successor(&mut claims, claim);
         }
         Change::Succeed => {
@@ -180,15 +239,21 @@ fn add_successor(claims: &mut Vec<Claim>, new: Claim) {
     let Some(shared) = claims.iter_mut().find(|claim| claim.party == new.party) else {
         return claims.push(new);
     };
-    shared.options.set_factors(larger_factors(shared.factors(), new.factors()));
+    shared
+        .options
+        .set_factors(larger_factors(shared.factors(), new.factors()));
     shared.options.expire_at = later_expiry(shared.options.expire_at, new.options.expire_at);
-    shared.supersedes.retain(|party| !new.supersedes.contains(party));
+    shared
+        .supersedes
+        .retain(|party| !new.supersedes.contains(party));
     shared.supersedes.extend(new.supersedes);
 }
 
 /// Refuses an unpin that ends no claim, if a published name keeps the pin.
 fn refuse_version(pin: &Pin) -> Result<()> {
-    let Some(VersionClaim { name, number, .. }) = pin.version_claims().next() else { return Ok(()) };
+    let Some(VersionClaim { name, number, .. }) = pin.version_claims().next() else {
+        return Ok(());
+    };
     Err(Error::bad_request(format!(
         "{} is version {number} of the published name {name}; release it with `names rm {name} {number}`, \
          or remove the whole name with `names rm {name}`",
@@ -198,7 +263,9 @@ fn refuse_version(pin: &Pin) -> Result<()> {
 
 /// Activates the claim of `party`, if it is still there, and drops the earlier claims of the same version.
 fn activate(claims: &mut Vec<Claim>, party: &Party, pin: &Pin) {
-    let Some(mut version) = VersionClaim::of(party, &pin.cid) else { return };
+    let Some(mut version) = VersionClaim::of(party, &pin.cid) else {
+        return;
+    };
     if claims.iter().all(|claim| claim.party != *party) {
         return;
     }
@@ -238,13 +305,18 @@ fn new_claim(party: &Party, options: PinOptions, facts: Facts<'_>) -> Claim {
 /// Replaces unset replication factors with the defaults, and validates them.
 fn complete_factors(options: &mut PinOptions, (min, max): (i64, i64)) -> Result<()> {
     let or = |given: i64, default: i64| if given == 0 { default } else { given };
-    options.set_factors((or(options.replication_factor_min, min), or(options.replication_factor_max, max)));
+    options.set_factors((
+        or(options.replication_factor_min, min),
+        or(options.replication_factor_max, max),
+    ));
     options.check_factors().map_err(Error::internal)
 }
 
 /// Gives an existing pin other claims. It keeps its allocations unless its replication factors change.
 fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Action) {
-    let Some(existing) = facts.existing.filter(|_| !claims.is_empty()) else { return (pin, Action::Delete) };
+    let Some(existing) = facts.existing.filter(|_| !claims.is_empty()) else {
+        return (pin, Action::Delete);
+    };
     let before = existing.claims();
     if pin.max_depth == existing.max_depth
         && claims.len() == before.len()
@@ -266,10 +338,22 @@ fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, 
         peers.retain(|peer| seen.insert(*peer));
         pin.options.user_allocations = Some(peers);
     }
-    pin.allocations =
-        existing.allocations.clone().map(|peers| if pin.is_pin_everywhere() { Vec::new() } else { peers });
+    pin.allocations = existing.allocations.clone().map(|peers| {
+        if pin.is_pin_everywhere() {
+            Vec::new()
+        } else {
+            peers
+        }
+    });
     let is_moved = has_replicas(&pin) && pin.options.factors() != existing.options.factors();
-    (pin, if is_moved { Action::Allocate { is_required: false } } else { Action::Write })
+    (
+        pin,
+        if is_moved {
+            Action::Allocate { is_required: false }
+        } else {
+            Action::Write
+        },
+    )
 }
 
 /// Writes a part of a sharded pin. Another sharded pin may use the same part, so its options never get weaker.
@@ -288,23 +372,42 @@ fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> 
             pin.options = shared.clone();
         }
         pin.options.set_factors(factors);
-        pin.options.expire_at = if expire_at == shared.expire_at { expire_at } else { Time::ZERO };
+        pin.options.expire_at = if expire_at == shared.expire_at {
+            expire_at
+        } else {
+            Time::ZERO
+        };
     }
-    claims
-        .retain(|claim| !is_users(&claim.party) && claim.party != *upload && !claim.is_expired_at(facts.now));
-    let lease = PinOptions { expire_at: facts.now.add(UPLOAD_LIFETIME), ..PinOptions::default() };
-    claims.extend([Claim::new(Party::users(), pin.options.clone()), Claim::new(upload.clone(), lease)]);
+    claims.retain(|claim| {
+        !is_users(&claim.party) && claim.party != *upload && !claim.is_expired_at(facts.now)
+    });
+    let lease = PinOptions {
+        expire_at: facts.now.add(UPLOAD_LIFETIME),
+        ..PinOptions::default()
+    };
+    claims.extend([
+        Claim::new(Party::users(), pin.options.clone()),
+        Claim::new(upload.clone(), lease),
+    ]);
     pin.set_claims(claims);
     pin.timestamp = facts.now;
     pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);
     let needs_peers = has_replicas(&pin) && pin.allocations.as_ref().is_none_or(Vec::is_empty);
-    Ok((pin, if needs_peers { Action::Allocate { is_required: true } } else { Action::Write }))
+    Ok((
+        pin,
+        if needs_peers {
+            Action::Allocate { is_required: true }
+        } else {
+            Action::Write
+        },
+    ))
 }
 
 /// Applies an edit. One that only repeats the replication factors reallocates the pin, which replaces offline peers.
 fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     let (mut pin, mut claims) = (existing.clone(), existing.claims());
-    let sets_factors = edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
+    let sets_factors =
+        edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
     if edit.expire_at.is_some()
         && !claims.iter().any(|claim| claim.party.is_client())
         && let Some(VersionClaim { name, number, .. }) = existing.version_claims().next()
@@ -315,7 +418,10 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
         )));
     }
     // Neither MFS nor an upper cluster nor a successor has asked for an expiry, so it needs a claim of the users.
-    if let Some(lead) = claims.first().filter(|lead| !lead.party.is_client() && edit.expire_at.is_some()) {
+    if let Some(lead) = claims
+        .first()
+        .filter(|lead| !lead.party.is_client() && edit.expire_at.is_some())
+    {
         let mut options = lead.options.clone();
         options.set_factors(existing.options.factors());
         claims.insert(0, Claim::new(Party::users(), options));
@@ -324,10 +430,20 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     for (n, claim) in claims.iter_mut().enumerate() {
         if n == 0 || !has_users && claim.party.is_restricted() {
             // The other tokens must follow in what decides the pin's fate, but they keep their names and metadata.
-            let PinOptions { name, metadata, origins, .. } = claim.options.clone();
+            let PinOptions {
+                name,
+                metadata,
+                origins,
+                ..
+            } = claim.options.clone();
             edit.apply(&mut claim.options);
             if n > 0 {
-                claim.options = PinOptions { name, metadata, origins, ..claim.options.clone() };
+                claim.options = PinOptions {
+                    name,
+                    metadata,
+                    origins,
+                    ..claim.options.clone()
+                };
             }
             if edit.expire_at.is_some() {
                 claim.options.check_expiry().map_err(Error::internal)?;
@@ -343,18 +459,37 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     }
     check_growth(Some(existing), &pin)?;
     pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);
-    let others = PinEdit { replication_factor_min: None, replication_factor_max: None, ..edit.clone() };
+    let others = PinEdit {
+        replication_factor_min: None,
+        replication_factor_max: None,
+        ..edit.clone()
+    };
     let is_moved = sets_factors
         && has_replicas(&pin)
         && (pin.options.factors() != existing.options.factors() || others.is_empty());
-    Ok((pin, if is_moved { Action::Allocate { is_required: true } } else { Action::Write }))
+    Ok((
+        pin,
+        if is_moved {
+            Action::Allocate { is_required: true }
+        } else {
+            Action::Write
+        },
+    ))
 }
 
 /// Limits the size of the lead claim. One that already exceeds the limit may be changed, but must not grow.
 fn check_growth(existing: Option<&Pin>, pin: &Pin) -> Result<()> {
     let text_bytes = |pin: &Pin| {
-        let entries = pin.options.metadata.iter().flatten().filter(|(key, _)| !is_mark(key));
-        pin.options.name.len() + entries.map(|(key, value)| key.len() + value.len()).sum::<usize>()
+        let entries = pin
+            .options
+            .metadata
+            .iter()
+            .flatten()
+            .filter(|(key, _)| !is_mark(key));
+        pin.options.name.len()
+            + entries
+                .map(|(key, value)| key.len() + value.len())
+                .sum::<usize>()
     };
     if text_bytes(pin) <= existing.map_or(0, text_bytes) {
         return Ok(());
@@ -386,8 +521,15 @@ fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
         PinType::Data if pin.reference.is_some() => "data pins should not reference other pins",
         PinType::Shard if pin.max_depth != 1 => "must pin shards go depth 1",
         PinType::ClusterDag if pin.max_depth != 0 => "must pin roots directly",
-        PinType::ClusterDag if pin.reference.is_none() => "clusterDAG pins should reference a Meta pin",
-        PinType::Meta if pin.allocations.as_ref().is_some_and(|peers| !peers.is_empty()) => {
+        PinType::ClusterDag if pin.reference.is_none() => {
+            "clusterDAG pins should reference a Meta pin"
+        }
+        PinType::Meta
+            if pin
+                .allocations
+                .as_ref()
+                .is_some_and(|peers| !peers.is_empty()) =>
+        {
             "meta pin should not specify allocations"
         }
         PinType::Meta if pin.reference.is_none() => "metaPins should reference a ClusterDAG",

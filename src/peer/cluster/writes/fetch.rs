@@ -93,7 +93,11 @@ impl PinFetcher {
     ) -> Items<FetchProgress> {
         let (progress, reports) = mpsc::channel(1);
         let work = self.run(request, origin, progress).into_stream();
-        stream::select(reports.map(Ok), work.filter_map(|ended| future::ready(ended.err().map(Err)))).boxed()
+        stream::select(
+            reports.map(Ok),
+            work.filter_map(|ended| future::ready(ended.err().map(Err))),
+        )
+        .boxed()
     }
 
     async fn run(
@@ -131,11 +135,20 @@ impl PinFetcher {
         }
         // The write runs in its own task, because a client that leaves now must not interrupt it.
         let (respond_to, response) = oneshot::channel();
-        let (writer, write) = (Arc::clone(&self.writer), Request { protection: Some(guard), ..write });
-        self.tasks.spawn_until_stopped("pinning fetched content", async move {
-            let _ = respond_to.send(operation(writer.apply(write)).await);
-        });
-        let pin = response.await.map_err(|_| Error::internal("the peer is shutting down"))??;
+        let (writer, write) = (
+            Arc::clone(&self.writer),
+            Request {
+                protection: Some(guard),
+                ..write
+            },
+        );
+        self.tasks
+            .spawn_until_stopped("pinning fetched content", async move {
+                let _ = respond_to.send(operation(writer.apply(write)).await);
+            });
+        let pin = response
+            .await
+            .map_err(|_| Error::internal("the peer is shutting down"))??;
         // With CRDT batching, this commits the write, so that the client's next command sees it.
         self.writer.reader.get_submitted(&pin.cid).await.map(drop)
     }
@@ -144,7 +157,10 @@ impl PinFetcher {
     async fn has_replica(&self, existing: Option<&Pin>, wanted: &Pin) -> bool {
         match existing {
             Some(pin) if pin.max_depth != 0 || pin.reference.is_some() || wanted.max_depth == 0 => {
-                self.writer.replicas.has(pin, Threshold::One, Purpose::Report).await
+                self.writer
+                    .replicas
+                    .has(pin, Threshold::One, Purpose::Report)
+                    .await
             }
             _ => false,
         }
@@ -175,15 +191,23 @@ impl PinFetcher {
             self.ipfs.before_pin(&cid).await?;
             guard.on_daemon_pin(was_direct);
             self.daemons.prepare_read();
-            let output = self.ipfs.run(&format!("{command}&offline={is_offline}")).await?;
+            let output = self
+                .ipfs
+                .run(&format!("{command}&offline={is_offline}"))
+                .await?;
             let mut lines = documents::<ProgressLine>(output.body.map_err(daemon_error).boxed());
             let mut is_confirmed = false;
-            while let Some(line) =
-                lines.try_next().await.map_err(|cause| kubo::Error::Reply(cause.message))?
+            while let Some(line) = lines
+                .try_next()
+                .await
+                .map_err(|cause| kubo::Error::Reply(cause.message))?
             {
                 is_confirmed |= line.pins.is_some();
                 if line.progress > 0 {
-                    let _ = progress.try_send(FetchProgress { n_blocks: line.progress, n_bytes: line.bytes });
+                    let _ = progress.try_send(FetchProgress {
+                        n_blocks: line.progress,
+                        n_bytes: line.bytes,
+                    });
                 }
             }
             if !is_confirmed {
@@ -215,16 +239,36 @@ impl PinFetcher {
     ) -> Option<Result<()>> {
         let mut ended = None;
         for peer in self.daemons.peers().into_iter().skip(1) {
-            if !matches!(timeout(PEER_TIMEOUT, self.daemons.query(peer, "version")).await, Ok(Ok(_))) {
+            if !matches!(
+                timeout(PEER_TIMEOUT, self.daemons.query(peer, "version")).await,
+                Ok(Ok(_))
+            ) {
                 continue;
             }
-            let left = || request.limits.timeout.map(|limit| limit.saturating_sub(started_at.elapsed()));
+            let left = || {
+                request
+                    .limits
+                    .timeout
+                    .map(|limit| limit.saturating_sub(started_at.elapsed()))
+            };
             let slot = self.transfers.take(peer, Transfer::Fetch);
             let Ok(_slot) = timeout(left().unwrap_or(Duration::MAX), slot).await else {
                 return Some(Err(Error::internal(TIMED_OUT)));
             };
-            let limits = FetchLimits { timeout: left(), ..request.limits };
-            let result = self.fetch_on(peer, &FetchRequest { limits, ..request.clone() }, progress).await;
+            let limits = FetchLimits {
+                timeout: left(),
+                ..request.limits
+            };
+            let result = self
+                .fetch_on(
+                    peer,
+                    &FetchRequest {
+                        limits,
+                        ..request.clone()
+                    },
+                    progress,
+                )
+                .await;
             if result.is_ok() || !limits.is_offline {
                 return Some(result);
             }
@@ -241,14 +285,20 @@ impl PinFetcher {
     ) -> Result<()> {
         let version = |pin: Option<Pin>| pin.map(|pin| wire::pin_pb::encode(&pin));
         let before = version(self.writer.reader.get_local(&request.pin.cid)?);
-        let mut replies =
-            self.members.request_list(peer, Call::FetchAndPin, vec![wire::daemon::encode_fetch(request)]);
+        let mut replies = self.members.request_list(
+            peer,
+            Call::FetchAndPin,
+            vec![wire::daemon::encode_fetch(request)],
+        );
         while let Some(reply) = replies.try_next().await.map_err(peer_error)? {
-            let _ = progress.try_send(wire::daemon::decode_progress(&reply).map_err(internal_error)?);
+            let _ =
+                progress.try_send(wire::daemon::decode_progress(&reply).map_err(internal_error)?);
         }
         // The client's next command should see the pin. It has been written, so a timeout is not an error.
         let until = Instant::now() + PEER_TIMEOUT;
-        while version(self.writer.reader.get_local(&request.pin.cid)?) == before && Instant::now() < until {
+        while version(self.writer.reader.get_local(&request.pin.cid)?) == before
+            && Instant::now() < until
+        {
             sleep(POLL_EVERY).await;
         }
         Ok(())

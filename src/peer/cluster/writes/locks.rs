@@ -24,8 +24,17 @@ impl CidLocks {
     }
 
     pub(super) async fn lock(&self, cid: Cid) -> CidGuard<'_> {
-        let mut guard = CidGuard { locks: self, cid, permit: None };
-        let semaphore = Arc::clone(self.0.lock().entry(cid).or_insert_with(|| Arc::new(Semaphore::new(1))));
+        let mut guard = CidGuard {
+            locks: self,
+            cid,
+            permit: None,
+        };
+        let semaphore = Arc::clone(
+            self.0
+                .lock()
+                .entry(cid)
+                .or_insert_with(|| Arc::new(Semaphore::new(1))),
+        );
         // Acquiring fails only if the semaphore is closed, which never happens.
         guard.permit = semaphore.acquire_owned().await.ok();
         guard
@@ -36,7 +45,10 @@ impl Drop for CidGuard<'_> {
     fn drop(&mut self) {
         self.permit = None;
         let mut locks = self.locks.0.lock();
-        if locks.get(&self.cid).is_some_and(|semaphore| Arc::strong_count(semaphore) == 1) {
+        if locks
+            .get(&self.cid)
+            .is_some_and(|semaphore| Arc::strong_count(semaphore) == 1)
+        {
             locks.remove(&self.cid);
         }
     }

@@ -49,13 +49,28 @@ pub(crate) struct Applied {
 }
 
 impl PendingWrites {
-    pub(super) fn insert(&self, cid: Cid, pin: Option<&Pin>, author: &str, seen: Option<Vec<Party>>) {
+    pub(super) fn insert(
+        &self,
+        cid: Cid,
+        pin: Option<&Pin>,
+        author: &str,
+        seen: Option<Vec<Party>>,
+    ) {
         let (value, author) = (pin.map(pin_pb::encode), author.to_owned());
         let mut writes = self.writes.lock();
         if writes.len() >= MAX_WRITES {
             writes.clear();
         }
-        writes.insert(cid, Write { value, author, at: Instant::now(), seen, replaced: None });
+        writes.insert(
+            cid,
+            Write {
+                value,
+                author,
+                at: Instant::now(),
+                seen,
+                replaced: None,
+            },
+        );
     }
 
     /// Forgets a write that will not take effect.
@@ -101,18 +116,33 @@ impl PendingWrites {
     /// Handles the event that a pin was written, or was removed if `pin` is `None`.
     pub(crate) fn on_event(&self, cid: &Cid, pin: Option<&Pin>) -> Applied {
         let mut writes = self.writes.lock();
-        let Some(write) = writes.get_mut(cid) else { return Applied::default() };
+        let Some(write) = writes.get_mut(cid) else {
+            return Applied::default();
+        };
         if write.value != pin.map(pin_pb::encode) {
             write.replaced = pin.cloned().map(Box::new);
             return Applied::default();
         }
-        let Some(Write { author, at, seen, replaced, .. }) = writes.remove(cid) else {
+        let Some(Write {
+            author,
+            at,
+            seen,
+            replaced,
+            ..
+        }) = writes.remove(cid)
+        else {
             return Applied::default();
         };
-        let lost =
-            seen.zip(replaced).filter(|_| at.elapsed() < MAX_RACE).and_then(|(mut seen, mut replaced)| {
+        let lost = seen
+            .zip(replaced)
+            .filter(|_| at.elapsed() < MAX_RACE)
+            .and_then(|(mut seen, mut replaced)| {
                 // The last write of a party wins.
-                seen.extend(pin.iter().flat_map(|pin| pin.claims()).map(|claim| claim.party));
+                seen.extend(
+                    pin.iter()
+                        .flat_map(|pin| pin.claims())
+                        .map(|claim| claim.party),
+                );
                 let mut claims = replaced.claims();
                 claims.retain(|claim| !seen.contains(&claim.party));
                 let is_lost = !claims.is_empty();
@@ -133,19 +163,31 @@ mod tests {
     fn concurrent_write_of_the_same_party_is_not_reported_as_lost() {
         let (pending, own) = (PendingWrites::default(), Pin::new(Cid::default()));
         pending.insert(own.cid, Some(&own), "", Some(Vec::new()));
-        pending.on_event(&own.cid, Some(&Pin { max_depth: 0, ..own.clone() }));
+        pending.on_event(
+            &own.cid,
+            Some(&Pin {
+                max_depth: 0,
+                ..own.clone()
+            }),
+        );
         assert!(pending.on_event(&own.cid, Some(&own)).lost.is_none());
     }
 
     #[test]
     fn claim_that_an_unconditional_write_has_not_seen_is_reported_as_lost() {
-        let (pending, own, party) = (PendingWrites::default(), Pin::new(Cid::default()), Party::secret("ci"));
+        let (pending, own, party) = (
+            PendingWrites::default(),
+            Pin::new(Cid::default()),
+            Party::secret("ci"),
+        );
         let mut other = own.clone();
         other.set_claims(vec![Claim::new(party.clone(), PinOptions::default())]);
         for written in [Some(&own), None] {
-            for (seen, is_lost) in
-                [(Some(vec![Party::users()]), true), (Some(vec![party.clone()]), false), (None, false)]
-            {
+            for (seen, is_lost) in [
+                (Some(vec![Party::users()]), true),
+                (Some(vec![party.clone()]), false),
+                (None, false),
+            ] {
                 pending.insert(own.cid, written, "ops", seen);
                 assert!(pending.on_event(&own.cid, Some(&other)).author.is_empty());
                 let Applied { author, lost } = pending.on_event(&own.cid, written);

@@ -59,11 +59,21 @@ impl Protector {
     /// Returns a guard that has done nothing yet.
     pub(crate) fn guard(self: &Arc<Self>, cid: Cid) -> Protection {
         self.pending.add_guard(cid);
-        Protection { protector: Arc::clone(self), cid, was_direct: None, is_committed: false }
+        Protection {
+            protector: Arc::clone(self),
+            cid,
+            was_direct: None,
+            is_committed: false,
+        }
     }
 
     /// Protects what the daemon has of a pin's content. Fails if it has lost what it should have according to `source`.
-    pub(super) async fn protect(&self, pin: &Pin, source: Source, guard: &mut Protection) -> Result<()> {
+    pub(super) async fn protect(
+        &self,
+        pin: &Pin,
+        source: Source,
+        guard: &mut Protection,
+    ) -> Result<()> {
         if source == Source::Upload || pin.pin_type == PinType::Meta {
             return Ok(());
         }
@@ -75,11 +85,22 @@ impl Protector {
         if is_whole || !self.windows.add(pin).await {
             content = Box::pin(self.pin_in_daemon(pin, guard)).await;
         }
-        if source == Source::LocalBlock && content.is_none_or(|content| content == LocalContent::Incomplete) {
+        if source == Source::LocalBlock
+            && content.is_none_or(|content| content == LocalContent::Incomplete)
+        {
             // The rest of the DAG may be elsewhere, but only this daemon has the root block.
             content = match self.ipfs.has_pin(&pin.cid).await {
                 Ok(true) => Some(LocalContent::WasPinned),
-                _ => Box::pin(self.pin_in_daemon(&Pin { max_depth: 0, ..pin.clone() }, guard)).await,
+                _ => {
+                    Box::pin(self.pin_in_daemon(
+                        &Pin {
+                            max_depth: 0,
+                            ..pin.clone()
+                        },
+                        guard,
+                    ))
+                    .await
+                }
             };
             self.tracker.protect_later(pin);
         }
@@ -127,19 +148,21 @@ impl Drop for Protection {
             this.pending.remove_guard(&cid);
             return this.ipfs.on_unpinned(&cid);
         }
-        self.protector.tasks.spawn_until_stopped("undoing the protection of a pin", async move {
-            // A write that has failed may still take effect, and this daemon may have the only replica.
-            this.consensus.wait_for_pending_writes().await;
-            tokio::time::sleep(CANCEL_DELAY).await;
-            let _lock = this.locks.lock(cid).await;
-            // Without a quorum, the local pinset is the best available evidence.
-            let _ = this.consensus.refresh_pin(&cid).await;
-            if let Some(was_direct) = was_direct {
-                this.tracker.unprotect(&cid, was_direct).await;
-            }
-            this.pending.remove(&cid);
-            this.pending.remove_guard(&cid);
-            this.ipfs.on_unpinned(&cid);
-        });
+        self.protector
+            .tasks
+            .spawn_until_stopped("undoing the protection of a pin", async move {
+                // A write that has failed may still take effect, and this daemon may have the only replica.
+                this.consensus.wait_for_pending_writes().await;
+                tokio::time::sleep(CANCEL_DELAY).await;
+                let _lock = this.locks.lock(cid).await;
+                // Without a quorum, the local pinset is the best available evidence.
+                let _ = this.consensus.refresh_pin(&cid).await;
+                if let Some(was_direct) = was_direct {
+                    this.tracker.unprotect(&cid, was_direct).await;
+                }
+                this.pending.remove(&cid);
+                this.pending.remove_guard(&cid);
+                this.ipfs.on_unpinned(&cid);
+            });
     }
 }

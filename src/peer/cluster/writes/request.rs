@@ -2,7 +2,9 @@
 
 use cluster_compat::api::{Error, Result};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{CLAIM_PREFIX, Cid, Party, Pin, PinEdit, REVIEW_KEY, is_mark, is_reserved};
+use cluster_compat::types::{
+    CLAIM_PREFIX, Cid, Party, Pin, PinEdit, REVIEW_KEY, is_mark, is_reserved,
+};
 
 use super::protection::Protection;
 
@@ -84,7 +86,16 @@ pub(crate) enum Source {
 impl Request {
     pub(crate) fn new(cid: Cid, party: Party, change: Change) -> Self {
         let (source, author) = (Source::Network, String::new());
-        Self { cid, party, change, source, author, is_forwarded: false, may_remove: false, protection: None }
+        Self {
+            cid,
+            party,
+            change,
+            source,
+            author,
+            is_forwarded: false,
+            may_remove: false,
+            protection: None,
+        }
     }
 
     pub(crate) fn claim(party: Party, pin: Pin, options: Options) -> Self {
@@ -105,7 +116,10 @@ impl Request {
     /// Returns whether the metadata of the request has reserved keys.
     pub(super) fn names_marks(&self) -> bool {
         match &self.change {
-            Change::Edit(edit) => edit.metadata.keys().any(|key| is_mark(key) || key == REVIEW_KEY),
+            Change::Edit(edit) => edit
+                .metadata
+                .keys()
+                .any(|key| is_mark(key) || key == REVIEW_KEY),
             _ => self.wanted().is_some_and(|pin| pin.options.has_marks()),
         }
     }
@@ -116,14 +130,28 @@ impl Request {
         let party = &self.party;
         // A token with the scope `own` reads no marks. Accepting a correct guess would tell it who else has the pin.
         let visible = existing.filter(|_| !self.may_remove);
-        let shown = |key: &str| visible?.options.metadata.as_ref()?.get(key).map(String::as_str);
+        let shown = |key: &str| {
+            visible?
+                .options
+                .metadata
+                .as_ref()?
+                .get(key)
+                .map(String::as_str)
+        };
         match &mut self.change {
             Change::Claim(pin, _) | Change::ClaimPart(pin, _) => {
                 let own = format!("{CLAIM_PREFIX}{party}");
-                let is_forged = |(key, value): &(&str, &str)| *key != own && shown(key) != Some(*value);
-                if let Some((key, _)) = pin.options.owners().find(is_forged).filter(|_| party.is_restricted())
+                let is_forged =
+                    |(key, value): &(&str, &str)| *key != own && shown(key) != Some(*value);
+                if let Some((key, _)) = pin
+                    .options
+                    .owners()
+                    .find(is_forged)
+                    .filter(|_| party.is_restricted())
                 {
-                    return Err(Error::forbidden(format!("{party} may not set the metadata key {key:?}")));
+                    return Err(Error::forbidden(format!(
+                        "{party} may not set the metadata key {key:?}"
+                    )));
                 }
                 // Clients copy pins together with their metadata, so the marks of the users' requests are only dropped.
                 pin.options.clear_owners();
@@ -132,13 +160,16 @@ impl Request {
             // Credentials that allow `pin/update` may replace their own claim.
             Change::Supersede { .. } => Ok(()),
             Change::Release if self.may_remove => Ok(()),
-            _ if party.is_restricted() => Err(Error::forbidden(format!("{party} may only add pins"))),
+            _ if party.is_restricted() => {
+                Err(Error::forbidden(format!("{party} may only add pins")))
+            }
             // Peers of the last release change their marks with edits.
             Change::Edit(edit) if !self.is_forwarded => {
                 let has_marks = existing.is_some_and(|pin| pin.options.has_marks());
                 edit.metadata.retain(|key, value| {
-                    let is_ours =
-                        |value: &str| has_marks && is_reserved(key, value) && shown(key) == Some(value);
+                    let is_ours = |value: &str| {
+                        has_marks && is_reserved(key, value) && shown(key) == Some(value)
+                    };
                     !value.as_deref().is_some_and(is_ours)
                 });
                 match edit.metadata.keys().find(|key| is_mark(key)) {

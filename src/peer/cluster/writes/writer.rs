@@ -82,7 +82,10 @@ impl PinWriter {
         refuse_follower(&self.config)?;
         self.authorise(&mut request)?;
         let (cid, is_claim) = (request.cid, request.wanted().is_some());
-        let mut guard = request.protection.take().or_else(|| is_claim.then(|| self.protector.guard(cid)));
+        let mut guard = request
+            .protection
+            .take()
+            .or_else(|| is_claim.then(|| self.protector.guard(cid)));
         let coordinators = self.coordinators.of(&request).await;
         if !coordinators.is_empty() {
             // The coordinator's refusal would reach the client as a server error.
@@ -105,7 +108,10 @@ impl PinWriter {
         }
         if self.protector.locks.is_held(&cid) {
             // Without a quorum, the requests for one CID must time out together, and not one after the other.
-            self.consensus.refresh_pin(&cid).await.map_err(internal_error)?;
+            self.consensus
+                .refresh_pin(&cid)
+                .await
+                .map_err(internal_error)?;
         }
         let _lock = self.protector.locks.lock(cid).await;
         for _ in 0..MAX_ATTEMPTS {
@@ -120,11 +126,15 @@ impl PinWriter {
             if let Some(guard) = &mut guard {
                 self.protector.protect(&pin, request.source, guard).await?;
             }
-            let sharded = existing.filter(|existing| existing.pin_type == PinType::Meta).cloned();
+            let sharded = existing
+                .filter(|existing| existing.pin_type == PinType::Meta)
+                .cloned();
             if let Some(root) = sharded.as_ref().filter(|_| action != Action::Delete) {
                 Box::pin(parts::prepare(self, root, &pin, &request.change)).await?;
             }
-            let removed = existing.filter(|_| matches!(request.change, Change::Remove)).cloned();
+            let removed = existing
+                .filter(|_| matches!(request.change, Change::Remove))
+                .cloned();
             if self.commit(&request, read, &pin, action).await? {
                 if let Some(guard) = guard {
                     self.connect_daemons.notify_one();
@@ -132,23 +142,40 @@ impl PinWriter {
                 }
                 let is_resharded =
                     |root: &Pin| pin.pin_type == PinType::Meta && pin.reference != root.reference;
-                if let Some(root) = sharded.filter(|root| action == Action::Delete || is_resharded(root)) {
+                if let Some(root) =
+                    sharded.filter(|root| action == Action::Delete || is_resharded(root))
+                {
                     Box::pin(parts::release(self, &root)).await;
                 }
                 return Ok(removed.unwrap_or(pin));
             }
         }
-        Err(Error::internal(format!("the pin of {cid} kept changing during the write; try again")))
+        Err(Error::internal(format!(
+            "the pin of {cid} kept changing during the write; try again"
+        )))
     }
 
     /// Applies a request that another peer has forwarded together with its version of the pin. Returns `None` if this
     /// peer is a follower, or does not receive that version in time.
-    pub(crate) async fn coordinate(&self, request: Request, version: PinVersion) -> Result<Option<Edited>> {
+    pub(crate) async fn coordinate(
+        &self,
+        request: Request,
+        version: PinVersion,
+    ) -> Result<Option<Edited>> {
         let cid = request.cid;
-        if self.config.follower_mode || !self.coordinators.catch_up_with_sender(&request, &version).await {
+        if self.config.follower_mode
+            || !self
+                .coordinators
+                .catch_up_with_sender(&request, &version)
+                .await
+        {
             return Ok(None);
         }
-        let pin = operation(self.apply(Request { is_forwarded: true, ..request })).await?;
+        let pin = operation(self.apply(Request {
+            is_forwarded: true,
+            ..request
+        }))
+        .await?;
         // A batched write has no version until it is committed.
         self.reader.get_submitted(&cid).await?;
         Ok(Some((pin, self.coordinators.version_of(&cid)?)))
@@ -166,7 +193,11 @@ impl PinWriter {
     }
 
     fn authorise(&self, request: &mut Request) -> Result<()> {
-        let existing = if request.names_marks() { self.reader.get_local(&request.cid)? } else { None };
+        let existing = if request.names_marks() {
+            self.reader.get_local(&request.cid)?
+        } else {
+            None
+        };
         request.authorise(existing.as_ref())
     }
 
@@ -178,7 +209,10 @@ impl PinWriter {
         let is_independent = matches!(request.change, Change::Claim(_, Options::Replace))
             && request.party.kind() == PartyKind::Users;
         if read.is_some() || !is_independent || self.pending.has_marks(cid) {
-            self.consensus.refresh_pin(cid).await.map_err(internal_error)?;
+            self.consensus
+                .refresh_pin(cid)
+                .await
+                .map_err(internal_error)?;
             self.consensus.settle(cid).await.map_err(internal_error)?;
             read = pinset.stored(cid).map_err(internal_error)?;
         }
@@ -187,7 +221,11 @@ impl PinWriter {
             _ => None,
         };
         let updated = match from {
-            Some(from) => Some(Box::pin(self.reader.get_fresh(&from)).await?.ok_or_else(Error::not_found)?),
+            Some(from) => Some(
+                Box::pin(self.reader.get_fresh(&from))
+                    .await?
+                    .ok_or_else(Error::not_found)?,
+            ),
             None => None,
         };
         let shards = match (&request.change, &read) {
@@ -204,7 +242,10 @@ impl PinWriter {
             shards,
             existing: read.as_ref().map(|read| &read.pin),
             updated: updated.as_ref(),
-            default_factors: (self.config.replication_factor_min, self.config.replication_factor_max),
+            default_factors: (
+                self.config.replication_factor_min,
+                self.config.replication_factor_max,
+            ),
             peername: &self.config.peername,
             now: Time::now(),
         };
@@ -216,7 +257,11 @@ impl PinWriter {
         match (action, existing) {
             (Action::Allocate { is_required }, _) => {
                 let existing = existing.filter(|existing| existing.pin_type == pin.pin_type);
-                match self.allocator.reallocate(&pin.cid, existing, &pin.options).await {
+                match self
+                    .allocator
+                    .reallocate(&pin.cid, existing, &pin.options)
+                    .await
+                {
                     Ok(peers) => pin.allocations = Some(peers),
                     Err(cause) if is_required => return Err(cause),
                     Err(_) => {
@@ -264,7 +309,9 @@ impl PinWriter {
     ) -> Result<bool> {
         let (cid, is_claim) = (pin.cid, request.wanted().is_some());
         let is_unchanged = |read: &Stored| {
-            !is_claim && action != Action::Delete && pin_pb::encode(&read.pin) == pin_pb::encode(pin)
+            !is_claim
+                && action != Action::Delete
+                && pin_pb::encode(&read.pin) == pin_pb::encode(pin)
         };
         if action == Action::None || read.as_ref().is_some_and(is_unchanged) {
             if is_claim {
@@ -273,39 +320,64 @@ impl PinWriter {
             }
             return Ok(true);
         }
-        let seen = read.iter().flat_map(|read| read.pin.claims()).map(|claim| claim.party);
+        let seen = read
+            .iter()
+            .flat_map(|read| read.pin.claims())
+            .map(|claim| claim.party);
         let seen = (!matches!(request.change, Change::Remove)).then(|| seen.collect());
-        let is_edit = |read: &Stored| !is_claim || read.pin.options.has_marks() || pin.options.has_marks();
+        let is_edit =
+            |read: &Stored| !is_claim || read.pin.options.has_marks() || pin.options.has_marks();
         let written = match read {
             Some(read) if action != Action::Delete && is_edit(&read) => {
                 info!(target: "cluster", "changing the pin of {cid} for {}", request.party);
                 self.pending.insert(cid, Some(pin), &request.author, None);
-                self.consensus.edit(Replacement { read, pin: pin.clone() }).await
+                self.consensus
+                    .edit(Replacement {
+                        read,
+                        pin: pin.clone(),
+                    })
+                    .await
             }
             read => {
                 let is_removal = action == Action::Delete;
-                self.pending.insert(cid, Some(pin).filter(|_| !is_removal), &request.author, seen);
+                self.pending.insert(
+                    cid,
+                    Some(pin).filter(|_| !is_removal),
+                    &request.author,
+                    seen,
+                );
                 // A write that has arrived since the read has no event left by which `pending` could notice it.
                 match self.consensus.pinset().stored(&cid) {
                     Ok(now)
-                        if now.as_ref().map(|now| &now.bytes) != read.as_ref().map(|read| &read.bytes) =>
+                        if now.as_ref().map(|now| &now.bytes)
+                            != read.as_ref().map(|read| &read.bytes) =>
                     {
                         Ok(false)
                     }
                     _ => {
                         log_write(pin, is_removal);
-                        self.consensus.log_if(read.as_ref(), pin.clone(), is_removal).await
+                        self.consensus
+                            .log_if(read.as_ref(), pin.clone(), is_removal)
+                            .await
                     }
                 }
             }
         };
-        if !written.as_ref().map_or_else(state::consensus::Error::may_take_effect, |is_written| *is_written) {
+        if !written
+            .as_ref()
+            .map_or_else(state::consensus::Error::may_take_effect, |is_written| {
+                *is_written
+            })
+        {
             self.pending.remove(&cid);
         }
         let is_written = written.map_err(internal_error)?;
         if is_written && action != Action::Delete {
             self.placement.finish_handover(pin);
-            if request.source == Source::Upload && action == Action::Write && !pin.is_pin_everywhere() {
+            if request.source == Source::Upload
+                && action == Action::Write
+                && !pin.is_pin_everywhere()
+            {
                 // The upload has chosen these peers as the destinations of its blocks.
                 self.allocator.record_choice(&cid);
             }

@@ -25,7 +25,10 @@ impl World {
     /// Creates one peer for each letter, which names its zone. Earlier peers have more free space.
     fn new(zones: &str) -> Self {
         let peers: Vec<PeerId> = zones.chars().map(|_| PeerId::random()).collect();
-        let mut view = ClusterView { now: Duration::from_secs(100), ..ClusterView::default() };
+        let mut view = ClusterView {
+            now: Duration::from_secs(100),
+            ..ClusterView::default()
+        };
         let mut space = Vec::new();
         for ((peer, zone), weight) in peers.iter().zip(zones.chars()).zip((1..100).rev()) {
             let peer_view = PeerView {
@@ -35,10 +38,21 @@ impl World {
                 ..PeerView::default()
             };
             view.peers.insert(*peer, peer_view);
-            space.push(Metric { peer: Some(*peer), weight, valid: true, ..Metric::default() });
+            space.push(Metric {
+                peer: Some(*peer),
+                weight,
+                valid: true,
+                ..Metric::default()
+            });
         }
         view.metrics = vec![("freespace".into(), space)];
-        Self { healths: vec![Fetching; peers.len()], peers, view, failed_targets: Vec::new(), repairs: true }
+        Self {
+            healths: vec![Fetching; peers.len()],
+            peers,
+            view,
+            failed_targets: Vec::new(),
+            repairs: true,
+        }
     }
 
     fn peer(&mut self, n: usize) -> &mut PeerView {
@@ -59,8 +73,17 @@ impl World {
     }
 
     fn plan(&mut self, (min, max): (i64, i64), replicas: &[(usize, Health)]) -> Step {
-        replicas.iter().for_each(|(n, health)| self.healths[*n] = *health);
-        let pin = pin(min, max, &replicas.iter().map(|(n, _)| self.peers[*n]).collect::<Vec<_>>());
+        replicas
+            .iter()
+            .for_each(|(n, health)| self.healths[*n] = *health);
+        let pin = pin(
+            min,
+            max,
+            &replicas
+                .iter()
+                .map(|(n, _)| self.peers[*n])
+                .collect::<Vec<_>>(),
+        );
         let health = |peer: &PeerId| self.healths[self.number(peer)];
         Situation {
             pin: &pin,
@@ -80,12 +103,27 @@ fn offline_holders_stay_until_their_replacements_have_the_content() {
     let mut w = World::new("aaaaa");
     w.stop(3);
     w.stop(4);
-    assert_eq!(w.plan((2, 2), &[(3, Unknown), (4, Unknown)]), Step::Add(w.ids(&[3, 4, 0, 1])));
-    assert_eq!(w.plan((2, 2), &[(3, Unknown), (4, Unknown), (0, Pinned), (1, Fetching)]), Step::Wait);
-    let no_source = [(3, Unknown), (4, Unknown), (0, Failed), (1, Failed)];
-    assert_eq!(w.plan((2, 2), &no_source), Step::Blocked(Obstacle::Unconfirmed));
     assert_eq!(
-        w.plan((2, 2), &[(3, Unknown), (4, Unknown), (0, Pinned), (1, Pinned)]),
+        w.plan((2, 2), &[(3, Unknown), (4, Unknown)]),
+        Step::Add(w.ids(&[3, 4, 0, 1]))
+    );
+    assert_eq!(
+        w.plan(
+            (2, 2),
+            &[(3, Unknown), (4, Unknown), (0, Pinned), (1, Fetching)]
+        ),
+        Step::Wait
+    );
+    let no_source = [(3, Unknown), (4, Unknown), (0, Failed), (1, Failed)];
+    assert_eq!(
+        w.plan((2, 2), &no_source),
+        Step::Blocked(Obstacle::Unconfirmed)
+    );
+    assert_eq!(
+        w.plan(
+            (2, 2),
+            &[(3, Unknown), (4, Unknown), (0, Pinned), (1, Pinned)]
+        ),
         Step::Release(w.ids(&[0, 1]))
     );
 }
@@ -100,7 +138,10 @@ fn repair_respects_grace_period_maintenance_and_mass_failure() {
     w.peer(2).in_maintenance = true;
     assert_eq!(w.plan((2, 2), &replicas), Step::Done);
     w.peer(2).in_maintenance = false;
-    w.view.mass_failure = Some(MassFailure { peers: Vec::new(), n_members: 3 });
+    w.view.mass_failure = Some(MassFailure {
+        peers: Vec::new(),
+        n_members: 3,
+    });
     assert_eq!(w.plan((2, 2), &replicas), Step::Done);
 }
 
@@ -108,9 +149,15 @@ fn repair_respects_grace_period_maintenance_and_mass_failure() {
 fn replacement_prefers_a_zone_without_replicas() {
     let mut w = World::new("aaabb");
     w.peer(3).is_leaving = true;
-    assert_eq!(w.plan((2, 2), &[(0, Pinned), (3, Pinned)]), Step::Add(w.ids(&[0, 3, 4])));
+    assert_eq!(
+        w.plan((2, 2), &[(0, Pinned), (3, Pinned)]),
+        Step::Add(w.ids(&[0, 3, 4]))
+    );
     let cid = pin(2, 2, &[]).cid;
-    assert_eq!(w.view.better_spread(&cid, &w.ids(&[0, 1])), Some((w.peers[1], w.peers[4])));
+    assert_eq!(
+        w.view.better_spread(&cid, &w.ids(&[0, 1])),
+        Some((w.peers[1], w.peers[4]))
+    );
     assert_eq!(w.view.better_spread(&cid, &w.ids(&[0, 4])), None);
     assert_eq!(w.view.better_spread(&cid, &w.ids(&[0, 1, 4])), None);
 }
@@ -118,10 +165,19 @@ fn replacement_prefers_a_zone_without_replicas() {
 #[test]
 fn targets_that_have_failed_are_not_tried_again() {
     let mut w = World::new("aaaa");
-    assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Failed)]), Step::Add(w.ids(&[0, 1, 2])));
-    assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Failed), (2, Failed)]), Step::Add(w.ids(&[0, 1, 3])));
+    assert_eq!(
+        w.plan((2, 2), &[(0, Pinned), (1, Failed)]),
+        Step::Add(w.ids(&[0, 1, 2]))
+    );
+    assert_eq!(
+        w.plan((2, 2), &[(0, Pinned), (1, Failed), (2, Failed)]),
+        Step::Add(w.ids(&[0, 1, 3]))
+    );
     w.failed_targets = w.ids(&[2]);
-    assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Failed), (3, Failed)]), Step::Abandon(w.ids(&[0, 1])));
+    assert_eq!(
+        w.plan((2, 2), &[(0, Pinned), (1, Failed), (3, Failed)]),
+        Step::Abandon(w.ids(&[0, 1]))
+    );
     assert_eq!(
         w.plan((1, 1), &[(1, Failed)]),
         Step::Done,
@@ -136,27 +192,45 @@ fn untrusted_replica_does_not_replace_a_trusted_one() {
     w.peer(2).is_leaving = true;
     assert_eq!(w.plan((1, 1), &[(2, Pinned)]), Step::Add(w.ids(&[2, 1])));
     w.stop(1);
-    assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Pinned)]), Step::Blocked(Obstacle::Untrusted));
+    assert_eq!(
+        w.plan((1, 1), &[(2, Pinned), (0, Pinned)]),
+        Step::Blocked(Obstacle::Untrusted)
+    );
     w.peer(0).is_trusted = true;
-    assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Pinned)]), Step::Release(w.ids(&[0])));
+    assert_eq!(
+        w.plan((1, 1), &[(2, Pinned), (0, Pinned)]),
+        Step::Release(w.ids(&[0]))
+    );
 }
 
 #[test]
 fn drain_without_candidates_reduces_replicas_only_to_the_minimum() {
     let mut w = World::new("aa");
     w.peer(1).is_leaving = true;
-    assert_eq!(w.plan((1, 2), &[(0, Pinned), (1, Pinned)]), Step::Release(w.ids(&[0])));
-    assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Pinned)]), Step::Blocked(Obstacle::NoCandidate));
+    assert_eq!(
+        w.plan((1, 2), &[(0, Pinned), (1, Pinned)]),
+        Step::Release(w.ids(&[0]))
+    );
+    assert_eq!(
+        w.plan((2, 2), &[(0, Pinned), (1, Pinned)]),
+        Step::Blocked(Obstacle::NoCandidate)
+    );
 }
 
 #[test]
 fn surplus_replicas_are_released_unless_other_members_are_moving_pins() {
     let mut w = World::new("aaa");
     w.repairs = false;
-    assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Fetching)]), Step::Release(w.ids(&[2])));
+    assert_eq!(
+        w.plan((1, 1), &[(2, Pinned), (0, Fetching)]),
+        Step::Release(w.ids(&[2]))
+    );
     assert_eq!(w.plan((1, 1), &[(0, Fetching), (2, Pinned)]), Step::Wait);
     w.view.are_others_moving = true;
-    assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Fetching)]), Step::Blocked(Obstacle::OthersMoving));
+    assert_eq!(
+        w.plan((1, 1), &[(2, Pinned), (0, Fetching)]),
+        Step::Blocked(Obstacle::OthersMoving)
+    );
 }
 
 #[test]
@@ -173,7 +247,16 @@ fn move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
         is_retained: false,
         lost: &[],
     };
-    assert_eq!(situation.plan_move(&Move { cid: pin.cid, from, to, n_peers: 1, max: Some(2) }), Step::Done);
+    assert_eq!(
+        situation.plan_move(&Move {
+            cid: pin.cid,
+            from,
+            to,
+            n_peers: 1,
+            max: Some(2)
+        }),
+        Step::Done
+    );
 }
 
 /// The simulated peers delete content as soon as it is not allocated to them, as Go peers do, so only the order of the
@@ -187,14 +270,22 @@ fn no_history_loses_content_and_every_history_converges() {
         let (mut allocations, mut holders, mut broken) = (vec![0], BTreeSet::from([0]), [false; 5]);
         for round in 0..120 {
             let n = chance.below(5);
-            match if round < 80 { chance.below(7) } else { 5 + chance.below(2) } {
+            match if round < 80 {
+                chance.below(7)
+            } else {
+                5 + chance.below(2)
+            } {
                 0 => w.stop(n),
                 1 => w.peer(n).is_leaving ^= true,
                 2 => broken[n] ^= true,
                 3 => w.peer(n).in_maintenance = chance.one_in(3),
                 4 => w.peer(n).repair_at = None,
                 _ if holders.iter().any(|holder| w.peer(*holder).is_online()) => {
-                    holders.extend(allocations.iter().filter(|n| !broken[**n] && w.peer(**n).is_online()));
+                    holders.extend(
+                        allocations
+                            .iter()
+                            .filter(|n| !broken[**n] && w.peer(**n).is_online()),
+                    );
                 }
                 _ => {}
             }
@@ -225,7 +316,8 @@ fn no_history_loses_content_and_every_history_converges() {
             };
             let replicas: Vec<_> = allocations.iter().map(|n| (*n, health(*n))).collect();
             let n_before = holders.len();
-            if let Step::Add(peers) | Step::Release(peers) | Step::Abandon(peers) = w.plan(factors, &replicas)
+            if let Step::Add(peers) | Step::Release(peers) | Step::Abandon(peers) =
+                w.plan(factors, &replicas)
             {
                 allocations = peers.iter().map(|peer| w.number(peer)).collect();
                 holders.retain(|holder| allocations.contains(holder));
@@ -237,13 +329,20 @@ fn no_history_loses_content_and_every_history_converges() {
             );
         }
         let max = usize::try_from(factors.1).unwrap();
-        assert_eq!((allocations.len(), holders.len()), (max, max), "seed {seed}");
+        assert_eq!(
+            (allocations.len(), holders.len()),
+            (max, max),
+            "seed {seed}"
+        );
     });
 }
 
 #[test]
 fn pin_without_a_type_has_replicas_to_drain_and_repair() {
     let peers = [PeerId::random()];
-    let untyped = Pin { pin_type: PinType::Bad, ..pin(1, 1, &peers) };
+    let untyped = Pin {
+        pin_type: PinType::Bad,
+        ..pin(1, 1, &peers)
+    };
     assert!(Replication::of(&untyped).is_some_and(|replication| replication.peers == peers));
 }

@@ -11,13 +11,22 @@ const C: u8 = 3;
 const ALL: &[u8] = &[A, B, C];
 
 /// The cluster that the deciding peer normally belongs to.
-const HOME: ClusterIdentity = ClusterIdentity { origin: [1; 16], id: Some([1; 16]) };
+const HOME: ClusterIdentity = ClusterIdentity {
+    origin: [1; 16],
+    id: Some([1; 16]),
+};
 /// The deciding peer's usual cluster before it has had a leader, and so without an id. The deciding peer would found
 /// this cluster.
 const NEW_HOME: ClusterIdentity = ClusterIdentity { id: None, ..HOME };
 /// A different, later cluster with the same founders as the deciding peer's usual cluster.
-const REFOUNDED: ClusterIdentity = ClusterIdentity { id: Some([3; 16]), ..HOME };
-const OTHER: ClusterIdentity = ClusterIdentity { origin: [2; 16], id: Some([2; 16]) };
+const REFOUNDED: ClusterIdentity = ClusterIdentity {
+    id: Some([3; 16]),
+    ..HOME
+};
+const OTHER: ClusterIdentity = ClusterIdentity {
+    origin: [2; 16],
+    id: Some([2; 16]),
+};
 const IMPORT: ClusterIdentity = ClusterIdentity { id: None, ..OTHER };
 
 fn peer(n: u8) -> PeerId {
@@ -29,17 +38,30 @@ fn peers(numbers: &[u8]) -> Vec<PeerId> {
 }
 
 fn entry(index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(index.min(1), Member::default()), index)
+    LogId::new(
+        CommittedLeaderId::new(index.min(1), Member::default()),
+        index,
+    )
 }
 
 /// Returns the view of a cluster that has pins and whose membership was set at log index `at`.
 fn view(cluster: ClusterIdentity, members: &[u8], at: u64) -> ClusterView {
     let (members, members_at, last) = (peers(members), entry(at), entry(at + 10));
-    ClusterView { cluster, members, members_at, last, n_pins: 5, ..ClusterView::default() }
+    ClusterView {
+        cluster,
+        members,
+        members_at,
+        last,
+        n_pins: 5,
+        ..ClusterView::default()
+    }
 }
 
 fn led(view: ClusterView) -> ClusterView {
-    ClusterView { leader: Some(peer(A)), ..view }
+    ClusterView {
+        leader: Some(peer(A)),
+        ..view
+    }
 }
 
 fn without_pins(view: ClusterView) -> ClusterView {
@@ -48,7 +70,11 @@ fn without_pins(view: ClusterView) -> ClusterView {
 
 /// Returns the cluster view of a member that has a different data directory id on record for the deciding peer.
 fn replaced(view: ClusterView, seen_at: u64) -> ClusterView {
-    ClusterView { requester_incarnation: Some(vec![9]), requester_seen_at: entry(seen_at), ..view }
+    ClusterView {
+        requester_incarnation: Some(vec![9]),
+        requester_seen_at: entry(seen_at),
+        ..view
+    }
 }
 
 #[derive(Clone)]
@@ -70,11 +96,22 @@ fn empty() -> Start {
         cofounders: Vec::new(),
         origin: HOME.origin,
     };
-    Start { intent, state: State::Empty, former_members: Vec::new(), responses: Responses::new() }
+    Start {
+        intent,
+        state: State::Empty,
+        former_members: Vec::new(),
+        responses: Responses::new(),
+    }
 }
 
 fn with_log(view: ClusterView) -> Start {
-    let ClusterView { cluster, members, members_at, n_pins, .. } = view;
+    let ClusterView {
+        cluster,
+        members,
+        members_at,
+        n_pins,
+        ..
+    } = view;
     let log = OwnLog {
         cluster,
         incarnation: Some(vec![1]),
@@ -85,7 +122,10 @@ fn with_log(view: ClusterView) -> Start {
         is_taken_over: false,
         is_restored: false,
     };
-    Start { state: State::Log(Box::new(log)), ..empty() }
+    Start {
+        state: State::Log(Box::new(log)),
+        ..empty()
+    }
 }
 
 fn member() -> Start {
@@ -123,7 +163,10 @@ impl Start {
     }
 
     fn member_file(self, members: &[u8]) -> Self {
-        Self { former_members: peers(members), ..self }
+        Self {
+            former_members: peers(members),
+            ..self
+        }
     }
 
     fn restored(mut self) -> Self {
@@ -145,21 +188,41 @@ impl Start {
     fn sees_empty(self, n: u8, former_members: &[u8], would_found: Option<Origin>) -> Self {
         self.responds(
             n,
-            Response::Status(Status::Empty { former_members: peers(former_members), would_found }),
+            Response::Status(Status::Empty {
+                former_members: peers(former_members),
+                would_found,
+            }),
         )
     }
 }
 
 fn check(rows: Vec<(&str, Start, Decision)>) {
-    for (situation, Start { intent, state, former_members, responses }, expected) in rows {
-        let facts =
-            Facts { intent: &intent, state: &state, former_members: &former_members, responses: &responses };
+    for (
+        situation,
+        Start {
+            intent,
+            state,
+            former_members,
+            responses,
+        },
+        expected,
+    ) in rows
+    {
+        let facts = Facts {
+            intent: &intent,
+            state: &state,
+            former_members: &former_members,
+            responses: &responses,
+        };
         assert_eq!(decide(facts), expected, "{situation}");
     }
 }
 
 fn join(cluster: ClusterIdentity, via: u8) -> Decision {
-    Decision::Join { cluster, via: peer(via) }
+    Decision::Join {
+        cluster,
+        via: peer(via),
+    }
 }
 
 #[test]

@@ -38,10 +38,24 @@ fn check(responses: Vec<(u8, Response)>) -> Decision {
         cofounders: Vec::new(),
         origin: [0; 16],
     };
-    let log = GoLog { offer: offer(5, 50, 2), n_pins: 10 };
-    let responses: Responses = responses.into_iter().map(|(n, response)| (peer(n), response)).collect();
+    let log = GoLog {
+        offer: offer(5, 50, 2),
+        n_pins: 10,
+    };
+    let responses: Responses = responses
+        .into_iter()
+        .map(|(n, response)| (peer(n), response))
+        .collect();
     let state = State::GoLog(log.clone());
-    decide(Facts { intent: &intent, state: &state, former_members: &[], responses: &responses }, &log)
+    decide(
+        Facts {
+            intent: &intent,
+            state: &state,
+            former_members: &[],
+            responses: &responses,
+        },
+        &log,
+    )
 }
 
 fn waits(responses: Vec<(u8, Response)>) -> bool {
@@ -50,18 +64,46 @@ fn waits(responses: Vec<(u8, Response)>) -> bool {
 
 #[test]
 fn latest_log_of_a_majority_founds_the_cluster() {
-    assert_eq!(check(vec![(1, offers(offer(4, 90, 2))), (3, Response::GoPeer)]), Decision::TakeOver);
-    assert!(waits(vec![(1, offers(offer(5, 40, 2))), (3, offers(offer(5, 51, 3)))]), "a later log");
-    assert!(waits(vec![(1, offers(offer(5, 40, 3)))]), "the other member sees a later log");
-    assert!(waits(vec![(4, offers(offer(5, 40, 2)))]), "a stranger has no vote");
-    let rival = Offer { is_founding: true, ..offer(5, 40, 3) };
-    assert!(waits(vec![(1, offers(offer(5, 40, 2))), (3, offers(rival))]), "another member is founding");
+    assert_eq!(
+        check(vec![(1, offers(offer(4, 90, 2))), (3, Response::GoPeer)]),
+        Decision::TakeOver
+    );
+    assert!(
+        waits(vec![
+            (1, offers(offer(5, 40, 2))),
+            (3, offers(offer(5, 51, 3)))
+        ]),
+        "a later log"
+    );
+    assert!(
+        waits(vec![(1, offers(offer(5, 40, 3)))]),
+        "the other member sees a later log"
+    );
+    assert!(
+        waits(vec![(4, offers(offer(5, 40, 2)))]),
+        "a stranger has no vote"
+    );
+    let rival = Offer {
+        is_founding: true,
+        ..offer(5, 40, 3)
+    };
+    assert!(
+        waits(vec![(1, offers(offer(5, 40, 2))), (3, offers(rival))]),
+        "another member is founding"
+    );
 }
 
 #[test]
 fn minority_names_the_members_that_it_waits_for() {
-    let standing = Standing { offering: vec![peer(2)], running_go: vec![peer(1)], absent: vec![peer(3)] };
-    assert_eq!(check(vec![(1, Response::GoPeer)]), Decision::Wait(Obstacle::Succession(standing)));
+    let standing = Standing {
+        offering: vec![peer(2)],
+        running_go: vec![peer(1)],
+        absent: vec![peer(3)],
+    };
+    assert_eq!(
+        check(vec![(1, Response::GoPeer)]),
+        Decision::Wait(Obstacle::Succession(standing))
+    );
 }
 
 #[test]
@@ -72,15 +114,54 @@ fn go_log_gives_way_only_to_a_live_cluster_that_has_the_pinset() {
         is_imported: true,
         ..ClusterView::default()
     };
-    let joins = Decision::Succeed { cluster: new.cluster, via: peer(1) };
+    let joins = Decision::Succeed {
+        cluster: new.cluster,
+        via: peer(1),
+    };
     assert_eq!(check(vec![(1, member(new.clone()))]), joins);
-    assert_eq!(check(vec![(1, member(ClusterView { members: vec![peer(1)], ..new.clone() }))]), joins);
+    assert_eq!(
+        check(vec![(
+            1,
+            member(ClusterView {
+                members: vec![peer(1)],
+                ..new.clone()
+            })
+        )]),
+        joins
+    );
     assert!(
-        waits(vec![(1, member(ClusterView { n_pins: 0, is_imported: false, ..new.clone() }))]),
+        waits(vec![(
+            1,
+            member(ClusterView {
+                n_pins: 0,
+                is_imported: false,
+                ..new.clone()
+            })
+        )]),
         "an empty founder"
     );
-    let cluster = ClusterIdentity { id: Some([1; 16]), ..new.cluster };
-    assert!(waits(vec![(1, member(ClusterView { cluster, ..new.clone() }))]), "a leftover without a leader");
-    let smaller = ClusterView { members: vec![peer(1)], n_pins: 1, is_imported: false, ..new };
-    assert_eq!(check(vec![(1, member(smaller))]), Decision::Refuse(Obstacle::OtherCluster { via: peer(1) }));
+    let cluster = ClusterIdentity {
+        id: Some([1; 16]),
+        ..new.cluster
+    };
+    assert!(
+        waits(vec![(
+            1,
+            member(ClusterView {
+                cluster,
+                ..new.clone()
+            })
+        )]),
+        "a leftover without a leader"
+    );
+    let smaller = ClusterView {
+        members: vec![peer(1)],
+        n_pins: 1,
+        is_imported: false,
+        ..new
+    };
+    assert_eq!(
+        check(vec![(1, member(smaller))]),
+        Decision::Refuse(Obstacle::OtherCluster { via: peer(1) })
+    );
 }

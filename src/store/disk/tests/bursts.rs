@@ -18,7 +18,9 @@ fn open(dir: &TempDir) -> Result<Db, Error> {
 }
 
 fn format(db: &Db) -> String {
-    let found = read(db, |view| Ok::<_, Error>(view.get(Table::Meta, meta::FORMAT)?.unwrap().to_vec()));
+    let found = read(db, |view| {
+        Ok::<_, Error>(view.get(Table::Meta, meta::FORMAT)?.unwrap().to_vec())
+    });
     String::from_utf8(found.unwrap()).unwrap()
 }
 
@@ -90,14 +92,22 @@ fn change(t: &mut dyn KvWrite, mut rng: Chance) -> Result<Vec<bool>, Error> {
     let mut removed = Vec::new();
     for _ in 0..rng.below(6) {
         let (table, key) = (TABLES[rng.below(2)], random_key(&mut rng));
-        let n_bytes = if rng.one_in(6) { rng.below(200_000) } else { rng.below(4) };
+        let n_bytes = if rng.one_in(6) {
+            rng.below(200_000)
+        } else {
+            rng.below(4)
+        };
         match rng.below(300) {
             0 => t.clear(table)?,
             1..120 => removed.push(t.delete(table, &key)?),
             n => t.put(table, &key, &vec![n as u8; n_bytes])?,
         }
     }
-    if rng.one_in(8) { Err(Error::Database("aborted".into())) } else { Ok(removed) }
+    if rng.one_in(8) {
+        Err(Error::Database("aborted".into()))
+    } else {
+        Ok(removed)
+    }
 }
 
 #[test]
@@ -111,12 +121,23 @@ fn log_and_lmdb_match_the_model_across_crashes() {
             let mut job = |t: &mut dyn KvWrite| {
                 number = t.number();
                 t.put(Table::Former, b"first", b"")?;
-                Ok::<_, Error>((change(t, same.clone())?, query_results(t.as_read(), same.clone())?))
+                Ok::<_, Error>((
+                    change(t, same.clone())?,
+                    query_results(t.as_read(), same.clone())?,
+                ))
             };
             let expected = write(&model, &mut job).ok();
-            assert_eq!(write(&db, &mut job).ok(), expected, "STORE_SEED={seed}, step {step}");
+            assert_eq!(
+                write(&db, &mut job).ok(),
+                expected,
+                "STORE_SEED={seed}, step {step}"
+            );
             assert!(number > last_number, "STORE_SEED={seed}, step {step}");
-            last_number = if expected.is_some() { number } else { last_number };
+            last_number = if expected.is_some() {
+                number
+            } else {
+                last_number
+            };
             if rng.one_in(80) {
                 let dir = crash_copy(&db);
                 db = open(&dir).unwrap();
@@ -125,7 +146,11 @@ fn log_and_lmdb_match_the_model_across_crashes() {
                 _dir = dir;
             }
             let ask = |view: &dyn KvRead| query_results(view, same.clone());
-            assert_eq!(read(&db, ask).unwrap(), read(&model, ask).unwrap(), "STORE_SEED={seed}, step {step}");
+            assert_eq!(
+                read(&db, ask).unwrap(),
+                read(&model, ask).unwrap(),
+                "STORE_SEED={seed}, step {step}"
+            );
         }
     });
 }
@@ -167,14 +192,19 @@ async fn burst_starts_and_ends_automatically_with_a_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let db = open(&dir).unwrap();
     put_three(&db);
-    assert!(!dir.path().join(wal::FILE).exists(), "a few writes need no log");
+    assert!(
+        !dir.path().join(wal::FILE).exists(),
+        "a few writes need no log"
+    );
     let has_begun = async || {
         (0..6).for_each(|_| put_three(&db));
         format(&db) == FORMAT_LOGGING
     };
     eventually("a burst begins", has_begun).await.unwrap();
     write(&db, |t| t.put(Table::Values, b"d", b"1")).unwrap();
-    eventually("the burst ends", async || format(&db) == FORMAT).await.unwrap();
+    eventually("the burst ends", async || format(&db) == FORMAT)
+        .await
+        .unwrap();
     let copy = crash_copy(&db);
     std::fs::remove_file(copy.path().join(wal::FILE)).unwrap();
     assert_eq!(values(&open(&copy).unwrap()).len(), 4);
@@ -197,26 +227,47 @@ fn damaged_log_is_rejected_and_removing_it_opens_the_last_checkpoint() {
     let path = copy.path().join(wal::FILE);
     let mut log = std::fs::read(&path).unwrap();
     log[30] ^= 1;
-    for (bytes, message) in
-        [(&log[..], "the record at byte 25 is damaged"), (&log[..25], "it is shorter than")]
-    {
+    for (bytes, message) in [
+        (&log[..], "the record at byte 25 is damaged"),
+        (&log[..25], "it is shorter than"),
+    ] {
         std::fs::write(&path, bytes).unwrap();
         let refused = open(&copy).err().unwrap().to_string();
-        assert!(refused.contains(message) && refused.contains(path.to_str().unwrap()), "{refused}");
+        assert!(
+            refused.contains(message) && refused.contains(path.to_str().unwrap()),
+            "{refused}"
+        );
     }
     std::fs::remove_file(path).unwrap();
     let db = open(&copy).unwrap();
-    assert_eq!((format(&db).as_str(), db.len(Table::Former).unwrap(), values(&db).len()), (FORMAT, 1, 0));
+    assert_eq!(
+        (
+            format(&db).as_str(),
+            db.len(Table::Former).unwrap(),
+            values(&db).len()
+        ),
+        (FORMAT, 1, 0)
+    );
 }
 
 #[test]
 fn log_is_replayed_and_kept_when_lmdb_is_full() {
     let (db, _dir) = in_burst();
-    write(&db, |t| t.put(Table::Blocks, b"large", &vec![1; MIN_MAP_SIZE_BYTES as usize])).unwrap();
+    write(&db, |t| {
+        t.put(
+            Table::Blocks,
+            b"large",
+            &vec![1; MIN_MAP_SIZE_BYTES as usize],
+        )
+    })
+    .unwrap();
     write(&db, |t| t.put(Table::Values, b"logged", &vec![2; 200_000])).unwrap();
     let copy = crash_copy(&db);
     let full = Db::open(copy.path(), MIN_MAP_SIZE_BYTES).unwrap();
-    assert!(matches!(write(&full, |t| t.put(Table::Values, b"more", b"")), Err(Error::Full { .. })));
+    assert!(matches!(
+        write(&full, |t| t.put(Table::Values, b"more", b"")),
+        Err(Error::Full { .. })
+    ));
     assert_eq!(values(&full), values(&db));
     drop(full);
     assert_eq!(values(&open(&copy).unwrap()), values(&db));

@@ -30,10 +30,18 @@ impl Request {
 
 impl Requests {
     fn new(capacity: u64) -> Self {
-        Self { pool: Pool::new("memory", capacity), tasks: JoinSet::new() }
+        Self {
+            pool: Pool::new("memory", capacity),
+            tasks: JoinSet::new(),
+        }
     }
 
-    async fn start(&mut self, principal: &str, n_requests: usize, is_stalled: bool) -> Vec<Request> {
+    async fn start(
+        &mut self,
+        principal: &str,
+        n_requests: usize,
+        is_stalled: bool,
+    ) -> Vec<Request> {
         let mut requests = Vec::new();
         for _ in 0..n_requests {
             let (client, state) = (Client(Arc::default()), Arc::new(AtomicUsize::new(WAITING)));
@@ -53,11 +61,17 @@ impl Requests {
 }
 
 fn n_admitted(requests: &[Request]) -> usize {
-    requests.iter().filter(|request| request.is_admitted()).count()
+    requests
+        .iter()
+        .filter(|request| request.is_admitted())
+        .count()
 }
 
 fn n_closed(requests: &[Request]) -> usize {
-    requests.iter().filter(|request| request.client.is_closed()).count()
+    requests
+        .iter()
+        .filter(|request| request.client.is_closed())
+        .count()
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +82,11 @@ async fn greedy_principal_leaves_headroom_and_is_served_last() {
     assert_eq!(n_admitted(&requests.start("modest", 2, false).await), 2);
     let late = requests.start("late", 1, false).await;
     sleep(MAX_STALL * 10).await;
-    assert_eq!((n_admitted(&late), n_closed(&greedy)), (0, 0), "clients that make progress are never closed");
+    assert_eq!(
+        (n_admitted(&late), n_closed(&greedy)),
+        (0, 0),
+        "clients that make progress are never closed"
+    );
     greedy[0].client.close();
     sleep(CHECK_EVERY).await;
     assert_eq!((n_admitted(&late), n_admitted(&greedy)), (1, 6));
@@ -81,11 +99,20 @@ async fn greedy_principal_leaves_headroom_and_is_served_last() {
 #[tokio::test(start_paused = true)]
 async fn stalled_client_is_closed_only_if_another_request_needs_its_share() {
     let mut requests = Requests::new(4);
-    let stalled = [requests.start("a", 3, true).await, requests.start("b", 1, true).await];
+    let stalled = [
+        requests.start("a", 3, true).await,
+        requests.start("b", 1, true).await,
+    ];
     sleep(MAX_STALL * 10).await;
-    assert_eq!(stalled.each_ref().map(|requests| n_closed(requests)), [0, 0]);
+    assert_eq!(
+        stalled.each_ref().map(|requests| n_closed(requests)),
+        [0, 0]
+    );
     assert_eq!(n_admitted(&requests.start("c", 1, false).await), 1);
-    assert_eq!(stalled.each_ref().map(|requests| n_closed(requests)), [1, 0]);
+    assert_eq!(
+        stalled.each_ref().map(|requests| n_closed(requests)),
+        [1, 0]
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,9 +11,19 @@ use crate::cli::table::{Command, Flag};
 
 /// Declares the `archive` command group.
 pub(super) fn command_group() -> Command {
-    let parallel = || Flag::int("parallel", "`NUMBER` of concurrent requests to the peer, at most 64", 8);
+    let parallel = || {
+        Flag::int(
+            "parallel",
+            "`NUMBER` of concurrent requests to the peer, at most 64",
+            8,
+        )
+    };
     let retry_lock = || {
-        Flag::duration("retry-lock", "wait this long if another command locks the archive", Duration::ZERO)
+        Flag::duration(
+            "retry-lock",
+            "wait this long if another command locks the archive",
+            Duration::ZERO,
+        )
     };
     let commands = vec![
         command(
@@ -36,8 +46,14 @@ no majority of the peers has confirmed the pinset), 10 (there is no archive, wit
 --require-existing), 11 (the archive is locked), 130 (interrupted).
 ",
             vec![
-                Flag::bool("allow-empty", "add a run even if the pinset has become empty"),
-                Flag::bool("require-existing", "fail if the archive has no finished run"),
+                Flag::bool(
+                    "allow-empty",
+                    "add a run even if the pinset has become empty",
+                ),
+                Flag::bool(
+                    "require-existing",
+                    "fail if the archive has no finished run",
+                ),
                 Flag::duration(
                     "prune-if-full",
                     "if the storage is full, prune runs older than this and try again",
@@ -57,7 +73,11 @@ content; \"archive verify\" does.
 
 Exit codes: 0 (success), 1 (failure), 3 (a run is unreadable), 10 (there is no archive).
 ",
-            vec![Flag::string("run", "list the pins of this `RUN`: an ID, its start, or latest", "")],
+            vec![Flag::string(
+                "run",
+                "list the pins of this `RUN`: an ID, its start, or latest",
+                "",
+            )],
         ),
         command(
             "verify",
@@ -91,8 +111,15 @@ the run is unconfirmed), 10 (there is no archive), 11 (the archive is locked),
 130 (interrupted).
 ",
             vec![
-                Flag::string("run", "restore from this `RUN`: an ID, its start, or latest", "latest"),
-                Flag::bool("allow-public", "restore private content even if this cluster may be public"),
+                Flag::string(
+                    "run",
+                    "restore from this `RUN`: an ID, its start, or latest",
+                    "latest",
+                ),
+                Flag::bool(
+                    "allow-public",
+                    "restore private content even if this cluster may be public",
+                ),
                 parallel(),
                 retry_lock(),
             ],
@@ -116,11 +143,19 @@ locked), 130 (interrupted).
                     "keep runs at most this much older than the newest",
                     Duration::ZERO,
                 ),
-                Flag::string("drop-line", "remove all runs of this `LINE`, as \"archive ls\" names it", ""),
+                Flag::string(
+                    "drop-line",
+                    "remove all runs of this `LINE`, as \"archive ls\" names it",
+                    "",
+                ),
                 Flag::bool("dry-run", "only show what would be removed"),
                 retry_lock(),
             ],
         ),
     ];
-    group("archive", "Keep pins and their content in a directory or an S3 bucket", commands)
+    group(
+        "archive",
+        "Keep pins and their content in a directory or an S3 bucket",
+        commands,
+    )
 }

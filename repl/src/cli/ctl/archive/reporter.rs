@@ -23,9 +23,16 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub(super) fn new(is_json: bool) -> Self {
-        let style = ProgressStyle::with_template("[{elapsed_precise}] {prefix} {wide_bar} {pos}/{len} {msg}");
-        let bar = ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-        Self { is_json, bar, n_bytes: Cell::default() }
+        let style = ProgressStyle::with_template(
+            "[{elapsed_precise}] {prefix} {wide_bar} {pos}/{len} {msg}",
+        );
+        let bar =
+            ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+        Self {
+            is_json,
+            bar,
+            n_bytes: Cell::default(),
+        }
     }
 
     /// Removes the progress bar.
@@ -38,7 +45,9 @@ impl Reporter {
     /// Returns a function that prints a warning.
     pub(super) fn warner(&self) -> impl Fn(&str) + use<> {
         let bar = self.bar.clone();
-        move |message| bar.suspend(|| exit::print_error(&format!("Warning: {}\n", one_line(message))))
+        move |message| {
+            bar.suspend(|| exit::print_error(&format!("Warning: {}\n", one_line(message))))
+        }
     }
 
     fn report(&self, json: &Value, text: &str) {
@@ -80,7 +89,10 @@ impl archive::Progress for Reporter {
     }
 
     fn on_damaged_file(&self, file: &str, message: &str) {
-        self.report(&json!({ "file": file, "error": message }), &format!("Damaged: {file} {message}"));
+        self.report(
+            &json!({ "file": file, "error": message }),
+            &format!("Damaged: {file} {message}"),
+        );
     }
 
     fn on_failed_pin(&self, pin: &Pin, name: &str, message: &str) {

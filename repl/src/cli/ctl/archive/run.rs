@@ -3,7 +3,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use archive::{Archive, Context, CreateOptions, Env, Error, Progress as _, PruneOptions, RestoreOptions};
+use archive::{
+    Archive, Context, CreateOptions, Env, Error, Progress as _, PruneOptions, RestoreOptions,
+};
 use cluster_compat::client::RestClient;
 use cluster_compat::values::format_size;
 use serde::Serialize;
@@ -30,7 +32,11 @@ const USING_ARCHIVE: &str = "using the archive";
 
 /// Runs one of the `archive` commands as the only work of the process, which then handles signals. It connects to a
 /// peer only if the command needs one.
-pub async fn run_archive(run: &Run, dialer: DialerOf<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub async fn run_archive(
+    run: &Run,
+    dialer: DialerOf<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     if !matches!(run.globals.string("encoding"), "text" | "json") {
         return Err(Failure::new(READING_ARGUMENTS, "unsupported encoding"));
     }
@@ -55,7 +61,8 @@ pub(crate) async fn execute(
 ) -> Result<(), Failure> {
     let name = run.path.last().copied().unwrap_or_default();
     let args: Option<Vec<&str>> = run.args.iter().map(|arg| arg.to_str()).collect();
-    let args = args.ok_or_else(|| Failure::new(READING_ARGUMENTS, "the arguments must be valid UTF-8"))?;
+    let args =
+        args.ok_or_else(|| Failure::new(READING_ARGUMENTS, "the arguments must be valid UTF-8"))?;
     let Some((location, pins)) = args
         .split_first()
         .filter(|(location, pins)| !location.is_empty() && (pins.is_empty() || name == "restore"))
@@ -67,24 +74,36 @@ pub(crate) async fn execute(
     };
     let reporter = Reporter::new(output.is_json() && !output.is_shell());
     let env = |name: &str| std::env::var(name).ok();
-    let mut command = Command { run, location, env: &env, reporter: &reporter, stop, output };
+    let mut command = Command {
+        run,
+        location,
+        env: &env,
+        reporter: &reporter,
+        stop,
+        output,
+    };
     match (name, client) {
         ("create", Some(client)) => command.create(client).await,
         ("restore", Some(client)) => command.restore(client, pins).await,
         ("verify", _) => command.verify().await,
         ("prune", _) => command.prune().await,
         ("ls", _) => command.ls().await,
-        _ => Err(Failure::new(USING_ARCHIVE, format!("archive {name} needs a peer"))),
+        _ => Err(Failure::new(
+            USING_ARCHIVE,
+            format!("archive {name} needs a peer"),
+        )),
     }
 }
 
 /// Lets the command release its lock at the first signal, and returns at the second.
 async fn handle_signals(stop: CancellationToken) -> Failure {
-    let (mut interrupts, mut terminations) =
-        match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
-            (Ok(interrupts), Ok(terminations)) => (interrupts, terminations),
-            (Err(cause), _) | (_, Err(cause)) => return Failure::new("handling signals", cause),
-        };
+    let (mut interrupts, mut terminations) = match (
+        signal(SignalKind::interrupt()),
+        signal(SignalKind::terminate()),
+    ) {
+        (Ok(interrupts), Ok(terminations)) => (interrupts, terminations),
+        (Err(cause), _) | (_, Err(cause)) => return Failure::new("handling signals", cause),
+    };
     for _ in 0..2 {
         tokio::select! {
             _ = interrupts.recv() => stop.cancel(),
@@ -114,24 +133,34 @@ fn finish(has_succeeded: bool, advice: &str) -> Result<(), Failure> {
     if has_succeeded {
         Ok(())
     } else {
-        Err(Failure::Line(exit::Failure::new(USING_ARCHIVE, advice).with_code(INCOMPLETE)))
+        Err(Failure::Line(
+            exit::Failure::new(USING_ARCHIVE, advice).with_code(INCOMPLETE),
+        ))
     }
 }
 
 fn parallel(flags: &Values) -> Result<usize, Failure> {
     let given = flags.int("parallel");
-    let parallel = usize::try_from(given).ok().filter(|n| (1..=MAX_PARALLEL).contains(n));
+    let parallel = usize::try_from(given)
+        .ok()
+        .filter(|n| (1..=MAX_PARALLEL).contains(n));
     parallel.ok_or_else(|| {
-        Failure::new(READING_ARGUMENTS, format!("--parallel must be from 1 to {MAX_PARALLEL}, not {given}"))
+        Failure::new(
+            READING_ARGUMENTS,
+            format!("--parallel must be from 1 to {MAX_PARALLEL}, not {given}"),
+        )
     })
 }
 
 fn duration(flags: &Values, name: &str) -> Result<Duration, Failure> {
     let given = flags.duration(name);
     let nanos = u64::try_from(given.0);
-    nanos
-        .map(Duration::from_nanos)
-        .map_err(|_| Failure::new(READING_ARGUMENTS, format!("--{name} must not be negative: {given}")))
+    nanos.map(Duration::from_nanos).map_err(|_| {
+        Failure::new(
+            READING_ARGUMENTS,
+            format!("--{name} must not be negative: {given}"),
+        )
+    })
 }
 
 struct Command<'a, 'b> {
@@ -155,7 +184,12 @@ impl<'a> Command<'a, '_> {
         'a: 'c,
     {
         let lock_timeout = duration(&self.run.flags, "retry-lock")?;
-        Ok(Context { archive, progress: self.reporter, lock_timeout, stop: self.stop.clone() })
+        Ok(Context {
+            archive,
+            progress: self.reporter,
+            lock_timeout,
+            stop: self.stop.clone(),
+        })
     }
 
     /// Prints one line, which is either the JSON of `value` or `text`.
@@ -174,27 +208,36 @@ impl<'a> Command<'a, '_> {
             prune_if_full: Some(duration(flags, "prune-if-full")?).filter(|span| !span.is_zero()),
         };
         let archive = self.open(!requires_existing)?;
-        let run = archive::create(&self.context(&archive)?, client, options).await.map_err(failure)?;
+        let run = archive::create(&self.context(&archive)?, client, options)
+            .await
+            .map_err(failure)?;
         self.print(&RunRow::of(&run), &format!("Saved run {}", describe(&run)))?;
         finish(
             !run.unconfirmed,
             "the run is unconfirmed and may lack pins; repeat it when most peers are online",
         )?;
-        finish(run.failed_pins == 0, "the run lacks the content of some pins; \"why CID\" shows their state")
+        finish(
+            run.failed_pins == 0,
+            "the run lacks the content of some pins; \"why CID\" shows their state",
+        )
     }
 
     async fn ls(&mut self) -> Result<(), Failure> {
         let (archive, run) = (self.open(false)?, self.run.flags.string("run"));
         if archive::has_known_damage(&archive).await.map_err(failure)? {
-            self.reporter
-                .warn("the archive has damaged files; \"archive verify\" names the pins that they affect");
+            self.reporter.warn(
+                "the archive has damaged files; \"archive verify\" names the pins that they affect",
+            );
         }
         if !run.is_empty() {
             let mut printed = Ok(());
             let listing = archive::each_pin(&archive, run, |pin, name, error| {
                 let state = if error.is_empty() { "complete" } else { error };
                 let row = serde_json::json!({ "pin": pin, "name": name, "error": error });
-                printed = self.print(&row, &format!("{} | {name} | {} | {state}", pin.cid, pin.pin_type));
+                printed = self.print(
+                    &row,
+                    &format!("{} | {name} | {} | {state}", pin.cid, pin.pin_type),
+                );
                 printed.is_ok()
             });
             listing.await.map_err(failure)?;
@@ -209,20 +252,29 @@ impl<'a> Command<'a, '_> {
             match run {
                 Ok(run) => {
                     let row = RunRow::of(run);
-                    let line = if lines.len() > 1 { format!(" | line {}", row.line) } else { String::new() };
+                    let line = if lines.len() > 1 {
+                        format!(" | line {}", row.line)
+                    } else {
+                        String::new()
+                    };
                     self.print(&row, &format!("{}{line}", describe(run)))?;
                 }
-                Err(id) => {
-                    self.reporter.on_damaged_file(&format!("the manifest of run {id}"), "cannot be read")
-                }
+                Err(id) => self
+                    .reporter
+                    .on_damaged_file(&format!("the manifest of run {id}"), "cannot be read"),
             }
         }
-        finish(runs.iter().all(Result::is_ok), "the archive is damaged; run \"archive verify\"")
+        finish(
+            runs.iter().all(Result::is_ok),
+            "the archive is damaged; run \"archive verify\"",
+        )
     }
 
     async fn verify(&mut self) -> Result<(), Failure> {
         let archive = self.open(false)?;
-        let found = archive::verify(&self.context(&archive)?).await.map_err(failure)?;
+        let found = archive::verify(&self.context(&archive)?)
+            .await
+            .map_err(failure)?;
         let is_intact = found.damaged_files + found.damaged_pins == 0;
         let damage = match is_intact {
             true => "no damage".to_owned(),
@@ -233,8 +285,17 @@ impl<'a> Command<'a, '_> {
             ),
         };
         let (runs, files) = (count(found.runs, "run"), count(found.car_files, "CAR file"));
-        self.print(&found, &format!("Checked {runs} and {files} ({}): {damage}", format_size(found.bytes)))?;
-        finish(is_intact, "the archive is damaged; \"archive create\" replaces what the cluster still has")
+        self.print(
+            &found,
+            &format!(
+                "Checked {runs} and {files} ({}): {damage}",
+                format_size(found.bytes)
+            ),
+        )?;
+        finish(
+            is_intact,
+            "the archive is damaged; \"archive create\" replaces what the cluster still has",
+        )
     }
 
     async fn restore(&mut self, client: &RestClient, pins: &[&str]) -> Result<(), Failure> {
@@ -245,14 +306,20 @@ impl<'a> Command<'a, '_> {
             allows_public: self.run.flags.bool("allow-public"),
         };
         let archive = self.open(false)?;
-        let done = archive::restore(&self.context(&archive)?, client, &options).await.map_err(failure)?;
+        let done = archive::restore(&self.context(&archive)?, client, &options)
+            .await
+            .map_err(failure)?;
         if done.under_replicated_pins > 0 {
             let pins = count(done.under_replicated_pins, "pin");
             self.reporter.warn(&format!(
                 "the cluster has too few peers for the minimum of replicas of {pins}; add peers"
             ));
         }
-        let mut text = format!("Restored {} from run {}", count(done.restored_pins, "pin"), done.run);
+        let mut text = format!(
+            "Restored {} from run {}",
+            count(done.restored_pins, "pin"),
+            done.run
+        );
         for (n, state) in [
             (done.present_pins, "already present"),
             (done.expired_pins, "expired"),
@@ -266,10 +333,16 @@ impl<'a> Command<'a, '_> {
         for (kind, names) in done.lacking.iter().filter(|_| !is_json) {
             self.print(
                 &(),
-                &format!("This cluster lacks {kind} that the archived one had: {}", names.join(", ")),
+                &format!(
+                    "This cluster lacks {kind} that the archived one had: {}",
+                    names.join(", ")
+                ),
             )?;
         }
-        finish(done.failed_pins == 0, "some pins were not restored completely")?;
+        finish(
+            done.failed_pins == 0,
+            "some pins were not restored completely",
+        )?;
         finish(
             !done.unconfirmed,
             "the run is unconfirmed and may lack pins; also restore an earlier one from \"archive ls\"",
@@ -281,11 +354,15 @@ impl<'a> Command<'a, '_> {
         let keep_last = usize::try_from(flags.int("keep-last")).map_err(|_| {
             Failure::new(
                 READING_ARGUMENTS,
-                format!("--keep-last must not be negative: {}", flags.int("keep-last")),
+                format!(
+                    "--keep-last must not be negative: {}",
+                    flags.int("keep-last")
+                ),
             )
         })?;
         let keep_within = Some(duration(flags, "keep-within")?).filter(|span| !span.is_zero());
-        let dropped_line = Some(flags.string("drop-line").to_owned()).filter(|line| !line.is_empty());
+        let dropped_line =
+            Some(flags.string("drop-line").to_owned()).filter(|line| !line.is_empty());
         if keep_last == 0 && keep_within.is_none() && dropped_line.is_none() {
             return Err(Failure::new(
                 READING_ARGUMENTS,
@@ -300,15 +377,22 @@ impl<'a> Command<'a, '_> {
             is_dry_run: flags.bool("dry-run"),
         };
         let archive = self.open(false)?;
-        let pruned = archive::prune(&self.context(&archive)?, &options).await.map_err(failure)?;
-        let (remove, free, keep) =
-            if options.is_dry_run { ("Would remove", "free", "keep") } else { ("Removed", "freed", "kept") };
+        let pruned = archive::prune(&self.context(&archive)?, &options)
+            .await
+            .map_err(failure)?;
+        let (remove, free, keep) = if options.is_dry_run {
+            ("Would remove", "free", "keep")
+        } else {
+            ("Removed", "freed", "kept")
+        };
         let is_json = self.output.is_json();
         for id in pruned.removed_runs.iter().filter(|_| !is_json) {
             self.print(&(), &format!("{remove} run {id}"))?;
         }
-        let (removed, freed) =
-            (count(pruned.removed_runs.len() as u64, "run"), format_size(pruned.freed_bytes));
+        let (removed, freed) = (
+            count(pruned.removed_runs.len() as u64, "run"),
+            format_size(pruned.freed_bytes),
+        );
         self.print(
             &pruned,
             &format!(
@@ -329,16 +413,33 @@ struct RunRow<'a> {
 
 impl<'a> RunRow<'a> {
     fn of(run: &'a archive::Run) -> Self {
-        Self { run, line: archive::line_of(&run.id) }
+        Self {
+            run,
+            line: archive::line_of(&run.id),
+        }
     }
 }
 
 fn describe(run: &archive::Run) -> String {
-    let counts = [(run.failed_pins, "failed"), (run.never_stored_pins, "never stored")];
-    let notes: Vec<String> =
-        counts.iter().filter(|(n, _)| *n > 0).map(|(n, state)| format!("{n} {state}")).collect();
-    let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
-    let unconfirmed = if run.unconfirmed { " | unconfirmed" } else { "" };
+    let counts = [
+        (run.failed_pins, "failed"),
+        (run.never_stored_pins, "never stored"),
+    ];
+    let notes: Vec<String> = counts
+        .iter()
+        .filter(|(n, _)| *n > 0)
+        .map(|(n, state)| format!("{n} {state}"))
+        .collect();
+    let notes = if notes.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", notes.join(", "))
+    };
+    let unconfirmed = if run.unconfirmed {
+        " | unconfirmed"
+    } else {
+        ""
+    };
     format!(
         "{} | {}{notes} | {} added{unconfirmed}",
         run.id,

@@ -18,10 +18,25 @@ use super::transfer::{Retries, next_piece};
 const UNKNOWN_FORMAT: &str = "the format must be";
 
 /// Resolves a path with verified blocks, so that the peer cannot choose its result. Returns its CID and the source.
-pub(super) async fn resolve(client: &RestClient, path: &ContentPath) -> Result<(Cid, Source), read::Error> {
-    let source = Source::new(Arc::new(Peer { client: client.clone(), path: path.clone() }));
-    let segments = path.segments.iter().map(|name| byte_text::from_bytes(name)).collect();
-    let path = Path::Immutable { namespace: Namespace::Ipfs, root: path.root, inlined: None, segments };
+pub(super) async fn resolve(
+    client: &RestClient,
+    path: &ContentPath,
+) -> Result<(Cid, Source), read::Error> {
+    let source = Source::new(Arc::new(Peer {
+        client: client.clone(),
+        path: path.clone(),
+    }));
+    let segments = path
+        .segments
+        .iter()
+        .map(|name| byte_text::from_bytes(name))
+        .collect();
+    let path = Path::Immutable {
+        namespace: Namespace::Ipfs,
+        root: path.root,
+        inlined: None,
+        segments,
+    };
     Ok((path::resolve(&source, &path).await?.cid, source))
 }
 
@@ -34,7 +49,10 @@ struct Peer {
 impl Peer {
     /// Requests one block, and does not verify it.
     async fn request(&self, cid: Cid) -> client::Result<Bytes> {
-        let response = self.client.content_read(&self.path, ContentFormat::Blocks(vec![cid])).await?;
+        let response = self
+            .client
+            .content_read(&self.path, ContentFormat::Blocks(vec![cid]))
+            .await?;
         Ok(next_block(&mut open(response).await?).await?.data)
     }
 }
@@ -53,7 +71,9 @@ impl BlockSource for Peer {
         };
         match ipld::inline_block(&cid) {
             Some(block) => Ok(block),
-            None => read.await.map_err(|error| read::Error::Message(error.message)),
+            None => read
+                .await
+                .map_err(|error| read::Error::Message(error.message)),
         }
     }
 }
@@ -71,7 +91,15 @@ pub(super) struct BlockStream {
 
 impl BlockStream {
     pub(super) fn new(client: &RestClient, path: ContentPath) -> Self {
-        Self { peer: Peer { client: client.clone(), path }, response: None, is_peer_old: false, ahead: None }
+        Self {
+            peer: Peer {
+                client: client.clone(),
+                path,
+            },
+            response: None,
+            is_peer_old: false,
+            ahead: None,
+        }
     }
 
     /// Returns the verified block that is next in the tree, given its CID and position.
@@ -129,7 +157,9 @@ impl BlockStream {
 /// Reads the header of a response that is a CAR file.
 async fn open(response: Items<Bytes>) -> client::Result<Sections<'static>> {
     let pieces = stream::try_unfold(response, |mut response| async move {
-        Ok(next_piece(&mut response).await?.map(|piece| (piece, response)))
+        Ok(next_piece(&mut response)
+            .await?
+            .map(|piece| (piece, response)))
     });
     let pieces = pieces.map_err(|error: client::Error| api::Error::internal(error.message));
     let mut sections = Sections::new(pieces.boxed(), MAX_SECTION_BYTES);
@@ -138,21 +168,31 @@ async fn open(response: Items<Bytes>) -> client::Result<Sections<'static>> {
 }
 
 async fn next_block(sections: &mut Sections<'static>) -> client::Result<Block> {
-    let section =
-        sections.next().await.map_err(broken)?.ok_or_else(|| broken("the response has ended early"))?;
-    car::split(&section).map_err(broken)?.ok_or_else(|| broken("the peer has sent an inlined block"))
+    let section = sections
+        .next()
+        .await
+        .map_err(broken)?
+        .ok_or_else(|| broken("the response has ended early"))?;
+    car::split(&section)
+        .map_err(broken)?
+        .ok_or_else(|| broken("the peer has sent an inlined block"))
 }
 
 fn verified(cid: &Cid, block: Bytes) -> client::Result<Bytes> {
     match ipld::hash::verify(cid, &block) {
         Ok(()) => Ok(block),
-        Err(Some(_)) => Err(broken(format!("the peer has sent a block that does not match its CID {cid}"))),
-        Err(None) => {
-            Err(broken(format!("block {cid} has a hash function that cannot be checked; use \"cat\"")))
-        }
+        Err(Some(_)) => Err(broken(format!(
+            "the peer has sent a block that does not match its CID {cid}"
+        ))),
+        Err(None) => Err(broken(format!(
+            "block {cid} has a hash function that cannot be checked; use \"cat\""
+        ))),
     }
 }
 
 fn broken(cause: impl ToString) -> client::Error {
-    client::Error { code: 0, message: cause.to_string() }
+    client::Error {
+        code: 0,
+        message: cause.to_string(),
+    }
 }

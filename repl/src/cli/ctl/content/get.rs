@@ -32,8 +32,7 @@ use crate::cli::ctl::request::Request;
 const ERROR_CONTEXT: &str = "downloading";
 /// Maximum number of entries in a download. A small DAG can describe an endless number.
 const MAX_ENTRIES: usize = 2_000_000;
-const OLD_PEER: &str =
-    "This peer runs an earlier release, so repeated and resumed content is downloaded block by block.";
+const OLD_PEER: &str = "This peer runs an earlier release, so repeated and resumed content is downloaded block by block.";
 
 /// The result of a download.
 #[derive(Serialize)]
@@ -44,11 +43,17 @@ struct Saved {
 }
 
 /// Runs the `get` command.
-pub(in crate::cli::ctl) async fn get(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(in crate::cli::ctl) async fn get(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let given = match (request.args.get(1), request.flags.string("output")) {
         (Some(target), "") => Path::new(target),
         (Some(_), _) => {
-            return Err(Failure::new("", "give the target as an argument or with --output, not both"));
+            return Err(Failure::new(
+                "",
+                "give the target as an argument or with --output, not both",
+            ));
         }
         (None, target) => Path::new(target),
     };
@@ -58,30 +63,54 @@ pub(in crate::cli::ctl) async fn get(request: &Request<'_>, output: &mut Output<
     let may_replace = request.flags.bool("force") && entry.kind != FileKind::Directory;
     check_free(&target, may_replace)?;
     let unreadable = |cause| Failure::new(ERROR_CONTEXT, cause);
-    let (cid, source) = blocks::resolve(&request.client, &path).await.map_err(unreadable)?;
+    let (cid, source) = blocks::resolve(&request.client, &path)
+        .await
+        .map_err(unreadable)?;
     let tree = Tree::new(source, cid).map_err(unreadable)?;
 
     let staging = Staging::open(&target, cid).map_err(unwritable(&target))?;
     let journal = staging.journal().map_err(unwritable(&target))?;
     // The size of a directory includes its DAG nodes, so the bar may end a little early.
-    let bar = if output.wants_progress() { progress_bar(Some(entry.size)) } else { ProgressBar::hidden() };
+    let bar = if output.wants_progress() {
+        progress_bar(Some(entry.size))
+    } else {
+        ProgressBar::hidden()
+    };
     output.show_progress(&bar);
-    let (blocks, saver) =
-        (BlockStream::new(&request.client, path), Saver::new(staging.content(), staging.is_resumed));
-    let mut download =
-        Download { tree, blocks, saver, journal, target: &target, bar: &bar, n_entries: 0, n_files: 0 };
+    let (blocks, saver) = (
+        BlockStream::new(&request.client, path),
+        Saver::new(staging.content(), staging.is_resumed),
+    );
+    let mut download = Download {
+        tree,
+        blocks,
+        saver,
+        journal,
+        target: &target,
+        bar: &bar,
+        n_entries: 0,
+        n_files: 0,
+    };
     let result = download.run(output).await;
     bar.finish_and_clear();
     let has_progress = staging.is_resumed || bar.position() > 0;
-    let advice = format!("; run the command again to resume, or remove {}", staging.directory.display());
+    let advice = format!(
+        "; run the command again to resume, or remove {}",
+        staging.directory.display()
+    );
     match result {
         Ok(()) => {}
-        Err(Stop::Failed(Failure::Call(error))) if has_progress && !matches!(error.code, 400 | 410) => {
+        Err(Stop::Failed(Failure::Call(error)))
+            if has_progress && !matches!(error.code, 400 | 410) =>
+        {
             return Err(local_failure(&download.doing(), &error, &advice));
         }
         Err(Stop::Unwritable(cause)) if has_progress && is_full(&cause) => {
             let (path, cause) = (download.shown_path(), error_text(&cause));
-            return Err(Failure::new(ERROR_CONTEXT, format!("writing {}: {cause}{advice}", path.display())));
+            return Err(Failure::new(
+                ERROR_CONTEXT,
+                format!("writing {}: {cause}{advice}", path.display()),
+            ));
         }
         Err(stop) => {
             // The first error is the one to report.
@@ -99,21 +128,35 @@ pub(in crate::cli::ctl) async fn get(request: &Request<'_>, output: &mut Output<
     // The target may have appeared meanwhile.
     check_free(&target, may_replace)?;
     keep_private(&staging.content(), &target).map_err(unwritable(&target))?;
-    fs::rename(staging.content(), &target).and_then(|()| staging.remove()).map_err(unwritable(&target))?;
-    output.show(&Saved { path: target.display().to_string(), files: download.n_files, bytes: bar.position() })
+    fs::rename(staging.content(), &target)
+        .and_then(|()| staging.remove())
+        .map_err(unwritable(&target))?;
+    output.show(&Saved {
+        path: target.display().to_string(),
+        files: download.n_files,
+        bytes: bar.position(),
+    })
 }
 
 /// Chooses the path of the download as `cp` does. `name` is untrusted.
 fn target(given: &Path, name: &[u8]) -> Result<PathBuf, Failure> {
     if !given.as_os_str().is_empty() && !given.is_dir() {
-        return match given.file_name().filter(|_| !given.as_os_str().as_bytes().ends_with(b"/")) {
+        return match given
+            .file_name()
+            .filter(|_| !given.as_os_str().as_bytes().ends_with(b"/"))
+        {
             Some(_) => Ok(given.to_owned()),
-            None => Err(Failure::new(ERROR_CONTEXT, format!("there is no directory {}", given.display()))),
+            None => Err(Failure::new(
+                ERROR_CONTEXT,
+                format!("there is no directory {}", given.display()),
+            )),
         };
     }
     if !tree::is_plain(name) {
-        let cause =
-            format!("{:?} cannot be the name of a file; give a target", String::from_utf8_lossy(name));
+        let cause = format!(
+            "{:?} cannot be the name of a file; give a target",
+            String::from_utf8_lossy(name)
+        );
         return Err(Failure::new(ERROR_CONTEXT, cause));
     }
     Ok(given.join(OsStr::from_bytes(name)))
@@ -122,8 +165,10 @@ fn target(given: &Path, name: &[u8]) -> Result<PathBuf, Failure> {
 fn check_free(target: &Path, may_replace: bool) -> Result<(), Failure> {
     match fs::symlink_metadata(target) {
         Ok(existing) if existing.is_dir() || !may_replace => {
-            let cause =
-                format!("{} exists; give another target, or replace a file with --force", target.display());
+            let cause = format!(
+                "{} exists; give another target, or replace a file with --force",
+                target.display()
+            );
             Err(Failure::new(ERROR_CONTEXT, cause))
         }
         // Renaming would replace a device such as /dev/null.
@@ -138,7 +183,9 @@ fn check_free(target: &Path, may_replace: bool) -> Result<(), Failure> {
 /// Takes from a downloaded file the permissions that the file it replaces denies to the group and to others.
 fn keep_private(content: &Path, target: &Path) -> io::Result<()> {
     let new = fs::symlink_metadata(content)?;
-    let Ok(old) = fs::symlink_metadata(target) else { return Ok(()) };
+    let Ok(old) = fs::symlink_metadata(target) else {
+        return Ok(());
+    };
     let (mode, denied) = (new.permissions().mode(), !old.permissions().mode() & 0o077);
     if !new.is_file() || !old.is_file() || mode & denied == 0 {
         return Ok(());
@@ -160,7 +207,10 @@ impl From<io::Error> for Stop {
 }
 
 fn is_full(cause: &io::Error) -> bool {
-    matches!(cause.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    matches!(
+        cause.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
 struct Download<'a> {
@@ -177,7 +227,12 @@ struct Download<'a> {
 
 impl Download<'_> {
     async fn run(&mut self, output: &mut Output<'_>) -> Result<(), Stop> {
-        while let Some(step) = self.tree.next().await.map_err(|cause| self.refusal(&cause))? {
+        while let Some(step) = self
+            .tree
+            .next()
+            .await
+            .map_err(|cause| self.refusal(&cause))?
+        {
             let was_peer_old = self.blocks.is_peer_old;
             self.save(step).await?;
             if self.blocks.is_peer_old && !was_peer_old {
@@ -189,10 +244,12 @@ impl Download<'_> {
 
     /// Finishes earlier entries, whose errors must not name the current one.
     fn close(&mut self, depth: usize) -> Result<(), Stop> {
-        self.saver.close(depth).map_err(|cause| match is_full(&cause) {
-            true => Stop::Unwritable(cause),
-            false => Stop::Failed(unwritable(self.target)(cause)),
-        })
+        self.saver
+            .close(depth)
+            .map_err(|cause| match is_full(&cause) {
+                true => Stop::Unwritable(cause),
+                false => Stop::Failed(unwritable(self.target)(cause)),
+            })
     }
 
     async fn save(&mut self, step: Step) -> Result<(), Stop> {
@@ -201,16 +258,18 @@ impl Download<'_> {
             if *depth > 0 && !tree::is_plain(name) {
                 return Err(self.refusal(&"it has a name that is not safe to create"));
             } else if self.n_entries > MAX_ENTRIES {
-                return Err(
-                    self.refusal(&"it exceeds the limit of two million entries, so get the subdirectories")
-                );
+                return Err(self.refusal(
+                    &"it exceeds the limit of two million entries, so get the subdirectories",
+                ));
             }
             self.close(*depth)?;
             self.saver.select(name);
         }
         let mut replayed = None;
         if self.saver.is_replaying && step.inlined.is_none() {
-            replayed = self.journal.replay(&step.cid, |buffer| self.saver.read_leftover(buffer));
+            replayed = self
+                .journal
+                .replay(&step.cid, |buffer| self.saver.read_leftover(buffer));
             if replayed.is_none() {
                 self.journal.end_replay()?;
                 self.saver.end_replay()?;
@@ -225,7 +284,11 @@ impl Download<'_> {
                 .await
                 .map_err(|error| Stop::Failed(error.into()))?,
         };
-        let part = self.tree.accept(&step, block).await.map_err(|cause| self.refusal(&cause))?;
+        let part = self
+            .tree
+            .accept(&step, block)
+            .await
+            .map_err(|cause| self.refusal(&cause))?;
         if let Some(entry) = &part.entry {
             self.saver.create(entry)?;
             self.n_files += usize::from(entry.kind == EntryKind::File);
@@ -242,7 +305,8 @@ impl Download<'_> {
     fn shown_path(&self) -> PathBuf {
         match self.tree.path() {
             [] => self.target.to_owned(),
-            below => OsStr::from_bytes(&[self.target.as_os_str().as_bytes(), b"/", below].concat()).into(),
+            below => OsStr::from_bytes(&[self.target.as_os_str().as_bytes(), b"/", below].concat())
+                .into(),
         }
     }
 
@@ -251,22 +315,39 @@ impl Download<'_> {
     }
 
     fn refusal(&self, fault: &dyn std::fmt::Display) -> Stop {
-        Stop::Failed(Failure::new(&self.doing(), format!("{fault}; nothing was saved")))
+        Stop::Failed(Failure::new(
+            &self.doing(),
+            format!("{fault}; nothing was saved"),
+        ))
     }
 }
 
 fn unwritable(path: &Path) -> impl Fn(io::Error) -> Failure {
-    move |cause| Failure::new(ERROR_CONTEXT, format!("writing {}: {}", path.display(), error_text(&cause)))
+    move |cause| {
+        Failure::new(
+            ERROR_CONTEXT,
+            format!("writing {}: {}", path.display(), error_text(&cause)),
+        )
+    }
 }
 
 impl Text for Saved {
     fn text(&self, _: Time, out: &mut Lines) {
         let files = if self.files == 1 { "file" } else { "files" };
-        out.line(format_args!("Saved {} {files} ({}) to {}", self.files, format_size(self.bytes), self.path));
+        out.line(format_args!(
+            "Saved {} {files} ({}) to {}",
+            self.files,
+            format_size(self.bytes),
+            self.path
+        ));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        let row = vec![Cell::text(&self.path), Cell::number(self.files), Cell::Bytes(self.bytes)];
+        let row = vec![
+            Cell::text(&self.path),
+            Cell::number(self.files),
+            Cell::Bytes(self.bytes),
+        ];
         Some(Rows::one(&["saved", "files", "size"], row))
     }
 }
@@ -286,7 +367,10 @@ mod tests {
         });
         for (replaced, expected) in [(root.path().join("absent"), 0o755), (old, 0o740)] {
             keep_private(&content, &replaced).unwrap();
-            assert_eq!(fs::metadata(&content).unwrap().permissions().mode() & 0o777, expected);
+            assert_eq!(
+                fs::metadata(&content).unwrap().permissions().mode() & 0o777,
+                expected
+            );
         }
     }
 }

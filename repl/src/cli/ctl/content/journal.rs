@@ -29,7 +29,10 @@ pub(super) struct Journal {
 impl Journal {
     /// `file` must be open for reading and appending.
     pub(super) fn new(file: File) -> Self {
-        Self { file: BufReader::new(file), verified_bytes: 0 }
+        Self {
+            file: BufReader::new(file),
+            verified_bytes: 0,
+        }
     }
 
     /// Returns the next block if it is intact. `read_content` fills a buffer from the saved file.
@@ -41,11 +44,15 @@ impl Journal {
         let mut header = [[0; 4]; 3];
         self.file.read_exact(header.as_flattened_mut()).ok()?;
         let lengths = header.map(|length| u64::from(u32::from_be_bytes(length)));
-        let n_bytes = Some(lengths.iter().sum::<u64>()).filter(|n_bytes| *n_bytes <= MAX_SECTION_BYTES)?;
+        let n_bytes =
+            Some(lengths.iter().sum::<u64>()).filter(|n_bytes| *n_bytes <= MAX_SECTION_BYTES)?;
         let mut block = vec![0; n_bytes as usize];
         let (before, rest) = block.split_at_mut(lengths[0] as usize);
         let (content, after) = rest.split_at_mut(lengths[1] as usize);
-        self.file.read_exact(before).and_then(|()| self.file.read_exact(after)).ok()?;
+        self.file
+            .read_exact(before)
+            .and_then(|()| self.file.read_exact(after))
+            .ok()?;
         if !content.is_empty() {
             read_content(content).ok()?;
         }
@@ -60,9 +67,16 @@ impl Journal {
     }
 
     pub(super) fn append(&mut self, Part { block, content, .. }: &Part) -> io::Result<()> {
-        let start = if content.is_empty() { 0 } else { content.as_ptr().addr() - block.as_ptr().addr() };
+        let start = if content.is_empty() {
+            0
+        } else {
+            content.as_ptr().addr() - block.as_ptr().addr()
+        };
         let (before, after) = (&block[..start], &block[start + content.len()..]);
-        let header = [before.len(), content.len(), after.len()].map(|length| (length as u32).to_be_bytes());
-        self.file.get_mut().write_all(&[header.as_flattened(), before, after].concat())
+        let header =
+            [before.len(), content.len(), after.len()].map(|length| (length as u32).to_be_bytes());
+        self.file
+            .get_mut()
+            .write_all(&[header.as_flattened(), before, after].concat())
     }
 }

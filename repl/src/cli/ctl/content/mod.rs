@@ -72,7 +72,11 @@ The target appears only when it is complete. If the download is interrupted, run
 same command again to resume it.
 ",
         vec![
-            Flag::string("output, o", "the target, in place of the second argument", ""),
+            Flag::string(
+                "output, o",
+                "the target, in place of the second argument",
+                "",
+            ),
             Flag::bool("force", "replace an existing file, but never a directory"),
         ],
     )
@@ -87,18 +91,36 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     let entry = request.client.content_stat(&path).await?;
     if entry.kind != FileKind::Directory {
         let named = ContentEntry::new(&name, entry.cid, entry.kind, entry.size);
-        return output.show(&ContentEntry { name: named.name, segment: named.segment, ..entry });
+        return output.show(&ContentEntry {
+            name: named.name,
+            segment: named.segment,
+            ..entry
+        });
     }
     if !request.flags.bool("recursive") {
-        return output.stream(request.client.content_list(&path).await?).await;
+        return output
+            .stream(request.client.content_list(&path).await?)
+            .await;
     }
     let with_path = |Node { names, entry }| {
-        let segments: Vec<String> =
-            names.iter().map(|name| cluster_compat::go::query::path_escape_raw(name)).collect();
+        let segments: Vec<String> = names
+            .iter()
+            .map(|name| cluster_compat::go::query::path_escape_raw(name))
+            .collect();
         let name = String::from_utf8_lossy(&names.join(&b'/')).into_owned();
-        ContentEntry { name, segment: segments.join("/"), ..entry }
+        ContentEntry {
+            name,
+            segment: segments.join("/"),
+            ..entry
+        }
     };
-    output.stream(tree::walk(request.client.clone(), path).map_ok(with_path).boxed()).await
+    output
+        .stream(
+            tree::walk(request.client.clone(), path)
+                .map_ok(with_path)
+                .boxed(),
+        )
+        .await
 }
 
 /// Runs the `cat` command.

@@ -46,12 +46,24 @@ struct OpenFile {
 
 impl Saver {
     pub(super) fn new(root: PathBuf, is_replaying: bool) -> Self {
-        Self { path: root, directories: Vec::new(), file: None, is_replaying }
+        Self {
+            path: root,
+            directories: Vec::new(),
+            file: None,
+            is_replaying,
+        }
     }
 
     /// Finishes the current file and all but `depth` directories.
     pub(super) fn close(&mut self, depth: usize) -> io::Result<()> {
-        if let Some(OpenFile { file, path, n_bytes, declared_bytes, mtime }) = self.file.take() {
+        if let Some(OpenFile {
+            file,
+            path,
+            n_bytes,
+            declared_bytes,
+            mtime,
+        }) = self.file.take()
+        {
             if n_bytes != declared_bytes {
                 let name = path.file_name().unwrap_or_default();
                 return Err(io::Error::other(format!(
@@ -72,7 +84,9 @@ impl Saver {
             if self.is_replaying {
                 directory.remove_others()?;
             }
-            directory.mtime.map_or(Ok(()), |mtime| File::open(&directory.path)?.set_modified(mtime))?;
+            directory.mtime.map_or(Ok(()), |mtime| {
+                File::open(&directory.path)?.set_modified(mtime)
+            })?;
         }
         Ok(())
     }
@@ -103,14 +117,18 @@ impl Saver {
             None if self.directories.is_empty() => remove(&self.path)?,
             None => {}
         }
-        self.directories.iter().try_for_each(Directory::remove_others)
+        self.directories
+            .iter()
+            .try_for_each(Directory::remove_others)
     }
 
     /// Creates the current entry. The umask applies, bits such as setuid are dropped, and the owner keeps full access.
     pub(super) fn create(&mut self, entry: &Entry) -> io::Result<()> {
         let is_kept = self.is_replaying && self.keep_leftover(&entry.kind)?;
         let (path, mtime) = (self.path.clone(), entry.mtime.and_then(time_of));
-        let mode = |default: u32, of_owner: u32| entry.mode.map_or(default, |mode| mode & 0o777 | of_owner);
+        let mode = |default: u32, of_owner: u32| {
+            entry.mode.map_or(default, |mode| mode & 0o777 | of_owner)
+        };
         let created = match &entry.kind {
             EntryKind::File => {
                 let opened = File::options()
@@ -120,24 +138,54 @@ impl Saver {
                     .mode(mode(0o666, 0o600))
                     .open(&path);
                 opened.map(|file| {
-                    self.file = Some(OpenFile { file, path, n_bytes: 0, declared_bytes: entry.size, mtime })
+                    self.file = Some(OpenFile {
+                        file,
+                        path,
+                        n_bytes: 0,
+                        declared_bytes: entry.size,
+                        mtime,
+                    })
                 })
             }
             EntryKind::Directory => {
-                let created =
-                    if is_kept { Ok(()) } else { DirBuilder::new().mode(mode(0o777, 0o700)).create(&path) };
-                created.map(|()| self.directories.push(Directory { path, mtime, names: HashSet::new() }))
+                let created = if is_kept {
+                    Ok(())
+                } else {
+                    DirBuilder::new().mode(mode(0o777, 0o700)).create(&path)
+                };
+                created.map(|()| {
+                    self.directories.push(Directory {
+                        path,
+                        mtime,
+                        names: HashSet::new(),
+                    })
+                })
             }
-            EntryKind::Symlink(target) => std::os::unix::fs::symlink(OsStr::from_bytes(target), &path)
-                .and_then(|()| entry.mtime.map_or(Ok(()), |mtime| set_link_time(&path, mtime))),
+            EntryKind::Symlink(target) => {
+                std::os::unix::fs::symlink(OsStr::from_bytes(target), &path).and_then(|()| {
+                    entry
+                        .mtime
+                        .map_or(Ok(()), |mtime| set_link_time(&path, mtime))
+                })
+            }
         };
-        created.map_err(|cause| if cause.kind() == ErrorKind::AlreadyExists { occurs_twice() } else { cause })
+        created.map_err(|cause| {
+            if cause.kind() == ErrorKind::AlreadyExists {
+                occurs_twice()
+            } else {
+                cause
+            }
+        })
     }
 
     /// Returns whether an earlier run has left a file or directory for the current entry. Anything else is removed.
     fn keep_leftover(&mut self, kind: &EntryKind) -> io::Result<bool> {
         let name = self.path.file_name().unwrap_or_default().to_owned();
-        if self.directories.last_mut().is_some_and(|directory| !directory.names.insert(name)) {
+        if self
+            .directories
+            .last_mut()
+            .is_some_and(|directory| !directory.names.insert(name))
+        {
             return Err(occurs_twice());
         }
         let is_kept = fs::symlink_metadata(&self.path).is_ok_and(|found| match kind {
@@ -145,12 +193,18 @@ impl Saver {
             EntryKind::Directory => found.is_dir(),
             EntryKind::Symlink(_) => false,
         });
-        if is_kept { Ok(true) } else { remove(&self.path).map(|()| false) }
+        if is_kept {
+            Ok(true)
+        } else {
+            remove(&self.path).map(|()| false)
+        }
     }
 
     /// Adds bytes to the current file. `is_saved` says that it already has them.
     pub(super) fn append(&mut self, content: &[u8], is_saved: bool) -> io::Result<()> {
-        let Some(open) = &mut self.file else { return Ok(()) };
+        let Some(open) = &mut self.file else {
+            return Ok(());
+        };
         let start = open.n_bytes;
         open.n_bytes += content.len() as u64;
         if open.n_bytes > open.declared_bytes {
@@ -163,10 +217,13 @@ impl Saver {
             open.file.write_all_at(content, start)?;
             #[cfg(target_os = "linux")]
             if start / WRITE_BACK_BYTES < open.n_bytes / WRITE_BACK_BYTES {
-                let (from, n_bytes) =
-                    (start - start % WRITE_BACK_BYTES, std::num::NonZeroU64::new(WRITE_BACK_BYTES));
+                let (from, n_bytes) = (
+                    start - start % WRITE_BACK_BYTES,
+                    std::num::NonZeroU64::new(WRITE_BACK_BYTES),
+                );
                 // This advice starts to write dirty pages, and leaves them in the cache. The sync reports any failure.
-                let _ = rustix::fs::fadvise(&open.file, from, n_bytes, rustix::fs::Advice::DontNeed);
+                let _ =
+                    rustix::fs::fadvise(&open.file, from, n_bytes, rustix::fs::Advice::DontNeed);
             }
         }
         Ok(())
@@ -200,18 +257,30 @@ fn remove(path: &Path) -> io::Result<()> {
 fn set_link_time(path: &Path, (seconds, nanos): (i64, u32)) -> io::Result<()> {
     use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
     let times = Timestamps {
-        last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
-        last_modification: Timespec { tv_sec: seconds, tv_nsec: nanos.min(999_999_999).into() },
+        last_access: Timespec {
+            tv_sec: 0,
+            tv_nsec: UTIME_OMIT,
+        },
+        last_modification: Timespec {
+            tv_sec: seconds,
+            tv_nsec: nanos.min(999_999_999).into(),
+        },
     };
     Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 fn occurs_twice() -> io::Error {
-    io::Error::other("the name occurs twice, or this file system does not tell it apart from another")
+    io::Error::other(
+        "the name occurs twice, or this file system does not tell it apart from another",
+    )
 }
 
 fn time_of((seconds, nanos): (i64, u32)) -> Option<SystemTime> {
     let whole = Duration::from_secs(seconds.unsigned_abs());
-    let time = if seconds < 0 { UNIX_EPOCH.checked_sub(whole) } else { UNIX_EPOCH.checked_add(whole) };
+    let time = if seconds < 0 {
+        UNIX_EPOCH.checked_sub(whole)
+    } else {
+        UNIX_EPOCH.checked_add(whole)
+    };
     time?.checked_add(Duration::from_nanos(nanos.into()))
 }

@@ -32,8 +32,10 @@ impl Staging {
     /// Creates or reopens the staging directory for `cid` beside `target`.
     pub(super) fn open(target: &Path, cid: Cid) -> io::Result<Self> {
         let cid = cid.to_string();
-        let directory =
-            target.with_file_name(format!(".ipfs-get-{}", &cid[cid.len().saturating_sub(MAX_CID_CHARS)..]));
+        let directory = target.with_file_name(format!(
+            ".ipfs-get-{}",
+            &cid[cid.len().saturating_sub(MAX_CID_CHARS)..]
+        ));
         let is_resumed = match DirBuilder::new().mode(0o700).create(&directory) {
             Err(cause) if cause.kind() == ErrorKind::AlreadyExists => true,
             created => created.map(|()| false)?,
@@ -41,14 +43,20 @@ impl Staging {
         let refusal = |why: &str| Err(io::Error::other(format!("{} {why}", directory.display())));
         // In a shared directory, another user could have prepared it with links or with false content.
         let metadata = fs::symlink_metadata(&directory)?;
-        if is_resumed && !(metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw()) {
+        if is_resumed
+            && !(metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw())
+        {
             return refusal("is not a directory of yours; remove it");
         }
         let lock = append(&directory.join("lock"), 0o666)?;
         if matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock)) {
             return refusal("is in use by another download of the same content");
         }
-        Ok(Self { directory, is_resumed, _lock: lock })
+        Ok(Self {
+            directory,
+            is_resumed,
+            _lock: lock,
+        })
     }
 
     /// Returns the path of what becomes the target.
@@ -67,7 +75,10 @@ impl Staging {
             true => File::open(content)?.sync_data(),
             false => sync_tree(&File::open(directory)?),
         };
-        tokio::task::spawn_blocking(sync).await.map_err(io::Error::other).flatten()
+        tokio::task::spawn_blocking(sync)
+            .await
+            .map_err(io::Error::other)
+            .flatten()
     }
 
     pub(super) fn remove(self) -> io::Result<()> {
@@ -80,7 +91,12 @@ fn append(path: &Path, mode: u32) -> io::Result<File> {
     if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
         return Err(foreign(path));
     }
-    File::options().create(true).read(true).append(true).mode(mode).open(path)
+    File::options()
+        .create(true)
+        .read(true)
+        .append(true)
+        .mode(mode)
+        .open(path)
 }
 
 /// Syncs the whole file system, which is much faster than a sync for each of many files.

@@ -45,7 +45,12 @@ pub(super) struct Transfer<'a> {
 
 impl<'a> Transfer<'a> {
     pub(super) fn new(client: &'a RestClient, path: ContentPath) -> Self {
-        Self { client, path, offset: 0, response: None }
+        Self {
+            client,
+            path,
+            offset: 0,
+            response: None,
+        }
     }
 
     /// Returns the next bytes, or `None` once all have arrived.
@@ -69,7 +74,10 @@ impl<'a> Transfer<'a> {
         let response = match &mut self.response {
             Some(response) => response,
             none => {
-                let format = ContentFormat::File { offset: self.offset, length: None };
+                let format = ContentFormat::File {
+                    offset: self.offset,
+                    length: None,
+                };
                 none.insert(self.client.content_read(&self.path, format).await?)
             }
         };
@@ -79,7 +87,12 @@ impl<'a> Transfer<'a> {
 
 /// Returns the next bytes of a response. Every failure, and a long silence, counts as a broken connection.
 pub(super) async fn next_piece(response: &mut Items<Bytes>) -> client::Result<Option<Bytes>> {
-    let broken = |cause: String| client::Error { code: 0, message: format!("the transfer broke: {cause}") };
+    let broken = |cause: String| client::Error {
+        code: 0,
+        message: format!("the transfer broke: {cause}"),
+    };
     let piece = timeout(IDLE_TIMEOUT, response.try_next()).await;
-    piece.map_err(|_| broken(format!("no data for {IDLE_TIMEOUT:?}")))?.map_err(|cause| broken(cause.message))
+    piece
+        .map_err(|_| broken(format!("no data for {IDLE_TIMEOUT:?}")))?
+        .map_err(|cause| broken(cause.message))
 }

@@ -17,14 +17,27 @@ pub(super) struct Node {
 }
 
 /// Yields every entry below `root`, a directory before its entries. The order depends only on the content.
-pub(super) fn walk(client: RestClient, root: ContentPath) -> impl Stream<Item = client::Result<Node>> + Send {
-    let walk = Walk { client, root, waiting: vec![Vec::new()], open: None };
-    stream::try_unfold(walk, |mut walk| async move { Ok(walk.next().await?.map(|node| (node, walk))) })
+pub(super) fn walk(
+    client: RestClient,
+    root: ContentPath,
+) -> impl Stream<Item = client::Result<Node>> + Send {
+    let walk = Walk {
+        client,
+        root,
+        waiting: vec![Vec::new()],
+        open: None,
+    };
+    stream::try_unfold(walk, |mut walk| async move {
+        Ok(walk.next().await?.map(|node| (node, walk)))
+    })
 }
 
 /// Returns the path of the entry with these `names` below `root`.
 fn path_of(root: &ContentPath, names: &[Vec<u8>]) -> ContentPath {
-    ContentPath { root: root.root, segments: [&root.segments, names].concat() }
+    ContentPath {
+        root: root.root,
+        segments: [&root.segments, names].concat(),
+    }
 }
 
 /// Returns whether a name stands for exactly one entry of a directory, on disk and in a URL.
@@ -51,8 +64,9 @@ impl Walk {
                 let names = [&parent[..], &[name]].concat();
                 if is_entered {
                     if self.waiting.len() == MAX_WAITING {
-                        let message =
-                            format!("there are more than {MAX_WAITING} directories; choose a subdirectory");
+                        let message = format!(
+                            "there are more than {MAX_WAITING} directories; choose a subdirectory"
+                        );
                         return Err(client::Error { code: 400, message });
                     }
                     self.waiting.push(names.clone());
@@ -60,7 +74,9 @@ impl Walk {
                 return Ok(Some(Node { names, entry }));
             }
             self.open = None;
-            let Some(names) = self.waiting.pop() else { return Ok(None) };
+            let Some(names) = self.waiting.pop() else {
+                return Ok(None);
+            };
             let (path, mut retries) = (path_of(&self.root, &names), Retries::default());
             let entries = loop {
                 match self.client.content_list(&path).await {

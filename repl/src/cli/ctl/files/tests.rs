@@ -5,12 +5,23 @@ use std::os::unix::fs::symlink;
 use super::*;
 
 fn stdin(name: Option<&str>, content: &'static str) -> Stdin {
-    Stdin { name: name.map(Into::into), reader: Box::new(content.as_bytes()) }
+    Stdin {
+        name: name.map(Into::into),
+        reader: Box::new(content.as_bytes()),
+    }
 }
 
 async fn uploaded_entries(arguments: &[PathBuf], options: FileOptions) -> Vec<String> {
-    let arguments: Vec<OsString> = arguments.iter().map(|path| path.clone().into_os_string()).collect();
-    read(Files::new(&arguments, options, stdin(None, "")).await.unwrap()).await
+    let arguments: Vec<OsString> = arguments
+        .iter()
+        .map(|path| path.clone().into_os_string())
+        .collect();
+    read(
+        Files::new(&arguments, options, stdin(None, ""))
+            .await
+            .unwrap(),
+    )
+    .await
 }
 
 async fn read(mut files: Files) -> Vec<String> {
@@ -39,34 +50,73 @@ async fn directories_are_sent_parents_first_in_name_order() {
     std::fs::write(top.join("a"), "").unwrap();
     std::fs::write(top.join(".hidden"), "h").unwrap();
     symlink("a", top.join("l")).unwrap();
-    let options = FileOptions { recursive: true, ..FileOptions::default() };
+    let options = FileOptions {
+        recursive: true,
+        ..FileOptions::default()
+    };
     let expected = ["d/", "d/a=", "d/l->a", "d/sub/", "d/sub/b=bee"];
-    assert_eq!(uploaded_entries(&[top.join("sub/..")], options).await, expected);
-    let all = uploaded_entries(std::slice::from_ref(&top), FileOptions { hidden: true, ..options }).await;
+    assert_eq!(
+        uploaded_entries(&[top.join("sub/..")], options).await,
+        expected
+    );
+    let all = uploaded_entries(
+        std::slice::from_ref(&top),
+        FileOptions {
+            hidden: true,
+            ..options
+        },
+    )
+    .await;
     assert_eq!(all[1], "d/.hidden=h");
     // A hidden file or a symbolic link is uploaded if it is given as an argument.
-    assert_eq!(uploaded_entries(&[top.join(".hidden"), top.join("l")], options).await, [".hidden=h", "l->a"]);
+    assert_eq!(
+        uploaded_entries(&[top.join(".hidden"), top.join("l")], options).await,
+        [".hidden=h", "l->a"]
+    );
 }
 
 #[tokio::test]
 async fn arguments_are_validated_before_upload() {
     let root = tempfile::tempdir().unwrap();
     let text = async |argument: &str, options| {
-        Files::new(&[argument.into()], options, stdin(None, "")).await.err().unwrap()
+        Files::new(&[argument.into()], options, stdin(None, ""))
+            .await
+            .err()
+            .unwrap()
     };
-    assert_eq!(text("nothere", FileOptions::default()).await, "lstat nothere: no such file or directory");
-    assert_eq!(text("-", FileOptions::default()).await, "lstat -: no such file or directory");
+    assert_eq!(
+        text("nothere", FileOptions::default()).await,
+        "lstat nothere: no such file or directory"
+    );
+    assert_eq!(
+        text("-", FileOptions::default()).await,
+        "lstat -: no such file or directory"
+    );
     let directory = root.path().to_str().unwrap();
     let expected = format!("{directory} is a directory, but Recursive option is not set");
-    assert_eq!(text(&format!("{directory}/"), FileOptions::default()).await, expected);
-    let options = FileOptions { no_copy: true, ..FileOptions::default() };
-    assert_eq!(text(directory, options).await, "nocopy option is only valid for URLs");
+    assert_eq!(
+        text(&format!("{directory}/"), FileOptions::default()).await,
+        expected
+    );
+    let options = FileOptions {
+        no_copy: true,
+        ..FileOptions::default()
+    };
+    assert_eq!(
+        text(directory, options).await,
+        "nocopy option is only valid for URLs"
+    );
 }
 
 async fn files_of(arguments: &[&str]) -> Files {
     let arguments: Vec<OsString> = arguments.iter().map(Into::into).collect();
-    let options = FileOptions { recursive: true, ..FileOptions::default() };
-    Files::new(&arguments, options, stdin(Some("f"), "x")).await.unwrap()
+    let options = FileOptions {
+        recursive: true,
+        ..FileOptions::default()
+    };
+    Files::new(&arguments, options, stdin(Some("f"), "x"))
+        .await
+        .unwrap()
 }
 
 #[tokio::test]
@@ -78,21 +128,42 @@ async fn different_arguments_with_one_name_are_refused() {
         std::fs::write(path, path).unwrap();
     }
     for other in [two.as_str(), "http://example.org/f", "-"] {
-        let error = files_of(&[one.as_str(), other]).await.check_names().unwrap_err();
+        let error = files_of(&[one.as_str(), other])
+            .await
+            .check_names()
+            .unwrap_err();
         assert!(error.contains(&one) && error.contains(other), "{error}");
     }
-    assert_eq!(files_of(&[one.as_str(), one.as_str()]).await.check_names(), Ok(()));
+    assert_eq!(
+        files_of(&[one.as_str(), one.as_str()]).await.check_names(),
+        Ok(())
+    );
     // Directories with one name are merged, which is harmless unless their entries clash.
     let [left, right] = ["1", "2"].map(|name| format!("{}/{name}/d", root.path().display()));
     for (directory, name) in [(&left, "a"), (&right, "b")] {
         std::fs::create_dir(directory).unwrap();
         std::fs::write(format!("{directory}/{name}"), name).unwrap();
     }
-    assert_eq!(files_of(&[left.as_str(), right.as_str()]).await.check_names(), Ok(()));
+    assert_eq!(
+        files_of(&[left.as_str(), right.as_str()])
+            .await
+            .check_names(),
+        Ok(())
+    );
     std::fs::write(format!("{right}/a"), "other").unwrap();
-    assert!(files_of(&[left.as_str(), right.as_str()]).await.check_names().is_err());
+    assert!(
+        files_of(&[left.as_str(), right.as_str()])
+            .await
+            .check_names()
+            .is_err()
+    );
     // Tests run in the directory of their package.
-    assert!(files_of(&["./", "http://example.org/Cargo.toml"]).await.check_names().is_err());
+    assert!(
+        files_of(&["./", "http://example.org/Cargo.toml"])
+            .await
+            .check_names()
+            .is_err()
+    );
 }
 
 #[tokio::test]
@@ -100,7 +171,14 @@ async fn link_as_an_argument_is_reported() {
     let root = tempfile::tempdir().unwrap();
     let link = format!("{}/photos/", root.path().display());
     symlink(".", root.path().join("photos")).unwrap();
-    assert_eq!(files_of(&[link.as_str(), "-"]).await.link_warnings().unwrap().len(), 1);
+    assert_eq!(
+        files_of(&[link.as_str(), "-"])
+            .await
+            .link_warnings()
+            .unwrap()
+            .len(),
+        1
+    );
     assert!(files_of(&["/dev/stdin"]).await.link_warnings().is_err());
 }
 
@@ -110,21 +188,35 @@ async fn standard_input_is_uploaded_as_a_file() {
         let arguments: Vec<OsString> = arguments.iter().map(Into::into).collect();
         Files::new(&arguments, FileOptions::default(), stdin(name, content)).await
     };
-    assert_eq!(read(new(None, "some text", &["-"]).await.unwrap()).await, ["stdin=some text"]);
-    assert_eq!(read(new(Some("n"), "x", &["-"]).await.unwrap()).await, ["n=x"]);
-    assert_eq!(read(new(Some("n"), "", &["-"]).await.unwrap()).await, ["n="]);
+    assert_eq!(
+        read(new(None, "some text", &["-"]).await.unwrap()).await,
+        ["stdin=some text"]
+    );
+    assert_eq!(
+        read(new(Some("n"), "x", &["-"]).await.unwrap()).await,
+        ["n=x"]
+    );
+    assert_eq!(
+        read(new(Some("n"), "", &["-"]).await.unwrap()).await,
+        ["n="]
+    );
     let twice = new(None, "x", &["-", "-"]).await.err();
     assert_eq!(twice.as_deref(), Some("standard input can be added once"));
 }
 
 #[test]
 fn urls_are_named_after_their_last_element() {
-    for (url, name) in
-        [("http://x/a/b%20c?q=/z", "b c"), ("http://x:80/a/", "a"), ("http://x/", "/"), ("http://x", ".")]
-    {
+    for (url, name) in [
+        ("http://x/a/b%20c?q=/z", "b c"),
+        ("http://x:80/a/", "a"),
+        ("http://x/", "/"),
+        ("http://x", "."),
+    ] {
         assert_eq!(url_base(url), name, "{url}");
     }
-    assert!(has_http_scheme("https://x") && !has_http_scheme("./http:x") && !has_http_scheme("httpx"));
+    assert!(
+        has_http_scheme("https://x") && !has_http_scheme("./http:x") && !has_http_scheme("httpx")
+    );
 }
 
 #[tokio::test]
@@ -158,7 +250,10 @@ async fn file_that_changes_while_it_is_read_fails_the_upload() {
             last = files.read().await;
         }
         let error = last.unwrap_err().to_string();
-        assert!(error.contains("f changed while it was read"), "{n_bytes}: {error}");
+        assert!(
+            error.contains("f changed while it was read"),
+            "{n_bytes}: {error}"
+        );
     }
 }
 
@@ -169,20 +264,36 @@ async fn url_with_a_gzip_content_encoding_is_uploaded_decoded() {
     const GZIP: &[u8] =
         b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\x2b\x49\xad\x28\x01\x00\xc7\xa7\x8b\x3b\x04\x00\x00\x00";
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let urls = [PathBuf::from(format!("http://{}/a", listener.local_addr().unwrap()))];
+    let urls = [PathBuf::from(format!(
+        "http://{}/a",
+        listener.local_addr().unwrap()
+    ))];
     let serve = async {
         let mut socket = tokio::io::BufReader::new(listener.accept().await.unwrap().0);
         let mut line = String::new();
         while socket.read_line(&mut line).await.unwrap() > 2 {
             line.clear();
         }
-        let headers =
-            format!("HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: {}\r\n\r\n", GZIP.len());
-        socket.write_all(&[headers.as_bytes(), GZIP].concat()).await.unwrap();
+        let headers = format!(
+            "HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: {}\r\n\r\n",
+            GZIP.len()
+        );
+        socket
+            .write_all(&[headers.as_bytes(), GZIP].concat())
+            .await
+            .unwrap();
     };
-    let (entries, ()) = futures::future::join(uploaded_entries(&urls, FileOptions::default()), serve).await;
+    let (entries, ()) =
+        futures::future::join(uploaded_entries(&urls, FileOptions::default()), serve).await;
     assert_eq!(entries, ["a=text"]);
 
     let cut = futures::stream::iter([Ok(Bytes::from_static(&GZIP[..GZIP.len() - 4]))]).boxed();
-    assert!(decompress(cut).collect::<Vec<_>>().await.pop().unwrap().is_err());
+    assert!(
+        decompress(cut)
+            .collect::<Vec<_>>()
+            .await
+            .pop()
+            .unwrap()
+            .is_err()
+    );
 }

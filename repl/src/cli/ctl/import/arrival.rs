@@ -42,7 +42,13 @@ enum Verdict {
 
 impl<'a> Pending<'a> {
     pub(super) fn new(entry: &'a Entry, pin: Pin, may_recover: bool) -> Self {
-        Self { entry, pin, may_recover, idle_since: None, state: "no status".to_owned() }
+        Self {
+            entry,
+            pin,
+            may_recover,
+            idle_since: None,
+            state: "no status".to_owned(),
+        }
     }
 
     /// Takes in the latest count of the pin's replicas.
@@ -50,15 +56,35 @@ impl<'a> Pending<'a> {
         if count.is_unsupported() {
             return Verdict::Unchecked;
         }
-        if count.has(if self.pin.is_pin_everywhere() { Threshold::All } else { Threshold::Minimum }) {
+        if count.has(if self.pin.is_pin_everywhere() {
+            Threshold::All
+        } else {
+            Threshold::Minimum
+        }) {
             return Verdict::Arrived;
         }
-        let states = count.lacking.iter().take(3).map(|row| match row.error.as_str() {
-            "" => format!("; {}: {}", label(&row.peername, row.peer.to_string()), row.status),
-            error => format!("; {}: {}", label(&row.peername, row.peer.to_string()), essence(error)),
-        });
+        let states = count
+            .lacking
+            .iter()
+            .take(3)
+            .map(|row| match row.error.as_str() {
+                "" => format!(
+                    "; {}: {}",
+                    label(&row.peername, row.peer.to_string()),
+                    row.status
+                ),
+                error => format!(
+                    "; {}: {}",
+                    label(&row.peername, row.peer.to_string()),
+                    essence(error)
+                ),
+            });
         self.state = match count.error.as_str() {
-            "" => format!("replicas: {}{}", count.confirmed, states.collect::<String>()),
+            "" => format!(
+                "replicas: {}{}",
+                count.confirmed,
+                states.collect::<String>()
+            ),
             error => error.to_owned(),
         };
         match () {
@@ -71,8 +97,13 @@ impl<'a> Pending<'a> {
 
 /// Returns whether an existing pin is known to need no content.
 pub(super) async fn has_arrived(client: &RestClient, entry: &Entry, pin: &Pin) -> bool {
-    let counts = client.count_replicas(&[pin], Purpose::Report).await.unwrap_or_default();
-    let verdict = counts.first().map(|count| Pending::new(entry, pin.clone(), false).update(count));
+    let counts = client
+        .count_replicas(&[pin], Purpose::Report)
+        .await
+        .unwrap_or_default();
+    let verdict = counts
+        .first()
+        .map(|count| Pending::new(entry, pin.clone(), false).update(count));
     matches!(verdict, Some(Verdict::Arrived | Verdict::Unchecked))
 }
 
@@ -94,7 +125,9 @@ pub(super) async fn wait(
             let batch: Vec<Pending<'_>> = rest.by_ref().take(BATCH).collect();
             let pins: Vec<&Pin> = batch.iter().map(|pending| &pending.pin).collect();
             let counts = retry(|| client.count_replicas(&pins, Purpose::Report)).await;
-            let counts = counts.map_err(|error| failure = Some(error.message)).unwrap_or_default();
+            let counts = counts
+                .map_err(|error| failure = Some(error.message))
+                .unwrap_or_default();
             for mut pin in batch {
                 let count = counts.iter().find(|count| count.cid == pin.entry.cid);
                 match count.map_or(Verdict::Idle, |count| pin.update(count)) {
@@ -106,23 +139,40 @@ pub(super) async fn wait(
                             pin.entry.cid
                         ));
                     }
-                    Verdict::Working => pending.push(Pending { idle_since: None, ..pin }),
+                    Verdict::Working => pending.push(Pending {
+                        idle_since: None,
+                        ..pin
+                    }),
                     Verdict::Failed
-                        if pin.may_recover && client.recover(pin.entry.cid, false).await.is_ok() =>
+                        if pin.may_recover
+                            && client.recover(pin.entry.cid, false).await.is_ok() =>
                     {
-                        pending.push(Pending { may_recover: false, ..pin });
+                        pending.push(Pending {
+                            may_recover: false,
+                            ..pin
+                        });
                     }
-                    Verdict::Idle if pin.idle_since.is_none_or(|at| at.elapsed() < IDLE_TIMEOUT) => {
-                        pending.push(Pending { idle_since: pin.idle_since.or(Some(Instant::now())), ..pin });
+                    Verdict::Idle
+                        if pin.idle_since.is_none_or(|at| at.elapsed() < IDLE_TIMEOUT) =>
+                    {
+                        pending.push(Pending {
+                            idle_since: pin.idle_since.or(Some(Instant::now())),
+                            ..pin
+                        });
                     }
-                    Verdict::Idle | Verdict::Failed => report.not_arrived.push(pin.entry.missing(pin.state)),
+                    Verdict::Idle | Verdict::Failed => {
+                        report.not_arrived.push(pin.entry.missing(pin.state))
+                    }
                 }
             }
             progress.set(n_arrived);
         }
         pending.extend(rest);
-        let left =
-            if timeout.is_zero() { Duration::MAX } else { timeout.saturating_sub(started_at.elapsed()) };
+        let left = if timeout.is_zero() {
+            Duration::MAX
+        } else {
+            timeout.saturating_sub(started_at.elapsed())
+        };
         if failure.is_some() || left.is_zero() || pending.is_empty() {
             break;
         }

@@ -40,7 +40,8 @@ struct Place {
 
 /// Returns whether a path is a directory or a CAR file. Performs blocking I/O.
 pub(super) fn is_source(path: &Path) -> bool {
-    path.is_dir() || path.is_file() && (path.extension().is_some_and(|end| end == "car") || has_header(path))
+    path.is_dir()
+        || path.is_file() && (path.extension().is_some_and(|end| end == "car") || has_header(path))
 }
 
 /// Returns whether a regular file begins like a CAR file. Performs blocking I/O.
@@ -48,26 +49,41 @@ fn has_header(path: &Path) -> bool {
     let mut start = Vec::new();
     let read = File::open(path).and_then(|file| file.take(16).read_to_end(&mut start));
     // The header is a CBOR map, and its first key follows the length.
-    let follows_map =
-        |key: &[u8]| start.windows(key.len() + 1).any(|at| at[0] >> 4 == 0xa && at[1..] == *key);
+    let follows_map = |key: &[u8]| {
+        start
+            .windows(key.len() + 1)
+            .any(|at| at[0] >> 4 == 0xa && at[1..] == *key)
+    };
     read.is_ok() && (follows_map(b"eroots") || follows_map(b"gversion"))
 }
 
 /// Lists the files at or below `path`. Hidden ones, such as `.DS_Store`, count only if they are CAR files. Performs
 /// blocking I/O.
-fn list(path: &Path, depth: usize, is_hidden: bool, files: &mut Vec<PathBuf>) -> Result<(), String> {
+fn list(
+    path: &Path,
+    depth: usize,
+    is_hidden: bool,
+    files: &mut Vec<PathBuf>,
+) -> Result<(), String> {
     if !path.is_dir() || depth == MAX_DEPTH {
         if !is_hidden || path.is_file() && has_header(path) {
             files.push(path.to_owned());
         }
         return Ok(());
     }
-    let names = path.read_dir().and_then(|names| names.map(|name| Ok(name?.file_name())).collect());
+    let names = path
+        .read_dir()
+        .and_then(|names| names.map(|name| Ok(name?.file_name())).collect());
     let mut names: Vec<OsString> =
         names.map_err(|cause: io::Error| format!("{}: {cause}", path.display()))?;
     names.sort();
     names.iter().try_for_each(|name| {
-        list(&path.join(name), depth + 1, is_hidden || name.as_encoded_bytes().starts_with(b"."), files)
+        list(
+            &path.join(name),
+            depth + 1,
+            is_hidden || name.as_encoded_bytes().starts_with(b"."),
+            files,
+        )
     })
 }
 
@@ -78,7 +94,9 @@ pub(super) async fn read(
     progress: &mut Progress<'_, '_>,
 ) -> Result<(Index, Vec<Entry>), String> {
     let (mut index, mut roots, mut linked) = (Index::default(), Vec::new(), HashSet::new());
-    sources.iter().try_for_each(|source| list(source.as_ref(), 0, false, &mut index.paths))?;
+    sources
+        .iter()
+        .try_for_each(|source| list(source.as_ref(), 0, false, &mut index.paths))?;
     if index.paths.is_empty() {
         return Err("the directory has no files".to_owned());
     }
@@ -96,8 +114,9 @@ pub(super) async fn read(
         .filter(|(key, _)| !linked.contains(*key))
         .for_each(|(_, at)| n_unlinked[at.file] += 1);
     for (path, n) in index.paths.iter().zip(n_unlinked).filter(|(_, n)| *n > 0) {
-        let reason =
-            format!("{n} of its blocks belong to no root; give all CAR files of the upload together");
+        let reason = format!(
+            "{n} of its blocks belong to no root; give all CAR files of the upload together"
+        );
         listing.reject(&path.display().to_string(), reason);
     }
     Ok((index, roots))
@@ -113,9 +132,21 @@ impl Index {
         linked: &mut HashSet<Vec<u8>>,
     ) -> Result<(), String> {
         let (own, mut sections) = car_files::open(path).await?;
-        let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        let name = if own.len() == 1 && scan::cids(&stem).next().is_none() { stem } else { String::new() };
-        roots.extend(own.into_iter().map(|cid| Entry { cid, name: name.clone(), ..Entry::default() }));
+        let stem = path
+            .file_stem()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        let name = if own.len() == 1 && scan::cids(&stem).next().is_none() {
+            stem
+        } else {
+            String::new()
+        };
+        roots.extend(own.into_iter().map(|cid| Entry {
+            cid,
+            name: name.clone(),
+            ..Entry::default()
+        }));
         let mut first_fault = Ok(());
         while let Some(section) = sections.next().await.map_err(|cause| cause.to_string())? {
             if self.places.len().max(linked.len()) >= MAX_BLOCKS {
@@ -126,17 +157,23 @@ impl Index {
             if matches!(car::split(&section), Ok(None)) {
                 continue;
             }
-            let indexed = car::check(section).map_err(|cause| cause.to_string()).and_then(|block| {
-                let (n_bytes, end) = (block.data.len(), sections.position());
-                self.places.insert(
-                    block.cid.hash().to_bytes(),
-                    Place { file, offset: end - n_bytes as u64, n_bytes },
-                );
-                ipld::each_nested_link(&block.cid, &block.data, &mut |link| {
-                    linked.insert(link.cid.hash().to_bytes());
-                    Ok(())
-                })
-            });
+            let indexed = car::check(section)
+                .map_err(|cause| cause.to_string())
+                .and_then(|block| {
+                    let (n_bytes, end) = (block.data.len(), sections.position());
+                    self.places.insert(
+                        block.cid.hash().to_bytes(),
+                        Place {
+                            file,
+                            offset: end - n_bytes as u64,
+                            n_bytes,
+                        },
+                    );
+                    ipld::each_nested_link(&block.cid, &block.data, &mut |link| {
+                        linked.insert(link.cid.hash().to_bytes());
+                        Ok(())
+                    })
+                });
             first_fault = first_fault.and(indexed);
         }
         first_fault
@@ -147,7 +184,9 @@ impl Index {
         let sections = stream::try_unfold(
             (self, vec![root], HashSet::new()),
             |(index, mut stack, mut seen)| async move {
-                let Some(cid) = stack.pop() else { return Ok::<_, String>(None) };
+                let Some(cid) = stack.pop() else {
+                    return Ok::<_, String>(None);
+                };
                 let reader = Arc::clone(&index);
                 let block = tokio::task::spawn_blocking(move || reader.block(&cid)).await;
                 let block = block.map_err(|cause| cause.to_string())??;
@@ -159,7 +198,10 @@ impl Index {
                     Ok(())
                 })?;
                 stack[n_before..].reverse();
-                Ok(Some((Bytes::from([&cid.to_bytes()[..], &block[..]].concat()), (index, stack, seen))))
+                Ok(Some((
+                    Bytes::from([&cid.to_bytes()[..], &block[..]].concat()),
+                    (index, stack, seen),
+                )))
             },
         );
         sections.boxed()
@@ -171,10 +213,12 @@ impl Index {
             return Ok(block);
         }
         let place = self.places.get(&cid.hash().to_bytes());
-        let place =
-            place.ok_or_else(|| format!("no CAR file has its block {cid}; give all files of the upload"))?;
+        let place = place.ok_or_else(|| {
+            format!("no CAR file has its block {cid}; give all files of the upload")
+        })?;
         let (path, mut block) = (&self.paths[place.file], vec![0; place.n_bytes]);
         let read = File::open(path).and_then(|file| file.read_exact_at(&mut block, place.offset));
-        read.map(|()| block.into()).map_err(|cause| format!("{}: {cause}", path.display()))
+        read.map(|()| block.into())
+            .map_err(|cause| format!("{}: {cause}", path.display()))
     }
 }

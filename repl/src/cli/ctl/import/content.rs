@@ -40,9 +40,17 @@ impl Content {
         if contains_its_dag(&entry.cid) {
             return Ok(Vec::new());
         }
-        let query =
-            AddParams { options, no_pin: !pins, format: Format::Car, ..AddParams::default() }.to_query();
-        let failed = |message| client::Error { code: SOURCE_FAILED, message };
+        let query = AddParams {
+            options,
+            no_pin: !pins,
+            format: Format::Car,
+            ..AddParams::default()
+        }
+        .to_query();
+        let failed = |message| client::Error {
+            code: SOURCE_FAILED,
+            message,
+        };
         let mut n_downloads = 0;
         loop {
             let sections = match self {
@@ -54,13 +62,25 @@ impl Content {
             let fault = Arc::new(OnceLock::<String>::new());
             let seen = Arc::clone(&fault);
             let sections = sections.inspect_err(move |cause| drop(seen.set(cause.clone())));
-            let upload = CarUpload::new(entry.cid.to_string().as_bytes(), &[entry.cid], sections.boxed());
-            let outputs: client::Result<Vec<_>> = client.add(&query, Box::new(upload)).try_collect().await;
+            let upload = CarUpload::new(
+                entry.cid.to_string().as_bytes(),
+                &[entry.cid],
+                sections.boxed(),
+            );
+            let outputs: client::Result<Vec<_>> =
+                client.add(&query, Box::new(upload)).try_collect().await;
             match fault.get() {
-                None => return Ok(outputs?.pop().map(|root| root.allocations).unwrap_or_default()),
+                None => {
+                    return Ok(outputs?
+                        .pop()
+                        .map(|root| root.allocations)
+                        .unwrap_or_default());
+                }
                 Some(cause) if matches!(self, Self::Cars(_)) => return Err(failed(cause.clone())),
                 Some(cause) if n_downloads == MAX_DOWNLOADS => {
-                    return Err(failed(format!("the gateway's response is unusable: {cause}")));
+                    return Err(failed(format!(
+                        "the gateway's response is unusable: {cause}"
+                    )));
                 }
                 Some(_) => {}
             }
@@ -70,7 +90,9 @@ impl Content {
 
 /// Returns whether all blocks of a DAG are inlined in its CID. A gateway sends no block for it.
 fn contains_its_dag(cid: &Cid) -> bool {
-    let Some(block) = ipld::inline_block(cid) else { return false };
+    let Some(block) = ipld::inline_block(cid) else {
+        return false;
+    };
     let mut has_all = true;
     let visited = ipld::each_nested_link(cid, &block, &mut |link| {
         has_all &= link.is_inline();
@@ -85,14 +107,32 @@ async fn download(gateway: &Remote, entry: &Entry) -> Result<SectionStream, Stri
     let mut url = gateway.url("/ipfs", &format!("/{root}"));
     // Kubo redirects from this name to `CID.ipfs.localhost`, which many systems cannot resolve.
     if url.scheme() == "http" && url.host_str() == Some("localhost") {
-        url.set_host(Some("127.0.0.1")).map_err(|cause| cause.to_string())?;
+        url.set_host(Some("127.0.0.1"))
+            .map_err(|cause| cause.to_string())?;
     }
-    url.set_query(Some(if is_whole { "format=car&dag-scope=all" } else { "format=car&dag-scope=block" }));
-    let response = gateway.get(&url, "application/vnd.ipld.car").await.map_err(|error| error.message)?;
-    let pieces = response.bytes_stream().map_err(|cause| api::Error::internal(describe(cause)));
+    url.set_query(Some(if is_whole {
+        "format=car&dag-scope=all"
+    } else {
+        "format=car&dag-scope=block"
+    }));
+    let response = gateway
+        .get(&url, "application/vnd.ipld.car")
+        .await
+        .map_err(|error| error.message)?;
+    let pieces = response
+        .bytes_stream()
+        .map_err(|cause| api::Error::internal(describe(cause)));
     let mut sections = Sections::new(pieces.boxed(), car::MAX_SECTION_BYTES);
-    sections.roots().await.map_err(|cause| format!("the gateway's response is not a CAR file: {cause}"))?;
-    let download = Download { sections, root, is_whole, blocks: Completeness::default() };
+    sections
+        .roots()
+        .await
+        .map_err(|cause| format!("the gateway's response is not a CAR file: {cause}"))?;
+    let download = Download {
+        sections,
+        root,
+        is_whole,
+        blocks: Completeness::default(),
+    };
     let sections = stream::try_unfold(download, |mut download| async move {
         Ok::<_, String>(download.next().await?.map(|section| (section, download)))
     });
@@ -111,15 +151,34 @@ struct Download {
 impl Download {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
         // A gateway that lacks a block can only end its response early, because the status has been sent.
-        let Some(section) = self.sections.next().await.map_err(|cause| cause.to_string())? else {
+        let Some(section) = self
+            .sections
+            .next()
+            .await
+            .map_err(|cause| cause.to_string())?
+        else {
             // As a raw block, the root has no links.
-            let root = if self.is_whole { self.root } else { Cid::new_v1(ipld::RAW, *self.root.hash()) };
-            return self.blocks.check(root).map(|()| None).map_err(|_| "it lacks blocks".to_owned());
+            let root = if self.is_whole {
+                self.root
+            } else {
+                Cid::new_v1(ipld::RAW, *self.root.hash())
+            };
+            return self
+                .blocks
+                .check(root)
+                .map(|()| None)
+                .map_err(|_| "it lacks blocks".to_owned());
         };
         if !matches!(car::split(&section), Ok(None)) {
             let block = car::check(section.clone()).map_err(|cause| cause.to_string())?;
-            let cid = if self.is_whole { block.cid } else { Cid::new_v1(ipld::RAW, *block.cid.hash()) };
-            self.blocks.add(&cid, &block.data).map_err(|_| format!("the links of {cid} cannot be read"))?;
+            let cid = if self.is_whole {
+                block.cid
+            } else {
+                Cid::new_v1(ipld::RAW, *block.cid.hash())
+            };
+            self.blocks
+                .add(&cid, &block.data)
+                .map_err(|_| format!("the links of {cid} cannot be read"))?;
         }
         Ok(Some(section))
     }

@@ -38,12 +38,22 @@ pub(super) async fn read(
     let failed = |cause: &dyn std::fmt::Display| format!("{path:?}: {cause}");
     let input: Box<dyn AsyncRead + Send + Unpin> = match path == "-" {
         true => Box::new(tokio::io::stdin()),
-        false => Box::new(tokio::fs::File::open(path).await.map_err(|cause| failed(&cause))?),
+        false => Box::new(
+            tokio::fs::File::open(path)
+                .await
+                .map_err(|cause| failed(&cause))?,
+        ),
     };
     let mut bytes = Vec::new();
-    input.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).await.map_err(|cause| failed(&cause))?;
+    input
+        .take(MAX_FILE_BYTES + 1)
+        .read_to_end(&mut bytes)
+        .await
+        .map_err(|cause| failed(&cause))?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
-        return Err(failed(&format!("it is larger than {MAX_FILE_BYTES} bytes; split it")));
+        return Err(failed(&format!(
+            "it is larger than {MAX_FILE_BYTES} bytes; split it"
+        )));
     }
     parse(bytes, listing, &mut |note| progress.note(note)).map_err(|cause| failed(&cause))
 }
@@ -52,7 +62,10 @@ pub(super) async fn read(
 fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> Result<(), String> {
     let text = decode(bytes, note)?;
     if scan::cids(&text).next().is_none() {
-        let first = text.lines().enumerate().find(|(_, line)| !lines::is_ignored(line));
+        let first = text
+            .lines()
+            .enumerate()
+            .find(|(_, line)| !lines::is_ignored(line));
         let first = first.map(|(at, line)| format!("; line {} is {:?}", at + 1, excerpt(line, 80)));
         return Err(format!("no line has a CID{}", first.unwrap_or_default()));
     }
@@ -65,17 +78,31 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
     for (number, line) in (1_usize..).zip(text.lines()) {
         let fault = labels.bad_lines.remove(&number);
         let is_comment = !is_json && lines::is_comment(line);
-        let is_reported = |text: &str| is_comment || fault.as_ref().is_some_and(|fault| fault.contains(text));
+        let is_reported =
+            |text: &str| is_comment || fault.as_ref().is_some_and(|fault| fault.contains(text));
         let names: BTreeSet<&str> = scan::ipns_names(line).collect();
-        for name in names.iter().filter(|name| !is_reported(name) && scan::tokens(name).next().is_none()) {
+        for name in names
+            .iter()
+            .filter(|name| !is_reported(name) && scan::tokens(name).next().is_none())
+        {
             listing.check_space()?;
-            listing.reject(&format!("line {number}"), format!("{:?}: {IPNS_NAME}", excerpt(name, 120)));
+            listing.reject(
+                &format!("line {number}"),
+                format!("{:?}: {IPNS_NAME}", excerpt(name, 120)),
+            );
         }
         let keys: HashSet<Cid> = names.into_iter().flat_map(scan::cids).collect();
         for token in scan::tokens(line) {
             listing.check_space()?;
             match token.cid {
-                Some(cid) => account(cid, token.before, is_comment, keys.contains(&cid), &labels, listing)?,
+                Some(cid) => account(
+                    cid,
+                    token.before,
+                    is_comment,
+                    keys.contains(&cid),
+                    &labels,
+                    listing,
+                )?,
                 None if is_reported(token.text) => {}
                 None => listing.reject(&format!("line {number}"), not_a_cid(token.text)),
             }
@@ -86,7 +113,10 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
         }
     }
     // JSON can be cut after its last line, and can spell a CID with escape sequences.
-    labels.bad_lines.values().for_each(|fault| listing.reject("the end of the file", fault.clone()));
+    labels
+        .bad_lines
+        .values()
+        .for_each(|fault| listing.reject("the end of the file", fault.clone()));
     let mut decoded = labels.subjects.keys().chain(labels.companions.keys());
     decoded.try_for_each(|cid| match listing.knows(cid) {
         true => Ok(()),
@@ -104,24 +134,38 @@ fn account(
     listing: &mut Listing,
 ) -> Result<(), String> {
     let (subject, companion) = (labels.subjects.get(&cid), labels.companions.get(&cid));
-    let (name, mode) =
-        subject.cloned().unwrap_or((companion.cloned().unwrap_or_default(), PinMode::Recursive));
-    let entry = Entry { cid, name, mode, ..Entry::default() };
-    let is_container = CONTAINER_CODECS.contains(&cid.codec()) || PIECE_HASHES.contains(&cid.hash().code());
+    let (name, mode) = subject
+        .cloned()
+        .unwrap_or((companion.cloned().unwrap_or_default(), PinMode::Recursive));
+    let entry = Entry {
+        cid,
+        name,
+        mode,
+        ..Entry::default()
+    };
+    let is_container =
+        CONTAINER_CODECS.contains(&cid.codec()) || PIECE_HASHES.contains(&cid.hash().code());
     let is_name = is_ipns_link || cid.codec() == ipld::LIBP2P_KEY;
     match labels.excuses.get(&cid).filter(|_| subject.is_none()) {
         _ if is_comment && before.trim_matches(['#', ' ', '\t']).is_empty() => {
             listing.skip(&entry, "it is commented out");
         }
-        _ if is_comment => {
-            listing.refuse(&entry, "it is in a comment; give it a line of its own, or remove it")
-        }
+        _ if is_comment => listing.refuse(
+            &entry,
+            "it is in a comment; give it a line of its own, or remove it",
+        ),
         Some(excuse) => listing.skip(&entry, excuse),
         None if is_container && subject.is_none() && companion.is_some() => {
-            listing.skip(&entry, "it names a CAR file or a Filecoin piece that holds the listed content");
+            listing.skip(
+                &entry,
+                "it names a CAR file or a Filecoin piece that holds the listed content",
+            );
         }
         None if is_container => {
-            listing.refuse(&entry, "it names a CAR file or a Filecoin piece; download and import that file");
+            listing.refuse(
+                &entry,
+                "it names a CAR file or a Filecoin piece; download and import that file",
+            );
         }
         None if is_name => listing.refuse(&entry, IPNS_NAME),
         None => listing.add(entry)?,
@@ -134,21 +178,28 @@ fn decode(bytes: Vec<u8>, note: &mut dyn FnMut(&str)) -> Result<String, String> 
     let bytes = to_utf8(bytes);
     if bytes.contains(&0) {
         return Err(
-            "it is not a text file; give plain text, CSV or JSON, or the path of a CAR file".to_owned()
+            "it is not a text file; give plain text, CSV or JSON, or the path of a CAR file"
+                .to_owned(),
         );
     }
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         text.push_str(chunk.valid());
         text.extend(chunk.invalid().iter().map(|byte| {
-            WINDOWS_1252.chars().nth(usize::from(byte.wrapping_sub(0x80))).unwrap_or(char::from(*byte))
+            WINDOWS_1252
+                .chars()
+                .nth(usize::from(byte.wrapping_sub(0x80)))
+                .unwrap_or(char::from(*byte))
         }));
     }
     if text.len() != bytes.len() {
         note("the file is not valid UTF-8, so its names are read as Windows-1252");
     }
     // Files that were joined have byte-order marks in the middle, and DOS ends a file with Ctrl-Z.
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n").replace(['\u{feff}', '\u{1a}'], ""))
+    Ok(text
+        .replace("\r\n", "\n")
+        .replace('\r', "\n")
+        .replace(['\u{feff}', '\u{1a}'], ""))
 }
 
 #[cfg(test)]

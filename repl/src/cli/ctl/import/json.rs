@@ -35,7 +35,10 @@ pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
         match document {
             Ok(value) => visit(&value, "", Record::default(), labels, listing),
             Err(cause) => {
-                labels.bad_lines.insert(cause.line().max(1), format!("the JSON is damaged or cut: {cause}"));
+                labels.bad_lines.insert(
+                    cause.line().max(1),
+                    format!("the JSON is damaged or cut: {cause}"),
+                );
                 return;
             }
         }
@@ -47,15 +50,16 @@ pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
         );
         listing.reject("the other pages", reason);
     } else if labels.has_next_page {
-        let reason =
-            "the list ends with a next_page_token; append the further pages, up to one without a token";
+        let reason = "the list ends with a next_page_token; append the further pages, up to one without a token";
         listing.reject("the other pages", reason.to_owned());
     }
 }
 
 /// Records what an object says about the completeness of the list.
 fn check_extent(object: &Map<String, Value>, labels: &mut Labels, listing: &mut Listing) {
-    let page = ["rows", "results"].into_iter().find_map(|key| object.get(key)?.as_array());
+    let page = ["rows", "results"]
+        .into_iter()
+        .find_map(|key| object.get(key)?.as_array());
     if let Some((page, count)) = page.zip(object.get("count").and_then(Value::as_u64)) {
         labels.n_counted = labels.n_counted.max(count);
         labels.n_paged += page.len() as u64;
@@ -67,13 +71,22 @@ fn check_extent(object: &Map<String, Value>, labels: &mut Labels, listing: &mut 
     if object.get("Type").and_then(Value::as_str) == Some("error")
         && let Some(message) = object.get("Message").and_then(Value::as_str)
     {
-        listing.reject("the rest of the list", format!("the export failed: {:?}", excerpt(message, 120)));
+        listing.reject(
+            "the rest of the list",
+            format!("the export failed: {:?}", excerpt(message, 120)),
+        );
     }
 }
 
 /// Returns the first text under one of the headings.
 fn field<'a>(object: &'a Map<String, Value>, headings: &[&str]) -> Option<&'a str> {
-    let text = |value: &'a Value| value.get("/").unwrap_or(value).as_str().filter(|text| !text.is_empty());
+    let text = |value: &'a Value| {
+        value
+            .get("/")
+            .unwrap_or(value)
+            .as_str()
+            .filter(|text| !text.is_empty())
+    };
     let ranked = object.iter().filter_map(|(key, value)| {
         let (text, key) = (text(value)?, heading(key));
         Some((headings.iter().position(|wanted| *wanted == key)?, text))
@@ -83,12 +96,15 @@ fn field<'a>(object: &'a Map<String, Value>, headings: &[&str]) -> Option<&'a st
 
 /// Returns the record that an object describes.
 fn describe<'a>(object: &'a Map<String, Value>, outer: Record<'a>) -> Record<'a> {
-    let has_subject = field(object, &CID_HEADINGS).is_some_and(|text| scan::cids(text).next().is_some());
+    let has_subject =
+        field(object, &CID_HEADINGS).is_some_and(|text| scan::cids(text).next().is_some());
     let mut nested = ["metadata", "pinataMetadata", "meta"].into_iter();
     let name = field(object, &NAME_HEADINGS)
         .or_else(|| nested.find_map(|key| field(object.get(key)?.as_object()?, &NAME_HEADINGS)));
     // In other schemas, the type "direct" does not mean that only the root block is wanted.
-    let is_kubo_pin = object.keys().all(|key| matches!(heading(key).as_str(), "cid" | "name" | "type"));
+    let is_kubo_pin = object
+        .keys()
+        .all(|key| matches!(heading(key).as_str(), "cid" | "name" | "type"));
     Record {
         name: name.unwrap_or(if has_subject { "" } else { outer.name }),
         kind: field(object, &[if is_kubo_pin { "type" } else { "status" }]).unwrap_or(outer.kind),
@@ -98,7 +114,13 @@ fn describe<'a>(object: &'a Map<String, Value>, outer: Record<'a>) -> Record<'a>
 }
 
 /// `key` is the heading under which `value` stands.
-fn visit<'a>(value: &'a Value, key: &str, record: Record<'a>, labels: &mut Labels, listing: &mut Listing) {
+fn visit<'a>(
+    value: &'a Value,
+    key: &str,
+    record: Record<'a>,
+    labels: &mut Labels,
+    listing: &mut Listing,
+) {
     match value {
         Value::String(text) if names_peers(key) || record.is_in_peer_map && key == "ipfs" => {
             labels.excuse(text, PEER_ID);
@@ -111,12 +133,15 @@ fn visit<'a>(value: &'a Value, key: &str, record: Record<'a>, labels: &mut Label
                 }
             }
             // Other headings, such as `hash`, are also used for other things. The scan reports damaged CIDs.
-            let needs_cid = key.ends_with("cid") && CID_HEADINGS.contains(&key) || key == "ipfspinhash";
+            let needs_cid =
+                key.ends_with("cid") && CID_HEADINGS.contains(&key) || key == "ipfspinhash";
             if needs_cid && record.kind != "failed" && scan::tokens(text).next().is_none() {
                 listing.reject(&format!("the record {:?}", record.name), not_a_cid(text));
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| visit(item, key, record, labels, listing)),
+        Value::Array(items) => items
+            .iter()
+            .for_each(|item| visit(item, key, record, labels, listing)),
         Value::Object(object) => {
             check_extent(object, labels, listing);
             let record = describe(object, record);
@@ -126,17 +151,38 @@ fn visit<'a>(value: &'a Value, key: &str, record: Record<'a>, labels: &mut Label
             for (inner_key, inner) in object {
                 if key == "peermap" {
                     labels.excuse(inner_key, PEER_ID);
-                    visit(inner, "", Record { is_in_peer_map: true, ..record }, labels, listing);
+                    visit(
+                        inner,
+                        "",
+                        Record {
+                            is_in_peer_map: true,
+                            ..record
+                        },
+                        labels,
+                        listing,
+                    );
                     continue;
                 }
                 // In Kubo's `pin/ls`, the CIDs are the keys.
                 for cid in scan::cids(inner_key) {
-                    let own = inner.as_object().map(|inner| describe(inner, Record::default()));
-                    let own = own.unwrap_or(Record { name: inner.as_str().unwrap_or_default(), ..record });
+                    let own = inner
+                        .as_object()
+                        .map(|inner| describe(inner, Record::default()));
+                    let own = own.unwrap_or(Record {
+                        name: inner.as_str().unwrap_or_default(),
+                        ..record
+                    });
                     labels.subject(cid, own.name, own.kind);
                 }
-                let inner_key = if inner_key == "/" { key.to_owned() } else { heading(inner_key) };
-                match inner.as_str().filter(|_| has_cid && inner_key == "requestid") {
+                let inner_key = if inner_key == "/" {
+                    key.to_owned()
+                } else {
+                    heading(inner_key)
+                };
+                match inner
+                    .as_str()
+                    .filter(|_| has_cid && inner_key == "requestid")
+                {
                     Some(id) => labels.excuse(id, REQUEST_ID),
                     None => visit(inner, &inner_key, record, labels, listing),
                 }

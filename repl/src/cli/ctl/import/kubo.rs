@@ -53,7 +53,9 @@ pub(super) fn url(address: &str) -> Result<String, String> {
     let parts: Vec<&str> = address.trim_matches('/').split('/').collect();
     let unsupported =
         || format!("{address} is not the address of an RPC API, such as /ip4/127.0.0.1/tcp/5001");
-    let [family, host, "tcp", port, rest @ ..] = &parts[..] else { return Err(unsupported()) };
+    let [family, host, "tcp", port, rest @ ..] = &parts[..] else {
+        return Err(unsupported());
+    };
     let scheme = match rest {
         [] | ["http"] => "http",
         ["https"] | ["tls", "http"] => "https",
@@ -73,12 +75,17 @@ pub(super) async fn read(
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
-    let origins = match remote.json::<Identity>(Method::POST, remote.url(API, "/id"), progress).await {
+    let origins = match remote
+        .json::<Identity>(Method::POST, remote.url(API, "/id"), progress)
+        .await
+    {
         Ok(identity) => origins_at(remote.host(), identity.addresses.unwrap_or_default()),
         Err(error) if error.status == 0 => return Err(error.into()),
         Err(error) => {
-            progress
-                .note(&format!("Warning: {}; the cluster must find the content by itself", error.message));
+            progress.note(&format!(
+                "Warning: {}; the cluster must find the content by itself",
+                error.message
+            ));
             Vec::new()
         }
     };
@@ -88,14 +95,20 @@ pub(super) async fn read(
         let Pins { keys, others } = remote.json::<Pins>(Method::POST, url, progress).await?;
         if keys.is_none() && !others.is_empty() {
             let fields = excerpt(&format!("{:?}", others.keys()), 120);
-            return Err(format!("the response to pin/ls is not a list of pins; it has the fields {fields}"));
+            return Err(format!(
+                "the response to pin/ls is not a list of pins; it has the fields {fields}"
+            ));
         }
         for (text, key) in keys.unwrap_or_default() {
             let (name, mode) = (key.name.unwrap_or_default(), PinMode::parse(&key.r#type));
             match parse_cid(&text) {
-                Ok(cid) => {
-                    listing.add(Entry { cid, name, mode, origins: origins.clone(), ..Entry::default() })?
-                }
+                Ok(cid) => listing.add(Entry {
+                    cid,
+                    name,
+                    mode,
+                    origins: origins.clone(),
+                    ..Entry::default()
+                })?,
                 Err(cause) => listing.reject(&text, cause),
             }
         }
@@ -110,16 +123,26 @@ pub(super) async fn read(
             progress.note(&format!("The source has no MFS: {}", error.message));
             return Ok(());
         }
-        stat => stat.map_err(|error| error.message).and_then(|stat| parse_cid(&stat.hash)),
+        stat => stat
+            .map_err(|error| error.message)
+            .and_then(|stat| parse_cid(&stat.hash)),
     };
     match root {
         Ok(cid) if ipld::hash::verify(&cid, EMPTY_DIRECTORY).is_ok() => {}
         Ok(cid) => {
             let name = format!("MFS of {}", remote.host());
             progress.note(&format!("The MFS is imported as the directory {cid}"));
-            listing.add(Entry { cid, name, origins, ..Entry::default() })?;
+            listing.add(Entry {
+                cid,
+                name,
+                origins,
+                ..Entry::default()
+            })?;
         }
-        Err(cause) => listing.reject("the MFS", format!("{cause}; allow files/stat, or pass --no-mfs")),
+        Err(cause) => listing.reject(
+            "the MFS",
+            format!("{cause}; allow files/stat, or pass --no-mfs"),
+        ),
     }
     Ok(())
 }
@@ -132,9 +155,13 @@ pub(super) fn origins_at(host: &str, mut addresses: Vec<String>) -> Vec<Multiadd
     addresses.sort_by_key(|address| address.matches('/').count());
     // Behind a published port or a host name, the daemon does not know this address.
     if addresses.iter().all(|address| host_of(address) != host)
-        && let Some(rest) = addresses.iter().find_map(|address| Some(address.split_once("/tcp/")?.1))
+        && let Some(rest) = addresses
+            .iter()
+            .find_map(|address| Some(address.split_once("/tcp/")?.1))
     {
-        let family = host.parse::<IpAddr>().map_or("dns", |ip| if ip.is_ipv4() { "ip4" } else { "ip6" });
+        let family = host
+            .parse::<IpAddr>()
+            .map_or("dns", |ip| if ip.is_ipv4() { "ip4" } else { "ip6" });
         addresses.push(format!("/{family}/{host}/tcp/{rest}"));
     }
     let (mut n_of_host, mut ranked) = (HashMap::new(), Vec::new());

@@ -23,8 +23,16 @@ pub(super) const CID_HEADINGS: [&str; 12] = [
     "root",
     "ipfs",
 ];
-pub(super) const NAME_HEADINGS: [&str; 8] =
-    ["name", "pinname", "filename", "metadataname", "title", "label", "file", "path"];
+pub(super) const NAME_HEADINGS: [&str; 8] = [
+    "name",
+    "pinname",
+    "filename",
+    "metadataname",
+    "title",
+    "label",
+    "file",
+    "path",
+];
 
 pub(super) const PEER_ID: &str = "it is a peer ID";
 pub(super) const REQUEST_ID: &str = "it is a request ID";
@@ -51,10 +59,14 @@ impl Labels {
     /// Records the subject of a record. `kind` is Kubo's pin type, a service's status, or empty.
     pub(super) fn subject(&mut self, cid: Cid, name: &str, kind: &str) {
         if let "indirect" | "failed" = kind {
-            self.excuses.insert(cid, if kind == "failed" { FAILED } else { INDIRECT });
+            self.excuses
+                .insert(cid, if kind == "failed" { FAILED } else { INDIRECT });
             return;
         }
-        let (first_name, mode) = self.subjects.entry(cid).or_insert((String::new(), PinMode::Direct));
+        let (first_name, mode) = self
+            .subjects
+            .entry(cid)
+            .or_insert((String::new(), PinMode::Direct));
         if first_name.is_empty() {
             name.clone_into(first_name);
         }
@@ -64,7 +76,9 @@ impl Labels {
     }
 
     pub(super) fn companion(&mut self, cid: Cid, name: &str) {
-        self.companions.entry(cid).or_insert_with(|| name.to_owned());
+        self.companions
+            .entry(cid)
+            .or_insert_with(|| name.to_owned());
     }
 
     /// Records that the CIDs of a text identify something other than content.
@@ -76,19 +90,30 @@ impl Labels {
 
     /// Withdraws the excuse of indirect pins if the file has no recursive pin that they could be a part of.
     pub(super) fn check_indirect_pins(&mut self) {
-        if self.subjects.values().all(|(_, mode)| *mode == PinMode::Direct) {
+        if self
+            .subjects
+            .values()
+            .all(|(_, mode)| *mode == PinMode::Direct)
+        {
             self.excuses.retain(|_, excuse| *excuse != INDIRECT);
         }
     }
 }
 
 pub(super) fn heading(field: &str) -> String {
-    field.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
+    field
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .map(|c| c.to_ascii_lowercase())
+        .collect()
 }
 
 /// Returns whether peer IDs stand under a heading. Those of RSA keys are valid CIDs.
 pub(super) fn names_peers(heading: &str) -> bool {
-    matches!(heading, "peer" | "peers" | "allocations" | "userallocations") || heading.ends_with("peerid")
+    matches!(
+        heading,
+        "peer" | "peers" | "allocations" | "userallocations"
+    ) || heading.ends_with("peerid")
 }
 
 pub(super) fn not_a_cid(text: &str) -> String {

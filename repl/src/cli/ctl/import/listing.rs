@@ -36,7 +36,11 @@ fn as_text<S: Serializer>(cid: &Cid, serializer: S) -> Result<S::Ok, S::Error> {
 
 impl Entry {
     pub(super) fn missing(&self, reason: impl Into<String>) -> Missing {
-        Missing { source: self.cid.to_string(), name: self.name.clone(), reason: reason.into() }
+        Missing {
+            source: self.cid.to_string(),
+            name: self.name.clone(),
+            reason: reason.into(),
+        }
     }
 }
 
@@ -84,7 +88,11 @@ pub(super) struct Account {
 impl Listing {
     /// Adds a pin. If the CID is listed again, the first name and the first value of each metadata key are kept.
     pub(super) fn add(&mut self, entry: Entry) -> Result<(), String> {
-        if let Some(first) = self.positions.get(&entry.cid).and_then(|at| self.entries.get_mut(*at)) {
+        if let Some(first) = self
+            .positions
+            .get(&entry.cid)
+            .and_then(|at| self.entries.get_mut(*at))
+        {
             if first.name.is_empty() {
                 first.name = entry.name;
             }
@@ -104,7 +112,11 @@ impl Listing {
 
     /// Records a part of the source that cannot be imported.
     pub(super) fn reject(&mut self, place: &str, reason: String) {
-        self.rejected.push(Missing { source: excerpt(place, 120), name: String::new(), reason });
+        self.rejected.push(Missing {
+            source: excerpt(place, 120),
+            name: String::new(),
+            reason,
+        });
     }
 
     /// Records a CID that needs no pin.
@@ -119,7 +131,11 @@ impl Listing {
 
     fn leave_out(&mut self, entry: &Entry, reason: &str, is_harmless: bool) {
         let row = (entry.cid, entry.missing(reason), is_harmless);
-        match self.left_out_at.get(&entry.cid).and_then(|at| self.left_out.get_mut(*at)) {
+        match self
+            .left_out_at
+            .get(&entry.cid)
+            .and_then(|at| self.left_out.get_mut(*at))
+        {
             Some(_) if is_harmless => {}
             Some(first) => *first = row,
             None => {
@@ -138,7 +154,9 @@ impl Listing {
     pub(super) fn check_space(&self) -> Result<(), String> {
         match self.entries.len() + self.rejected.len() + self.left_out.len() < MAX_ENTRIES {
             true => Ok(()),
-            false => Err(format!("one import takes at most {MAX_ENTRIES} pins; split the list into files")),
+            false => Err(format!(
+                "one import takes at most {MAX_ENTRIES} pins; split the list into files"
+            )),
         }
     }
 
@@ -147,7 +165,11 @@ impl Listing {
     }
 
     pub(super) fn into_account(self) -> Account {
-        let mut account = Account { entries: self.entries, rejected: self.rejected, skipped: Vec::new() };
+        let mut account = Account {
+            entries: self.entries,
+            rejected: self.rejected,
+            skipped: Vec::new(),
+        };
         for (cid, missing, is_harmless) in self.left_out {
             match is_harmless {
                 _ if self.positions.contains_key(&cid) => {}
@@ -164,7 +186,10 @@ impl Listing {
 pub(super) fn origins<'a>(addresses: impl Iterator<Item = &'a str>) -> Vec<Multiaddr> {
     let mut n_of_peer = HashMap::new();
     let mut ranked: Vec<(usize, Multiaddr)> = Vec::new();
-    for address in addresses.take(100 * MAX_ORIGINS).filter_map(|text| parse_multiaddr(text).ok()) {
+    for address in addresses
+        .take(100 * MAX_ORIGINS)
+        .filter_map(|text| parse_multiaddr(text).ok())
+    {
         if let Some(peer) = multiaddr_peer(&address)
             && ranked.iter().all(|(_, known)| *known != address)
         {
@@ -174,5 +199,9 @@ pub(super) fn origins<'a>(addresses: impl Iterator<Item = &'a str>) -> Vec<Multi
         }
     }
     ranked.sort_by_key(|(rank, _)| *rank);
-    ranked.into_iter().take(MAX_ORIGINS).map(|(_, address)| address).collect()
+    ranked
+        .into_iter()
+        .take(MAX_ORIGINS)
+        .map(|(_, address)| address)
+        .collect()
 }

@@ -66,14 +66,38 @@ of them, also supply the content.
 The exit code is 4 if a pin did not arrive, or part of the source was unreadable.
 ",
         vec![
-            Flag::string("source-token-file", "`FILE` that holds the bearer token of the source", ""),
+            Flag::string(
+                "source-token-file",
+                "`FILE` that holds the bearer token of the source",
+                "",
+            ),
             Flag::bool("kubo", "The URL is Kubo's RPC API, not a pinning service"),
             Flag::bool("no-mfs", "Leave out Kubo's MFS"),
-            Flag::string("gateway", "Download the content from the HTTP gateway at `URL`, and verify it", ""),
-            Flag::int("replication, r", "Replication factor of new pins (overrides -rmax and -rmin)", 0),
-            Flag::int("replication-min, rmin", "Minimum replication factor of new pins", 0),
-            Flag::int("replication-max, rmax", "Maximum replication factor of new pins", 0),
-            Flag::string("allocations, allocs", "Comma-separated IDs or names of the preferred peers", ""),
+            Flag::string(
+                "gateway",
+                "Download the content from the HTTP gateway at `URL`, and verify it",
+                "",
+            ),
+            Flag::int(
+                "replication, r",
+                "Replication factor of new pins (overrides -rmax and -rmin)",
+                0,
+            ),
+            Flag::int(
+                "replication-min, rmin",
+                "Minimum replication factor of new pins",
+                0,
+            ),
+            Flag::int(
+                "replication-max, rmax",
+                "Maximum replication factor of new pins",
+                0,
+            ),
+            Flag::string(
+                "allocations, allocs",
+                "Comma-separated IDs or names of the preferred peers",
+                "",
+            ),
             Flag::bool("no-wait", "Add the pins, but do not wait for their content"),
             Flag::duration(
                 "wait-timeout, wt",
@@ -103,8 +127,15 @@ struct Report {
 
 impl Text for Report {
     fn text(&self, now: Time, out: &mut Lines) {
-        let Self { listed, added, existing, .. } = self;
-        let arrived = self.arrived.map_or("not checked".to_owned(), |n| n.to_string());
+        let Self {
+            listed,
+            added,
+            existing,
+            ..
+        } = self;
+        let arrived = self
+            .arrived
+            .map_or("not checked".to_owned(), |n| n.to_string());
         put_line!(
             out,
             "Listed: {listed} | Added: {added} | Already in the pinset: {existing} | Arrived: {arrived}"
@@ -112,11 +143,15 @@ impl Text for Report {
         if !self.skipped.is_empty() {
             put_line!(out, "Skipped: {}", self.skipped.len());
         }
-        self.skipped.iter().for_each(|skipped| skipped.text(now, out));
+        self.skipped
+            .iter()
+            .for_each(|skipped| skipped.text(now, out));
         if !self.not_arrived.is_empty() {
             out.line("Did not arrive:");
         }
-        self.not_arrived.iter().for_each(|missing| missing.text(now, out));
+        self.not_arrived
+            .iter()
+            .for_each(|missing| missing.text(now, out));
     }
 }
 
@@ -130,7 +165,11 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
             format!("--wait-timeout {timeout} must be positive, and excludes --no-wait"),
         ));
     }
-    let has_cars = !request.args.is_empty() && request.args.iter().all(|path| cars::is_source(path.as_ref()));
+    let has_cars = !request.args.is_empty()
+        && request
+            .args
+            .iter()
+            .all(|path| cars::is_source(path.as_ref()));
     if request.args.len() != 1 && !has_cars {
         return Err(Failure::new(
             "reading the arguments",
@@ -139,9 +178,15 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
     }
     let mut content = match flags.string("gateway") {
         "" => None,
-        _ if has_cars => return Err(Failure::new("reading the arguments", "--gateway excludes CAR files")),
+        _ if has_cars => {
+            return Err(Failure::new(
+                "reading the arguments",
+                "--gateway excludes CAR files",
+            ));
+        }
         url => Some(Content::Gateway(
-            Remote::new(url, String::new()).map_err(|cause| Failure::new("reading --gateway", cause))?,
+            Remote::new(url, String::new())
+                .map_err(|cause| Failure::new("reading --gateway", cause))?,
         )),
     };
     let mut progress = Progress::new(output);
@@ -152,18 +197,44 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
         }
         listing.reject("the rest of the source", cause);
     }
-    let Account { entries, rejected: not_arrived, skipped } = listing.into_account();
-    let mut report = Report { listed: entries.len(), not_arrived, skipped, ..Report::default() };
+    let Account {
+        entries,
+        rejected: not_arrived,
+        skipped,
+    } = listing.into_account();
+    let mut report = Report {
+        listed: entries.len(),
+        not_arrived,
+        skipped,
+        ..Report::default()
+    };
     if flags.bool("dry-run") {
         drop(progress);
         entries.iter().try_for_each(|entry| output.show(entry))?;
-        report.skipped.iter().chain(&report.not_arrived).try_for_each(|missing| output.show(missing))?;
+        report
+            .skipped
+            .iter()
+            .chain(&report.not_arrived)
+            .try_for_each(|missing| output.show(missing))?;
     } else {
-        let pending =
-            submit::all(&request.client, &entries, &defaults, content.as_ref(), &mut report, &mut progress)
-                .await?;
+        let pending = submit::all(
+            &request.client,
+            &entries,
+            &defaults,
+            content.as_ref(),
+            &mut report,
+            &mut progress,
+        )
+        .await?;
         if !flags.bool("no-wait") {
-            arrival::wait(&request.client, pending, timeout.to_std(), &mut report, &mut progress).await;
+            arrival::wait(
+                &request.client,
+                pending,
+                timeout.to_std(),
+                &mut report,
+                &mut progress,
+            )
+            .await;
         }
         drop(progress);
         output.show(&report)?;
@@ -171,9 +242,12 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
     match report.not_arrived.len() {
         0 => Ok(()),
         n => {
-            let cause =
-                format!("{n} of the entries failed; keep the source, and repeat the command to retry");
-            Err(Failure::Line(exit::Failure::new("importing pins", cause).with_code(INCOMPLETE)))
+            let cause = format!(
+                "{n} of the entries failed; keep the source, and repeat the command to retry"
+            );
+            Err(Failure::Line(
+                exit::Failure::new("importing pins", cause).with_code(INCOMPLETE),
+            ))
         }
     }
 }
@@ -182,7 +256,10 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
 fn new_pin_options(request: &Request<'_>) -> Result<PinOptions, Failure> {
     let flags = request.flags;
     let user_allocations = peer_names::ids(flags.string("allocations"))?;
-    let mut options = PinOptions { user_allocations, ..PinOptions::default() };
+    let mut options = PinOptions {
+        user_allocations,
+        ..PinOptions::default()
+    };
     let (min, max) = match flags.int("replication") {
         0 => (flags.int("replication-min"), flags.int("replication-max")),
         both => (both, both),
@@ -227,7 +304,10 @@ async fn read(
         return Err("--no-mfs needs Kubo as the source; add --kubo".into());
     }
     let token = match token_file {
-        "" => std::env::var(TOKEN_VARIABLE).unwrap_or_default().trim().to_owned(),
+        "" => std::env::var(TOKEN_VARIABLE)
+            .unwrap_or_default()
+            .trim()
+            .to_owned(),
         path => tokens::read_file(path)?,
     };
     let remote = Remote::new(&url, token)?;

@@ -20,15 +20,23 @@ pub(super) struct Progress<'a, 'b> {
 
 impl<'a, 'b> Progress<'a, 'b> {
     pub(super) fn new(output: &'a mut Output<'b>) -> Self {
-        Self { output, bar: None, phase: "", total: 0, printed_at: Instant::now() }
+        Self {
+            output,
+            bar: None,
+            phase: "",
+            total: 0,
+            printed_at: Instant::now(),
+        }
     }
 
     /// Begins a phase of `total` steps.
     pub(super) fn start(&mut self, phase: &'static str, total: usize) {
         (self.phase, self.total) = (phase, total);
         if self.bar.is_none() && self.output.wants_progress() {
-            let style = ProgressStyle::with_template("{bar:30} {msg} {pos} of {len} pins, {elapsed}");
-            let bar = ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+            let style =
+                ProgressStyle::with_template("{bar:30} {msg} {pos} of {len} pins, {elapsed}");
+            let bar = ProgressBar::new(0)
+                .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
             bar.enable_steady_tick(Duration::from_millis(200));
             self.output.show_progress(&bar);
             self.bar = Some(bar);
@@ -46,7 +54,8 @@ impl<'a, 'b> Progress<'a, 'b> {
             bar.set_position(n_done as u64);
         } else if self.printed_at.elapsed() >= LINE_INTERVAL {
             self.printed_at = Instant::now();
-            self.output.note(&format!("{} {n_done} of {} pins", self.phase, self.total));
+            self.output
+                .note(&format!("{} {n_done} of {} pins", self.phase, self.total));
         }
     }
 

@@ -50,7 +50,9 @@ impl From<RequestError> for String {
     fn from(RequestError { status, message }: RequestError) -> Self {
         match status {
             401 | 403 => {
-                format!("{message}; give a valid token with --source-token-file or {TOKEN_VARIABLE}")
+                format!(
+                    "{message}; give a valid token with --source-token-file or {TOKEN_VARIABLE}"
+                )
             }
             _ => message,
         }
@@ -84,7 +86,11 @@ impl Attempts {
             let message = format!("{}; it asks to wait {} s", error.message, pause.as_secs());
             return Err(RequestError { message, ..error });
         }
-        if *n_attempts > max { Err(error) } else { Ok((pause, error.message)) }
+        if *n_attempts > max {
+            Err(error)
+        } else {
+            Ok((pause, error.message))
+        }
     }
 }
 
@@ -101,34 +107,53 @@ pub(super) struct Remote {
 impl Remote {
     pub(super) fn new(url: &str, token: String) -> Result<Self, String> {
         // The URL is not quoted, because it may contain a password.
-        let mut base =
-            Url::parse(url).map_err(|cause| format!("the URL of the source is invalid: {cause}"))?;
+        let mut base = Url::parse(url)
+            .map_err(|cause| format!("the URL of the source is invalid: {cause}"))?;
         if !matches!(base.scheme(), "http" | "https") || base.query().is_some() {
-            return Err("the URL of the source must begin with http:// or https://, and have no query".into());
+            return Err(
+                "the URL of the source must begin with http:// or https://, and have no query"
+                    .into(),
+            );
         }
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        let basic = (!base.username().is_empty() || base.password().is_some())
-            .then(|| (decode(base.username()), decode(base.password().unwrap_or_default())));
+        let basic = (!base.username().is_empty() || base.password().is_some()).then(|| {
+            (
+                decode(base.username()),
+                decode(base.password().unwrap_or_default()),
+            )
+        });
         // These calls fail only for a URL without a host, which an HTTP URL cannot be.
         let _ = (base.set_username(""), base.set_password(None));
         if basic.is_some() && !token.is_empty() {
-            return Err("the source has both a token and a user name in its URL; use one of them".into());
+            return Err(
+                "the source has both a token and a user name in its URL; use one of them".into(),
+            );
         }
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(format!("{TOKEN_VARIABLE} must hold one token and nothing else"));
+            return Err(format!(
+                "{TOKEN_VARIABLE} must hold one token and nothing else"
+            ));
         }
         let client = Client::builder()
             .user_agent("ipfs-cluster-ctl")
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(READ_TIMEOUT);
-        Ok(Self { client: client.build().map_err(describe)?, base, token, basic })
+        Ok(Self {
+            client: client.build().map_err(describe)?,
+            base,
+            token,
+            basic,
+        })
     }
 
     /// Returns the URL of `path` below the endpoint. The endpoint may already end in `prefix`.
     pub(super) fn url(&self, prefix: &str, path: &str) -> Url {
         let base = self.base.path().trim_end_matches('/');
         let mut url = self.base.clone();
-        url.set_path(&format!("{}{prefix}{path}", base.strip_suffix(prefix).unwrap_or(base)));
+        url.set_path(&format!(
+            "{}{prefix}{path}",
+            base.strip_suffix(prefix).unwrap_or(base)
+        ));
         url
     }
 
@@ -159,13 +184,18 @@ impl Remote {
                 }
                 // Only a pinning service is read with GET.
                 Err((error, _)) if matches!(error.status, 404 | 405) && method == Method::GET => {
-                    let advice =
-                        "give the endpoint of a Pinning Service API, or add --kubo for Kubo's RPC API";
-                    return Err(RequestError { message: format!("{}; {advice}", error.message), ..error });
+                    let advice = "give the endpoint of a Pinning Service API, or add --kubo for Kubo's RPC API";
+                    return Err(RequestError {
+                        message: format!("{}; {advice}", error.message),
+                        ..error
+                    });
                 }
                 Err(setback) => attempts.pause(setback)?,
             };
-            progress.note(&format!("{cause}; trying again in {:.1} s", pause.as_secs_f64()));
+            progress.note(&format!(
+                "{cause}; trying again in {:.1} s",
+                pause.as_secs_f64()
+            ));
             tokio::time::sleep(pause).await;
         }
     }
@@ -183,32 +213,47 @@ impl Remote {
 
     /// Makes one attempt.
     async fn send(&self, method: Method, url: &Url, accept: &str) -> Result<Response, Setback> {
-        let request = self.client.request(method, url.clone()).header(ACCEPT, accept);
+        let request = self
+            .client
+            .request(method, url.clone())
+            .header(ACCEPT, accept);
         let request = request.header("Prefer", cluster_compat::pinsvc::PREFERS_SHARDED);
         let request = match &self.basic {
             Some((name, password)) => request.basic_auth(name, Some(password)),
             None if self.token.is_empty() => request,
             None => request.bearer_auth(&self.token),
         };
-        let response = request.send().await.map_err(|cause| (self.error(url, 0, &describe(cause)), None))?;
+        let response = request
+            .send()
+            .await
+            .map_err(|cause| (self.error(url, 0, &describe(cause)), None))?;
         let (status, pause) = (response.status(), retry_after(&response));
         if status.is_success() {
             return Ok(response);
         }
-        let text = body(response, MAX_ERROR_BYTES).await.unwrap_or_else(String::into_bytes);
+        let text = body(response, MAX_ERROR_BYTES)
+            .await
+            .unwrap_or_else(String::into_bytes);
         let cause = format!("{status}: {}", String::from_utf8_lossy(&text).trim());
         Err((self.error(url, status.as_u16(), &cause), pause))
     }
 
     fn error(&self, url: &Url, status: u16, cause: &str) -> RequestError {
-        let message =
-            format!("{}{}: {}", url.origin().ascii_serialization(), url.path(), self.quotable(cause));
+        let message = format!(
+            "{}{}: {}",
+            url.origin().ascii_serialization(),
+            url.path(),
+            self.quotable(cause)
+        );
         RequestError { status, message }
     }
 
     /// Returns the host of the endpoint, as the user typed it.
     pub(super) fn host(&self) -> &str {
-        self.base.host_str().unwrap_or_default().trim_matches(['[', ']'])
+        self.base
+            .host_str()
+            .unwrap_or_default()
+            .trim_matches(['[', ']'])
     }
 
     /// Shortens text from the source for a message, and hides the credentials, which a source may echo.
@@ -218,7 +263,11 @@ impl Remote {
             Some((_, password)) => password,
             None => &self.token,
         };
-        let text = if secret.is_empty() { text.to_owned() } else { text.replace(secret, "***") };
+        let text = if secret.is_empty() {
+            text.to_owned()
+        } else {
+            text.replace(secret, "***")
+        };
         excerpt(text.trim(), 200)
     }
 }
@@ -239,9 +288,12 @@ fn retry_after(response: &Response) -> Option<Duration> {
     let text = response.headers().get(RETRY_AFTER)?.to_str().ok()?.trim();
     match text.parse::<f64>() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => {
-            Some(httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).unwrap_or_default())
-        }
+        Err(_) => Some(
+            httpdate::parse_http_date(text)
+                .ok()?
+                .duration_since(SystemTime::now())
+                .unwrap_or_default(),
+        ),
     }
 }
 

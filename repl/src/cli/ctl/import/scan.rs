@@ -30,7 +30,9 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
         loop {
             let start = at + text[at..].find(|c: char| c.is_ascii_alphanumeric())?;
             let (before, rest) = text.split_at(start);
-            let run = &rest[..rest.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(rest.len())];
+            let run = &rest[..rest
+                .find(|c: char| !c.is_ascii_alphanumeric())
+                .unwrap_or(rest.len())];
             at = start + run.len();
             if precedes_peer_id(before) {
                 continue;
@@ -41,15 +43,27 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
                 Some(b'\\') => &[0, 1, 3, 5],
                 _ => &[0],
             };
-            let runs = || skips.iter().filter_map(|skip| Some((start + skip, run.get(*skip..)?)));
+            let runs = || {
+                skips
+                    .iter()
+                    .filter_map(|skip| Some((start + skip, run.get(*skip..)?)))
+            };
             let found = runs()
                 .chain(base64_run(rest).map(|run| (start, run)))
                 .find_map(|(start, run)| Some((start, run, Some(parse(run)?))))
-                .or_else(|| runs().find(|(_, run)| is_damaged(run)).map(|(start, run)| (start, run, None)))
+                .or_else(|| {
+                    runs()
+                        .find(|(_, run)| is_damaged(run))
+                        .map(|(start, run)| (start, run, None))
+                })
                 .or_else(|| is_linked(before, run).then_some((start, run, None)));
             if let Some((start, run, cid)) = found {
                 at = at.max(start + run.len());
-                return Some(Token { before: &text[..start], text: run, cid });
+                return Some(Token {
+                    before: &text[..start],
+                    text: run,
+                    cid,
+                });
             }
         }
     })
@@ -66,13 +80,21 @@ pub(super) fn ipns_names(text: &str) -> impl Iterator<Item = &str> {
     text.match_indices("ipns").filter_map(move |(at, word)| {
         let (before, after) = (&text[..at], &text[at + word.len()..]);
         if after.starts_with('.') {
-            let (scheme, name) = before.strip_suffix('.')?.rsplit_once(|c: char| !is_label(c))?;
+            let (scheme, name) = before
+                .strip_suffix('.')?
+                .rsplit_once(|c: char| !is_label(c))?;
             return (scheme.ends_with(['/', '\\']) && !name.is_empty()).then_some(name);
         }
-        let url = after.strip_prefix(':').and_then(strip_slash).and_then(strip_slash);
+        let url = after
+            .strip_prefix(':')
+            .and_then(strip_slash)
+            .and_then(strip_slash);
         let is_path = SLASHES.into_iter().any(|slash| before.ends_with(slash));
         let rest = url.or_else(|| strip_slash(after).filter(|_| is_path))?;
-        let name = rest.split(|c: char| !is_label(c) && c != '.').next()?.trim_end_matches('.');
+        let name = rest
+            .split(|c: char| !is_label(c) && c != '.')
+            .next()?
+            .trim_end_matches('.');
         // Ordinary URLs have short words after `/ipns/`.
         let is_name = url.is_some() || name.contains('.') || name.len() >= MIN_LEN;
         (is_name && !name.is_empty()).then_some(name)
@@ -80,12 +102,16 @@ pub(super) fn ipns_names(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn strip_slash(text: &str) -> Option<&str> {
-    SLASHES.into_iter().find_map(|slash| text.strip_prefix(slash))
+    SLASHES
+        .into_iter()
+        .find_map(|slash| text.strip_prefix(slash))
 }
 
 /// Returns whether a text ends where a multiaddress has its peer ID. Older programs write `/ipfs/` for `/p2p/`.
 fn precedes_peer_id(before: &str) -> bool {
-    let protocol = before.strip_suffix("/ipfs/").and_then(|address| address.rsplit('/').nth(1));
+    let protocol = before
+        .strip_suffix("/ipfs/")
+        .and_then(|address| address.rsplit('/').nth(1));
     before.ends_with("/p2p/") || matches!(protocol, Some("tcp" | "udp" | "dnsaddr"))
 }
 
@@ -115,19 +141,31 @@ fn base64_run(text: &str) -> Option<&str> {
 /// Returns whether a run that is no CID begins like one, or has one inside, as if a separator was lost.
 fn is_damaged(run: &str) -> bool {
     // Spreadsheets and databases change the case of letters.
-    let begins = |start: &str| run.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start));
-    if ["bafybei", "bafkrei", "bafyrei", "baguqee"].into_iter().any(begins) {
+    let begins = |start: &str| {
+        run.get(..start.len())
+            .is_some_and(|own| own.eq_ignore_ascii_case(start))
+    };
+    if ["bafybei", "bafkrei", "bafyrei", "baguqee"]
+        .into_iter()
+        .any(begins)
+    {
         return true;
     }
     if run.len() < 20 || run.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return false;
     }
-    let is_base32 = |text: &str| text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7'));
+    let is_base32 = |text: &str| {
+        text.bytes()
+            .all(|byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7'))
+    };
     let has_v0 = |(at, _): (usize, &str)| run.get(at..at + V0_LEN).and_then(parse).is_some();
     let has_v1 = |(at, _): (usize, &str)| run.get(at..at + V0_LEN).is_some_and(is_base32);
     run.starts_with("Qm")
         || run.len() == V0_LEN && begins("qm")
         || ["bafy", "bafk"].into_iter().any(begins)
         || run.match_indices("Qm").any(has_v0)
-        || run.match_indices("baf").chain(run.match_indices("bag")).any(has_v1)
+        || run
+            .match_indices("baf")
+            .chain(run.match_indices("bag"))
+            .any(has_v1)
 }

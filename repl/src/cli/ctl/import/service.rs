@@ -78,7 +78,14 @@ pub(super) async fn read(
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
     let (seen, hasher) = (HashSet::new(), RandomState::new());
-    let mut pager = Pager { remote, listing, progress, seen, hasher, limit: LIMITS[0] };
+    let mut pager = Pager {
+        remote,
+        listing,
+        progress,
+        seen,
+        hasher,
+        limit: LIMITS[0],
+    };
     let first = pager.first_page().await?;
     let mut total = first.count;
     pager.progress.start("Listed", total);
@@ -106,7 +113,10 @@ impl Pager<'_, '_, '_> {
     async fn first_page(&mut self) -> Result<Extent, String> {
         let mut smaller = LIMITS.iter().skip(1);
         loop {
-            match (self.fetch(ALL_STATUSES, self.limit, &[]).await, smaller.next()) {
+            match (
+                self.fetch(ALL_STATUSES, self.limit, &[]).await,
+                smaller.next(),
+            ) {
                 (Err(error), Some(limit)) if error.is_refusal() => self.limit = *limit,
                 (result, _) => return Ok(result?),
             }
@@ -118,7 +128,9 @@ impl Pager<'_, '_, '_> {
         let mut has_gap = false;
         while let Some(oldest) = page.oldest {
             let earlier = oldest.add(Duration(-page.tick.0));
-            let mut next = self.fetch(ALL_STATUSES, self.limit, &[("before", oldest)]).await?;
+            let mut next = self
+                .fetch(ALL_STATUSES, self.limit, &[("before", oldest)])
+                .await?;
             if next.count != page.count.saturating_sub(page.n_results) {
                 let tied = [("after", earlier), ("before", oldest.add(page.tick))];
                 let (_, is_complete) = self.list_at_once(&tied).await?;
@@ -126,7 +138,9 @@ impl Pager<'_, '_, '_> {
             }
             // In some services `before` includes the time itself.
             if next.oldest >= Some(oldest) {
-                next = self.fetch(ALL_STATUSES, self.limit, &[("before", earlier)]).await?;
+                next = self
+                    .fetch(ALL_STATUSES, self.limit, &[("before", earlier)])
+                    .await?;
             }
             if next.oldest >= Some(oldest) {
                 return Ok(true);
@@ -143,7 +157,10 @@ impl Pager<'_, '_, '_> {
         if page.n_results >= page.count {
             return Ok((page.count, true));
         }
-        match self.fetch(ALL_STATUSES, page.count.saturating_add(self.limit), times).await {
+        match self
+            .fetch(ALL_STATUSES, page.count.saturating_add(self.limit), times)
+            .await
+        {
             Ok(all) if all.n_results >= all.count => return Ok((all.count, true)),
             Err(error) if !error.is_refusal() => return Err(error.into()),
             _ => {}
@@ -164,41 +181,83 @@ impl Pager<'_, '_, '_> {
         times: &[(&str, Time)],
     ) -> Result<Extent, RequestError> {
         let mut url = self.remote.url("/pins", "");
-        let times = times.iter().map(|(name, time)| format!("&{name}={}", time.with_offset(0)));
-        url.set_query(Some(&format!("status={status}&limit={limit}{}", times.collect::<String>())));
+        let times = times
+            .iter()
+            .map(|(name, time)| format!("&{name}={}", time.with_offset(0)));
+        url.set_query(Some(&format!(
+            "status={status}&limit={limit}{}",
+            times.collect::<String>()
+        )));
         let page: Page = self.remote.json(Method::GET, url, self.progress).await?;
         let results = page.results.unwrap_or_default();
-        let created = results.iter().filter_map(|result| Time::parse_rfc3339(result.created.as_ref()?).ok());
+        let created = results
+            .iter()
+            .filter_map(|result| Time::parse_rfc3339(result.created.as_ref()?).ok());
         let created: Vec<Time> = created.filter(|time| time.unix() > 0).collect();
-        let divides_all = |tick: &u32| created.iter().all(|time| time.subsec_nanos().is_multiple_of(*tick));
-        let tick = [1_000_000_000, 1_000_000].into_iter().find(divides_all).unwrap_or(1000);
+        let divides_all = |tick: &u32| {
+            created
+                .iter()
+                .all(|time| time.subsec_nanos().is_multiple_of(*tick))
+        };
+        let tick = [1_000_000_000, 1_000_000]
+            .into_iter()
+            .find(divides_all)
+            .unwrap_or(1000);
         let (n_results, oldest) = (results.len(), created.iter().min().copied());
         for result in results {
-            self.add(result).map_err(|message| RequestError { status: 0, message })?;
+            self.add(result)
+                .map_err(|message| RequestError { status: 0, message })?;
         }
         self.progress.set(self.seen.len());
-        Ok(Extent { count: page.count, n_results, oldest, tick: Duration(i64::from(tick)) })
+        Ok(Extent {
+            count: page.count,
+            n_results,
+            oldest,
+            tick: Duration(i64::from(tick)),
+        })
     }
 
-    fn add(&mut self, PinStatus { requestid, status, pin, delegates, .. }: PinStatus) -> Result<(), String> {
+    fn add(
+        &mut self,
+        PinStatus {
+            requestid,
+            status,
+            pin,
+            delegates,
+            ..
+        }: PinStatus,
+    ) -> Result<(), String> {
         let text = pin.cid.unwrap_or_default();
-        if !self.seen.insert(self.hasher.hash_one((requestid.to_string(), &text))) {
+        if !self
+            .seen
+            .insert(self.hasher.hash_one((requestid.to_string(), &text)))
+        {
             return Ok(());
         }
         self.listing.check_space()?;
         let name = pin.name.unwrap_or_default();
         let cid = match parse_cid(&text) {
             Ok(cid) if status == "failed" => {
-                self.listing.skip(&Entry { cid, name, ..Entry::default() }, FAILED);
+                self.listing.skip(
+                    &Entry {
+                        cid,
+                        name,
+                        ..Entry::default()
+                    },
+                    FAILED,
+                );
                 return Ok(());
             }
             Ok(cid) => cid,
             Err(_) if status == "failed" => {
-                self.progress.note(&format!("Skipping request {requestid}, which has no CID: {FAILED}"));
+                self.progress.note(&format!(
+                    "Skipping request {requestid}, which has no CID: {FAILED}"
+                ));
                 return Ok(());
             }
             Err(cause) => {
-                self.listing.reject(&format!("{text:?} of request {requestid}"), cause);
+                self.listing
+                    .reject(&format!("{text:?} of request {requestid}"), cause);
                 return Ok(());
             }
         };
@@ -215,13 +274,35 @@ impl Pager<'_, '_, '_> {
             other => Some((key, other.to_string())),
         };
         let metadata: BTreeMap<_, _> = pin.meta.into_iter().flatten().filter_map(as_text).collect();
-        for cid in
-            metadata.values().chain([&name]).flat_map(|text| scan::cids(text)).filter(|other| *other != cid)
+        for cid in metadata
+            .values()
+            .chain([&name])
+            .flat_map(|text| scan::cids(text))
+            .filter(|other| *other != cid)
         {
-            let reason = "the service does not pin it, and has it only in the name or metadata of a pin";
-            self.listing.skip(&Entry { cid, ..Entry::default() }, reason);
+            let reason =
+                "the service does not pin it, and has it only in the name or metadata of a pin";
+            self.listing.skip(
+                &Entry {
+                    cid,
+                    ..Entry::default()
+                },
+                reason,
+            );
         }
-        let origins = origins(delegates.iter().chain(&pin.origins).flatten().map(String::as_str));
-        self.listing.add(Entry { cid, name, metadata, origins, ..Entry::default() })
+        let origins = origins(
+            delegates
+                .iter()
+                .chain(&pin.origins)
+                .flatten()
+                .map(String::as_str),
+        );
+        self.listing.add(Entry {
+            cid,
+            name,
+            metadata,
+            origins,
+            ..Entry::default()
+        })
     }
 }

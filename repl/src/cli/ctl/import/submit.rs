@@ -24,7 +24,11 @@ const MAX_QUERY_BYTES: usize = 3000;
 const TOO_LONG: u16 = 431;
 
 /// The pauses before the retries of a request to a peer that is busy or unreachable.
-const BACKOFF: [Duration; 3] = [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(4)];
+const BACKOFF: [Duration; 3] = [
+    Duration::from_millis(250),
+    Duration::from_secs(1),
+    Duration::from_secs(4),
+];
 
 /// Submits every entry, counts it in `report`, and returns the pins that are in the pinset. Fails if the peer cannot be
 /// used at all.
@@ -45,13 +49,24 @@ pub(super) async fn all<'a>(
         };
         (entry, result, lost_metadata)
     };
-    let mut results = stream::iter(entries).map(submit).buffered(MAX_CONCURRENT).enumerate();
+    let mut results = stream::iter(entries)
+        .map(submit)
+        .buffered(MAX_CONCURRENT)
+        .enumerate();
     let mut pending = Vec::new();
     while let Some((n, (entry, result, lost_metadata))) = results.next().await {
-        report.not_arrived.extend(lost_metadata.into_iter().map(|reason| entry.missing(reason)));
+        report.not_arrived.extend(
+            lost_metadata
+                .into_iter()
+                .map(|reason| entry.missing(reason)),
+        );
         match result {
             Ok((pin, existed)) => {
-                *(if existed { &mut report.existing } else { &mut report.added }) += 1;
+                *(if existed {
+                    &mut report.existing
+                } else {
+                    &mut report.added
+                }) += 1;
                 if !pin.options.expire_at.is_zero() {
                     progress.note(&format!(
                         "Warning: the existing pin {} expires at {}; \"pin edit --expire-in never\" keeps it",
@@ -70,9 +85,9 @@ pub(super) async fn all<'a>(
             Err(error) if error.code == SOURCE_FAILED => {
                 report.not_arrived.push(entry.missing(error.message))
             }
-            Err(error) => {
-                report.not_arrived.push(entry.missing(format!("refused: {}", error.message.trim())))
-            }
+            Err(error) => report
+                .not_arrived
+                .push(entry.missing(format!("refused: {}", error.message.trim()))),
         }
         progress.set(n + 1);
     }
@@ -85,7 +100,9 @@ pub(super) async fn retry<T, F: Future<Output = client::Result<T>>>(
 ) -> client::Result<T> {
     for pause in BACKOFF {
         match request().await {
-            Err(error) if matches!(error.code, 0 | 429 | 502..=504) => tokio::time::sleep(pause).await,
+            Err(error) if matches!(error.code, 0 | 429 | 502..=504) => {
+                tokio::time::sleep(pause).await
+            }
             result => return result,
         }
     }
@@ -114,7 +131,10 @@ async fn one(
         && (is_changed || !has_arrived(client, entry, &pin).await)
     {
         // The blocks go to the peers that wait for them, and the pin stays as it is.
-        let mut options = PinOptions { user_allocations: pin.allocations.clone(), ..PinOptions::default() };
+        let mut options = PinOptions {
+            user_allocations: pin.allocations.clone(),
+            ..PinOptions::default()
+        };
         options.set_factors(pin.options.factors());
         content.upload(client, entry, options, false).await?;
     }
@@ -130,7 +150,10 @@ async fn create(
 ) -> client::Result<Pin> {
     let mut options = new_pin(entry, defaults);
     let short = |options: &PinOptions| match is_long(options) {
-        true => shorten(PinOptions { metadata: None, ..options.clone() }),
+        true => shorten(PinOptions {
+            metadata: None,
+            ..options.clone()
+        }),
         false => options.clone(),
     };
     if let Some(content) = content {
@@ -150,19 +173,32 @@ async fn create(
 /// Sends the metadata that did not fit into the request for a pin, one key at a time. Returns what is still lacking.
 async fn add_long_metadata(client: &RestClient, wanted: &PinOptions, pin: &Pin) -> Vec<String> {
     let mut lacking = Vec::new();
-    let Some(metadata) = wanted.metadata.as_ref().filter(|_| is_long(wanted)) else { return lacking };
+    let Some(metadata) = wanted.metadata.as_ref().filter(|_| is_long(wanted)) else {
+        return lacking;
+    };
     for (key, value) in metadata {
-        if value.is_empty() || pin.options.metadata.as_ref().is_some_and(|has| has.contains_key(key)) {
+        if value.is_empty()
+            || pin
+                .options
+                .metadata
+                .as_ref()
+                .is_some_and(|has| has.contains_key(key))
+        {
             continue;
         }
-        let edit = PinEdit { metadata: [(key.clone(), Some(value.clone()))].into(), ..PinEdit::default() };
+        let edit = PinEdit {
+            metadata: [(key.clone(), Some(value.clone()))].into(),
+            ..PinEdit::default()
+        };
         if let Err(error) = retry(|| client.edit(pin.cid, &edit)).await {
             let cause = match error.code {
                 TOO_LONG => "raise api.restapi.max_header_bytes of the peer",
                 _ => error.message.trim(),
             };
-            lacking
-                .push(format!("it is pinned without its metadata {key:?} of {} bytes: {cause}", value.len()));
+            lacking.push(format!(
+                "it is pinned without its metadata {key:?} of {} bytes: {cause}",
+                value.len()
+            ));
         }
     }
     lacking
@@ -171,7 +207,13 @@ async fn add_long_metadata(client: &RestClient, wanted: &PinOptions, pin: &Pin) 
 fn new_pin(entry: &Entry, defaults: &PinOptions) -> PinOptions {
     let (name, metadata) = (entry.name.clone(), Some(entry.metadata.clone()));
     let origins = Some(entry.origins.clone());
-    let mut options = PinOptions { name, mode: entry.mode, metadata, origins, ..defaults.clone() };
+    let mut options = PinOptions {
+        name,
+        mode: entry.mode,
+        metadata,
+        origins,
+        ..defaults.clone()
+    };
     // The claims of a source cluster mean nothing here.
     options.clear_owners();
     options
@@ -190,24 +232,47 @@ fn shorten(mut options: PinOptions) -> PinOptions {
 /// Returns the options with which an existing pin must be pinned again, or `None` if it serves the import as it is.
 fn repin(entry: &Entry, defaults: &PinOptions, existing: &Pin) -> Option<PinOptions> {
     let is_shallow = existing.pin_type == PinType::Data && existing.options.mode == PinMode::Direct;
-    let mode = if is_shallow { entry.mode } else { PinMode::Recursive };
+    let mode = if is_shallow {
+        entry.mode
+    } else {
+        PinMode::Recursive
+    };
     let lead = existing.claims().into_iter().next()?;
     if lead.party.kind() == PartyKind::Users {
-        let origins = lead.options.origins.clone().filter(|origins| !origins.is_empty());
+        let origins = lead
+            .options
+            .origins
+            .clone()
+            .filter(|origins| !origins.is_empty());
         let origins = origins.or_else(|| shorten(new_pin(entry, defaults)).origins);
         let user_allocations = existing.allocations.clone();
         // A pin that has expired only awaits its removal.
         let has_expired = existing.is_expired_at(Time::now());
-        let expire_at = if has_expired { Time::ZERO } else { lead.options.expire_at };
-        let renewed =
-            PinOptions { mode, origins, user_allocations, expire_at, pin_update: None, ..lead.options };
+        let expire_at = if has_expired {
+            Time::ZERO
+        } else {
+            lead.options.expire_at
+        };
+        let renewed = PinOptions {
+            mode,
+            origins,
+            user_allocations,
+            expire_at,
+            pin_update: None,
+            ..lead.options
+        };
         return (has_expired || is_shallow && mode == PinMode::Recursive).then_some(renewed);
     }
     // Only others need the pin, such as a token or an MFS. It would end with their claims, so the import adds its own,
     // whose name and metadata the pin may show from then on.
-    let mut entry = Entry { mode, ..entry.clone() };
+    let mut entry = Entry {
+        mode,
+        ..entry.clone()
+    };
     if !lead.party.is_internal() {
-        entry.metadata.extend(lead.options.metadata.into_iter().flatten());
+        entry
+            .metadata
+            .extend(lead.options.metadata.into_iter().flatten());
         if !lead.options.name.is_empty() {
             entry.name = lead.options.name;
         }

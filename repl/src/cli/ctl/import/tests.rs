@@ -1,5 +1,8 @@
 //! Runs `pin import` from scripted sources into an in-memory cluster.
-#![expect(clippy::disallowed_methods, reason = "the sources end with the runtime of their test")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the sources end with the runtime of their test"
+)]
 
 use std::time::Instant;
 
@@ -17,11 +20,16 @@ use crate::cli::ctl::output::Output;
 use crate::cli::ctl::tests::{ctl, serve};
 
 fn cid(n: usize) -> Cid {
-    Cid::new_v1(0x55, multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap())
+    Cid::new_v1(
+        0x55,
+        multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap(),
+    )
 }
 
 /// Serves HTTP. `respond` gets the query and the headers of a request, and returns the status line and the body.
-async fn source(mut respond: impl FnMut(&Query, &str) -> (&'static str, String) + Send + 'static) -> String {
+async fn source(
+    mut respond: impl FnMut(&Query, &str) -> (&'static str, String) + Send + 'static,
+) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -29,7 +37,13 @@ async fn source(mut respond: impl FnMut(&Query, &str) -> (&'static str, String) 
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
             let mut head = String::new();
             while stream.read_line(&mut head).await.unwrap() > 2 {}
-            let query = head.split(' ').nth(1).unwrap().split_once('?').unwrap_or_default().1;
+            let query = head
+                .split(' ')
+                .nth(1)
+                .unwrap()
+                .split_once('?')
+                .unwrap_or_default()
+                .1;
             let (status, body) = respond(&Query::parse(query), &head);
             let response = format!(
                 "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
@@ -53,9 +67,15 @@ enum Paging {
 }
 
 /// Lists a service with `n_pins` pins, of which `n_tied` at a time have the same creation time.
-async fn list(paging: Paging, n_pins: usize, n_tied: usize, tick_nanos: i64) -> (usize, Result<(), String>) {
-    let created =
-        move |n: usize| Time::from_unix_nanos(1_700_000_000_000_000_000 - (n / n_tied) as i64 * tick_nanos);
+async fn list(
+    paging: Paging,
+    n_pins: usize,
+    n_tied: usize,
+    tick_nanos: i64,
+) -> (usize, Result<(), String>) {
+    let created = move |n: usize| {
+        Time::from_unix_nanos(1_700_000_000_000_000_000 - (n / n_tied) as i64 * tick_nanos)
+    };
     let status = |n: usize| ["pinned", "pinned", "queued", "failed"][n % 4];
     let url = source(move |query, _| {
         let time = |name| Time::parse_rfc3339(query.get(name)).ok();
@@ -68,8 +88,9 @@ async fn list(paging: Paging, n_pins: usize, n_tied: usize, tick_nanos: i64) -> 
         };
         let precedes = |a: Time, b: Time| a < b || is_inclusive && a == b;
         let (before, after) = (time("before"), time("after"));
-        let mut found: Vec<usize> =
-            (0..n_pins).filter(|n| query.get("status").contains(status(*n))).collect();
+        let mut found: Vec<usize> = (0..n_pins)
+            .filter(|n| query.get("status").contains(status(*n)))
+            .collect();
         found.retain(|n| {
             before.is_none_or(|at| precedes(created(*n), at))
                 && after.is_none_or(|at| precedes(at, created(*n)))
@@ -79,7 +100,10 @@ async fn list(paging: Paging, n_pins: usize, n_tied: usize, tick_nanos: i64) -> 
         }
         let result = |n: &usize| json!({"requestid": n.to_string(), "created": created(*n).to_string(), "pin": {"cid": cid(*n).to_string()}});
         let results: Vec<Value> = found.iter().take(limit).map(result).collect();
-        ("200 OK", json!({"count": found.len(), "results": results}).to_string())
+        (
+            "200 OK",
+            json!({"count": found.len(), "results": results}).to_string(),
+        )
     });
     let remote = Remote::new(&url.await, String::new()).unwrap();
     let (mut listing, mut printed) = (Listing::default(), Vec::new());
@@ -102,7 +126,11 @@ async fn paging_loses_no_pins_that_share_a_timestamp() {
         (Paging::Go, 2500, 2500, SECOND),
         (Paging::Strict(1000), 0, 1, SECOND),
     ] {
-        assert_eq!(list(paging, n_pins, n_tied, tick).await, (n_pins, Ok(())), "{paging:?}, {n_tied} tied");
+        assert_eq!(
+            list(paging, n_pins, n_tied, tick).await,
+            (n_pins, Ok(())),
+            "{paging:?}, {n_tied} tied"
+        );
     }
 }
 
@@ -110,7 +138,11 @@ async fn paging_loses_no_pins_that_share_a_timestamp() {
 async fn pins_that_paging_cannot_reach_are_an_error() {
     let (n_listed, result) = list(Paging::Strict(100), 320, 300, 1_000_000_000).await;
     assert_eq!(n_listed, 270);
-    assert!(result.unwrap_err().starts_with("the service counts 320 pins, but its pages have only 270"));
+    assert!(
+        result
+            .unwrap_err()
+            .starts_with("the service counts 320 pins, but its pages have only 270")
+    );
 }
 
 #[tokio::test]
@@ -127,54 +159,88 @@ async fn changes_at_the_source_do_not_hide_unreachable_pins() {
                     && before.is_none_or(|at| created(*n) < at)
                     && after.is_none_or(|at| created(*n) > at)
             };
-            let found: Vec<usize> =
-                std::mem::replace(&mut pins, later.clone()).rev().filter(matches).collect();
-            let result =
-                |n: &usize| json!({"created": created(*n).to_string(), "pin": {"cid": cid(*n).to_string()}});
+            let found: Vec<usize> = std::mem::replace(&mut pins, later.clone())
+                .rev()
+                .filter(matches)
+                .collect();
+            let result = |n: &usize| json!({"created": created(*n).to_string(), "pin": {"cid": cid(*n).to_string()}});
             let results: Vec<Value> = found.iter().take(10).map(result).collect();
-            ("200 OK", json!({"count": found.len(), "results": results}).to_string())
+            (
+                "200 OK",
+                json!({"count": found.len(), "results": results}).to_string(),
+            )
         });
         let remote = Remote::new(&url.await, String::new()).unwrap();
         let (mut listing, mut printed) = (Listing::default(), Vec::new());
         let mut output = Output::new(false, &mut printed);
-        let result = super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await;
-        assert!(result.unwrap_err().starts_with("the service counts 16 pins, but its pages have only 15"));
+        let result =
+            super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await;
+        assert!(
+            result
+                .unwrap_err()
+                .starts_with("the service counts 16 pins, but its pages have only 15")
+        );
     }
 }
 
 #[tokio::test]
 async fn service_is_copied_after_its_rate_limit_and_the_token_stays_secret() {
     let delegate = format!("/ip4/127.0.0.1/tcp/1/p2p/{PEER}");
-    let meta = json!({"app": "a&b", "size": 5, "pinned-for:mfs/x/1": "old", "pinned-review": "expiry"});
+    let meta =
+        json!({"app": "a&b", "size": 5, "pinned-for:mfs/x/1": "old", "pinned-review": "expiry"});
     let pin = json!({"cid": cid(1).to_string(), "name": "my site", "meta": meta});
-    let result =
-        json!({"requestid": "1", "pin": pin, "delegates": [delegate, delegate, "/ip4/127.0.0.1/tcp/2"]});
+    let result = json!({"requestid": "1", "pin": pin, "delegates": [delegate, delegate, "/ip4/127.0.0.1/tcp/2"]});
     let mut limited_at = None;
     let url = source(move |_, head| match limited_at {
-        _ if !head.contains("Bearer right") => {
-            ("401 Unauthorized", head[head.find("Bearer").unwrap()..].to_owned())
-        }
+        _ if !head.contains("Bearer right") => (
+            "401 Unauthorized",
+            head[head.find("Bearer").unwrap()..].to_owned(),
+        ),
         None => {
             limited_at = Some(Instant::now());
             ("429 Too Many Requests\r\nRetry-After: 1", String::new())
         }
         Some(at) if at.elapsed().as_secs() < 1 => ("403 Forbidden", "too early".to_owned()),
-        Some(_) => ("200 OK", json!({"count": 1, "results": [result]}).to_string()),
+        Some(_) => (
+            "200 OK",
+            json!({"count": 1, "results": [result]}).to_string(),
+        ),
     })
     .await;
     let (mut listing, mut printed) = (Listing::default(), Vec::new());
-    let (mut output, remote) =
-        (Output::new(false, &mut printed), Remote::new(&url, "s3cret".into()).unwrap());
-    let refusal =
-        super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await.unwrap_err();
-    assert!(refusal.contains("401 Unauthorized: Bearer ***") && !refusal.contains("s3cret"), "{refusal}");
+    let (mut output, remote) = (
+        Output::new(false, &mut printed),
+        Remote::new(&url, "s3cret".into()).unwrap(),
+    );
+    let refusal = super::service::read(&remote, &mut listing, &mut Progress::new(&mut output))
+        .await
+        .unwrap_err();
+    assert!(
+        refusal.contains("401 Unauthorized: Bearer ***") && !refusal.contains("s3cret"),
+        "{refusal}"
+    );
 
     let (cluster, token) = (FakeCluster::new(), tempfile::NamedTempFile::new().unwrap());
     let (host, _guard) = serve(&cluster).await;
     std::fs::write(&token, "right\r\n").unwrap();
-    let done =
-        ctl(&host, &["pin", "import", "--source-token-file", token.path().to_str().unwrap(), &url]).await;
-    assert_eq!(done, (0, "Listed: 1 | Added: 1 | Already in the pinset: 0 | Arrived: 1\n".to_owned()));
+    let done = ctl(
+        &host,
+        &[
+            "pin",
+            "import",
+            "--source-token-file",
+            token.path().to_str().unwrap(),
+            &url,
+        ],
+    )
+    .await;
+    assert_eq!(
+        done,
+        (
+            0,
+            "Listed: 1 | Added: 1 | Already in the pinset: 0 | Arrived: 1\n".to_owned()
+        )
+    );
     let options = cluster.pins().remove(0).options;
     assert_eq!(options.name, "my site");
     assert_eq!(json!(options.metadata), json!({"app": "a&b", "size": "5"}));
@@ -183,10 +249,8 @@ async fn service_is_copied_after_its_rate_limit_and_the_token_stays_secret() {
 
 #[tokio::test]
 async fn failed_requests_are_skipped_after_a_retry_of_status_522() {
-    let result =
-        |n: usize, status| json!({"requestid": n, "status": status, "pin": {"cid": cid(n % 2).to_string()}});
-    let page =
-        json!({"count": 3, "results": [result(0, "failed"), result(1, "failed"), result(2, "pinned")]});
+    let result = |n: usize, status| json!({"requestid": n, "status": status, "pin": {"cid": cid(n % 2).to_string()}});
+    let page = json!({"count": 3, "results": [result(0, "failed"), result(1, "failed"), result(2, "pinned")]});
     let mut statuses = ["522 Timeout"].into_iter();
     let url = source(move |_, _| (statuses.next().unwrap_or("200 OK"), page.to_string())).await;
     let cluster = FakeCluster::new();
@@ -204,21 +268,35 @@ fn typed_host_is_the_first_origin() {
     let address = |host: &str| format!("/ip4/{host}/tcp/4001/p2p/{PEER}");
     let bridges: Vec<String> = (17..40).map(|n| address(&format!("172.{n}.0.1"))).collect();
     for host in ["172.39.0.1", "192.0.2.1"] {
-        assert_eq!(super::kubo::origins_at(host, bridges.clone())[0].to_string(), address(host));
+        assert_eq!(
+            super::kubo::origins_at(host, bridges.clone())[0].to_string(),
+            address(host)
+        );
     }
 }
 
 #[tokio::test]
 async fn unreadable_mfs_fails_the_import_unless_it_is_left_out() {
     let url = source(|_, head| match head.contains("/pin/ls") {
-        true => ("200 OK", json!({"Keys": {cid(1).to_string(): {"Type": "recursive"}}}).to_string()),
+        true => (
+            "200 OK",
+            json!({"Keys": {cid(1).to_string(): {"Type": "recursive"}}}).to_string(),
+        ),
         false => ("403 Forbidden", String::new()),
     });
     let (url, cluster) = (url.await, FakeCluster::new());
     let (host, _guard) = serve(&cluster).await;
     let (code, printed) = ctl(&host, &["pin", "import", "--kubo", &url]).await;
-    assert!(code == 4 && printed.contains("Arrived: 1") && printed.contains("--no-mfs"), "{printed}");
-    assert_eq!(ctl(&host, &["pin", "import", "--kubo", "--no-mfs", &url]).await.0, 0);
+    assert!(
+        code == 4 && printed.contains("Arrived: 1") && printed.contains("--no-mfs"),
+        "{printed}"
+    );
+    assert_eq!(
+        ctl(&host, &["pin", "import", "--kubo", "--no-mfs", &url])
+            .await
+            .0,
+        0
+    );
 }
 
 #[tokio::test]
@@ -232,14 +310,33 @@ async fn kubo_pins_keep_their_names_and_modes_and_the_mfs_is_pinned() {
         };
         ("200 OK", body.to_string())
     });
-    let address = url.await.replace("http://127.0.0.1:", "/ip4/127.0.0.1/tcp/");
+    let address = url
+        .await
+        .replace("http://127.0.0.1:", "/ip4/127.0.0.1/tcp/");
     let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
-    assert_eq!(ctl(&host, &["pin", "import", "--dry-run", &address]).await.1.lines().count(), 3);
+    assert_eq!(
+        ctl(&host, &["pin", "import", "--dry-run", &address])
+            .await
+            .1
+            .lines()
+            .count(),
+        3
+    );
     assert!(cluster.pins().is_empty());
     assert_eq!(ctl(&host, &["pin", "import", &address]).await.0, 0);
-    let pins: Vec<_> = cluster.pins().into_iter().map(|pin| (pin.options.name, pin.options.mode)).collect();
-    assert_eq!(pins[..2], [("a direct".into(), PinMode::Direct), ("a recursive".into(), PinMode::Recursive)]);
+    let pins: Vec<_> = cluster
+        .pins()
+        .into_iter()
+        .map(|pin| (pin.options.name, pin.options.mode))
+        .collect();
+    assert_eq!(
+        pins[..2],
+        [
+            ("a direct".into(), PinMode::Direct),
+            ("a recursive".into(), PinMode::Recursive)
+        ]
+    );
     assert_eq!(pins[2], ("MFS of 127.0.0.1".into(), PinMode::Recursive));
 }
 
@@ -263,60 +360,120 @@ async fn gateway_on_localhost_is_asked_by_address_and_not_for_inlined_content() 
     let gateway = gateway.await.replace("127.0.0.1", "localhost");
     let list = tempfile::NamedTempFile::new().unwrap();
     let inlined_file = "bafyaaeqkcaeaeeqkbj753qrog7vpaw3udafa";
-    std::fs::write(&list, format!("{inlined_file}\nQmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN")).unwrap();
+    std::fs::write(
+        &list,
+        format!("{inlined_file}\nQmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN"),
+    )
+    .unwrap();
     let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
     let path = list.path().to_str().unwrap();
-    let (code, printed) = ctl(&host, &["pin", "import", "--no-wait", "--gateway", &gateway, path]).await;
-    assert!(code == 4 && printed.contains("Added: 1") && printed.contains("asked by address"), "{printed}");
+    let (code, printed) = ctl(
+        &host,
+        &["pin", "import", "--no-wait", "--gateway", &gateway, path],
+    )
+    .await;
+    assert!(
+        code == 4 && printed.contains("Added: 1") && printed.contains("asked by address"),
+        "{printed}"
+    );
 }
 
 #[tokio::test]
 async fn url_that_is_no_pinning_service_suggests_the_kubo_flag() {
     let url = source(|_, _| ("404 Not Found", "404 page not found".to_owned())).await;
     let (mut listing, mut printed) = (Listing::default(), Vec::new());
-    let (mut output, remote) = (Output::new(false, &mut printed), Remote::new(&url, String::new()).unwrap());
+    let (mut output, remote) = (
+        Output::new(false, &mut printed),
+        Remote::new(&url, String::new()).unwrap(),
+    );
     let mut progress = Progress::new(&mut output);
-    let as_service = super::service::read(&remote, &mut listing, &mut progress).await.unwrap_err();
-    let as_kubo = super::kubo::read(&remote, true, &mut listing, &mut progress).await.unwrap_err();
-    assert!(as_service.contains("--kubo") && !as_kubo.contains("--kubo"), "{as_service}\n{as_kubo}");
+    let as_service = super::service::read(&remote, &mut listing, &mut progress)
+        .await
+        .unwrap_err();
+    let as_kubo = super::kubo::read(&remote, true, &mut listing, &mut progress)
+        .await
+        .unwrap_err();
+    assert!(
+        as_service.contains("--kubo") && !as_kubo.contains("--kubo"),
+        "{as_service}\n{as_kubo}"
+    );
 }
 
 #[tokio::test]
 async fn sharded_pin_is_not_waited_for_if_the_peer_cannot_count_its_shards() {
     let cluster = FakeCluster::new();
-    cluster.insert_pin(Pin { pin_type: PinType::Meta, reference: Some(cid(2)), ..Pin::new(cid(1)) });
+    cluster.insert_pin(Pin {
+        pin_type: PinType::Meta,
+        reference: Some(cid(2)),
+        ..Pin::new(cid(1))
+    });
     // The root is allocated to no peer.
     let row = json!({"peername": "alpha", "status": "remote"});
     cluster.insert_info(
-        serde_json::from_value(json!({"cid": cid(1).to_string(), "peer_map": {PEER: row}})).unwrap(),
+        serde_json::from_value(json!({"cid": cid(1).to_string(), "peer_map": {PEER: row}}))
+            .unwrap(),
     );
     let (host, _guard) = serve(&cluster).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, cid(1).to_string()).unwrap();
-    let done = ctl(&host, &["pin", "import", "--wait-timeout", "1s", file.path().to_str().unwrap()]).await;
-    assert_eq!(done, (0, "Listed: 1 | Added: 0 | Already in the pinset: 1 | Arrived: 1\n".to_owned()));
+    let done = ctl(
+        &host,
+        &[
+            "pin",
+            "import",
+            "--wait-timeout",
+            "1s",
+            file.path().to_str().unwrap(),
+        ],
+    )
+    .await;
+    assert_eq!(
+        done,
+        (
+            0,
+            "Listed: 1 | Added: 0 | Already in the pinset: 1 | Arrived: 1\n".to_owned()
+        )
+    );
 }
 
 #[tokio::test]
 async fn existing_pin_that_has_expired_is_pinned_again() {
     let cluster = FakeCluster::new();
-    let options =
-        PinOptions { name: "old".into(), expire_at: Time::from_unix(1, 0), ..PinOptions::default() };
+    let options = PinOptions {
+        name: "old".into(),
+        expire_at: Time::from_unix(1, 0),
+        ..PinOptions::default()
+    };
     cluster.insert_pin(Pin::with_options(cid(1), options));
     let (host, _guard) = serve(&cluster).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, cid(1).to_string()).unwrap();
-    assert_eq!(ctl(&host, &["pin", "import", "--no-wait", file.path().to_str().unwrap()]).await.0, 0);
+    assert_eq!(
+        ctl(
+            &host,
+            &["pin", "import", "--no-wait", file.path().to_str().unwrap()]
+        )
+        .await
+        .0,
+        0
+    );
     let kept = cluster.pins().remove(0).options;
-    assert_eq!((kept.name.as_str(), kept.expire_at.is_zero()), ("old", true));
+    assert_eq!(
+        (kept.name.as_str(), kept.expire_at.is_zero()),
+        ("old", true)
+    );
 }
 
 #[tokio::test]
 async fn existing_pins_are_kept_and_failures_are_listed() {
     let cluster = FakeCluster::new();
     let named = |n, mode| {
-        let mut options = PinOptions { name: format!("old {n}"), mode, ..PinOptions::default() };
+        let mut options = PinOptions {
+            name: format!("old {n}"),
+            mode,
+            ..PinOptions::default()
+        };
         options.set_factors((-1, -1));
         Pin::with_options(cid(n), options)
     };
@@ -329,8 +486,16 @@ async fn existing_pins_are_kept_and_failures_are_listed() {
     );
     let (host, _guard) = serve(&cluster).await;
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, format!("{} new\n{} new\n{} new\n{lost} gone\ntypo\n", cid(1), cid(2), cid(3)))
-        .unwrap();
+    std::fs::write(
+        &file,
+        format!(
+            "{} new\n{} new\n{} new\n{lost} gone\ntypo\n",
+            cid(1),
+            cid(2),
+            cid(3)
+        ),
+    )
+    .unwrap();
     let expected = format!(
         "Listed: 4 | Added: 2 | Already in the pinset: 2 | Arrived: 3\nDid not arrive:\n\
          line 5 |  | \"typo\" is not a CID\n{lost} | gone | replicas: 0; alpha: no provider\n"
@@ -338,7 +503,12 @@ async fn existing_pins_are_kept_and_failures_are_listed() {
     let line = ["pin", "import", "-r", "1", file.path().to_str().unwrap()];
     assert_eq!(ctl(&host, &line).await, (4, expected));
     for (n, name, factor) in [(1, "old 1", -1), (2, "old 2", -1), (3, "new", 1)] {
-        let options = cluster.pins().into_iter().find(|pin| pin.cid == cid(n)).unwrap().options;
+        let options = cluster
+            .pins()
+            .into_iter()
+            .find(|pin| pin.cid == cid(n))
+            .unwrap()
+            .options;
         assert_eq!(
             (&*options.name, options.mode, options.factors()),
             (name, PinMode::Recursive, (factor, factor))
@@ -346,7 +516,9 @@ async fn existing_pins_are_kept_and_failures_are_listed() {
     }
     let (_, again) = ctl(&host, &[&line[..], &["--no-wait"]].concat()).await;
     assert!(
-        again.starts_with("Listed: 4 | Added: 0 | Already in the pinset: 4 | Arrived: not checked\n"),
+        again.starts_with(
+            "Listed: 4 | Added: 0 | Already in the pinset: 4 | Arrived: not checked\n"
+        ),
         "{again}"
     );
 }

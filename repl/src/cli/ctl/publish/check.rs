@@ -14,7 +14,8 @@ use super::super::files::Files;
 
 const REDIRECTS: &str = "_redirects";
 const INDEX: &str = "index.html";
-const EMPTY: &str = "the build is empty: it has no file with content, apart from any skipped hidden files";
+const EMPTY: &str =
+    "the build is empty: it has no file with content, apart from any skipped hidden files";
 
 /// Timeout for reading the top of content that is published by its CID.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,10 +23,12 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns what is wrong with an upload, if anything. Performs blocking I/O.
 pub(super) fn upload(files: &Files, is_wrapped: bool) -> Option<String> {
     let at_top = |wanted: &str| {
-        let path = files.local_roots().find_map(|(path, name)| match is_wrapped {
-            true => (name == wanted.as_bytes()).then(|| path.to_owned()),
-            false => Some(path.join(wanted)),
-        })?;
+        let path = files
+            .local_roots()
+            .find_map(|(path, name)| match is_wrapped {
+                true => (name == wanted.as_bytes()).then(|| path.to_owned()),
+                false => Some(path.join(wanted)),
+            })?;
         let is_file = path.symlink_metadata().ok()?.is_file();
         Some((path, is_file))
     };
@@ -47,17 +50,24 @@ pub(super) fn upload(files: &Files, is_wrapped: bool) -> Option<String> {
 /// Returns the size of stored content, and what is wrong with it. Fails if the peer does not show the content.
 pub(super) async fn stored(client: &RestClient, cid: Cid) -> Result<(u64, Option<String>), String> {
     let read = tokio::time::timeout(READ_TIMEOUT, read_stored(client, &cid.into())).await;
-    let read = read.map_err(|_| format!("the peer did not find it in {} s", READ_TIMEOUT.as_secs()))?;
+    let read =
+        read.map_err(|_| format!("the peer did not find it in {} s", READ_TIMEOUT.as_secs()))?;
     read.map_err(|error| error.message)
 }
 
-async fn read_stored(client: &RestClient, root: &ContentPath) -> client::Result<(u64, Option<String>)> {
+async fn read_stored(
+    client: &RestClient,
+    root: &ContentPath,
+) -> client::Result<(u64, Option<String>)> {
     let entry = client.content_stat(root).await?;
     if entry.kind != FileKind::Directory {
         let is_empty = entry.size == 0 || entry.kind == FileKind::Symlink;
         return Ok((entry.size, is_empty.then(|| EMPTY.to_owned())));
     }
-    if stat(client, &root.join(INDEX.as_bytes())).await?.is_some_and(|index| index.kind != FileKind::File) {
+    if stat(client, &root.join(INDEX.as_bytes()))
+        .await?
+        .is_some_and(|index| index.kind != FileKind::File)
+    {
         return Ok((entry.size, Some(not_a_file(INDEX))));
     }
     if !has_content(client, root).await? {
@@ -69,7 +79,9 @@ async fn read_stored(client: &RestClient, root: &ContentPath) -> client::Result<
         Some(file) if file.kind != FileKind::File => Some(not_a_file(REDIRECTS)),
         Some(file) => {
             let length = Some(file.size.min(redirects::MAX_BYTES as u64 + 1));
-            let pieces = client.content_read(&path, ContentFormat::File { offset: 0, length }).await?;
+            let pieces = client
+                .content_read(&path, ContentFormat::File { offset: 0, length })
+                .await?;
             rules(&pieces.try_collect::<Vec<_>>().await?.concat())
         }
     };
@@ -92,7 +104,8 @@ async fn has_content(client: &RestClient, root: &ContentPath) -> client::Result<
         while let Some(entry) = entries.try_next().await? {
             match entry.kind {
                 FileKind::Directory => {
-                    let name: Vec<u8> = percent_encoding::percent_decode_str(&entry.segment).collect();
+                    let name: Vec<u8> =
+                        percent_encoding::percent_decode_str(&entry.segment).collect();
                     pending.push(directory.join(&name));
                 }
                 FileKind::Symlink => {}
@@ -111,10 +124,14 @@ fn not_a_file(name: &str) -> String {
 /// Reads one byte more than the gateway accepts, so that the parser detects an oversized file.
 fn read_start(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(redirects::MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    File::open(path)?
+        .take(redirects::MAX_BYTES as u64 + 1)
+        .read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
 fn rules(bytes: &[u8]) -> Option<String> {
-    redirects::parse(bytes).err().map(|cause| format!("the gateway cannot use {REDIRECTS}: {cause}"))
+    redirects::parse(bytes)
+        .err()
+        .map(|cause| format!("the gateway cannot use {REDIRECTS}: {cause}"))
 }

@@ -13,7 +13,13 @@ const PEERS: [&str; 3] = [
 
 fn view() -> View {
     let now = Time::parse_rfc3339("2026-05-03T10:00:00Z").unwrap();
-    View { width: Some(80), colour: false, absolute: false, names: Default::default(), now }
+    View {
+        width: Some(80),
+        colour: false,
+        absolute: false,
+        names: Default::default(),
+        now,
+    }
 }
 
 fn peer(at: usize, name: &str, fields: &str) -> String {
@@ -30,7 +36,10 @@ fn why(pin: bool, peers: &[String]) -> Why {
         false => "null".to_owned(),
     };
     let metric = |at: usize, weight: u64| {
-        format!(r#"{{"name":"freespace","peer":"{}","weight":{weight},"valid":true}}"#, PEERS[at])
+        format!(
+            r#"{{"name":"freespace","peer":"{}","weight":{weight},"valid":true}}"#,
+            PEERS[at]
+        )
     };
     let text = format!(
         r#"{{"cid":"{CID}","pin":{pin},"peers":[{}],"choice":null,"metrics":[{},{}]}}"#,
@@ -42,21 +51,35 @@ fn why(pin: bool, peers: &[String]) -> Why {
 }
 
 fn next(pin: bool, fields: &str) -> String {
-    let well = peer(0, "a", r#""allocated":true,"member":true,"status":"pinned""#);
+    let well = peer(
+        0,
+        "a",
+        r#""allocated":true,"member":true,"status":"pinned""#,
+    );
     advice(&why(pin, &[well, peer(1, "b", fields)]), &[], &view()).join(" / ")
 }
 
 #[test]
 fn replica_of_an_offline_peer_is_missing_as_in_the_audit() {
     let peers = [
-        peer(0, "a", r#""allocated":true,"member":true,"status":"pinned""#),
+        peer(
+            0,
+            "a",
+            r#""allocated":true,"member":true,"status":"pinned""#,
+        ),
         peer(1, "b", r#""allocated":true,"status":"cluster_error""#),
     ];
     for (factors, command) in [((-1, -1), "peers rm"), ((1, 2), "repin")] {
         let mut why = why(true, &peers);
         why.pin.as_mut().unwrap().options.set_factors(factors);
-        assert!(page(&why, &[], &view()).contains("1 now; 1 missing"), "{factors:?}");
-        assert!(advice(&why, &[], &view())[0].contains(command), "{factors:?}");
+        assert!(
+            page(&why, &[], &view()).contains("1 now; 1 missing"),
+            "{factors:?}"
+        );
+        assert!(
+            advice(&why, &[], &view())[0].contains(command),
+            "{factors:?}"
+        );
     }
 }
 
@@ -105,7 +128,11 @@ fn report_lists_the_claims_of_a_pin_with_marks() {
     let pin = why.pin.as_mut().unwrap();
     let mut claims = pin.claims();
     let expire_at = Time::parse_rfc3339("2026-05-03T10:12:00Z").unwrap();
-    let options = PinOptions { name: "site\n".to_owned(), expire_at, ..PinOptions::default() };
+    let options = PinOptions {
+        name: "site\n".to_owned(),
+        expire_at,
+        ..PinOptions::default()
+    };
     claims.push(Claim::new(Party::from("token/ci".to_owned()), options));
     pin.set_claims(claims);
     let half = FetchPercentage::new(why.peers[0].peer, 2, Some(1024), Some(2048));
@@ -116,7 +143,10 @@ needed by the cluster's users: name backup; replicas 2
           the token \"ci\": name site\\n; expires 2026-05-03 10:12:00 (in 12 m)
 ";
     assert!(report.contains(expected), "{report}");
-    assert!(report.contains("To remove the pin for everybody who needs it, run pin rm $_"), "{report}");
+    assert!(
+        report.contains("To remove the pin for everybody who needs it, run pin rm $_"),
+        "{report}"
+    );
 }
 
 #[test]
@@ -132,16 +162,34 @@ fn repin_is_not_suggested_without_a_replica() {
 
 #[test]
 fn cause_is_given_before_the_first_attempt_fails() {
-    let holder = peer(0, "a", r#""allocated":true,"member":true,"status":"pinned""#);
-    let fetcher = peer(1, "b", r#""allocated":true,"member":true,"status":"pinning","attempt_count":1"#);
+    let holder = peer(
+        0,
+        "a",
+        r#""allocated":true,"member":true,"status":"pinned""#,
+    );
+    let fetcher = peer(
+        1,
+        "b",
+        r#""allocated":true,"member":true,"status":"pinning","attempt_count":1"#,
+    );
     let next = |peers: &[String], blocks| {
-        let progress = [FetchPercentage::new(PEERS[1].parse().unwrap(), blocks, None, None)];
+        let progress = [FetchPercentage::new(
+            PEERS[1].parse().unwrap(),
+            blocks,
+            None,
+            None,
+        )];
         advice(&why(true, peers), &progress, &view()).join(" / ")
     };
     let alone = std::slice::from_ref(&fetcher);
     assert!(next(alone, 0).contains("no reachable IPFS node has the content"));
-    assert!(next(&[holder, fetcher.clone()], 0).contains("check that the IPFS daemons are connected"));
-    assert_eq!(next(alone, 1), "b: is being fetched; in the shell: watch status $_ --until pinned");
+    assert!(
+        next(&[holder, fetcher.clone()], 0).contains("check that the IPFS daemons are connected")
+    );
+    assert_eq!(
+        next(alone, 1),
+        "b: is being fetched; in the shell: watch status $_ --until pinned"
+    );
 }
 
 #[test]
@@ -164,11 +212,14 @@ fn advice_depends_on_the_peer_status() {
             "b: the IPFS daemon does not respond. Start it; the pin will be retried. To retry now, run recover $_",
         ),
         (
-            format!(r#"{here}"status":"cluster_error","error":"failed to dial b: connection refused""#),
+            format!(
+                r#"{here}"status":"cluster_error","error":"failed to dial b: connection refused""#
+            ),
             "b: the peer cannot be reached. Start it, or run peers replace if it is lost",
         ),
         (
-            r#""allocated":true,"status":"cluster_error","last_seen":"2026-05-03T09:00:00Z""#.to_owned(),
+            r#""allocated":true,"status":"cluster_error","last_seen":"2026-05-03T09:00:00Z""#
+                .to_owned(),
             "b: the peer is offline, last seen 1 h ago. Start it, or run repin $_ in the shell to allocate the pin to another peer",
         ),
     ] {
@@ -187,7 +238,12 @@ fn advice_depends_on_the_peer_status() {
 #[test]
 fn pin_without_space_gets_the_advice_itself() {
     let error = "pin: maximum storage limit exceeded";
-    let advice =
-        next(true, &format!(r#""allocated":true,"member":true,"status":"pin_error","error":"{error}""#));
-    assert!(advice.contains("\"ipfs gc\"") && advice.contains("\"up --storage\""), "{advice}");
+    let advice = next(
+        true,
+        &format!(r#""allocated":true,"member":true,"status":"pin_error","error":"{error}""#),
+    );
+    assert!(
+        advice.contains("\"ipfs gc\"") && advice.contains("\"up --storage\""),
+        "{advice}"
+    );
 }

@@ -39,7 +39,10 @@ struct Delay {
 
 impl Delay {
     const fn new(now: Instant) -> Self {
-        Self { until: now, next: MIN_DELAY }
+        Self {
+            until: now,
+            next: MIN_DELAY,
+        }
     }
 
     /// Starts the next delay. Requests that were already in flight when a delay started do not double it.
@@ -55,7 +58,12 @@ impl Delay {
 impl Backoff {
     pub(super) fn new(now: Instant) -> Self {
         let (blocks, hasher) = (HashMap::new(), RandomState::new());
-        Self { provider: Delay::new(now), blocks, hasher, n_new_failures: 0 }
+        Self {
+            provider: Delay::new(now),
+            blocks,
+            hasher,
+            n_new_failures: 0,
+        }
     }
 
     /// Returns the time before which the provider is not asked for any block.
@@ -66,7 +74,9 @@ impl Backoff {
     /// Returns the time from which the provider may be asked for a block.
     pub(super) fn ready_at(&self, cid: &Cid) -> Instant {
         let block = self.blocks.get(&self.hasher.hash_one(cid));
-        block.map_or(self.provider.until, |block| block.until.max(self.provider.until))
+        block.map_or(self.provider.until, |block| {
+            block.until.max(self.provider.until)
+        })
     }
 
     /// Records that the provider has sent a block. A pause that has started continues.
@@ -92,7 +102,10 @@ impl Backoff {
             }
             self.n_new_failures += 1;
         }
-        self.blocks.entry(key).or_insert_with(|| Delay::new(now)).extend(now, at_least);
+        self.blocks
+            .entry(key)
+            .or_insert_with(|| Delay::new(now))
+            .extend(now, at_least);
         if self.n_new_failures >= FAILING_BLOCKS_PER_PAUSE {
             self.pause(now, Duration::ZERO);
         }
@@ -101,8 +114,19 @@ impl Backoff {
 
 /// Parses `Retry-After`, which is a number of seconds or a date. Returns `None` for any other text and for a past date.
 pub(super) fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
-    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(now).ok();
-    Some(text.parse().ok().map(Duration::from_secs).or_else(until_date)?.min(MAX_RETRY_AFTER))
+    let until_date = || {
+        httpdate::parse_http_date(text)
+            .ok()?
+            .duration_since(now)
+            .ok()
+    };
+    Some(
+        text.parse()
+            .ok()
+            .map(Duration::from_secs)
+            .or_else(until_date)?
+            .min(MAX_RETRY_AFTER),
+    )
 }
 
 #[cfg(test)]
@@ -122,7 +146,10 @@ mod tests {
             backoff.fail(&cid(0), now, Duration::ZERO);
             backoff.fail(&cid(0), now, Duration::ZERO);
             now += Duration::from_secs(secs);
-            assert_eq!((backoff.ready_at(&cid(0)), backoff.ready_at(&cid(1))), (now, start));
+            assert_eq!(
+                (backoff.ready_at(&cid(0)), backoff.ready_at(&cid(1))),
+                (now, start)
+            );
         }
         backoff.fail(&cid(0), now, Duration::from_secs(90));
         assert_eq!(backoff.ready_at(&cid(0)), now + Duration::from_secs(90));
@@ -155,7 +182,11 @@ mod tests {
             ("Sun, 06 Nov 1994 08:00:00 GMT", None),
             ("-1", None),
         ] {
-            assert_eq!(retry_after(text, now), secs.map(Duration::from_secs), "{text}");
+            assert_eq!(
+                retry_after(text, now),
+                secs.map(Duration::from_secs),
+                "{text}"
+            );
         }
     }
 }

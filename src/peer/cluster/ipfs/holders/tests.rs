@@ -22,7 +22,13 @@ struct Scripted {
 impl BlockReader for Scripted {
     async fn read_block(&self, location: Location, cid: Cid) -> api::Result<Bytes> {
         self.asked.lock().push(location);
-        let behaviour = self.behaviours.lock().iter().find(|(known, _)| *known == location).unwrap().1;
+        let behaviour = self
+            .behaviours
+            .lock()
+            .iter()
+            .find(|(known, _)| *known == location)
+            .unwrap()
+            .1;
         match behaviour {
             Behaviour::Serves => Ok(vec![(0..=u8::MAX).find(|n| block(*n) == cid).unwrap()].into()),
             Behaviour::Fails => Err(api::Error::internal("down")),
@@ -34,16 +40,33 @@ impl BlockReader for Scripted {
 
 /// Returns the CID of the block that consists of the byte `n`.
 fn block(n: u8) -> Cid {
-    Cid::new_v1(ipld::RAW, ipld::hash::digest(ipld::names::SHA2_256, 32, &[n]).unwrap())
+    Cid::new_v1(
+        ipld::RAW,
+        ipld::hash::digest(ipld::names::SHA2_256, 32, &[n]).unwrap(),
+    )
 }
 
 /// Creates a source over one daemon for each behaviour, and a network that has every block.
 fn holders(behaviours: &[Behaviour], fetchable: Fetchable) -> (Holders, Arc<Scripted>) {
     let peers: Vec<PeerId> = behaviours.iter().map(|_| PeerId::random()).collect();
-    let stored = peers.iter().copied().map(Location::Stored).zip(behaviours.iter().copied());
-    let behaviours = Mutex::new(stored.chain([(Location::Network, Behaviour::Serves)]).collect());
-    let daemons = Arc::new(Scripted { behaviours, asked: Mutex::default() });
-    (Holders::new(Arc::clone(&daemons) as _, peers, fetchable, Tasks::new()), daemons)
+    let stored = peers
+        .iter()
+        .copied()
+        .map(Location::Stored)
+        .zip(behaviours.iter().copied());
+    let behaviours = Mutex::new(
+        stored
+            .chain([(Location::Network, Behaviour::Serves)])
+            .collect(),
+    );
+    let daemons = Arc::new(Scripted {
+        behaviours,
+        asked: Mutex::default(),
+    });
+    (
+        Holders::new(Arc::clone(&daemons) as _, peers, fetchable, Tasks::new()),
+        daemons,
+    )
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,10 +99,17 @@ async fn only_pinned_blocks_are_fetched() {
         (Fetchable::Dag, true),
     ] {
         let (holders, daemons) = holders(&[Behaviour::Fails, Behaviour::Hangs], fetchable);
-        let is_absent =
-            holders.block(block(0)).await.err().map(|cause| matches!(cause, read::Error::NotFound(_)));
+        let is_absent = holders
+            .block(block(0))
+            .await
+            .err()
+            .map(|cause| matches!(cause, read::Error::NotFound(_)));
         assert_eq!(is_absent, (!is_fetched).then_some(true), "{fetchable:?}");
-        assert_eq!(daemons.asked.lock().contains(&Location::Network), is_fetched, "{fetchable:?}");
+        assert_eq!(
+            daemons.asked.lock().contains(&Location::Network),
+            is_fetched,
+            "{fetchable:?}"
+        );
     }
 }
 

@@ -50,18 +50,34 @@ struct Stat {
     r#type: String,
 }
 
-async fn list(ipfs: &kubo::Client, directory: Cid, is_offline: bool) -> Result<Vec<Entry>, kubo::Error> {
+async fn list(
+    ipfs: &kubo::Client,
+    directory: Cid,
+    is_offline: bool,
+) -> Result<Vec<Entry>, kubo::Error> {
     let command = format!("ls?arg={directory}&resolve-type=false&size=false&offline={is_offline}");
     let listing: Listing = ipfs.call(&command).await?;
-    Ok(listing.directories.into_iter().flat_map(|directory| directory.entries).flatten().collect())
+    Ok(listing
+        .directories
+        .into_iter()
+        .flat_map(|directory| directory.entries)
+        .flatten()
+        .collect())
 }
 
 /// Copies the entries of a root into the local MFS. Copies nothing if one of them exists with other content.
 pub(super) async fn copy(ipfs: &kubo::Client, root: Cid) -> Result<()> {
     let mut entries = list(ipfs, root, false).await.map_err(daemon_error)?;
-    let local: Directory = ipfs.call("files/ls?arg=/&long=true").await.map_err(daemon_error)?;
-    let local: HashMap<String, String> =
-        local.entries.into_iter().flatten().map(|entry| (entry.name, entry.hash)).collect();
+    let local: Directory = ipfs
+        .call("files/ls?arg=/&long=true")
+        .await
+        .map_err(daemon_error)?;
+    let local: HashMap<String, String> = local
+        .entries
+        .into_iter()
+        .flatten()
+        .map(|entry| (entry.name, entry.hash))
+        .collect();
     entries.retain(|entry| local.get(&entry.name) != Some(&entry.hash));
     if let Some(Entry { name, .. }) = entries.iter().find(|entry| local.contains_key(&entry.name)) {
         return Err(Error::bad_request(format!(
@@ -71,8 +87,9 @@ pub(super) async fn copy(ipfs: &kubo::Client, root: Cid) -> Result<()> {
     for Entry { name, hash, .. } in entries {
         let command = format!("files/cp?arg=/ipfs/{hash}&arg=/{}", escape(&name));
         let copied = ipfs.call::<serde::de::IgnoredAny>(&command).await;
-        copied
-            .map_err(|cause| Error::internal(format!("cannot restore /{name}: {}", daemon_error(cause))))?;
+        copied.map_err(|cause| {
+            Error::internal(format!("cannot restore /{name}: {}", daemon_error(cause)))
+        })?;
     }
     Ok(())
 }
@@ -101,10 +118,15 @@ impl Pruner<'_> {
                 return Ok(Some(cid));
             }
             let earlier = self.entries(before).await?;
-            let mut entries = if earlier.is_some() { self.entries(Some(cid)).await? } else { None };
+            let mut entries = if earlier.is_some() {
+                self.entries(Some(cid)).await?
+            } else {
+                None
+            };
             if entries.is_none() {
                 if self.daemons.find_content(cid, false).await == ContentState::Present {
-                    self.complete.extend(Some(cid).filter(|_| self.complete.len() < MAX_COMPLETE));
+                    self.complete
+                        .extend(Some(cid).filter(|_| self.complete.len() < MAX_COMPLETE));
                     return Ok(Some(cid));
                 }
                 entries = self.entries(Some(cid)).await?;
@@ -113,15 +135,26 @@ impl Pruner<'_> {
                 self.gaps.push(path);
                 return Ok(None);
             };
-            let earlier: HashMap<String, String> =
-                earlier.into_iter().flatten().map(|entry| (entry.name, entry.hash)).collect();
+            let earlier: HashMap<String, String> = earlier
+                .into_iter()
+                .flatten()
+                .map(|entry| (entry.name, entry.hash))
+                .collect();
             let (n_gaps, mut kept) = (self.gaps.len(), Vec::new());
             for Entry { name, hash, size } in entries {
                 let before = earlier.get(&name).and_then(|hash| parse_cid(hash).ok());
                 let child = self
-                    .prune(parse_cid(&hash).map_err(Error::internal)?, before, format!("{path}/{name}"))
+                    .prune(
+                        parse_cid(&hash).map_err(Error::internal)?,
+                        before,
+                        format!("{path}/{name}"),
+                    )
                     .await?;
-                kept.extend(child.map(|cid| DirectoryEntry { name: name.into_bytes(), cid, tsize: size }));
+                kept.extend(child.map(|cid| DirectoryEntry {
+                    name: name.into_bytes(),
+                    cid,
+                    tsize: size,
+                }));
             }
             if self.gaps.len() == n_gaps {
                 return Ok(Some(cid));
@@ -142,8 +175,15 @@ impl Pruner<'_> {
     async fn entries(&self, cid: Option<Cid>) -> Result<Option<Vec<Entry>>> {
         let Some(cid) = cid else { return Ok(None) };
         let listed = async {
-            let stat: Stat = self.ipfs.call(&format!("files/stat?arg=/ipfs/{cid}&offline=true")).await?;
-            if stat.r#type == "directory" { list(self.ipfs, cid, true).await.map(Some) } else { Ok(None) }
+            let stat: Stat = self
+                .ipfs
+                .call(&format!("files/stat?arg=/ipfs/{cid}&offline=true"))
+                .await?;
+            if stat.r#type == "directory" {
+                list(self.ipfs, cid, true).await.map(Some)
+            } else {
+                Ok(None)
+            }
         };
         match listed.await {
             Err(kubo::Error::Daemon { .. }) => Ok(None),

@@ -22,7 +22,14 @@ pub(super) struct History {
 }
 
 fn fingerprint(root: Option<Cid>) -> u32 {
-    root.map_or(0, |root| root.hash().digest().last_chunk().copied().map_or(1, u32::from_be_bytes).max(1))
+    root.map_or(0, |root| {
+        root.hash()
+            .digest()
+            .last_chunk()
+            .copied()
+            .map_or(1, u32::from_be_bytes)
+            .max(1)
+    })
 }
 
 impl History {
@@ -36,7 +43,9 @@ impl History {
     pub(super) fn may_be_rollback(&self, root: Option<Cid>, was_unwatched: bool) -> bool {
         !self.is_current(root)
             && !self.pinned.is_empty()
-            && (root.is_none() || self.seen.contains(&fingerprint(root)) || was_unwatched && !self.has_writes)
+            && (root.is_none()
+                || self.seen.contains(&fingerprint(root))
+                || was_unwatched && !self.has_writes)
     }
 
     pub(super) fn observe(&mut self, root: Option<Cid>) {
@@ -48,7 +57,11 @@ impl History {
 
     /// Returns the roots that this peer may release, the newest first.
     pub(super) fn pinned(&self) -> Vec<Cid> {
-        self.pinned.iter().rev().filter_map(|text| parse_cid(text).ok()).collect()
+        self.pinned
+            .iter()
+            .rev()
+            .filter_map(|text| parse_cid(text).ok())
+            .collect()
     }
 
     /// Records a root as the newest that this peer has pinned.
@@ -94,7 +107,11 @@ mod tests {
             (root(1), false, true),
             (None, false, true),
         ] {
-            assert_eq!(history.may_be_rollback(found, was_unwatched), expected, "{found:?} {was_unwatched}");
+            assert_eq!(
+                history.may_be_rollback(found, was_unwatched),
+                expected,
+                "{found:?} {was_unwatched}"
+            );
         }
         history.has_writes = true;
         assert!(!history.may_be_rollback(root(3), true) && history.may_be_rollback(None, true));

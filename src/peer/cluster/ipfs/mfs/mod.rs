@@ -119,7 +119,10 @@ impl MfsReplicator {
     /// Returns whether a pin has enough replicas. They are not read, because a root shares all but its newest blocks with
     /// the one before, and each write would have the daemons read all of MFS.
     async fn has_replicas(&self, pin: &Pin, threshold: Threshold) -> bool {
-        self.writer.replicas.has(pin, threshold, Purpose::Report).await
+        self.writer
+            .replicas
+            .has(pin, threshold, Purpose::Report)
+            .await
     }
 
     /// Names the paths that are not replicated because no daemon has all of their blocks. Empty if there are none.
@@ -134,10 +137,11 @@ impl MfsReplicator {
         }
         self.placement.protect_mfs();
         let this = Arc::clone(self);
-        self.tasks.spawn_until_stopped("mfs replication", async move {
-            ready.await;
-            this.run().await;
-        });
+        self.tasks
+            .spawn_until_stopped("mfs replication", async move {
+                ready.await;
+                this.run().await;
+            });
     }
 
     async fn run(&self) {
@@ -158,7 +162,9 @@ impl MfsReplicator {
             backoff = CHECK_EVERY.min(backoff * 2);
             if timeout(pause, self.written.notified()).await.is_ok() {
                 let until = Instant::now() + MAX_DEBOUNCE;
-                while Instant::now() < until && timeout(DEBOUNCE, self.written.notified()).await.is_ok() {}
+                while Instant::now() < until
+                    && timeout(DEBOUNCE, self.written.notified()).await.is_ok()
+                {}
                 backoff = FIRST_BACKOFF;
             }
         }
@@ -185,13 +191,19 @@ impl MfsReplicator {
     async fn prepare_write(&self) -> Result<()> {
         let root = read_mfs_root(&self.ipfs).await?;
         let mut history = self.history()?;
-        if history.as_ref().is_none_or(|history| !history.is_current(root)) {
+        if history
+            .as_ref()
+            .is_none_or(|history| !history.is_current(root))
+        {
             self.sync().await?;
             history = self.history()?;
         }
         // A synchronisation that is running may have read the history already, and takes its time.
         let turn = self.turn.try_acquire();
-        match history.filter(|history| !history.has_writes && turn.is_ok()).and(self.history()?) {
+        match history
+            .filter(|history| !history.has_writes && turn.is_ok())
+            .and(self.history()?)
+        {
             Some(mut history) => {
                 history.has_writes = true;
                 self.save(&history).await
@@ -205,7 +217,10 @@ impl MfsReplicator {
         if self.is_started.load(Ordering::Relaxed)
             && matches!(self.writer.reader.get_submitted(&cid).await, Ok(Some(pin)) if !pin.is_internal())
         {
-            let claimed = async { self.apply(cid, &self.parties().await?.1, Change::Join).await };
+            let claimed = async {
+                self.apply(cid, &self.parties().await?.1, Change::Join)
+                    .await
+            };
             if let Err(cause) = claimed.await {
                 warn!(target: "cluster", "{cid} is in MFS, but is not protected until the MFS root is replicated: {cause}");
             }
@@ -236,14 +251,18 @@ impl MfsReplicator {
         while self.is_started.load(Ordering::Relaxed) {
             match self.sync().await {
                 Ok(None) => break,
-                Ok(Some(_)) if started_at.elapsed() < REPLICATION_TIMEOUT => sleep(FIRST_BACKOFF).await,
+                Ok(Some(_)) if started_at.elapsed() < REPLICATION_TIMEOUT => {
+                    sleep(FIRST_BACKOFF).await
+                }
                 Ok(Some(pin))
                     if self.has_replicas(&pin, Threshold::One).await
                         || self.ipfs.has_pin(&pin.cid).await == Ok(true) =>
                 {
                     break;
                 }
-                Ok(Some(_)) if started_at.elapsed() < FIRST_REPLICA_TIMEOUT => sleep(DEBOUNCE).await,
+                Ok(Some(_)) if started_at.elapsed() < FIRST_REPLICA_TIMEOUT => {
+                    sleep(DEBOUNCE).await
+                }
                 Ok(Some(pin)) => {
                     return Err(Error::internal(format!(
                         "no daemon has all of the MFS root {} yet, so a garbage collection could remove files from \
@@ -273,7 +292,9 @@ impl MfsReplicator {
         let links = self.claimed_by(&link_party).await?;
         let root = read_mfs_root(&self.ipfs).await?;
         let synced = async {
-            let mut history = self.update_history(&party, root, has_writes, was_watching).await?;
+            let mut history = self
+                .update_history(&party, root, has_writes, was_watching)
+                .await?;
             self.progress.lock().is_watching = true;
             let (pending, is_complete) = self.replicate(&party, root, &mut history).await?;
             let is_covered = match &pending {
@@ -288,7 +309,8 @@ impl MfsReplicator {
             Ok(pending)
         };
         let synced: Result<Option<Pin>> = synced.await;
-        self.has_writes.fetch_or(has_writes && synced.is_err(), Ordering::Relaxed);
+        self.has_writes
+            .fetch_or(has_writes && synced.is_err(), Ordering::Relaxed);
         synced
     }
 
@@ -312,7 +334,9 @@ impl MfsReplicator {
                 .iter()
                 .filter(|pin| pin.timestamp <= current.timestamp)
                 .for_each(|pin| history.add(pin.cid));
-        } else if !has_writes && history.may_be_rollback(root, !was_watching) && !self.is_written_soon().await
+        } else if !has_writes
+            && history.may_be_rollback(root, !was_watching)
+            && !self.is_written_soon().await
         {
             history.abandon();
         }
@@ -323,7 +347,10 @@ impl MfsReplicator {
             self.save(&history).await?;
         }
         let own = history.pinned();
-        if let Some(other) = claimed.iter().rfind(|pin| !own.contains(&pin.cid)).map(|pin| pin.cid)
+        if let Some(other) = claimed
+            .iter()
+            .rfind(|pin| !own.contains(&pin.cid))
+            .map(|pin| pin.cid)
             && self.progress.lock().reported.replace(other) != Some(other)
         {
             warn!(
@@ -345,7 +372,11 @@ impl MfsReplicator {
     ) -> Result<(Option<Pin>, bool)> {
         let before = history.clone();
         let mut older = Vec::new();
-        for cid in history.pinned().into_iter().filter(|cid| Some(*cid) != root) {
+        for cid in history
+            .pinned()
+            .into_iter()
+            .filter(|cid| Some(*cid) != root)
+        {
             match self.writer.reader.get_submitted(&cid).await? {
                 Some(pin) => older.push(pin),
                 None => history.remove(cid),
@@ -354,9 +385,19 @@ impl MfsReplicator {
         let fallback = self.newest_with_replica(&older).await;
         let mut pending = None;
         if let Some(root) = root {
-            let pin_update = fallback.filter(|pin| pin.is_only_mfs_root()).map(|pin| pin.cid);
+            let pin_update = fallback
+                .filter(|pin| pin.is_only_mfs_root())
+                .map(|pin| pin.cid);
             let pin = self
-                .pin(party, root, PinOptions { pin_update, ..PinOptions::default() }, Source::Network)
+                .pin(
+                    party,
+                    root,
+                    PinOptions {
+                        pin_update,
+                        ..PinOptions::default()
+                    },
+                    Source::Network,
+                )
                 .await?;
             if !self.has_replicas(&pin, Threshold::Minimum).await {
                 pending = Some(pin);
@@ -387,8 +428,10 @@ impl MfsReplicator {
                     metadata: Some([(GAPS_KEY.to_owned(), gaps)].into()),
                     ..PinOptions::default()
                 };
-                (pending, is_complete) =
-                    (Some(self.pin(party, pruned, options, Source::LocalBlock).await?), false);
+                (pending, is_complete) = (
+                    Some(self.pin(party, pruned, options, Source::LocalBlock).await?),
+                    false,
+                );
                 kept.push(pruned);
             }
         } else {
@@ -424,12 +467,26 @@ impl MfsReplicator {
             (progress.stalled_since, progress.gaps) = (None, String::new());
             return Ok(None);
         }
-        if self.progress.lock().stalled_since.get_or_insert_with(Instant::now).elapsed() < PRUNE_AFTER {
+        if self
+            .progress
+            .lock()
+            .stalled_since
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            < PRUNE_AFTER
+        {
             return Ok(None);
         }
         let complete = std::mem::take(&mut self.progress.lock().complete);
-        let mut pruner = Pruner { ipfs: &self.ipfs, daemons: &self.daemons, complete, gaps: Vec::new() };
-        let pruned = pruner.prune(root.cid, replicated.map(|pin| pin.cid), String::new()).await?;
+        let mut pruner = Pruner {
+            ipfs: &self.ipfs,
+            daemons: &self.daemons,
+            complete,
+            gaps: Vec::new(),
+        };
+        let pruned = pruner
+            .prune(root.cid, replicated.map(|pin| pin.cid), String::new())
+            .await?;
         let mut gaps = pruner
             .gaps
             .iter()
@@ -442,16 +499,34 @@ impl MfsReplicator {
         }
         let progress = &mut *self.progress.lock();
         (progress.complete, progress.gaps) = (pruner.complete, gaps.clone());
-        Ok(pruned.filter(|pruned| *pruned != root.cid).map(|pruned| (pruned, gaps)))
+        Ok(pruned
+            .filter(|pruned| *pruned != root.cid)
+            .map(|pruned| (pruned, gaps)))
     }
 
     /// Claims a root, unless this MFS has a claim on it already.
-    async fn pin(&self, party: &Party, root: Cid, options: PinOptions, source: Source) -> Result<Pin> {
+    async fn pin(
+        &self,
+        party: &Party,
+        root: Cid,
+        options: PinOptions,
+        source: Source,
+    ) -> Result<Pin> {
         let has_claim = |pin: &Pin| pin.claims().iter().any(|claim| claim.party == *party);
-        match self.writer.reader.get_submitted(&root).await?.filter(has_claim) {
+        match self
+            .writer
+            .reader
+            .get_submitted(&root)
+            .await?
+            .filter(has_claim)
+        {
             Some(pin) => Ok(pin),
             None => {
-                let request = Request::claim(party.clone(), Pin::with_options(root, options), Options::Merge);
+                let request = Request::claim(
+                    party.clone(),
+                    Pin::with_options(root, options),
+                    Options::Merge,
+                );
                 let pin = self.writer.apply(Request { source, ..request }).await?;
                 self.writer.reader.get_submitted(&root).await.map(|_| pin)
             }
@@ -459,7 +534,11 @@ impl MfsReplicator {
     }
 
     async fn apply(&self, cid: Cid, party: &Party, change: Change) -> Result<()> {
-        match self.writer.apply(Request::new(cid, party.clone(), change)).await {
+        match self
+            .writer
+            .apply(Request::new(cid, party.clone(), change))
+            .await
+        {
             Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
             _ => Ok(()),
         }
@@ -491,9 +570,13 @@ impl MfsReplicator {
 
     async fn write(&self, key: &'static [u8], value: Vec<u8>) -> Result<()> {
         let db = Arc::clone(&self.db);
-        let written =
-            base::task::spawn_blocking(move || store::kv::write(&*db, |t| t.put(Table::Meta, key, &value)));
-        written.await.map_err(internal_error)?.map_err(|cause: store::Error| internal_error(cause))
+        let written = base::task::spawn_blocking(move || {
+            store::kv::write(&*db, |t| t.put(Table::Meta, key, &value))
+        });
+        written
+            .await
+            .map_err(internal_error)?
+            .map_err(|cause: store::Error| internal_error(cause))
     }
 
     fn history(&self) -> Result<Option<History>> {
@@ -503,18 +586,25 @@ impl MfsReplicator {
     }
 
     async fn save(&self, history: &History) -> Result<()> {
-        self.write(meta::MFS_HISTORY, serde_json::to_vec(history).map_err(internal_error)?).await
+        self.write(
+            meta::MFS_HISTORY,
+            serde_json::to_vec(history).map_err(internal_error)?,
+        )
+        .await
     }
 
     /// Returns the parties of this MFS's roots and of its links.
     async fn parties(&self) -> Result<(Party, Party)> {
         let daemon = self.ipfs.id().await.map_err(internal_error)?.id;
         let daemon = daemon.ok_or_else(|| Error::internal("the IPFS daemon reports no ID"))?;
-        let stored =
-            self.read(meta::MFS_INCARNATION)?.and_then(|bytes| bytes.try_into().ok()).map(u32::from_be_bytes);
+        let stored = self
+            .read(meta::MFS_INCARNATION)?
+            .and_then(|bytes| bytes.try_into().ok())
+            .map(u32::from_be_bytes);
         let incarnation = stored.unwrap_or(self.new_incarnation);
         if stored.is_none() {
-            self.write(meta::MFS_INCARNATION, incarnation.to_be_bytes().to_vec()).await?;
+            self.write(meta::MFS_INCARNATION, incarnation.to_be_bytes().to_vec())
+                .await?;
         }
         Ok((Party::mfs(daemon, incarnation), Party::mfs_link(daemon)))
     }
@@ -535,15 +625,18 @@ impl MfsReplicator {
         let (own, _) = self.parties().await?;
         let current = self.history()?.unwrap_or_default().pinned();
         let is_wanted = |pin: &Pin, claim: &Claim| {
-            let is_named = claim.peername == peer || claim.party.id().split('/').next() == Some(peer);
+            let is_named =
+                claim.peername == peer || claim.party.id().split('/').next() == Some(peer);
             let is_current = claim.party == own && current.contains(&pin.cid);
-            claim.party.kind() == PartyKind::Mfs && (is_named && !is_current || pin.cid.to_string() == peer)
+            claim.party.kind() == PartyKind::Mfs
+                && (is_named && !is_current || pin.cid.to_string() == peer)
         };
         let mut query = PinQuery::default();
         let mut pins = Vec::new();
         loop {
             let mut page = self.writer.reader.find_pins(query.clone()).await?;
-            page.items.retain(|pin| pin.claims().iter().any(|claim| is_wanted(pin, claim)));
+            page.items
+                .retain(|pin| pin.claims().iter().any(|claim| is_wanted(pin, claim)));
             pins.append(&mut page.items);
             let Some(cursor) = page.next else { break };
             query.cursor = cursor;

@@ -22,56 +22,133 @@ fn block(data: &[u8]) -> Block {
 }
 
 fn block_with_codec(codec: u64, data: &[u8]) -> Block {
-    let cid = Cid::new_v1(codec, ipld::hash::digest(ipld::names::SHA2_256, 32, data).unwrap());
-    Block { cid, data: Bytes::copy_from_slice(data), is_spare: false }
+    let cid = Cid::new_v1(
+        codec,
+        ipld::hash::digest(ipld::names::SHA2_256, 32, data).unwrap(),
+    );
+    Block {
+        cid,
+        data: Bytes::copy_from_slice(data),
+        is_spare: false,
+    }
 }
 
 fn request(blocks: &[&Block], path: &[u8]) -> Reader {
     let path = ContentPath::below(blocks[0].cid, path);
-    let blocks = Arc::new(InMemory(blocks.iter().map(|block| (*block).clone()).collect()));
-    Reader { blocks, path, filter: None }
+    let blocks = Arc::new(InMemory(
+        blocks.iter().map(|block| (*block).clone()).collect(),
+    ));
+    Reader {
+        blocks,
+        path,
+        filter: None,
+    }
 }
 
 fn directory(entries: &[(&[u8], Cid)]) -> Block {
     let link = |(name, cid): &(&[u8], Cid)| {
-        PbLink::decode(&ipld::pb::RawLink { hash: &cid.to_bytes(), name: Some(name), tsize: None }).unwrap()
+        PbLink::decode(&ipld::pb::RawLink {
+            hash: &cid.to_bytes(),
+            name: Some(name),
+            tsize: None,
+        })
+        .unwrap()
     };
-    let node = PbNode { links: entries.iter().map(link).collect(), data: Some(vec![8, 1]) };
+    let node = PbNode {
+        links: entries.iter().map(link).collect(),
+        data: Some(vec![8, 1]),
+    };
     block_with_codec(ipld::DAG_PB, &node.encode())
 }
 
 async fn read(request: Reader, format: ContentFormat) -> api::Result<Vec<u8>> {
-    Ok(request.read(format).await?.try_collect::<Vec<_>>().await?.concat())
+    Ok(request
+        .read(format)
+        .await?
+        .try_collect::<Vec<_>>()
+        .await?
+        .concat())
 }
 
 #[tokio::test]
 async fn listing_describes_missing_and_foreign_entries() {
-    let (file, missing, map) = (block(b"text"), block(b"lost"), block_with_codec(ipld::DAG_CBOR, &[0xa0]));
+    let (file, missing, map) = (
+        block(b"text"),
+        block(b"lost"),
+        block_with_codec(ipld::DAG_CBOR, &[0xa0]),
+    );
     let root = directory(&[(b"a\xff", file.cid), (b"b", missing.cid), (b"c", map.cid)]);
     let blocks = [&root, &file, &map];
-    let entries: Vec<_> = request(&blocks, b"").list().await.unwrap().try_collect().await.unwrap();
-    let listed: Vec<_> =
-        entries.iter().map(|entry| (entry.segment.as_str(), entry.kind, entry.size)).collect();
-    assert_eq!(listed, [("a%FF", FileKind::File, 4), ("b", FileKind::Unknown, 0), ("c", FileKind::Other, 1)]);
+    let entries: Vec<_> = request(&blocks, b"")
+        .list()
+        .await
+        .unwrap()
+        .try_collect()
+        .await
+        .unwrap();
+    let listed: Vec<_> = entries
+        .iter()
+        .map(|entry| (entry.segment.as_str(), entry.kind, entry.size))
+        .collect();
+    assert_eq!(
+        listed,
+        [
+            ("a%FF", FileKind::File, 4),
+            ("b", FileKind::Unknown, 0),
+            ("c", FileKind::Other, 1)
+        ]
+    );
 
-    let middle = ContentFormat::File { offset: 1, length: Some(2) };
-    assert_eq!(read(request(&blocks, b"a\xff"), middle.clone()).await.unwrap(), b"ex");
-    for (path, kind) in [("", ErrorKind::BadRequest), ("b", ErrorKind::NotFound), ("x", ErrorKind::NotFound)]
-    {
+    let middle = ContentFormat::File {
+        offset: 1,
+        length: Some(2),
+    };
+    assert_eq!(
+        read(request(&blocks, b"a\xff"), middle.clone())
+            .await
+            .unwrap(),
+        b"ex"
+    );
+    for (path, kind) in [
+        ("", ErrorKind::BadRequest),
+        ("b", ErrorKind::NotFound),
+        ("x", ErrorKind::NotFound),
+    ] {
         assert_eq!(
-            read(request(&blocks, path.as_bytes()), middle.clone()).await.unwrap_err().kind,
+            read(request(&blocks, path.as_bytes()), middle.clone())
+                .await
+                .unwrap_err()
+                .kind,
             kind,
             "{path}"
         );
     }
-    assert_eq!(read(request(&blocks, b""), ContentFormat::Car).await.unwrap_err().kind, ErrorKind::NotFound);
+    assert_eq!(
+        read(request(&blocks, b""), ContentFormat::Car)
+            .await
+            .unwrap_err()
+            .kind,
+        ErrorKind::NotFound
+    );
 }
 
 #[tokio::test]
 async fn file_shorter_than_declared_fails() {
     let file = block_with_codec(ipld::DAG_PB, b"\x0a\x0c\x08\x02\x12\x05hello\x18\xe8\x07");
-    let refusal = read(request(&[&file], b""), ContentFormat::File { offset: 0, length: None }).await;
-    assert!(refusal.unwrap_err().message.contains("has 5 bytes, but is declared with 1000"));
+    let refusal = read(
+        request(&[&file], b""),
+        ContentFormat::File {
+            offset: 0,
+            length: None,
+        },
+    )
+    .await;
+    assert!(
+        refusal
+            .unwrap_err()
+            .message
+            .contains("has 5 bytes, but is declared with 1000")
+    );
 }
 
 #[tokio::test]
@@ -79,10 +156,17 @@ async fn file_longer_than_declared_fails_before_its_last_byte() {
     for size in 0..5 {
         let node = [&b"\x0a\x0b\x08\x02\x12\x05hello\x18"[..], &[size]].concat();
         let file = block_with_codec(ipld::DAG_PB, &node);
-        let whole = ContentFormat::File { offset: 0, length: None };
+        let whole = ContentFormat::File {
+            offset: 0,
+            length: None,
+        };
         let mut pieces = request(&[&file], b"").read(whole).await.unwrap();
         let refusal = pieces.try_next().await.unwrap_err();
-        assert!(refusal.message.contains("has 5 bytes, but is declared"), "{size}: {}", refusal.message);
+        assert!(
+            refusal.message.contains("has 5 bytes, but is declared"),
+            "{size}: {}",
+            refusal.message
+        );
     }
 }
 
@@ -91,7 +175,9 @@ async fn car_has_each_block_once_or_the_listed_blocks() {
     let (one, two) = (block(b"one"), block(b"two"));
     let root = directory(&[(b"a", one.cid), (b"b", two.cid), (b"c", one.cid)]);
     let car = |blocks: &[&Block]| {
-        let sections = blocks.iter().map(|block| car::section(&block.cid.to_bytes(), &block.data));
+        let sections = blocks
+            .iter()
+            .map(|block| car::section(&block.cid.to_bytes(), &block.data));
         [car::section(&ipld::car::header(&[root.cid]), &[])]
             .into_iter()
             .chain(sections)
@@ -99,9 +185,16 @@ async fn car_has_each_block_once_or_the_listed_blocks() {
             .concat()
     };
     let blocks = [&root, &one, &two];
-    assert_eq!(read(request(&blocks, b""), ContentFormat::Car).await.unwrap(), car(&blocks));
     assert_eq!(
-        read(request(&blocks, b""), ContentFormat::Blocks(vec![two.cid])).await.unwrap(),
+        read(request(&blocks, b""), ContentFormat::Car)
+            .await
+            .unwrap(),
+        car(&blocks)
+    );
+    assert_eq!(
+        read(request(&blocks, b""), ContentFormat::Blocks(vec![two.cid]))
+            .await
+            .unwrap(),
         car(&[&two])
     );
 }

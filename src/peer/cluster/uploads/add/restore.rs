@@ -31,8 +31,14 @@ impl Uploads {
             }
             return Ok(host.write_pin(pin).await?);
         };
-        let params = AddParams { options, format: Format::Car, ..AddParams::default() };
-        self.import(params, ImportOptions::default(), host, car).try_for_each(|_| future::ok(())).await?;
+        let params = AddParams {
+            options,
+            format: Format::Car,
+            ..AddParams::default()
+        };
+        self.import(params, ImportOptions::default(), host, car)
+            .try_for_each(|_| future::ok(()))
+            .await?;
         let written = self.writer.reader.get_submitted(&cid).await?;
         written.ok_or_else(|| Error::internal(format!("{cid} was removed while it was restored")))
     }
@@ -41,14 +47,21 @@ impl Uploads {
 fn check(pin: &Pin, has_content: bool) -> Result<()> {
     let fault = match pin.pin_type {
         PinType::Bad => "the pin has no valid type",
-        PinType::Meta | PinType::ClusterDag if pin.reference.is_none() => "the pin has no reference",
+        PinType::Meta | PinType::ClusterDag if pin.reference.is_none() => {
+            "the pin has no reference"
+        }
         PinType::Meta if has_content => {
             "the root of a sharded pin has no content of its own; restore its shards"
         }
         _ => {
-            return pin.options.check_factors().map_err(Error::bad_request).and_then(|()| {
-                wire::crdt_pb::check_value_size(wire::pin_pb::encode(pin).len()).map_err(Error::bad_request)
-            });
+            return pin
+                .options
+                .check_factors()
+                .map_err(Error::bad_request)
+                .and_then(|()| {
+                    wire::crdt_pb::check_value_size(wire::pin_pb::encode(pin).len())
+                        .map_err(Error::bad_request)
+                });
         }
     };
     Err(Error::bad_request(fault))
@@ -57,7 +70,10 @@ fn check(pin: &Pin, has_content: bool) -> Result<()> {
 /// Returns the options with which the peers for a pin are chosen. It stays with those of its peers that are members.
 /// A cluster with fewer peers than its minimum takes it too, and repair adds replicas when more have joined.
 fn placement_of(pin: &Pin) -> PinOptions {
-    let mut options = PinOptions { user_allocations: pin.allocations.clone(), ..PinOptions::default() };
+    let mut options = PinOptions {
+        user_allocations: pin.allocations.clone(),
+        ..PinOptions::default()
+    };
     let (min, max) = pin.options.factors();
     options.set_factors((min.min(1), max));
     options
@@ -66,16 +82,26 @@ fn placement_of(pin: &Pin) -> PinOptions {
 /// Changes the claims that would remove the pin right after its restore, or would end claims that it has by then.
 fn revive(pin: &mut Pin, now: Time) {
     let mut claims = pin.claims();
-    let is_transient = |claim: &Claim| matches!(claim.party.kind(), PartyKind::Successor | PartyKind::Upload);
-    if !claims.iter().any(|claim| is_transient(claim) || claim.is_expired_at(now)) {
+    let is_transient =
+        |claim: &Claim| matches!(claim.party.kind(), PartyKind::Successor | PartyKind::Upload);
+    if !claims
+        .iter()
+        .any(|claim| is_transient(claim) || claim.is_expired_at(now))
+    {
         return;
     }
     if claims.iter().all(is_transient) {
-        claims = claims.into_iter().take(1).map(|claim| Claim::new(Party::users(), claim.options)).collect();
+        claims = claims
+            .into_iter()
+            .take(1)
+            .map(|claim| Claim::new(Party::users(), claim.options))
+            .collect();
     }
     claims.retain(|claim| !is_transient(claim));
     if claims.iter().all(|claim| claim.is_expired_at(now)) {
-        claims.iter_mut().for_each(|claim| claim.options.expire_at = Time::ZERO);
+        claims
+            .iter_mut()
+            .for_each(|claim| claim.options.expire_at = Time::ZERO);
     }
     claims.retain(|claim| !claim.is_expired_at(now));
     pin.set_claims(claims);
@@ -89,12 +115,25 @@ mod tests {
 
     #[test]
     fn restored_pin_has_no_claim_that_would_end_at_once() {
-        let (users, secret, successor) =
-            (Party::users(), Party::secret("ci"), Party::successor(Cid::default()));
+        let (users, secret, successor) = (
+            Party::users(),
+            Party::secret("ci"),
+            Party::successor(Cid::default()),
+        );
         let revived = |claims: &[(&Party, i64)]| {
             let claim = |(party, expires): &(&Party, i64)| {
-                let expire_at = if *expires == 0 { Time::ZERO } else { Time::from_unix(*expires, 0) };
-                Claim::new(Party::clone(party), PinOptions { expire_at, ..PinOptions::default() })
+                let expire_at = if *expires == 0 {
+                    Time::ZERO
+                } else {
+                    Time::from_unix(*expires, 0)
+                };
+                Claim::new(
+                    Party::clone(party),
+                    PinOptions {
+                        expire_at,
+                        ..PinOptions::default()
+                    },
+                )
             };
             let mut pin = Pin::new(Cid::default());
             pin.set_claims(claims.iter().map(claim).collect());
@@ -104,10 +143,19 @@ mod tests {
                 .map(|claim| (claim.party, claim.options.expire_at.unix().max(0)))
                 .collect::<Vec<_>>()
         };
-        assert_eq!(revived(&[(&users, 200), (&secret, 0)]), [(users.clone(), 200), (secret.clone(), 0)]);
-        assert_eq!(revived(&[(&users, 50), (&secret, 200)]), [(secret.clone(), 200)]);
+        assert_eq!(
+            revived(&[(&users, 200), (&secret, 0)]),
+            [(users.clone(), 200), (secret.clone(), 0)]
+        );
+        assert_eq!(
+            revived(&[(&users, 50), (&secret, 200)]),
+            [(secret.clone(), 200)]
+        );
         assert_eq!(revived(&[(&users, 50)]), [(users.clone(), 0)]);
-        assert_eq!(revived(&[(&secret, 0), (&successor, 0)]), [(secret.clone(), 0)]);
+        assert_eq!(
+            revived(&[(&secret, 0), (&successor, 0)]),
+            [(secret.clone(), 0)]
+        );
         assert_eq!(revived(&[(&successor, 200)]), [(users.clone(), 200)]);
     }
 }

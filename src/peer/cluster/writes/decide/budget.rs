@@ -31,7 +31,11 @@ impl Budget {
     }
 
     fn n_used(self, claims: &[Claim]) -> usize {
-        claims.iter().filter(|claim| Self::of(claim) == Some(self)).map(Claim::encoded_len).sum()
+        claims
+            .iter()
+            .filter(|claim| Self::of(claim) == Some(self))
+            .map(Claim::encoded_len)
+            .sum()
     }
 }
 
@@ -41,13 +45,25 @@ pub(super) fn check(party: &Party, before: &[Claim], pin: &Pin) -> Result<()> {
         return Ok(());
     }
     let claims = pin.claims();
-    let Some(budget) = claims.iter().find(|claim| claim.party == *party).and_then(Budget::of) else {
+    let Some(budget) = claims
+        .iter()
+        .find(|claim| claim.party == *party)
+        .and_then(Budget::of)
+    else {
         return Ok(());
     };
-    let limit = if budget == Budget::SmallClaims { SMALL_CLAIMS_BYTES } else { MAX_NEW_PIN_BYTES };
+    let limit = if budget == Budget::SmallClaims {
+        SMALL_CLAIMS_BYTES
+    } else {
+        MAX_NEW_PIN_BYTES
+    };
     let n_bytes = budget.n_used(&claims);
     if n_bytes > limit && n_bytes > budget.n_used(before) {
-        let parties = if budget == Budget::Names { "published names" } else { "tokens and secrets" };
+        let parties = if budget == Budget::Names {
+            "published names"
+        } else {
+            "tokens and secrets"
+        };
         return Err(Error::bad_request(format!(
             "the pin is too large: the names, metadata and origins of {parties} take {n_bytes} bytes, and the limit is \
              {limit} bytes; send less metadata"

@@ -9,8 +9,8 @@ use cluster_compat::types::{
 
 use super::super::request::{Options, Request, Source};
 use super::{
-    Action, Decision, Facts, ShardState, budget, check_growth, check_repin, complete_factors, has_replicas,
-    is_users, new_claim, with_claims,
+    Action, Decision, Facts, ShardState, budget, check_growth, check_repin, complete_factors,
+    has_replicas, is_users, new_claim, with_claims,
 };
 
 /// A request for a claim, as the three steps see it.
@@ -29,7 +29,10 @@ pub(super) struct Claiming<'a> {
 impl Claiming<'_> {
     /// Returns the options of the party's existing claim.
     fn own(&self) -> Option<&PinOptions> {
-        self.claims.iter().find(|claim| claim.party == *self.party).map(|claim| &claim.options)
+        self.claims
+            .iter()
+            .find(|claim| claim.party == *self.party)
+            .map(|claim| &claim.options)
     }
 
     /// Returns whether no other party needs the pin.
@@ -49,7 +52,12 @@ impl Claiming<'_> {
 }
 
 /// Makes or renews a claim.
-pub(super) fn claim(request: &Request, wanted: &Pin, options: Options, facts: Facts<'_>) -> Decision {
+pub(super) fn claim(
+    request: &Request,
+    wanted: &Pin,
+    options: Options,
+    facts: Facts<'_>,
+) -> Decision {
     let (party, existing) = (&request.party, facts.existing);
     let before = existing.map(Pin::claims).unwrap_or_default();
     let claiming = Claiming {
@@ -65,11 +73,16 @@ pub(super) fn claim(request: &Request, wanted: &Pin, options: Options, facts: Fa
 
     let factors = pin.options.factors();
     let mut claims = before.clone();
-    claims.iter_mut().for_each(|claim| claim.supersedes.retain(|superseded| superseded != party));
+    claims
+        .iter_mut()
+        .for_each(|claim| claim.supersedes.retain(|superseded| superseded != party));
     let mut new = new_claim(party, pin.options.clone(), facts);
     // A token that shares a pin keeps its own time, because the pin's time belongs to another party or will soon.
     if let Some(existing) = existing.filter(|_| !claiming.is_alone()) {
-        for claim in claims.iter_mut().filter(|claim| claim.party.kind() == PartyKind::Token) {
+        for claim in claims
+            .iter_mut()
+            .filter(|claim| claim.party.kind() == PartyKind::Token)
+        {
             claim.since.get_or_insert(existing.timestamp);
         }
         new.since = Some(facts.now.truncate_to_secs()).filter(|_| party.kind() == PartyKind::Token);
@@ -83,16 +96,34 @@ pub(super) fn claim(request: &Request, wanted: &Pin, options: Options, facts: Fa
     }
     let is_placed = options != Options::Keep
         && (wanted.options.factors() != (0, 0)
-            || wanted.options.user_allocations.as_ref().is_some_and(|peers| !peers.is_empty()));
+            || wanted
+                .options
+                .user_allocations
+                .as_ref()
+                .is_some_and(|peers| !peers.is_empty()));
     // An upper cluster repeats a request to have its pin retried, so that pin is written again.
-    let is_renewed = is_users(party) || claiming.is_alone() && party.kind() == PartyKind::UpperCluster;
-    if let Some(existing) = existing.filter(|existing| !is_renewed && existing.pin_type == pin.pin_type) {
-        let (pin, action) = with_claims(Pin { timestamp: existing.timestamp, ..pin }, claims, facts);
+    let is_renewed =
+        is_users(party) || claiming.is_alone() && party.kind() == PartyKind::UpperCluster;
+    if let Some(existing) =
+        existing.filter(|existing| !is_renewed && existing.pin_type == pin.pin_type)
+    {
+        let (pin, action) = with_claims(
+            Pin {
+                timestamp: existing.timestamp,
+                ..pin
+            },
+            claims,
+            facts,
+        );
         budget::check(party, &before, &pin)?;
         let is_required = is_placed && factors.0 > existing.options.replication_factor_min;
         return Ok((
             pin,
-            if matches!(action, Action::Allocate { .. }) { Action::Allocate { is_required } } else { action },
+            if matches!(action, Action::Allocate { .. }) {
+                Action::Allocate { is_required }
+            } else {
+                action
+            },
         ));
     }
     pin.set_claims(claims);
@@ -104,24 +135,47 @@ pub(super) fn claim(request: &Request, wanted: &Pin, options: Options, facts: Fa
 
 /// Gives the requested pin the options of the party's new claim.
 pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
-    let (Claiming { party, options, facts, .. }, own) = (claiming, claiming.own());
+    let (
+        Claiming {
+            party,
+            options,
+            facts,
+            ..
+        },
+        own,
+    ) = (claiming, claiming.own());
     if let Some(from) = facts.updated {
         let copy = copy_of(from, &pin, party, facts.now)?;
         pin.options.pin_update = None;
         if claiming.is_copy() {
             pin = copy;
-        } else if is_users(party) && (own.is_none() || facts.existing.is_some_and(|pin| pin.max_depth == 0)) {
+        } else if is_users(party)
+            && (own.is_none() || facts.existing.is_some_and(|pin| pin.max_depth == 0))
+        {
             pin.options.inherit(&copy.options);
         }
     }
     // The users' first claim starts from the options that they can see.
-    let shown = claiming.claims.first().filter(|lead| is_users(party) && !lead.party.is_internal());
-    if let Some(earlier) = own.or(shown.map(|lead| &lead.options)).filter(|_| !claiming.replaces()) {
+    let shown = claiming
+        .claims
+        .first()
+        .filter(|lead| is_users(party) && !lead.party.is_internal());
+    if let Some(earlier) = own
+        .or(shown.map(|lead| &lead.options))
+        .filter(|_| !claiming.replaces())
+    {
         let given = pin.options.clone();
         if options == Options::Keep {
-            pin.options = PinOptions { mode: given.mode, ..earlier.clone() };
+            pin.options = PinOptions {
+                mode: given.mode,
+                ..earlier.clone()
+            };
         }
-        pin.options.inherit(if options == Options::Keep { &given } else { earlier });
+        pin.options.inherit(if options == Options::Keep {
+            &given
+        } else {
+            earlier
+        });
         pin.options.expire_at = given.expire_at;
     }
     if !claiming.is_copy() {
@@ -130,7 +184,8 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
     }
     if let Some(own) = own.filter(|_| party.is_restricted() && !claiming.may_remove) {
         // Otherwise a party that may not remove pins could do so with an expiry.
-        pin.options.set_factors(larger_factors(pin.options.factors(), own.factors()));
+        pin.options
+            .set_factors(larger_factors(pin.options.factors(), own.factors()));
         pin.options.expire_at = later_expiry(pin.options.expire_at, own.expire_at);
     }
     Ok(pin)
@@ -139,8 +194,15 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
 /// Decides whether the pin is direct, recursive or sharded. A recursive pin serves every claim on its CID, and so does a
 /// sharded pin whose shards can be relied on.
 pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
-    let Claiming { party, source, facts, .. } = claiming;
-    let Some(existing) = facts.existing else { return Ok(pin) };
+    let Claiming {
+        party,
+        source,
+        facts,
+        ..
+    } = claiming;
+    let Some(existing) = facts.existing else {
+        return Ok(pin);
+    };
     let may_reshape = is_users(party) && claiming.is_alone();
     let is_served = match existing.pin_type {
         PinType::Meta => {
@@ -170,9 +232,14 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
         return Ok(pin);
     }
     if is_served {
-        (pin.pin_type, pin.reference, pin.max_depth, pin.options.mode) =
-            (existing.pin_type, existing.reference, existing.max_depth, existing.options.mode);
-        pin.allocations.take_if(|_| existing.pin_type == PinType::Meta);
+        (pin.pin_type, pin.reference, pin.max_depth, pin.options.mode) = (
+            existing.pin_type,
+            existing.reference,
+            existing.max_depth,
+            existing.options.mode,
+        );
+        pin.allocations
+            .take_if(|_| existing.pin_type == PinType::Meta);
     }
     check_repin(existing, &pin)?;
     Ok(pin)
@@ -187,15 +254,23 @@ pub(super) fn allocation(
     is_placed: bool,
 ) -> Action {
     if !has_replicas(pin) {
-        pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations.take());
+        pin.allocations = pin
+            .is_pin_everywhere()
+            .then(Vec::new)
+            .or(pin.allocations.take());
         return Action::Write;
     }
-    let is_new = claiming.facts.existing.is_none_or(|existing| existing.pin_type != pin.pin_type);
-    let is_required = is_new || (claiming.replaces() || is_placed) && pin.options.factors() == factors;
+    let is_new = claiming
+        .facts
+        .existing
+        .is_none_or(|existing| existing.pin_type != pin.pin_type);
+    let is_required =
+        is_new || (claiming.replaces() || is_placed) && pin.options.factors() == factors;
     let n_given = i64::try_from(pin.allocations.as_ref().map_or(0, Vec::len)).unwrap_or(i64::MAX);
     if is_required && claiming.is_copy() {
         Action::WriteCopy
-    } else if is_required && n_given > 0 && (is_new || claiming.replaces() || n_given == factors.1) {
+    } else if is_required && n_given > 0 && (is_new || claiming.replaces() || n_given == factors.1)
+    {
         Action::Write
     } else {
         Action::Allocate { is_required }
@@ -207,7 +282,10 @@ fn copy_of(from: &Pin, wanted: &Pin, party: &Party, now: Time) -> Result<Pin> {
     if from.pin_type != PinType::Data {
         return Err(Error::internal("this pin type cannot be updated"));
     }
-    let mut pin = Pin { cid: wanted.cid, ..from.clone() };
+    let mut pin = Pin {
+        cid: wanted.cid,
+        ..from.clone()
+    };
     pin.options.clear_owners();
     pin.options.pin_update = Some(from.cid);
     if !wanted.options.name.is_empty() {

@@ -12,7 +12,10 @@ use super::*;
 struct Record(Option<Pin>);
 
 fn pin(query: &str) -> Pin {
-    Pin::with_options(Cid::default(), PinOptions::from_query(&Query::parse(query)).unwrap())
+    Pin::with_options(
+        Cid::default(),
+        PinOptions::from_query(&Query::parse(query)).unwrap(),
+    )
 }
 
 fn ci() -> Party {
@@ -41,17 +44,26 @@ impl Record {
     }
 
     fn claim(&mut self, party: Party, query: &str, options: Options) -> Action {
-        self.apply(party, Change::Claim(Box::new(pin(query)), options)).unwrap()
+        self.apply(party, Change::Claim(Box::new(pin(query)), options))
+            .unwrap()
     }
 
     /// Returns the pin's name, its maximum replication factor, and whether it expires.
     fn shown(&self) -> (&str, i64, bool) {
         let options = &self.0.as_ref().unwrap().options;
-        (&options.name, options.replication_factor_max, !options.expire_at.is_zero())
+        (
+            &options.name,
+            options.replication_factor_max,
+            !options.expire_at.is_zero(),
+        )
     }
 
     fn parties(&self) -> Vec<Party> {
-        self.0.iter().flat_map(Pin::claims).map(|claim| claim.party).collect()
+        self.0
+            .iter()
+            .flat_map(Pin::claims)
+            .map(|claim| claim.party)
+            .collect()
     }
 }
 
@@ -64,7 +76,11 @@ fn users_replace_or_merge_their_options_and_a_merge_drops_the_expiry() {
         (Options::Keep, "name=b", ("a", 3, false)),
     ] {
         let mut record = Record::default();
-        record.claim(Party::users(), "name=a&replication=3&expire-in=1h", Options::Replace);
+        record.claim(
+            Party::users(),
+            "name=a&replication=3&expire-in=1h",
+            Options::Replace,
+        );
         record.claim(Party::users(), query, options);
         assert_eq!(record.shown(), expected, "{options:?}");
         assert!(!record.0.unwrap().options.has_marks());
@@ -76,21 +92,50 @@ fn restricted_party_weakens_neither_the_claims_of_others_nor_its_own() {
     for owner in [Party::users(), Party::secret("other"), upper(), ci()] {
         let mut record = Record::default();
         record.claim(owner.clone(), "name=a&replication=3", Options::Replace);
-        record.claim(ci(), "name=b&replication=1&expire-in=2s&mode=direct", Options::Replace);
-        assert_eq!(record.shown(), (if owner == ci() { "b" } else { "a" }, 3, false), "{owner}");
-        record.apply(Party::users(), Change::Expire(Time::now().add(Duration::from_hours(1)))).unwrap();
-        assert_eq!((record.parties(), record.0.unwrap().max_depth), (vec![owner], -1));
+        record.claim(
+            ci(),
+            "name=b&replication=1&expire-in=2s&mode=direct",
+            Options::Replace,
+        );
+        assert_eq!(
+            record.shown(),
+            (if owner == ci() { "b" } else { "a" }, 3, false),
+            "{owner}"
+        );
+        record
+            .apply(
+                Party::users(),
+                Change::Expire(Time::now().add(Duration::from_hours(1))),
+            )
+            .unwrap();
+        assert_eq!(
+            (record.parties(), record.0.unwrap().max_depth),
+            (vec![owner], -1)
+        );
     }
-    assert_eq!(Record(Some(pin(""))).apply(ci(), Change::Release).unwrap_err().status(), 403);
+    assert_eq!(
+        Record(Some(pin("")))
+            .apply(ci(), Change::Release)
+            .unwrap_err()
+            .status(),
+        403
+    );
 }
 
 #[test]
 fn pin_of_the_users_is_stored_as_before_once_the_other_claims_have_ended() {
     for party in [upper(), Party::mfs(peer(1), 7)] {
         let mut record = Record::default();
-        record.claim(Party::users(), "name=a&meta-k=v&replication=1&expire-in=1h", Options::Replace);
+        record.claim(
+            Party::users(),
+            "name=a&meta-k=v&replication=1&expire-in=1h",
+            Options::Replace,
+        );
         let before = encode(record.0.as_ref().unwrap());
-        assert_eq!(record.claim(party.clone(), "", Options::Merge), Action::Allocate { is_required: false });
+        assert_eq!(
+            record.claim(party.clone(), "", Options::Merge),
+            Action::Allocate { is_required: false }
+        );
         assert_eq!(record.shown(), ("a", 2, false));
         record.apply(party, Change::Release).unwrap();
         assert_eq!(encode(&record.0.unwrap()), before);
@@ -104,12 +149,23 @@ fn release_by_the_users_spares_an_upper_cluster_and_a_removal_spares_only_new_li
         record.claim(party.clone(), &format!("name={party}"), Options::Merge);
     }
     record.apply(Party::users(), Change::Release).unwrap();
-    assert_eq!((record.parties(), record.shown().0), (vec![upper()], upper().to_string().as_str()));
-    record.apply(Party::mfs_link(peer(1)), Change::Join).unwrap();
+    assert_eq!(
+        (record.parties(), record.shown().0),
+        (vec![upper()], upper().to_string().as_str())
+    );
+    record
+        .apply(Party::mfs_link(peer(1)), Change::Join)
+        .unwrap();
     record.apply(Party::users(), Change::Remove).unwrap();
     assert_eq!(record.parties(), [Party::mfs_link(peer(1))]);
-    assert_eq!(record.apply(Party::users(), Change::Release), Err(Error::not_found()));
-    assert_eq!(record.apply(Party::users(), Change::Remove), Ok(Action::Delete));
+    assert_eq!(
+        record.apply(Party::users(), Change::Release),
+        Err(Error::not_found())
+    );
+    assert_eq!(
+        record.apply(Party::users(), Change::Remove),
+        Ok(Action::Delete)
+    );
 }
 
 #[test]
@@ -119,12 +175,21 @@ fn metadata_neither_forges_nor_removes_a_claim() {
     record.claim(Party::users(), forged, Options::Replace);
     assert_eq!(record.parties(), [Party::users(), upper()]);
     assert_eq!(
-        record.apply(ci(), Change::Claim(Box::new(pin(forged)), Options::Merge)).unwrap_err().status(),
+        record
+            .apply(ci(), Change::Claim(Box::new(pin(forged)), Options::Merge))
+            .unwrap_err()
+            .status(),
         403
     );
     for query in [forged, "remove-meta=pinned-for:user"] {
         let edit = PinEdit::from_query(&Query::parse(query)).unwrap();
-        assert_eq!(record.apply(Party::users(), Change::Edit(edit)).unwrap_err().status(), 400);
+        assert_eq!(
+            record
+                .apply(Party::users(), Change::Edit(edit))
+                .unwrap_err()
+                .status(),
+            400
+        );
     }
 }
 
@@ -133,9 +198,19 @@ fn successor_ends_only_the_claims_that_were_not_renewed() {
     let (mut record, successor) = (Record::default(), wire::crdt_pb::node_cid(b"new"));
     record.claim(Party::users(), "", Options::Replace);
     record.claim(ci(), "", Options::Replace);
-    record.apply(Party::users(), Change::Supersede { successor, keeps_claims: true }).unwrap();
+    record
+        .apply(
+            Party::users(),
+            Change::Supersede {
+                successor,
+                keeps_claims: true,
+            },
+        )
+        .unwrap();
     record.claim(ci(), "", Options::Replace);
-    record.apply(Party::successor(successor), Change::Succeed).unwrap();
+    record
+        .apply(Party::successor(successor), Change::Succeed)
+        .unwrap();
     assert_eq!(record.parties(), [ci()]);
 }
 
@@ -143,13 +218,30 @@ fn successor_ends_only_the_claims_that_were_not_renewed() {
 fn second_replacement_by_the_same_successor_does_not_shorten_the_first() {
     let (mut record, successor) = (Record::default(), wire::crdt_pb::node_cid(b"new"));
     record.claim(Party::users(), "replication=3", Options::Replace);
-    record.apply(Party::users(), Change::Supersede { successor, keeps_claims: false }).unwrap();
-    let mut short = Claim::new(Party::successor(successor), pin("replication=1&expire-in=1h").options);
+    record
+        .apply(
+            Party::users(),
+            Change::Supersede {
+                successor,
+                keeps_claims: false,
+            },
+        )
+        .unwrap();
+    let mut short = Claim::new(
+        Party::successor(successor),
+        pin("replication=1&expire-in=1h").options,
+    );
     short.supersedes.push(ci());
     let mut claims = record.0.unwrap().claims();
     add_successor(&mut claims, short);
-    let shared = claims.iter().find(|claim| claim.party == Party::successor(successor)).unwrap();
-    assert_eq!((shared.factors(), shared.options.expire_at.is_zero()), ((3, 3), true));
+    let shared = claims
+        .iter()
+        .find(|claim| claim.party == Party::successor(successor))
+        .unwrap();
+    assert_eq!(
+        (shared.factors(), shared.options.expire_at.is_zero()),
+        ((3, 3), true)
+    );
     assert_eq!(shared.supersedes, [ci()]);
 }
 
@@ -166,14 +258,29 @@ fn edit_renames_only_the_lead_claim() {
 
 #[test]
 fn shard_stays_while_an_upload_needs_it() {
-    let (mut record, shard) = (Record::default(), Pin { pin_type: PinType::Shard, max_depth: 1, ..pin("") });
+    let (mut record, shard) = (
+        Record::default(),
+        Pin {
+            pin_type: PinType::Shard,
+            max_depth: 1,
+            ..pin("")
+        },
+    );
     for n in 0..2 {
-        record.apply(Party::users(), Change::ClaimPart(Box::new(shard.clone()), Party::upload(n))).unwrap();
+        record
+            .apply(
+                Party::users(),
+                Change::ClaimPart(Box::new(shard.clone()), Party::upload(n)),
+            )
+            .unwrap();
     }
     for (n, expected) in [(0, Action::None), (1, Action::Delete)] {
         record.apply(Party::upload(n), Change::Release).unwrap();
         let seen = Box::new(record.0.clone().unwrap());
-        assert_eq!(record.apply(Party::users(), Change::RemovePart(seen)), Ok(expected));
+        assert_eq!(
+            record.apply(Party::users(), Change::RemovePart(seen)),
+            Ok(expected)
+        );
     }
 }
 
@@ -182,16 +289,27 @@ fn edit_of_the_expiry_shortens_no_claim_of_an_upper_cluster_or_of_mfs() {
     for party in [upper(), Party::mfs(peer(1), 7)] {
         let (mut record, soon) = (Record::default(), Time::now().add(Duration::from_hours(1)));
         record.claim(party.clone(), "", Options::Merge);
-        let edit = PinEdit { expire_at: Some(soon), ..PinEdit::default() };
+        let edit = PinEdit {
+            expire_at: Some(soon),
+            ..PinEdit::default()
+        };
         record.apply(Party::users(), Change::Edit(edit)).unwrap();
-        record.apply(Party::users(), Change::Expire(soon.add(Duration::from_hours(1)))).unwrap();
+        record
+            .apply(
+                Party::users(),
+                Change::Expire(soon.add(Duration::from_hours(1))),
+            )
+            .unwrap();
         assert_eq!(record.parties(), [party]);
     }
 }
 
 #[test]
 fn pin_returns_to_its_peers_after_a_claim_on_every_peer() {
-    let mut record = Record(Some(Pin { allocations: Some(vec![peer(3)]), ..pin("replication=1") }));
+    let mut record = Record(Some(Pin {
+        allocations: Some(vec![peer(3)]),
+        ..pin("replication=1")
+    }));
     record.claim(ci(), "replication=-1&expire-in=2s", Options::Replace);
     let request = Request::new(
         Cid::default(),
@@ -206,15 +324,27 @@ fn pin_returns_to_its_peers_after_a_claim_on_every_peer() {
         peername: "a",
         now: Time::now(),
     };
-    assert_eq!(decide(&request, facts).unwrap().0.options.user_allocations, Some(vec![peer(3)]));
+    assert_eq!(
+        decide(&request, facts).unwrap().0.options.user_allocations,
+        Some(vec![peer(3)])
+    );
 }
 
 #[test]
 fn sharded_upload_of_a_restricted_party_joins_an_ordinary_pin() {
     let mut record = Record(Some(pin("replication=1")));
-    let meta = Pin { pin_type: PinType::Meta, reference: Some(Cid::default()), ..pin("") };
-    record.apply(ci(), Change::Claim(Box::new(meta), Options::Replace)).unwrap();
-    assert_eq!((record.parties(), record.0.unwrap().pin_type), (vec![Party::users(), ci()], PinType::Data));
+    let meta = Pin {
+        pin_type: PinType::Meta,
+        reference: Some(Cid::default()),
+        ..pin("")
+    };
+    record
+        .apply(ci(), Change::Claim(Box::new(meta), Options::Replace))
+        .unwrap();
+    assert_eq!(
+        (record.parties(), record.0.unwrap().pin_type),
+        (vec![Party::users(), ci()], PinType::Data)
+    );
 }
 
 fn claiming<'a>(
@@ -224,8 +354,22 @@ fn claiming<'a>(
     existing: Option<&'a Pin>,
 ) -> claim::Claiming<'a> {
     let (shards, default_factors, now) = (ShardState::Stored, (2, 2), Time::now());
-    let facts = Facts { existing, updated: None, shards, default_factors, peername: "a", now };
-    claim::Claiming { party, options, source: Source::Network, may_remove: false, claims, facts }
+    let facts = Facts {
+        existing,
+        updated: None,
+        shards,
+        default_factors,
+        peername: "a",
+        now,
+    };
+    claim::Claiming {
+        party,
+        options,
+        source: Source::Network,
+        may_remove: false,
+        claims,
+        facts,
+    }
 }
 
 /// Returns a pin that one party needs.
@@ -245,30 +389,72 @@ fn options_of_a_claim_depend_on_the_party_and_on_how_they_combine() {
     ] {
         let existing = held_by(party.clone(), pin("name=a&replication=3"));
         let claims = existing.claims();
-        let claiming = claim::Claiming { may_remove, ..claiming(&party, options, &claims, Some(&existing)) };
-        let found = claim::with_options(claiming, pin("replication=1")).unwrap().options;
-        assert_eq!((&found.name[..], found.replication_factor_max), expected, "{party} {options:?}");
+        let claiming = claim::Claiming {
+            may_remove,
+            ..claiming(&party, options, &claims, Some(&existing))
+        };
+        let found = claim::with_options(claiming, pin("replication=1"))
+            .unwrap()
+            .options;
+        assert_eq!(
+            (&found.name[..], found.replication_factor_max),
+            expected,
+            "{party} {options:?}"
+        );
     }
 }
 
 #[test]
 fn sharded_pin_serves_a_claim_only_while_its_shards_can_be_relied_on() {
     use ShardState::{Incomplete, Stored, Unavailable};
-    let meta = Pin { pin_type: PinType::Meta, max_depth: 0, reference: Some(Cid::default()), ..pin("") };
+    let meta = Pin {
+        pin_type: PinType::Meta,
+        max_depth: 0,
+        reference: Some(Cid::default()),
+        ..pin("")
+    };
     let existing = held_by(Party::secret("other"), meta);
     for (party, shards, source, expected) in [
         (Party::users(), Stored, Source::Upload, Some(PinType::Meta)),
-        (Party::users(), Unavailable, Source::Network, Some(PinType::Meta)),
-        (Party::users(), Unavailable, Source::Upload, Some(PinType::Data)),
-        (Party::users(), Incomplete, Source::Network, Some(PinType::Data)),
+        (
+            Party::users(),
+            Unavailable,
+            Source::Network,
+            Some(PinType::Meta),
+        ),
+        (
+            Party::users(),
+            Unavailable,
+            Source::Upload,
+            Some(PinType::Data),
+        ),
+        (
+            Party::users(),
+            Incomplete,
+            Source::Network,
+            Some(PinType::Data),
+        ),
         (ci(), Stored, Source::Upload, Some(PinType::Meta)),
         (ci(), Unavailable, Source::Upload, None),
     ] {
         let claims = existing.claims();
         let base = claiming(&party, Options::Replace, &claims, Some(&existing));
-        let shaped =
-            claim::shape(claim::Claiming { source, facts: Facts { shards, ..base.facts }, ..base }, pin(""));
-        assert_eq!(shaped.ok().map(|pin| pin.pin_type), expected, "{party} {shards:?} {source:?}");
+        let shaped = claim::shape(
+            claim::Claiming {
+                source,
+                facts: Facts {
+                    shards,
+                    ..base.facts
+                },
+                ..base
+            },
+            pin(""),
+        );
+        assert_eq!(
+            shaped.ok().map(|pin| pin.pin_type),
+            expected,
+            "{party} {shards:?} {source:?}"
+        );
     }
 }
 
@@ -277,15 +463,60 @@ fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
     let (users, existing) = (Party::users(), pin("replication=2"));
     let allocate = |is_required| Action::Allocate { is_required };
     for (is_new, options, query, peers, is_placed, expected) in [
-        (true, Options::Merge, "replication=2", None, false, allocate(true)),
-        (true, Options::Merge, "replication=2", Some(vec![peer(1)]), false, Action::Write),
-        (true, Options::Merge, "replication=-1", None, true, Action::Write),
-        (false, Options::Merge, "replication=2", None, false, allocate(false)),
-        (false, Options::Merge, "replication=2", None, true, allocate(true)),
-        (false, Options::Replace, "replication=2", None, false, allocate(true)),
+        (
+            true,
+            Options::Merge,
+            "replication=2",
+            None,
+            false,
+            allocate(true),
+        ),
+        (
+            true,
+            Options::Merge,
+            "replication=2",
+            Some(vec![peer(1)]),
+            false,
+            Action::Write,
+        ),
+        (
+            true,
+            Options::Merge,
+            "replication=-1",
+            None,
+            true,
+            Action::Write,
+        ),
+        (
+            false,
+            Options::Merge,
+            "replication=2",
+            None,
+            false,
+            allocate(false),
+        ),
+        (
+            false,
+            Options::Merge,
+            "replication=2",
+            None,
+            true,
+            allocate(true),
+        ),
+        (
+            false,
+            Options::Replace,
+            "replication=2",
+            None,
+            false,
+            allocate(true),
+        ),
     ] {
         let claiming = claiming(&users, options, &[], Some(&existing).filter(|_| !is_new));
-        let mut wanted = Pin { allocations: peers, ..pin(query) };
+        let mut wanted = Pin {
+            allocations: peers,
+            ..pin(query)
+        };
         let factors = wanted.options.factors();
         assert_eq!(
             claim::allocation(claiming, &mut wanted, factors, is_placed),
@@ -305,7 +536,12 @@ fn marks_that_are_posted_back_are_ignored_and_similar_keys_are_kept() {
     );
     record.claim(ci(), "", Options::Replace);
     let shown = record.0.clone().unwrap();
-    record.apply(ci(), Change::Claim(Box::new(shown.clone()), Options::Replace)).unwrap();
+    record
+        .apply(
+            ci(),
+            Change::Claim(Box::new(shown.clone()), Options::Replace),
+        )
+        .unwrap();
     assert_eq!(record.parties(), [Party::users(), ci()]);
     let metadata = shown.claims().remove(0).options.metadata.unwrap();
     assert_eq!(metadata.into_values().collect::<Vec<_>>(), ["1", "soon"]);
@@ -321,7 +557,9 @@ fn restore_activates_a_pending_version_that_the_archive_has_as_active() {
     let (mut record, mut archived) = (Record::default(), pin(""));
     record.claim(party(false), "", Options::Replace);
     archived.set_claims(vec![Claim::new(party(true), PinOptions::default())]);
-    record.apply(Party::users(), Change::Restore(Box::new(archived))).unwrap();
+    record
+        .apply(Party::users(), Change::Restore(Box::new(archived)))
+        .unwrap();
     assert_eq!(record.parties(), [party(true)]);
 }
 
@@ -329,8 +567,15 @@ fn restore_activates_a_pending_version_that_the_archive_has_as_active() {
 fn token_with_the_scope_own_cannot_test_for_the_mark_of_another_party() {
     let existing = held_by(Party::secret("other"), pin(""));
     for existing in [None, Some(&existing)] {
-        let guess = Request::claim(ci(), pin("meta-pinned-for:secret/other=true"), Options::Replace);
-        let mut request = Request { may_remove: true, ..guess };
+        let guess = Request::claim(
+            ci(),
+            pin("meta-pinned-for:secret/other=true"),
+            Options::Replace,
+        );
+        let mut request = Request {
+            may_remove: true,
+            ..guess
+        };
         assert_eq!(request.authorise(existing).unwrap_err().status(), 403);
     }
 }

@@ -12,12 +12,22 @@ const TWO: &str = "bafybeigxhyyshaovknmxuqstphof2nyek54wqgvu5om5fkwzklsb4se63u";
 fn read(bytes: &[u8]) -> Result<Vec<String>, String> {
     let mut listing = Listing::default();
     parse(bytes.to_vec(), &mut listing, &mut |_| {})?;
-    let Account { entries, rejected, .. } = listing.into_account();
+    let Account {
+        entries, rejected, ..
+    } = listing.into_account();
     let pins = entries.iter().map(|entry| {
-        let direct = if entry.mode == PinMode::Direct { " (direct)" } else { "" };
-        format!("{}={}{direct}", entry.cid, entry.name).replace(ONE, "@1").replace(TWO, "@2")
+        let direct = if entry.mode == PinMode::Direct {
+            " (direct)"
+        } else {
+            ""
+        };
+        format!("{}={}{direct}", entry.cid, entry.name)
+            .replace(ONE, "@1")
+            .replace(TWO, "@2")
     });
-    Ok(pins.chain(rejected.into_iter().map(|line| line.source)).collect())
+    Ok(pins
+        .chain(rejected.into_iter().map(|line| line.source))
+        .collect())
 }
 
 fn fill(text: &str) -> String {
@@ -53,18 +63,30 @@ fn usual_forms_give_the_same_pins() {
     check("@1 direct\n@2 recursive x", &["@1= (direct)", "@2=x"]);
     check("@1 recursive x\nbafkqaaa indirect\n@2", &["@1=x", "@2="]);
     check("@1 direct mail", &["@1=direct mail"]);
-    check("@1 indirect costs\n@2 direct mail", &["@1=indirect costs", "@2=direct mail"]);
+    check(
+        "@1 indirect costs\n@2 direct mail",
+        &["@1=indirect costs", "@2=direct mail"],
+    );
     check("@1 direct mail\n@2 x", &["@1=direct mail", "@2=x"]);
-    check("cid,name\n@1,\"two\nlines, \"\"quoted\"\"\"", &["@1=two\nlines, \"quoted\""]);
+    check(
+        "cid,name\n@1,\"two\nlines, \"\"quoted\"\"\"",
+        &["@1=two\nlines, \"quoted\""],
+    );
     check("size,cid\n5,@1", &["@1="]);
 }
 
 #[test]
 fn other_encodings_keep_their_names() {
     let text = fill("cid;name\r\n@1;5 € Büro\r\n");
-    let utf16: Vec<u8> =
-        "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
-    let windows: Vec<u8> = text.chars().map(|c| if c == '€' { 0x80 } else { c as u8 }).collect();
+    let utf16: Vec<u8> = "\u{feff}"
+        .encode_utf16()
+        .chain(text.encode_utf16())
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    let windows: Vec<u8> = text
+        .chars()
+        .map(|c| if c == '€' { 0x80 } else { c as u8 })
+        .collect();
     for bytes in [utf16, windows] {
         assert_eq!(read(&bytes).unwrap(), ["@1=5 € Büro"]);
     }
@@ -74,8 +96,14 @@ fn other_encodings_keep_their_names() {
 fn unreadable_lines_are_rejected_by_number() {
     check("not-a-cid\n@1\n\n@2@1", &["@1=", "line 1", "line 4"]);
     check("QmShort,a\n@1,b\n\nTotal,2", &["@1=b", "line 1", "line 4"]);
-    check("@1 QmZULkCELmmk5XNfCgTnCyFgAVxBRBXy", &["@1=QmZULkCELmmk5XNfCgTnCyFgAVxBRBXy", "line 1"]);
-    check("[{\"cid\": \"@1\"}, {\"cid\": \"@2", &["@1=", "@2=", "line 1"]);
+    check(
+        "@1 QmZULkCELmmk5XNfCgTnCyFgAVxBRBXy",
+        &["@1=QmZULkCELmmk5XNfCgTnCyFgAVxBRBXy", "line 1"],
+    );
+    check(
+        "[{\"cid\": \"@1\"}, {\"cid\": \"@2",
+        &["@1=", "@2=", "line 1"],
+    );
     for text in ["", "cid,name\n", "PK\u{3}\u{4}\0\0@1"] {
         assert!(read(fill(text).as_bytes()).is_err(), "{text:?}");
     }
@@ -92,10 +120,16 @@ fn damaged_cid_beside_a_valid_one_is_rejected() {
         format!("https://example.org/ipfs/{}", &ONE[1..]),
         "ipfs://undefined/1.png".to_owned(),
     ] {
-        check(&format!("name,cid,more\na,@1,{damaged}"), &["@1=a", "line 2"]);
+        check(
+            &format!("name,cid,more\na,@1,{damaged}"),
+            &["@1=a", "line 2"],
+        );
         check(&format!(r#"["@1", "{damaged}"]"#), &["@1=", "line 1"]);
     }
-    check(r#"["ipfs://ipfs/@1", "https://example.org/ipfs/kubo"]"#, &["@1="]);
+    check(
+        r#"["ipfs://ipfs/@1", "https://example.org/ipfs/kubo"]"#,
+        &["@1="],
+    );
     check(r#"["@2", "/ip4/192.0.2.1/tcp/4001/ipfs/@1"]"#, &["@2="]);
 }
 
@@ -110,10 +144,16 @@ fn ipns_link_beside_a_cid_is_rejected() {
     ] {
         check(&format!("name,cid,site\na,@1,{link}"), &["@1=a", "line 2"]);
         check(&format!("@1\n{link}\n# {link}"), &["@1=", "line 2"]);
-        check(&format!(r#"["@1", "{}"]"#, link.replace('/', r"\/")), &["@1=", "line 1"]);
+        check(
+            &format!(r#"["@1", "{}"]"#, link.replace('/', r"\/")),
+            &["@1=", "line 1"],
+        );
     }
     check(r#"["@2", "\/ipns\/@1"]"#, &["@2=", ONE]);
-    check(r#"["@1", "https://example.org/ipns/overview", "my.ipns.txt"]"#, &["@1="]);
+    check(
+        r#"["@1", "https://example.org/ipns/overview", "my.ipns.txt"]"#,
+        &["@1="],
+    );
 }
 
 #[test]
@@ -121,27 +161,45 @@ fn partial_export_is_rejected() {
     let page = |cid: &str| format!(r#"{{"count": 2, "rows": [{{"ipfs_pin_hash": "{cid}"}}]}}"#);
     check(&page(ONE), &["@1=", "the other pages"]);
     check(&(page(ONE) + &page(TWO)), &["@1=", "@2="]);
-    check(r#"{"Cid": "@1"} {"Message": "canceled", "Type": "error"}"#, &["@1=", "the rest of the list"]);
+    check(
+        r#"{"Cid": "@1"} {"Message": "canceled", "Type": "error"}"#,
+        &["@1=", "the rest of the list"],
+    );
     let first = r#"{"files": ["@1"], "next_page_token": "a"}"#;
     check(first, &["@1=", "the other pages"]);
-    check(&format!(r#"{first} {{"files": [], "next_page_token": null}}"#), &["@1="]);
+    check(
+        &format!(r#"{first} {{"files": [], "next_page_token": null}}"#),
+        &["@1="],
+    );
 }
 
 #[test]
 fn only_a_record_of_kubo_makes_a_direct_pin() {
-    check(r#"{"Cid": "@1", "Name": "a", "Type": "direct"}"#, &["@1=a (direct)"]);
-    check(r#"{"cid": "@1", "name": "a", "type": "direct", "price": 5}"#, &["@1=a"]);
+    check(
+        r#"{"Cid": "@1", "Name": "a", "Type": "direct"}"#,
+        &["@1=a (direct)"],
+    );
+    check(
+        r#"{"cid": "@1", "name": "a", "type": "direct", "price": 5}"#,
+        &["@1=a"],
+    );
 }
 
 #[test]
 fn every_cid_of_a_row_is_pinned() {
-    for text in ["@1 @2 a", "@1,@2,a", "name,image,metadata\na,ipfs://@1/1.png,https://@2.ipfs.example.org/"]
-    {
+    for text in [
+        "@1 @2 a",
+        "@1,@2,a",
+        "name,image,metadata\na,ipfs://@1/1.png,https://@2.ipfs.example.org/",
+    ] {
         check(text, &["@1=a", "@2=a"]);
     }
     check("#1 @1\nadded @2 a/b c", &["@1=#1", "@2=a/b c"]);
     check("cid,name\n@1,\"open\n@2,x", &["@1=", "@2="]);
-    check("cid,name,parent\n@1,child,@2\n@2,parent,", &["@1=child", "@2=parent"]);
+    check(
+        "cid,name,parent\n@1,child,@2\n@2,parent,",
+        &["@1=child", "@2=parent"],
+    );
     check("@1\n# also @2", &["@1=", TWO]);
 }
 
@@ -178,7 +236,10 @@ fn peer_ids_and_request_ids_are_not_pinned() {
 #[test]
 fn car_shard_is_skipped_only_beside_its_root() {
     let shard = Cid::new_v1(0x0202, ipld::adder::digest(0x12, 32, b"shard").unwrap()).to_string();
-    check(&format!(r#"{{"root": {{"/": "@1"}}, "shards": [{{"/": "{shard}"}}]}}"#), &["@1="]);
+    check(
+        &format!(r#"{{"root": {{"/": "@1"}}, "shards": [{{"/": "{shard}"}}]}}"#),
+        &["@1="],
+    );
     check(&format!("@1\n{shard}"), &["@1=", &shard]);
 }
 
@@ -214,14 +275,21 @@ fn each_cid_in_any_shape_is_pinned_or_reported() {
     ];
     for seed in 0..1000 {
         let (mut chance, mut cids) = (Chance::new(seed), Vec::new());
-        let shapes = if chance.one_in(3) { &documents[..] } else { &lines[..] };
+        let shapes = if chance.one_in(3) {
+            &documents[..]
+        } else {
+            &lines[..]
+        };
         let mut text = String::from(if chance.one_in(4) { "cid,name\n" } else { "" });
         for _ in 0..=chance.below(8) {
             for (n, piece) in shapes[chance.below(shapes.len())].split('@').enumerate() {
                 if n > 0 {
                     let hash = ipld::adder::digest(0x12, 32, text.as_bytes()).unwrap();
-                    let cid =
-                        if chance.one_in(2) { Cid::new_v0(hash).unwrap() } else { Cid::new_v1(0x55, hash) };
+                    let cid = if chance.one_in(2) {
+                        Cid::new_v0(hash).unwrap()
+                    } else {
+                        Cid::new_v1(0x55, hash)
+                    };
                     text += &links[chance.below(links.len())].replace('@', &cid.to_string());
                     cids.push(cid);
                 }
@@ -231,34 +299,53 @@ fn each_cid_in_any_shape_is_pinned_or_reported() {
         }
         let mut listing = Listing::default();
         parse(text.clone().into_bytes(), &mut listing, &mut |_| {}).unwrap();
-        let Account { entries, rejected, skipped } = listing.into_account();
+        let Account {
+            entries,
+            rejected,
+            skipped,
+        } = listing.into_account();
         for cid in &cids {
-            let is_reported = rejected.iter().chain(&skipped).any(|row| row.source == cid.to_string());
+            let is_reported = rejected
+                .iter()
+                .chain(&skipped)
+                .any(|row| row.source == cid.to_string());
             assert_ne!(
                 entries.iter().any(|entry| entry.cid == *cid),
                 is_reported,
                 "seed {seed}: {cid} in {text}"
             );
         }
-        assert!(entries.iter().all(|entry| cids.contains(&entry.cid)), "seed {seed}: {text}");
+        assert!(
+            entries.iter().all(|entry| cids.contains(&entry.cid)),
+            "seed {seed}: {text}"
+        );
     }
 }
 
 #[test]
 fn no_cid_of_a_random_file_is_lost_in_silence() {
-    let pieces = ["\n", "\r\n", ",", ";", "\t", " ", "\"", "é", "cid", "name", "x", "|", "\u{feff}"];
+    let pieces = [
+        "\n", "\r\n", ",", ";", "\t", " ", "\"", "é", "cid", "name", "x", "|", "\u{feff}",
+    ];
     for seed in 0..1000_u64 {
         let mut state = seed;
         let mut noise = || {
             let piece = |_| {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+                state = state
+                    .wrapping_mul(6_364_136_223_846_793_005)
+                    .wrapping_add(1_442_695_040_888_963_407);
                 pieces[(state >> 33) as usize % pieces.len()]
             };
             (0..seed % 9).map(piece).collect::<String>()
         };
         let text = format!("{}\n@1{}\n@2\n{}", noise(), noise(), noise());
-        let Ok(found) = read(fill(&text).as_bytes()) else { continue };
+        let Ok(found) = read(fill(&text).as_bytes()) else {
+            continue;
+        };
         let has = |start: &str| found.iter().any(|item| item.starts_with(start));
-        assert!(has("@1") && has("@2") || has("line"), "seed {seed}: {text:?} gave {found:?}");
+        assert!(
+            has("@1") && has("@2") || has("line"),
+            "seed {seed}: {text:?} gave {found:?}"
+        );
     }
 }
