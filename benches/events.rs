@@ -78,22 +78,22 @@ async fn listen(port: u16, n_bytes: Arc<AtomicU64>, n_reads: Arc<AtomicU64>) {
 /// Sends pins at the benchmark's rate for `span`. Returns the peer's user and system CPU time in percent of a core.
 async fn load(peer: &Peer, next: &mut usize, span: Duration) -> [f64; 2] {
     let client = peer.client("rest");
-    let (began, before) = (Instant::now(), cpu(peer));
+    let began = Instant::now();
+    let before = cpu(peer);
     let mut ticks = interval(Duration::from_secs(1) / PINS_PER_SECOND);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     let mut pins = JoinSet::new();
     while began.elapsed() < span {
         ticks.tick().await;
-        let (client, target) = (
-            client.clone(),
-            format!("/pins/{}?name=pin-{next}", cid(*next)),
-        );
+        let client = client.clone();
+        let target = format!("/pins/{}?name=pin-{next}", cid(*next));
         *next += 1;
         pins.spawn(
             async move { assert_eq!(send(&client, "POST", &target).await.unwrap().status, 200) },
         );
     }
-    let (spent, took) = (cpu(peer), began.elapsed().as_secs_f64());
+    let spent = cpu(peer);
+    let took = began.elapsed().as_secs_f64();
     while let Some(pinned) = pins.join_next().await {
         pinned.unwrap();
     }
@@ -112,7 +112,8 @@ async fn measure(n_listeners: u64, span: Duration) {
     load(&peer, &mut next, WARM_UP).await;
     let alone = load(&peer, &mut next, span).await;
 
-    let (n_bytes, n_reads) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+    let n_bytes = Arc::new(AtomicU64::new(0));
+    let n_reads = Arc::new(AtomicU64::new(0));
     let mut listeners = JoinSet::new();
     for _ in 0..n_listeners {
         listeners.spawn(listen(port, Arc::clone(&n_bytes), Arc::clone(&n_reads)));

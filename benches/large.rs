@@ -121,10 +121,12 @@ async fn measure(n_pins: usize) -> Measurements {
 
 /// Imports `n_pins` pins, allocated to the peer itself, with `state import`.
 fn import(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
-    let (path, id) = (peer.path("pins.json"), peer.id());
+    let path = peer.path("pins.json");
+    let id = peer.id();
     let mut file = BufWriter::new(File::create(&path).unwrap());
     for n in 0..n_pins {
-        let (cid, name) = (cid(n), n / PINS_PER_NAME);
+        let cid = cid(n);
+        let name = n / PINS_PER_NAME;
         writeln!(
             file,
             r#"{{"replication_factor_min":1,"replication_factor_max":1,"name":"batch {name}","mode":"recursive","shard_size":0,"user_allocations":null,"expire_at":"0001-01-01T00:00:00Z","metadata":null,"pin_update":null,"origins":null,"cid":"{cid}","type":"pin","allocations":["{id}"],"max_depth":-1,"reference":null,"timestamp":"2026-01-02T03:04:05Z"}}"#
@@ -181,11 +183,15 @@ struct ListStats {
 async fn read_list(peer: &Peer, path: &str) -> ListStats {
     let mut socket = UnixStream::connect(peer.path("rest")).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: peer\r\nConnection: close\r\n\r\n");
-    let (began, mut sampled_at) = (Instant::now(), Instant::now());
+    let began = Instant::now();
+    let mut sampled_at = Instant::now();
     socket.write_all(request.as_bytes()).await.unwrap();
     let mut buffer = vec![0; 1 << 18];
-    let (mut first_byte, mut head, mut last, mut n_lines, mut memory) =
-        (None, Vec::new(), 0, 0, 0.0_f64);
+    let mut first_byte = None;
+    let mut head = Vec::new();
+    let mut last = 0;
+    let mut n_lines = 0;
+    let mut memory = 0.0_f64;
     loop {
         let n_read = socket.read(&mut buffer).await.unwrap();
         let Some(end) = n_read.checked_sub(1) else {
@@ -264,7 +270,8 @@ async fn lists(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
 /// Returns the median response time of a query in milliseconds. `path_of` builds each request's path from the request
 /// number and the pagination cursor of the previous response.
 async fn median(peer: &Peer, n_rows: usize, path_of: impl Fn(usize, &str) -> String) -> f64 {
-    let (mut cursor, mut times) = (String::new(), Vec::new());
+    let mut cursor = String::new();
+    let mut times = Vec::new();
     for n in 0..N_REQUESTS {
         let list = read_list(peer, &path_of(n, &cursor)).await;
         assert_eq!(list.n_lines, n_rows);
@@ -326,7 +333,8 @@ async fn pages(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
 async fn writes(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     until_idle(peer).await;
     let mut client = Client::to(peer).await;
-    let (spent_before, began) = (cpu(peer), Instant::now());
+    let spent_before = cpu(peer);
+    let began = Instant::now();
     for n in n_pins..n_pins + N_NEW {
         client.pin(&cid(n), "").await;
     }
@@ -342,10 +350,8 @@ async fn writes(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     ));
     // Expiry times are truncated to whole seconds, so the pins can expire up to a second early.
     let expires_in = Duration::from_secs(14);
-    let (expires_at, began) = (
-        Time::now().add(time::Duration::from_secs(15)),
-        Instant::now(),
-    );
+    let expires_at = Time::now().add(time::Duration::from_secs(15));
+    let began = Instant::now();
     for n in 0..N_EXPIRING {
         let options = format!("?expire-at={}", expires_at.to_string().replace(':', "%3A"));
         client.pin(&cid(n_pins + N_NEW + n), &options).await;
@@ -415,8 +421,10 @@ async fn failures(peer: &Peer, figures: &mut Measurements) {
 async fn fresh_member(holder: &Peer, unused: &FakeKubo, figures: &mut Measurements) {
     let daemon = Daemon::start(std::iter::empty()).await;
     let mut fresh = Peer::init_member(unused, SECRET, |config| daemon.serve(config));
-    let (n_pins, (_, addr)) = (summary(holder, "pins").await, holder.id_and_addr().await);
-    let (began, mut memory) = (Instant::now(), 0.0_f64);
+    let n_pins = summary(holder, "pins").await;
+    let (_, addr) = holder.id_and_addr().await;
+    let began = Instant::now();
+    let mut memory = 0.0_f64;
     fresh.start_with(&["--bootstrap", &addr]).await;
     while summary(&fresh, "pins").await < n_pins {
         tokio::time::sleep(POLL_INTERVAL * 4).await;

@@ -65,7 +65,8 @@ fn main() {
         let rust = run(test_support::program());
         let go = std::env::var_os("IPFS_CLUSTER_GO").map(run);
         for (n, name) in RESULT_NAMES.iter().enumerate() {
-            let (name, value) = (format!("{n_peers} peers: {name}"), rust[n]);
+            let name = format!("{n_peers} peers: {name}");
+            let value = rust[n];
             match go.map(|go| go[n]) {
                 Some(other) if other > 0.0 => {
                     println!(
@@ -133,11 +134,10 @@ async fn count_missing(peers: &[Peer]) -> usize {
 
 /// Runs a cluster and returns the results that [`RESULT_NAMES`] lists.
 async fn measure(program: &OsString, n_peers: usize, duration: Duration) -> [f64; 4] {
-    let (daemon, unused) = (
-        Daemon::start(std::iter::empty()).await,
-        FakeKubo::start().await.unwrap(),
-    );
-    let (mut peers, mut addresses) = (Vec::new(), Vec::<String>::new());
+    let daemon = Daemon::start(std::iter::empty()).await;
+    let unused = FakeKubo::start().await.unwrap();
+    let mut peers = Vec::new();
+    let mut addresses = Vec::<String>::new();
     for _ in 0..n_peers {
         let mut peer = Peer::init_program(program.clone(), &unused, |config| {
             daemon.serve(config);
@@ -171,9 +171,12 @@ async fn measure(program: &OsString, n_peers: usize, duration: Duration) -> [f64
 
     let total_cpu = || peers.iter().map(cpu).sum::<Duration>();
     let alerts_before = count_alerts(&peers).await;
-    let (began, cpu_before, bytes_before) = (Instant::now(), total_cpu(), loopback_bytes());
+    let began = Instant::now();
+    let cpu_before = total_cpu();
+    let bytes_before = loopback_bytes();
     tokio::time::sleep(duration).await;
-    let (spent, n_bytes) = (total_cpu() - cpu_before, loopback_bytes() - bytes_before);
+    let spent = total_cpu() - cpu_before;
+    let n_bytes = loopback_bytes() - bytes_before;
     let peer_minutes = n_peers as f64 * began.elapsed().as_secs_f64() / 60.0;
     [
         spent.as_secs_f64() * 1e3 / peer_minutes,

@@ -358,14 +358,14 @@ fn print_cpu_time() {
         if !is_indexed {
             kv::write(&peer.db, index::clear).unwrap();
         }
-        let (before, started) = (cpu_seconds(), Instant::now());
+        let before = cpu_seconds();
+        let started = Instant::now();
         peer.write(0..n_pins, n_writers);
-        let (spent, wall) = (cpu_seconds() - before, started.elapsed());
+        let spent = cpu_seconds() - before;
+        let wall = started.elapsed();
         peer.stop();
-        let (micros, rate) = (
-            spent * 1e6 / n_pins as f64,
-            n_pins as f64 / wall.as_secs_f64(),
-        );
+        let micros = spent * 1e6 / n_pins as f64;
+        let rate = n_pins as f64 / wall.as_secs_f64();
         let index = if is_indexed { "" } else { ", without index" };
         println!(
             "{n_writers} writers{index}: {micros:.1} µs of processor time per pin, {rate:.0} pins/s"

@@ -71,20 +71,16 @@ fn main() {
 }
 
 async fn commits(program: &OsString) -> Measurements {
-    let (daemon, unused) = (
-        Daemon::start(std::iter::empty()).await,
-        FakeKubo::start().await.unwrap(),
-    );
+    let daemon = Daemon::start(std::iter::empty()).await;
+    let unused = FakeKubo::start().await.unwrap();
     let init = || {
         Peer::init_raft_program(program.clone(), &unused, SECRET, |config| {
             daemon.serve(config)
         })
     };
     let mut peers = [init(), init(), init()];
-    let (ids, addrs) = (
-        peers.each_ref().map(Peer::id),
-        peers.each_ref().map(Peer::addr),
-    );
+    let ids = peers.each_ref().map(Peer::id);
+    let addrs = peers.each_ref().map(Peer::addr);
     for peer in &mut peers {
         peer.reconfigure(|config| {
             config["cluster"]["peer_addresses"] = addrs.to_vec().into();
@@ -97,9 +93,11 @@ async fn commits(program: &OsString) -> Measurements {
     let mut figures = Measurements::new();
     for (n_writers, n_pins) in N_PINS {
         let spent_before: Duration = peers.iter().map(cpu).sum();
-        let (began, until) = (Instant::now(), next.load(Ordering::Relaxed) + n_pins);
+        let began = Instant::now();
+        let until = next.load(Ordering::Relaxed) + n_pins;
         let writers = (0..n_writers).map(|writer| {
-            let (peers, next) = (&peers, &next);
+            let peers = &peers;
+            let next = &next;
             async move {
                 let mut clients = Vec::new();
                 for peer in peers {
@@ -156,16 +154,15 @@ fn write_pins(peer: &Peer, n_held: usize) -> String {
 }
 
 async fn fresh_member(program: &OsString, n_held: usize) -> Measurements {
-    let (daemon, unused) = (
-        Daemon::start(std::iter::empty()).await,
-        FakeKubo::start().await.unwrap(),
-    );
+    let daemon = Daemon::start(std::iter::empty()).await;
+    let unused = FakeKubo::start().await.unwrap();
     let init = || {
         Peer::init_raft_program(program.clone(), &unused, SECRET, |config| {
             daemon.serve(config)
         })
     };
-    let (mut holder, mut fresh) = (init(), init());
+    let mut holder = init();
+    let mut fresh = init();
     let file = write_pins(&holder, n_held);
     let imported = holder.service(&["state", "import", "-f", &file]);
     assert!(

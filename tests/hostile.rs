@@ -135,7 +135,9 @@ fn fuzz(target: &Target, seed: u64, seconds: Option<u64>) {
             std::fs::write(dir.join(i.to_string()), seed).unwrap();
         }
     }
-    let (started, mut n_inputs, mut peak) = (Instant::now(), 0, 0);
+    let started = Instant::now();
+    let mut n_inputs = 0;
+    let mut peak = 0;
     let mut mutator = Mutator(Chance::new(seed));
     // Run the decoder on its sample inputs before measuring, so that one-time initialisation, such as loading the time
     // zone, does not count towards its memory allocation limit.

@@ -267,10 +267,8 @@ fn documentation_links_resolve() {
         Regex::new(r"(?-u)(?:^|\.\./|[\s`'\x22(=:])(docs/[\w/-]+\.md(?:#[\w-]+)?)").unwrap();
     let mut wrong = Vec::new();
     for file in all_files() {
-        let (name, is_page) = (
-            file.strip_prefix(root()).unwrap(),
-            has_extension(&file, "md"),
-        );
+        let name = file.strip_prefix(root()).unwrap();
+        let is_page = has_extension(&file, "md");
         if name.starts_with("fixtures") && !is_page {
             continue;
         }

@@ -99,17 +99,16 @@ impl Encoder {
         created_at: Time,
         warning: String,
     ) -> serde_json::Result<(Self, Line)> {
-        let (peer, created_at) = (peer.to_string(), created_at.truncate_to_secs().to_string());
+        let peer = peer.to_string();
+        let created_at = created_at.truncate_to_secs().to_string();
         let header = Header {
             ipfs_cluster_backup: VERSION,
             peer,
             created_at,
             warning,
         };
-        let (header, mut totals) = (
-            Line(serde_json::value::to_raw_value(&header)?),
-            Totals::default(),
-        );
+        let header = Line(serde_json::value::to_raw_value(&header)?);
+        let mut totals = Totals::default();
         totals.add(header.as_bytes());
         Ok((Self(totals), header))
     }
@@ -196,7 +195,8 @@ impl Verifier {
             self.totals.n_pins += 1;
             return Ok(true);
         }
-        let (written, found): (Trailer, _) = (parse(line, "last")?, self.totals.trailer());
+        let written: Trailer = parse(line, "last")?;
+        let found: _ = self.totals.trailer();
         if written.pins != found.pins {
             return Err(Error::Damaged(format!(
                 "it has {} pins instead of {}",
@@ -246,7 +246,8 @@ pub fn may_hold_pins(path: &Path) -> bool {
     {
         return n_bytes > 0;
     }
-    let (text, mut verifier) = (bytes.trim_ascii(), Verifier::default());
+    let text = bytes.trim_ascii();
+    let mut verifier = Verifier::default();
     let has_no_pins = text
         .split(|byte| *byte == b'\n')
         .all(|line| matches!(verifier.check(line), Ok(false)));

@@ -168,7 +168,8 @@ mod tests {
     #[test]
     fn file_changes_only_on_commit_and_keeps_symlink_and_permissions() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, link) = (directory.path().join("file"), directory.path().join("link"));
+        let path = directory.path().join("file");
+        let link = directory.path().join("link");
         fs::write(&path, "old").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         symlink(&path, &link).unwrap();

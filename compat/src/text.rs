@@ -243,7 +243,8 @@ mod tests {
         let units = |to_bytes: fn(u16) -> [u8; 2]| {
             text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>()
         };
-        let (little, big) = (units(u16::to_le_bytes), units(u16::to_be_bytes));
+        let little = units(u16::to_le_bytes);
+        let big = units(u16::to_be_bytes);
         vec![
             text.as_bytes().to_vec(),
             [b"\xef\xbb\xbf", text.as_bytes()].concat(),

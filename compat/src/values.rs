@@ -150,7 +150,8 @@ pub(crate) async fn resolve_allocations(
         return Ok(());
     }
     let names = names_in_pings(&cluster.metrics("ping").await?).collect();
-    let (mut peers, mut unknown) = (Vec::new(), None);
+    let mut peers = Vec::new();
+    let mut unknown = None;
     for text in entries {
         match find_peer(text.trim(), &names) {
             Ok(peer) => peers.push(peer),

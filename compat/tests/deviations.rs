@@ -149,8 +149,9 @@ fn every_difference_of_a_fixture_has_a_row() {
 
 #[test]
 fn every_step_that_a_row_names_differs() {
-    let (known, deviating_steps, elsewhere) =
-        (recordings(), deviating_steps(), runner_only_recordings());
+    let known = recordings();
+    let deviating_steps = deviating_steps();
+    let elsewhere = runner_only_recordings();
     let mut stale = Vec::new();
     for step_ref in rows().iter().flat_map(|row| step_refs(&row[0])) {
         let (name, no) = &step_ref;

@@ -37,7 +37,8 @@ fn fixture(name: &str) -> (Vec<(Step, bool)>, Vec<GlobalPinInfo>) {
         .join("../fixtures/pinsvc")
         .join(name);
     let recording: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
-    let (mut steps, mut infos) = (Vec::new(), Vec::new());
+    let mut steps = Vec::new();
+    let mut infos = Vec::new();
     for value in recording["steps"].as_array().unwrap() {
         let step: Step = serde_json::from_value(value.clone()).unwrap();
         if value["to"] == "rest" {
@@ -77,15 +78,16 @@ async fn replay(server: &Served, name: &str, wanted: impl Fn(&Step) -> bool) {
         let mut actual = server.exchange(&step).await;
         let mut expected = step.ours.as_ref().unwrap_or(&step.answer).clone();
         if is_unordered {
-            (expected, actual) = (sort_results(expected), sort_results(actual));
+            expected = sort_results(expected);
+            actual = sort_results(actual);
         }
-        let (expected, actual) = (
-            golden::comparable(&expected, false),
-            golden::comparable(&actual, false),
-        );
+        let expected = golden::comparable(&expected, false);
+        let actual = golden::comparable(&actual, false);
         if expected != actual {
-            let (method, target) = (&step.method, &step.target);
-            let (expected, actual) = (expected.join("\n    "), actual.join("\n    "));
+            let method = &step.method;
+            let target = &step.target;
+            let expected = expected.join("\n    ");
+            let actual = actual.join("\n    ");
             differences.push(format!(
                 "{method} {target}\n  expected:\n    {expected}\n  actual:\n    {actual}"
             ));
@@ -434,7 +436,8 @@ async fn page(server: &Served, query: &str) -> (u64, Vec<(String, String)>) {
 /// Fetches all pages of a pin listing as a client does: each request passes the previous page's last `created` time,
 /// truncated by `cut`, as `before`.
 async fn page_through(server: &Served, query: &str, cut: impl Fn(&str) -> String) -> Vec<String> {
-    let (mut seen, mut before) = (Vec::new(), String::new());
+    let mut seen = Vec::new();
+    let mut before = String::new();
     loop {
         let (count, results) = page(server, &format!("{query}&before={before}")).await;
         seen.extend(results.iter().map(|(id, _)| id.clone()));
@@ -582,7 +585,8 @@ async fn pagination_works_without_a_cached_listing() {
             .fake
             .insert_pin(pin(cid_of(n), "", Time::from_unix(1_700_000_000, 0)));
     }
-    let (mut seen, mut before) = (Vec::new(), String::new());
+    let mut seen = Vec::new();
+    let mut before = String::new();
     loop {
         // Each request has a different filter that matches all pins, so the server cannot reuse a cached listing.
         let query = format!(

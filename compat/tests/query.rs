@@ -375,7 +375,8 @@ async fn paging_by_rare_status_queries_only_matching_pins() {
             .filter(|call| *call == "status")
             .count()
     };
-    let (client, n_before) = (server.client().await, n_asked());
+    let client = server.client().await;
+    let n_before = n_asked();
     let query = PinQuery {
         sort: Some(PinSort::Name),
         limit: Some(2),

@@ -536,7 +536,8 @@ async fn half_closed_clients_receive_the_response() {
     let server = Served::rest(&HttpApi::rest()).await;
     let file = upload("/add").body.unwrap();
     let headers = "Host: x\r\nContent-Type: multipart/form-data; boundary=x\r\nContent-Length: ";
-    let (pin, status) = (format!("POST /pins/{CID}"), format!("GET /pins/{CID}"));
+    let pin = format!("POST /pins/{CID}");
+    let status = format!("GET /pins/{CID}");
     let uploaded = ("POST /add", text(&file), "0\r\n\r\n");
     for (start, body, end) in [(&*pin, "", "\n"), (&*status, "", "}}}\n"), uploaded] {
         let mut client = TcpStream::connect(server.addr).await.unwrap();

@@ -249,7 +249,8 @@ fn file_starts() -> Vec<Vec<u8>> {
 /// Checks that an error names a line of the list, and that line endings do not change the rules.
 fn denylist_rules(data: &[u8]) {
     let parse = |list: &[u8]| {
-        let (mut rules, mut invalid) = (Vec::new(), None);
+        let mut rules = Vec::new();
+        let mut invalid = None;
         let add = |rule| {
             rules.push(rule);
             Ok(())
@@ -374,7 +375,8 @@ fn pin_protobuf(data: &[u8]) {
         let written = pin_pb::encode(&pin);
         let read = pin_pb::decode(&written).expect("a pin we have written can be read");
         assert_eq!(pin_pb::encode(&read), written);
-        let (mut rewritten, claims) = (pin.clone(), pin.claims());
+        let mut rewritten = pin.clone();
+        let claims = pin.claims();
         rewritten.set_claims(claims.clone());
         assert!(
             rewritten.claims().len() >= claims.len(),
@@ -509,10 +511,8 @@ fn crdt_core(data: &[u8]) {
     let store = Mem::new();
     let mut state = kv::read(&store, State::load).expect("an empty state loads");
     for operation in operations {
-        let (block, cid) = (
-            blocks[usize::from(operation >> 3) % blocks.len()],
-            cids[usize::from(operation >> 3) % cids.len()],
-        );
+        let block = blocks[usize::from(operation >> 3) % blocks.len()];
+        let cid = cids[usize::from(operation >> 3) % cids.len()];
         let name = ["/K", "/L", "/M", ""][usize::from(operation >> 3) % 4];
         match operation & 7 {
             0 => drop(feed(&store, &mut state, Event::Announced(&[cid]))),

@@ -178,7 +178,8 @@ pub fn run(
 
 /// Chooses between interactive and script mode from the flags, the arguments and standard input.
 fn mode(flags: &Values, args: &[OsString]) -> Result<Way, String> {
-    let (commands, file) = (flags.string("c"), flags.string("file"));
+    let commands = flags.string("c");
+    let file = flags.string("file");
     match (flags.is_set("c"), flags.is_set("file")) {
         (true, true) => Err("-c and -f cannot both be given".into()),
         (true, false) => Ok(Way::Script(script::normalize_line_ends(commands))),

@@ -102,7 +102,8 @@ fn large_list_is_streamed_in_bounded_memory() {
         );
     }
     let first = started_at.elapsed();
-    let (mut n_rows, mut memory) = (1, 0);
+    let mut n_rows = 1;
+    let mut memory = 0;
     let mut rest = output.by_ref().lines();
     while let Some(Ok(line)) = rest.next() {
         n_rows += u64::from(line.contains("pin_error"));

@@ -240,7 +240,8 @@ pub(crate) fn is_plain(name: &str, allowed: &str) -> bool {
 fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
     let chosen = env("AWS_PROFILE").or_else(|| env("AWS_DEFAULT_PROFILE"));
     let name = chosen.as_deref().unwrap_or("default");
-    let (mut settings, mut is_found) = (HashMap::new(), false);
+    let mut settings = HashMap::new();
+    let mut is_found = false;
     for (variable, file) in [
         ("AWS_CONFIG_FILE", "config"),
         ("AWS_SHARED_CREDENTIALS_FILE", "credentials"),
@@ -282,7 +283,8 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
 
 /// Adds the settings of a profile in an INI file, and returns whether the file has that profile.
 fn parse_profile(text: &str, name: &str, settings: &mut HashMap<String, String>) -> bool {
-    let (mut is_found, mut is_inside) = (false, false);
+    let mut is_found = false;
+    let mut is_inside = false;
     for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
         if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             is_inside = section
@@ -423,7 +425,9 @@ mod tests {
         ];
         let mut rng = StdRng::seed_from_u64(57);
         for _ in 0..500 {
-            let (mut text, mut expected, mut is_inside) = (String::new(), None, false);
+            let mut text = String::new();
+            let mut expected = None;
+            let mut is_inside = false;
             for n in 0..rng.random_range(0..12) {
                 let line = lines[rng.random_range(0..lines.len())];
                 is_inside = if line.ends_with(']') {

@@ -112,7 +112,8 @@ pub(crate) struct Catalog {
 
 impl Catalog {
     pub(crate) fn new() -> Self {
-        let (entries, links) = (Table::new(MAX_MEMORY_BYTES), Scratch::new(MAX_MEMORY_BYTES));
+        let entries = Table::new(MAX_MEMORY_BYTES);
+        let links = Scratch::new(MAX_MEMORY_BYTES);
         Self {
             entries: entries.into(),
             links: links.into(),
@@ -171,10 +172,8 @@ impl Catalog {
     /// Records a copy of a block in place of any other.
     pub(crate) fn replace(&self, pack: usize, record: &Record) -> Result<()> {
         let at = self.links.borrow_mut().append(&record.links)?;
-        let (links, flags) = (
-            at..at + record.links.len() as u64,
-            if record.is_lost { LOST } else { 0 },
-        );
+        let links = at..at + record.links.len() as u64;
+        let flags = if record.is_lost { LOST } else { 0 };
         let entry = Entry {
             pack,
             offset: record.offset,

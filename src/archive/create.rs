@@ -141,7 +141,8 @@ async fn run(
         .flat_map(|state| &state.never_stored)
         .copied()
         .collect();
-    let (mut file_names, mut files) = (Texts::new(), source.file_names());
+    let mut file_names = Texts::new();
+    let mut files = source.file_names();
     while let Some((cid, file)) = files.try_next().await? {
         let notes = Notes {
             file_name: file.name,
@@ -202,8 +203,10 @@ async fn run(
         .never_saved(archive, excusable(&catalog, &backup, &never_stored).await?)
         .await?;
     // Only this check decides whether a pin is complete, whatever the transfers have reported.
-    let (mut lines, failures) = (Scratch::new(MAX_MEMORY_BYTES), failures.into_inner());
-    let (id, unconfirmed) = (in_line(&id, &place.line), !backup.header.warning.is_empty());
+    let mut lines = Scratch::new(MAX_MEMORY_BYTES);
+    let failures = failures.into_inner();
+    let id = in_line(&id, &place.line);
+    let unconfirmed = !backup.header.warning.is_empty();
     let mut run = Run {
         id,
         pins: backup.n_pins,
@@ -237,8 +240,9 @@ async fn run(
     // The record comes first, so that the cluster knows its run even if this process is killed after the commit.
     let recorded = state.is_some() && record(source, progress, &run.id, false).await;
     let mut header = backup.header;
-    (header.recorded, header.includes, header.settings) =
-        (recorded, place.includes, state.map(|state| state.settings));
+    header.recorded = recorded;
+    header.includes = place.includes;
+    header.settings = state.map(|state| state.settings);
     commit(
         archive,
         lock,
@@ -276,7 +280,8 @@ async fn excusable(
 
 /// Returns whether the archive once had all blocks of a pin, and has lost some.
 async fn has_lost_block(catalog: &Catalog, pin: &Pin) -> Result<bool> {
-    let (mut walk, mut has_lost) = (Walk::new(catalog, pin.cid, is_recursive(pin), 0), false);
+    let mut walk = Walk::new(catalog, pin.cid, is_recursive(pin), 0);
+    let mut has_lost = false;
     while let Some((_, entry)) = walk.next().await? {
         // The archive never had all of a DAG with an unknown block.
         let Some(entry) = entry else { return Ok(false) };
@@ -286,7 +291,8 @@ async fn has_lost_block(catalog: &Catalog, pin: &Pin) -> Result<bool> {
 }
 
 async fn read_pinset(source: &impl Source) -> Result<Manifest> {
-    let (mut text, mut lines) = (Scratch::new(MAX_MEMORY_BYTES), source.pinset());
+    let mut text = Scratch::new(MAX_MEMORY_BYTES);
+    let mut lines = source.pinset();
     while let Some(line) = lines.try_next().await? {
         text.append(&[line.as_bytes(), b"\n"].concat())?;
     }
@@ -331,10 +337,8 @@ async fn commit(
 /// Fails if a pack that the run may rely on is gone or doomed. A prune on full storage has no lock, and a stalled one
 /// may have one that could not be deleted.
 async fn check_packs(archive: &Archive, catalog: &Catalog) -> Result<()> {
-    let (doomed, cars) = (
-        doomed_packs(archive).await?,
-        archive.list(CAR, pack::is_name).await?,
-    );
+    let doomed = doomed_packs(archive).await?;
+    let cars = archive.list(CAR, pack::is_name).await?;
     let is_gone = |name: &String| doomed.contains(name) || !cars.contains_key(name);
     match catalog
         .packs()

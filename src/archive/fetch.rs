@@ -95,7 +95,8 @@ impl<S: Source> Fetcher<'_, S> {
         if is_recursive(pin) {
             self.push_links(&root, &mut links)?;
         }
-        let (mut seen, mut batches) = (Table::<0>::new(MAX_SEEN_BYTES), FuturesUnordered::new());
+        let mut seen = Table::<0>::new(MAX_SEEN_BYTES);
+        let mut batches = FuturesUnordered::new();
         loop {
             let mut batch = Vec::new();
             while batches.len() < MAX_BATCHES
@@ -143,7 +144,8 @@ impl<S: Source> Fetcher<'_, S> {
             return Ok(Ok(cids));
         }
         for cid in &cids {
-            let (mut pauses, began) = (BLOCK_PAUSES.into_iter(), Instant::now());
+            let mut pauses = BLOCK_PAUSES.into_iter();
+            let began = Instant::now();
             while self.catalog.readable(cid)?.is_none()
                 && let Err(cause) = self.request(root, &[*cid]).await?
             {

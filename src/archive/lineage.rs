@@ -109,7 +109,8 @@ impl Lines {
 
     /// Returns the last run of the only line, or the one that includes the last runs of all others.
     async fn latest(&self, archive: &Archive) -> Result<String> {
-        let (mut candidates, mut included) = (Vec::new(), Vec::new());
+        let mut candidates = Vec::new();
+        let mut included = Vec::new();
         for id in self.last_runs() {
             let header = self.header(archive, id).await?;
             let pins = header.as_ref().map_or("unreadable".into(), |header| {
@@ -170,7 +171,9 @@ impl Lines {
         state: Option<&ArchiveState>,
         backup: &Manifest,
     ) -> Result<Place> {
-        let (mut made, mut restored, mut pinset) = (Vec::new(), Vec::new(), None);
+        let mut made = Vec::new();
+        let mut restored = Vec::new();
+        let mut pinset = None;
         for id in self.last_runs().into_iter().rev() {
             if state.is_some_and(|state| state.runs.contains(id)) {
                 made.push(id.clone());
@@ -296,7 +299,8 @@ async fn has_all_pins(
             .iter()
             .all(|claim| claim.party.kind() == PartyKind::Upload)
     };
-    let (now, mut has_any) = (Time::now(), false);
+    let now = Time::now();
+    let mut has_any = false;
     for pin in run.pins() {
         let (pin, _) = pin?;
         if pinset

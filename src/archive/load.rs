@@ -71,7 +71,8 @@ async fn load_once(
         "Reading indexes"
     };
     progress.begin(phase, names.len() as u64);
-    let (catalog, hashing) = (Catalog::new(), tokio::sync::Semaphore::new(MAX_HASHING));
+    let catalog = Catalog::new();
+    let hashing = tokio::sync::Semaphore::new(MAX_HASHING);
     let read = async |name: &String| {
         let mut index = read_index(archive, name).await?;
         let mut pack = Pack {
@@ -89,8 +90,9 @@ async fn load_once(
         if !is_trusted && pack.n_bytes.is_some() {
             let _permit = hashing.acquire().await;
             let car = read_car(archive, &pack, index).await?;
-            (index, pack.damage, pack.is_unreadable) =
-                (Some(car.index), car.damage, car.is_unreadable);
+            index = Some(car.index);
+            pack.damage = car.damage;
+            pack.is_unreadable = car.is_unreadable;
             progress.advance(0, pack.n_bytes.unwrap_or_default());
         }
         Ok::<_, Error>((pack, index))

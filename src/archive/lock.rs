@@ -160,10 +160,8 @@ impl Lock<'_> {
 
     /// Waits until no live lock excludes this one. Returns the cause if the lock file cannot be written.
     async fn acquire(&self, timeout: Duration, access: Access) -> Result<Option<String>> {
-        let (began, owner) = (
-            Instant::now(),
-            serde_json::to_vec(&Owner::this_process()).unwrap_or_default(),
-        );
+        let began = Instant::now();
+        let owner = serde_json::to_vec(&Owner::this_process()).unwrap_or_default();
         loop {
             let refusal = match self.archive.put(LOCK, &self.name, owner.clone()).await {
                 Err(Error::Storage(cause)) if !self.is_held.get() => Some(cause),

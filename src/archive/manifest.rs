@@ -209,7 +209,8 @@ pub(crate) async fn no_run(archive: &Archive) -> Error {
 /// Lists the runs, oldest first, from the first lines of their manifests. A run whose manifest cannot be read is an
 /// error with its ID. A manifest that is marked as damaged is read completely.
 pub async fn ls(archive: &Archive) -> Result<Vec<Result<Run, String>>> {
-    let (mut runs, marks) = (Vec::new(), archive.list(DAMAGE_MARK, is_id).await?);
+    let mut runs = Vec::new();
+    let marks = archive.list(DAMAGE_MARK, is_id).await?;
     for (id, sizes) in list(archive).await? {
         let mut is_intact = !marks.contains_key(&id);
         for kind in COPIES {
@@ -275,7 +276,8 @@ fn shortened(mut settings: ClusterSettings) -> ClusterSettings {
 impl Manifest {
     /// Checks the text of a manifest or a backup. The inner error says what is wrong with it.
     pub(crate) fn verify(text: Scratch) -> Result<Result<Self, String>> {
-        let (mut verifier, mut header) = (Verifier::default(), None);
+        let mut verifier = Verifier::default();
+        let mut header = None;
         for line in text.lines(MAX_LINE_BYTES) {
             let line = match line {
                 Err(cause) if cause.kind() == io::ErrorKind::InvalidData => {
@@ -363,10 +365,8 @@ impl Manifest {
             ..header
         };
         let first = serde_json::to_vec(&header).map_err(io::Error::other)?;
-        let (mut encoder, mut text) = (
-            Encoder::after_header(&first),
-            Scratch::new(MAX_MEMORY_BYTES),
-        );
+        let mut encoder = Encoder::after_header(&first);
+        let mut text = Scratch::new(MAX_MEMORY_BYTES);
         text.append(&[&first[..], b"\n"].concat())?;
         for line in pins.lines(MAX_LINE_BYTES) {
             encoder.count_pin(&line?);

@@ -61,7 +61,8 @@ impl Index {
 
     /// Appends a block, and returns its record.
     pub(crate) fn push(&mut self, block: &Block) -> Record {
-        let (offset, len) = (self.n_bytes, block.section.len() as u32);
+        let offset = self.n_bytes;
+        let len = block.section.len() as u32;
         let record = Record {
             cid: block.cid,
             offset,
@@ -95,10 +96,12 @@ impl Index {
         }
         let mut index = Self::new();
         while !rest.is_empty() {
-            let (len, n_link_bytes) = (rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);
+            let len = rest.try_get_u32().ok()?;
+            let n_link_bytes = rest.try_get_u32().ok()?;
             let cid = Cid::read_bytes(&mut rest).ok()?;
             let (links, after) = rest.split_at_checked(n_link_bytes as usize)?;
-            let (offset, links) = (index.n_bytes, file.slice_ref(links));
+            let offset = index.n_bytes;
+            let links = file.slice_ref(links);
             index.records.push(Record {
                 cid,
                 offset,
@@ -106,7 +109,8 @@ impl Index {
                 links,
                 is_lost: false,
             });
-            (index.n_bytes, rest) = (offset.checked_add(len)?, after);
+            index.n_bytes = offset.checked_add(len)?;
+            rest = after;
         }
         (u64::from(index.n_bytes) <= MAX_FILE_BYTES).then_some(index)
     }
@@ -141,7 +145,8 @@ impl Index {
 
     /// Finds the valid blocks of a CAR file that has no index. Also returns what is wrong with the file.
     pub(crate) fn rebuild(car: &Bytes) -> (Self, Option<String>) {
-        let (mut index, mut is_sound) = (Self::new(), car.starts_with(&header()));
+        let mut index = Self::new();
+        let mut is_sound = car.starts_with(&header());
         while let Some(rest) = car
             .get(index.n_bytes as usize..)
             .filter(|rest| !rest.is_empty())
@@ -183,7 +188,9 @@ mod tests {
             node(&[raw(b"one").cid, raw(b"x").cid]),
             raw(b""),
         ];
-        let (mut index, mut car, name) = (Index::new(), header().to_vec(), new_name());
+        let mut index = Index::new();
+        let mut car = header().to_vec();
+        let name = new_name();
         for block in &blocks {
             index.push(block);
             car.extend_from_slice(&block.section);

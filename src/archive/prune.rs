@@ -96,7 +96,8 @@ fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
 
 /// Sorts the runs into those to keep and those to remove.
 async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) -> Result<Pruned> {
-    let (mut pruned, by_name) = (Pruned::default(), lines.by_name());
+    let mut pruned = Pruned::default();
+    let by_name = lines.by_name();
     if let Some(name) = options
         .dropped_line
         .as_deref()
@@ -114,7 +115,8 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
             continue;
         }
         // An unconfirmed run may lack pins, so it does not replace the last confirmed one.
-        let (n_removed, mut has_confirmed) = (n_removed(ids, options), false);
+        let n_removed = n_removed(ids, options);
+        let mut has_confirmed = false;
         for (n, id) in ids.iter().copied().enumerate().rev() {
             let mut is_kept = n >= n_removed;
             if !has_confirmed && n_removed > 0 {
@@ -122,10 +124,8 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
                     .header(context.archive, id)
                     .await?
                     .map(|header| !header.run.unconfirmed);
-                (has_confirmed, is_kept) = (
-                    is_confirmed == Some(true),
-                    is_kept || is_confirmed != Some(false),
-                );
+                has_confirmed = is_confirmed == Some(true);
+                is_kept = is_kept || is_confirmed != Some(false);
             }
             (if is_kept {
                 &mut pruned.kept_runs
@@ -155,14 +155,17 @@ async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> 
     let mut pruned = choose(context, &lines, options).await?;
     let earlier_lists = archive.list(DELETION_LIST, pack::is_name).await?;
     let catalog = load(context, Purpose::Read).await?;
-    let (mut needed_bytes, mut lacks_blocks) = (vec![0; catalog.packs().len()], false);
+    let mut needed_bytes = vec![0; catalog.packs().len()];
+    let mut lacks_blocks = false;
     progress.begin("Checking runs", pruned.kept_runs.len() as u64);
     for id in &pruned.kept_runs {
         lacks_blocks |= mark(archive, &catalog, id, &mut needed_bytes).await?;
         progress.advance(1, 0);
     }
 
-    let (mut doomed, mut stays_doomed, packs) = (Vec::new(), false, catalog.packs());
+    let mut doomed = Vec::new();
+    let mut stays_doomed = false;
+    let packs = catalog.packs();
     for (n, (pack, needed)) in packs.into_iter().zip(needed_bytes).enumerate() {
         let n_bytes = pack.n_bytes.unwrap_or_default();
         // A file that cannot be read today may still have the last copy of a block.
@@ -222,10 +225,8 @@ async fn mark(
             NEEDED
         };
         // A pin that was never complete must not hide a gap from a pin that shares its blocks and should be.
-        let (mut walk, mut has_gap) = (
-            Walk::new(catalog, pin.cid, is_recursive(&pin), ALL_NEEDED),
-            false,
-        );
+        let mut walk = Walk::new(catalog, pin.cid, is_recursive(&pin), ALL_NEEDED);
+        let mut has_gap = false;
         while let Some((cid, entry)) = walk.next().await? {
             let Some(entry) = entry else {
                 if notes.archive_error.is_empty() {
@@ -235,7 +236,8 @@ async fn mark(
                         pin.cid
                     )));
                 }
-                (has_gap, lacks_blocks) = (true, lacks_blocks || !notes.never_stored);
+                has_gap = true;
+                lacks_blocks = lacks_blocks || !notes.never_stored;
                 continue;
             };
             if entry.has(LOST) {
@@ -308,7 +310,8 @@ impl Sweeper<'_> {
         let mut is_complete = true;
         while !rest.is_empty() {
             // What has been freed is the only space that is known to exist.
-            let (budget, mut n_bytes) = (pruned.freed_bytes.min(MAX_REWRITTEN_BYTES), 0);
+            let budget = pruned.freed_bytes.min(MAX_REWRITTEN_BYTES);
+            let mut n_bytes = 0;
             let fits = |pack: &&Doomed| {
                 n_bytes += pack.needed;
                 n_bytes <= budget
@@ -325,7 +328,8 @@ impl Sweeper<'_> {
                 copied => copied?,
             };
             self.delete(&copied, pruned).await?;
-            (is_complete, rest) = (is_complete && copied.len() == batch.len(), later);
+            is_complete = is_complete && copied.len() == batch.len();
+            rest = later;
         }
         Ok(is_complete)
     }
@@ -353,12 +357,10 @@ impl Sweeper<'_> {
     /// over sees the announcement, and does not rely on them. While there is no space for the announcement, the packs
     /// are deleted one by one, each right after a check.
     async fn delete(&self, mut packs: &[&Doomed], pruned: &mut Pruned) -> Result<()> {
-        let (
-            Context {
-                archive, progress, ..
-            },
-            list,
-        ) = (self.context, pack::new_name());
+        let Context {
+            archive, progress, ..
+        } = self.context;
+        let list = pack::new_name();
         while !packs.is_empty() {
             let names: Vec<&str> = packs
                 .iter()

@@ -72,8 +72,9 @@ impl Requests {
         request: impl AsyncFn(&Cell<bool>) -> Result<T, Error>,
     ) -> Result<T, Failed> {
         self.pause_until(Instant::now()).await;
-        let (began, mut retries, mut could_read_another) =
-            (Instant::now(), Retries::default(), None);
+        let began = Instant::now();
+        let mut retries = Retries::default();
+        let mut could_read_another = None;
         loop {
             let has_begun = Cell::new(false);
             let error = match request(&has_begun).await {

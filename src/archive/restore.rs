@@ -141,7 +141,8 @@ async fn run(
         archive, progress, ..
     } = *context;
     let manifest = read_run(archive, &options.run).await?;
-    let (header, state) = (&manifest.header, target.state().await?);
+    let header = &manifest.header;
+    let state = target.state().await?;
     let is_recorded = state
         .as_ref()
         .is_some_and(|state| state.runs.contains(&header.run.id));
@@ -218,7 +219,8 @@ struct Restorer<'a, T> {
 impl<T: Target> Restorer<'_, T> {
     /// Restores a pin if it is wanted and belongs to this phase.
     async fn visit(&self, phase: Phase, mut pin: Pin, notes: Notes) -> Result<()> {
-        let (progress, versions) = (self.reader.context.progress, &self.selection.versions);
+        let progress = self.reader.context.progress;
+        let versions = &self.selection.versions;
         tokio::task::coop::consume_budget().await;
         match self.selection.choice(&pin, &notes) {
             Choice::Restore => {}
@@ -287,7 +289,8 @@ impl<T: Target> Restorer<'_, T> {
     }
 
     fn count(&self, pin: &Pin, notes: &Notes, outcome: Outcome) {
-        let (progress, mut counts) = (self.reader.context.progress, self.counts.borrow_mut());
+        let progress = self.reader.context.progress;
+        let mut counts = self.counts.borrow_mut();
         if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) {
             self.parts.borrow_mut().insert(
                 pin.cid,
@@ -492,7 +495,8 @@ impl<T: Target> Restorer<'_, T> {
         }
         if !Extent::of(written).covers(pin) {
             self.counts.borrow_mut().shorter_pins += 1;
-            let (cid, end) = (pin.cid, written.options.expire_at);
+            let cid = pin.cid;
+            let end = written.options.expire_at;
             self.reader.context.progress.warn(&if end.unix() > 0 {
                 format!("{cid} expires at {end}, earlier than in the archive; \"pin edit --expire-in never\" keeps it")
             } else {

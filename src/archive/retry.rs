@@ -129,7 +129,8 @@ impl Retries {
         if could_read_another == Some(true) && fault != Fault::Throttled {
             self.n_strikes += 1;
         } else {
-            (self.n_strikes, self.strikes_since) = (0, elapsed);
+            self.n_strikes = 0;
+            self.strikes_since = elapsed;
         }
         let backoff = (PAUSE_BOUNDS[0] * (1 << self.n_failures.min(8))).min(PAUSE_BOUNDS[1]);
         self.n_failures += 1;

@@ -59,8 +59,9 @@ impl Selection {
             versions: Versions::new(&[], &[]),
             n_pins: 0,
         };
-        let (mut unmatched, mut sharded, mut published) =
-            (this.terms.clone(), Vec::new(), Vec::new());
+        let mut unmatched = this.terms.clone();
+        let mut sharded = Vec::new();
+        let mut published = Vec::new();
         for pin in manifest.pins() {
             let (pin, notes) = pin?;
             for term in this.matches(&pin, &notes) {
@@ -153,7 +154,8 @@ impl Selection {
 
     /// Returns the CIDs of the pins that a sharded pin needs: its cluster DAG and its shards.
     pub(crate) fn parts_of(&self, catalog: &Catalog, index: Cid) -> Result<Vec<Cid>> {
-        let (mut parts, nodes) = (vec![index], self.index_nodes(catalog, index)?);
+        let mut parts = vec![index];
+        let nodes = self.index_nodes(catalog, index)?;
         for node in &nodes {
             parts.extend(
                 links(catalog, node)?

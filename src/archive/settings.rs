@@ -41,7 +41,8 @@ pub(crate) fn lacking(
     if old.as_ref().is_none_or(|old| old.partial) {
         progress.warn("the run does not list all tokens, host names, access rules and IPNS keys of its cluster; check them yourself");
     }
-    let (mut old, mut new) = (old.unwrap_or_default(), new.unwrap_or_default());
+    let mut old = old.unwrap_or_default();
+    let mut new = new.unwrap_or_default();
     let lists = old.lists().into_iter().zip(new.lists());
     let lacking = lists
         .map(|((kind, old), (_, new))| (kind, old.difference(new).cloned().collect::<Vec<_>>()));

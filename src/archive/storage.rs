@@ -192,10 +192,8 @@ impl Archive {
         is_valid: fn(&str) -> bool,
     ) -> Result<BTreeMap<String, Listed>> {
         let listing = self.requests.run(None, async |_| {
-            let (mut files, mut found) = (
-                self.requests.store.list(Some(&Path::from(kind.0))),
-                BTreeMap::new(),
-            );
+            let mut files = self.requests.store.list(Some(&Path::from(kind.0)));
+            let mut found = BTreeMap::new();
             while let Some(file) = files.try_next().await? {
                 let name = file
                     .location
@@ -306,7 +304,8 @@ impl Archive {
         max_memory_bytes: u64,
     ) -> Result<Found<Scratch>> {
         let read = self.read((kind, name), None, async |file| {
-            let (mut chunks, mut out) = (file.into_stream(), Scratch::new(max_memory_bytes));
+            let mut chunks = file.into_stream();
+            let mut out = Scratch::new(max_memory_bytes);
             while let Some(chunk) = chunks.try_next().await? {
                 if let Err(cause) = out.append(&chunk) {
                     return Ok(Err(cause));
@@ -327,7 +326,8 @@ impl Archive {
         name: &str,
         content: impl Into<PutPayload>,
     ) -> Result<()> {
-        let (path, content) = (kind.path(name), content.into());
+        let path = kind.path(name);
+        let content = content.into();
         let written = self.requests.run(None, async |_| {
             self.requests.store.put(&path, content.clone()).await
         });

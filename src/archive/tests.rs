@@ -252,7 +252,8 @@ async fn run_transfers_only_the_blocks_that_the_archive_lacks() {
         ipld::DAG_CBOR,
         cid::multihash::Multihash::wrap(0, &list(&[world.file(900)])).unwrap(),
     );
-    let (first, direct) = (world.directory(0..100), world.file(901));
+    let first = world.directory(0..100);
+    let direct = world.file(901);
     world.set_pins(&[first, world.store(node(&[inlined])), inlined]);
     world.pins.borrow_mut().push(Pin {
         max_depth: 0,
@@ -275,7 +276,8 @@ async fn run_transfers_only_the_blocks_that_the_archive_lacks() {
 #[tokio::test]
 async fn pins_with_a_missing_or_wrong_block_are_named_and_the_rest_is_archived() {
     let world = World::new();
-    let (absent, forged) = (raw(b"absent"), raw(b"forged"));
+    let absent = raw(b"absent");
+    let forged = raw(b"forged");
     let pins = [
         world.store(node(&[absent.cid])),
         world.store(node(&[forged.cid])),
@@ -415,7 +417,8 @@ async fn prune_frees_what_only_removed_runs_need() {
     world.n_transferred().await;
     world.set_pins(&files.iter().copied().step_by(2).collect::<Vec<_>>());
     world.n_transferred().await;
-    let (before, unfinished) = (world.n_bytes(), world.dir.path().join("cars/a.car#1"));
+    let before = world.n_bytes();
+    let unfinished = world.dir.path().join("cars/a.car#1");
     let planned = world.prune(true).await.unwrap();
     assert_eq!((world.n_bytes(), world.files("runs").len()), (before, 2));
 
@@ -469,7 +472,9 @@ async fn prune_removes_nothing_if_it_cannot_tell_what_a_run_needs() {
 #[tokio::test]
 async fn prune_waits_for_a_run_and_a_stalled_run_that_has_lost_its_lock_is_not_listed() {
     let world = World::new();
-    let (old, kept, new) = (world.file(0), world.file(1), world.file(2));
+    let old = world.file(0);
+    let kept = world.file(1);
+    let new = world.file(2);
     for pin in [old, kept] {
         world.set_pins(&[pin]);
         world.n_transferred().await;
@@ -500,10 +505,8 @@ async fn run_does_not_rely_on_packs_that_a_stalled_prune_may_still_delete() {
     world.set_pins(&[world.file(0)]);
     world.n_transferred().await;
     let doomed = world.files("cars").remove(0);
-    let (list, lock) = (
-        world.dir.path().join("deleting"),
-        world.dir.path().join("locks/other.exclusive"),
-    );
+    let list = world.dir.path().join("deleting");
+    let lock = world.dir.path().join("locks/other.exclusive");
     fs::create_dir(&list).unwrap();
     fs::write(
         list.join(format!("{:032}.txt", 0)),

@@ -67,7 +67,8 @@ impl HttpService for Transport<HttpClient> {
             .headers()
             .get(RETRY_AFTER)
             .and_then(parse_retry_after);
-        let (mut chunks, mut body) = (response.into_body().bytes_stream(), Vec::new());
+        let mut chunks = response.into_body().bytes_stream();
+        let mut body = Vec::new();
         while body.len() < MAX_ERROR_BYTES
             && let Some(Ok(chunk)) = chunks.next().await
         {

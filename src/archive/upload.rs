@@ -45,11 +45,13 @@ impl Reader<'_> {
         walks: Vec<Walk<'_>>,
         to: &mpsc::Sender<Bytes>,
     ) -> Result<Option<String>> {
-        let (mut header, mut gap) = (Some(car_header(root)), None);
+        let mut header = Some(car_header(root));
+        let mut gap = None;
         for mut walk in walks {
             let mut has_more = true;
             while has_more {
-                let (mut batch, mut n_bytes) = (Vec::new(), 0);
+                let mut batch = Vec::new();
+                let mut n_bytes = 0;
                 while has_more && n_bytes < BATCH_BYTES && batch.len() < BATCH_BLOCKS {
                     match walk.next().await? {
                         None => has_more = false,
@@ -97,7 +99,8 @@ impl Reader<'_> {
             .collect();
         order.sort_unstable_by_key(|n| (batch[*n].1.pack, batch[*n].1.offset));
         let are_close = |a: &usize, b: &usize| {
-            let (a, b) = (&batch[*a].1, &batch[*b].1);
+            let a = &batch[*a].1;
+            let b = &batch[*b].1;
             a.pack == b.pack && b.offset <= a.offset + a.len + MAX_GAP_BYTES
         };
         let read_together = async |group: &[usize]| {
@@ -111,11 +114,9 @@ impl Reader<'_> {
                 .max()
                 .unwrap_or_default();
             let name = self.catalog.pack(batch[group[0]].1.pack).name.clone();
-            let (archive, range, mut sections) = (
-                self.context.archive,
-                u64::from(start)..end.into(),
-                Vec::new(),
-            );
+            let archive = self.context.archive;
+            let range = u64::from(start)..end.into();
+            let mut sections = Vec::new();
             let (bytes, mut n_single_reads) =
                 match archive.get_range(CAR, &name, range.clone()).await? {
                     Found::Unreadable(_) if group.len() > MAX_SINGLE_READS => {

@@ -39,13 +39,11 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
     // A run that ends later may need packs that the catalog lacks.
     let ids = manifest::ids(archive).await?;
     let catalog = load(context, Purpose::Verify).await?;
-    let (mut verified, mut marks) = (
-        Verified {
-            runs: ids.len() as u64,
-            ..Verified::default()
-        },
-        Vec::new(),
-    );
+    let mut verified = Verified {
+        runs: ids.len() as u64,
+        ..Verified::default()
+    };
+    let mut marks = Vec::new();
 
     progress.begin("Checking runs", verified.runs);
     for id in ids {

@@ -77,10 +77,8 @@ impl<'a> Walk<'a> {
 
 /// Checks that the archive has all blocks of a pin. Otherwise describes the first one that it lacks.
 pub(crate) async fn find_gap(catalog: &Catalog, pin: &Pin) -> Result<Option<String>> {
-    let (mut walk, mut gap) = (
-        Walk::new(catalog, pin.cid, is_recursive(pin), COMPLETE),
-        None,
-    );
+    let mut walk = Walk::new(catalog, pin.cid, is_recursive(pin), COMPLETE);
+    let mut gap = None;
     while let Some((cid, entry)) = walk.next().await? {
         match entry {
             Some(entry) if entry.has(LOST) => {

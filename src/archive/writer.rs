@@ -133,10 +133,8 @@ impl Writer<'_> {
             ..
         } = read_car(self.archive, &pack, index).await?;
         // Without an index, nobody knows which blocks a damaged file has lost.
-        let (mut wanted, mut has_loss) = (
-            Vec::new(),
-            !has_index && damage.is_some() && damage != pack.damage,
-        );
+        let mut wanted = Vec::new();
+        let mut has_loss = !has_index && damage.is_some() && damage != pack.damage;
         for record in index.records {
             match self
                 .catalog

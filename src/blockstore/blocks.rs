@@ -201,7 +201,8 @@ impl Blocks {
         for (i, disk) in self.disks.iter().enumerate() {
             let n_left = self.used_on(i);
             if disk.max_bytes == 0 && n_left > self.space() {
-                let (dir, n_left) = (disk.dir.display(), cluster_compat::go::size::bytes(n_left));
+                let dir = disk.dir.display();
+                let n_left = cluster_compat::go::size::bytes(n_left);
                 faults.push(format!(
                     "The other block directories lack space for the {n_left} in {dir}. Raise their limits."
                 ));
@@ -335,7 +336,8 @@ impl Blocks {
                     read => drop(self.drop_damaged(&key, location, read.err())?),
                 }
             }
-            let (leaf_flags, checksum) = (leaf_flags(cid.codec(), data), crc32fast::hash(data));
+            let leaf_flags = leaf_flags(cid.codec(), data);
+            let checksum = crc32fast::hash(data);
             job.blocks.push(NewBlock {
                 key,
                 data: data.clone(),
@@ -355,11 +357,9 @@ impl Blocks {
             return Err(index_incomplete());
         }
         for Block { cid, data, .. } in leaves {
-            let (key, stamp, leaf_flags) = (
-                key(cid),
-                self.leases.next_stamp(),
-                leaf_flags(cid.codec(), data),
-            );
+            let key = key(cid);
+            let stamp = self.leases.next_stamp();
+            let leaf_flags = leaf_flags(cid.codec(), data);
             let location = Location {
                 pack: NO_PACK,
                 offset: 0,
@@ -488,7 +488,8 @@ impl Blocks {
 
     /// Makes all blocks of a pack missing until its file can be opened again.
     fn record_failed_open(&self, id: u64, cause: &io::Error) {
-        let (fault, mut is_new) = (disk::unreadable_pack(&self.pack_path(id), cause), false);
+        let fault = disk::unreadable_pack(&self.pack_path(id), cause);
+        let mut is_new = false;
         self.index.edit_pack(id, |pack| {
             is_new = pack.open_fault.replace(fault.clone()).is_none()
         });

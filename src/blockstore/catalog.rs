@@ -104,12 +104,11 @@ impl Catalog {
             fault.record("catalog", dir, Some(&cause));
         }
         let has_loss = AtomicBool::new(rows.get(LOSS_KEY)?.is_some());
-        let (rows, journal, jobs) = (
-            RwLock::new(Arc::new(rows)),
-            Mutex::new(journal),
-            GroupCommit::new(),
-        );
-        let (dir, needs_reload) = (dir.to_owned(), AtomicBool::new(false));
+        let rows = RwLock::new(Arc::new(rows));
+        let journal = Mutex::new(journal);
+        let jobs = GroupCommit::new();
+        let dir = dir.to_owned();
+        let needs_reload = AtomicBool::new(false);
         Ok((
             Self {
                 dir,
@@ -221,7 +220,8 @@ impl Catalog {
                 rows.set_and_spill(LOSS_KEY.to_vec(), Some(Vec::new()));
                 self.has_loss.store(true, Ordering::Relaxed);
             }
-            (*self.rows.write(), *journal) = (Arc::new(rows), loaded);
+            *self.rows.write() = Arc::new(rows);
+            *journal = loaded;
             self.needs_reload.store(false, Ordering::Relaxed);
         }
         let written = self.write_what_is_due(&mut journal);
@@ -286,8 +286,11 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
     {
         return Err(cause);
     }
-    let (mut rows, mut next_number, mut live_bytes) = (Lsm::temporary(dir), 0, 0);
-    let (mut has_loss, mut differ) = (false, false);
+    let mut rows = Lsm::temporary(dir);
+    let mut next_number = 0;
+    let mut live_bytes = 0;
+    let mut has_loss = false;
+    let mut differ = false;
     while let Some(number) = heads.iter().flatten().map(|(header, _)| header.stamp).min() {
         let mut record = None;
         for (head, copy) in heads.iter_mut().zip(&mut copies) {
@@ -430,7 +433,8 @@ impl Journal {
     }
 
     fn append_to(&mut self, copy: usize, changes: &[Change]) -> io::Result<()> {
-        let (start, mut bytes) = (self.ends[copy], Vec::new());
+        let start = self.ends[copy];
+        let mut bytes = Vec::new();
         for (number, (key, value)) in (self.next_number..).zip(changes) {
             let flags = if value.is_some() { PUT } else { DELETE };
             encode(
@@ -463,9 +467,11 @@ impl Journal {
         let first = self.next_number + 1;
         self.needs_rewrite = true;
         for copy in 0..2 {
-            let (mut number, mut end) = (first, 0);
+            let mut number = first;
+            let mut end = 0;
             files::replace(&self.paths[copy], |file| {
-                let (mut out, mut bytes) = (BufWriter::new(file), Vec::new());
+                let mut out = BufWriter::new(file);
+                let mut bytes = Vec::new();
                 let start = [Ok((Vec::new(), Vec::new()))];
                 for row in start
                     .into_iter()
@@ -482,14 +488,17 @@ impl Journal {
                         &mut bytes,
                     );
                     out.write_all(&bytes)?;
-                    (number, end) = (number + 1, end + bytes.len() as u64);
+                    number = number + 1;
+                    end = end + bytes.len() as u64;
                 }
                 out.flush()
             })?;
-            (self.ends[copy], self.next_number) = (end, number);
+            self.ends[copy] = end;
+            self.next_number = number;
         }
         self.compact_at_bytes = MIN_COMPACTED_BYTES.max(2 * self.ends[0]);
-        (self.needs_rewrite, self.is_mirror_synced) = (false, true);
+        self.needs_rewrite = false;
+        self.is_mirror_synced = true;
         Ok(())
     }
 }

@@ -39,7 +39,8 @@ pub(crate) fn create(path: &Path) -> io::Result<File> {
 
 /// Locks a directory until the returned handle is dropped. A repository that is just closing gets a moment to finish.
 pub(crate) fn lock(dir: &Path) -> io::Result<File> {
-    let (handle, until) = (File::open(dir)?, Instant::now() + LOCK_TIMEOUT);
+    let handle = File::open(dir)?;
+    let until = Instant::now() + LOCK_TIMEOUT;
     loop {
         match handle.try_lock() {
             Err(TryLockError::WouldBlock) if Instant::now() < until => {

@@ -181,7 +181,8 @@ impl<'a> Collection<'a> {
         repo.collector()
             .n_collections
             .fetch_add(1, Ordering::Relaxed);
-        let (marks, mut gap) = (Lsm::temporary(&repo.scratch_dir()), None::<(u64, String)>);
+        let marks = Lsm::temporary(&repo.scratch_dir());
+        let mut gap = None::<(u64, String)>;
         let mut obstacles = BTreeSet::new();
         let mark = |cid: &Cid, until: u64| {
             marks.set_and_spill(
@@ -275,7 +276,8 @@ impl<'a> Collection<'a> {
             self.repo.leases().is_collecting(),
             "other operations mark their blocks during a sweep"
         );
-        let (blocks, horizon) = (self.repo.blocks(), self.start.horizon.min(before));
+        let blocks = self.repo.blocks();
+        let horizon = self.start.horizon.min(before);
         let is_old = |entry: &Entry| {
             entry.touched < horizon
                 && self
@@ -297,7 +299,8 @@ impl<'a> Collection<'a> {
             Ok::<_, Error>(())
         };
         let mut marks = paged(Vec::new(), |after| self.marks.page(after)).peekable();
-        let (mut garbage, mut previous) = (Vec::new(), Vec::new());
+        let mut garbage = Vec::new();
+        let mut previous = Vec::new();
         for row in paged(Vec::new(), |after| {
             blocks
                 .check_running()

@@ -156,10 +156,8 @@ impl Leases {
 
     /// Waits until the GC locks that are held now have ended, but at most a minute.
     pub async fn wait_for_gc_locks(&self) {
-        let (next_id, until) = (
-            self.inner.state.lock().next_id,
-            Instant::now() + MAX_LOCK_WAIT,
-        );
+        let next_id = self.inner.state.lock().next_id;
+        let until = Instant::now() + MAX_LOCK_WAIT;
         let is_locked = || {
             self.inner
                 .state

@@ -28,7 +28,8 @@ const BATCH: usize = 8192;
 
 /// Moves the database aside if there is one, and opens it.
 pub(crate) fn open(dir: &Path) -> Result<Option<Reader>, Error> {
-    let (path, aside) = (dir.join(DATA_FILE), legacy_dir(dir));
+    let path = dir.join(DATA_FILE);
+    let aside = legacy_dir(dir);
     let failed = |cause: io::Error| Error::Start(format!("converting {}: {cause}", path.display()));
     let open = |dir: &Path| {
         Reader::open(dir).map_err(|cause| {
@@ -86,7 +87,8 @@ pub(crate) fn import(reader: Option<&Reader>, catalog: &Catalog, stamp: u64) -> 
         (None, true) => return catalog.set(vec![(IMPORTED_KEY.to_vec(), None)]),
         _ => return Ok(()),
     };
-    let (mut changes, mut is_damaged) = (Vec::<Change>::new(), false);
+    let mut changes = Vec::<Change>::new();
+    let mut is_damaged = false;
     for table in [Table::Pins, Table::Meta] {
         reader.scan(table, |leaf| {
             let Leaf::Rows(_, rows) = leaf else {

@@ -110,7 +110,8 @@ impl RepoArgs {
         config_dir: &Path,
         owner: PeerId,
     ) -> Self {
-        let (dir, max_bytes) = (config.path(config_dir), config.storage_max_bytes);
+        let dir = config.path(config_dir);
+        let max_bytes = config.storage_max_bytes;
         Self {
             dir,
             max_bytes,
@@ -153,7 +154,8 @@ impl Repo {
     /// Opens or creates a repository, and starts the thread that maintains its index.
     pub fn open(args: &RepoArgs) -> Result<Self, Error> {
         let mut inner = Inner::open(args, false)?;
-        let (blocks, catalog) = (Arc::clone(&inner.blocks), Arc::clone(&inner.catalog));
+        let blocks = Arc::clone(&inner.blocks);
+        let catalog = Arc::clone(&inner.catalog);
         let thread = std::thread::Builder::new()
             .name("block index".into())
             .spawn(move || maintain(&blocks, &catalog));
@@ -505,7 +507,8 @@ impl Inner {
             args.blockstore.auto_gc,
         );
         let collector = Collector::new(&args.blockstore);
-        let (dir, opened_at) = (args.dir.clone(), blocks.leases.next_stamp());
+        let dir = args.dir.clone();
+        let opened_at = blocks.leases.next_stamp();
         Ok(Self {
             dir,
             is_new,
@@ -565,7 +568,8 @@ fn prepare(
 
 /// The maintenance thread. Its work does not wait for other long jobs, such as a collection, which may depend on it.
 fn maintain(blocks: &Blocks, catalog: &Catalog) {
-    let (mut probed_at, mut last_error) = (Instant::now(), None);
+    let mut probed_at = Instant::now();
+    let mut last_error = None;
     while !blocks.health.is_stopping() {
         blocks.health.sleep(MAINTAIN_EVERY);
         let probes = probed_at.elapsed() >= MAINTAIN_EVERY;

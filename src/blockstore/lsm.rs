@@ -291,8 +291,10 @@ mod tests {
     #[test]
     fn behaves_like_a_sorted_map() {
         histories("LSM", 12, |seed| {
-            let (dir, mut chance) = (tempfile::tempdir().unwrap(), Chance::new(seed));
-            let (lsm, mut model) = (Lsm::temporary(dir.path()), BTreeMap::new());
+            let dir = tempfile::tempdir().unwrap();
+            let mut chance = Chance::new(seed);
+            let lsm = Lsm::temporary(dir.path());
+            let mut model = BTreeMap::new();
             for round in 0..3000 {
                 let key = (1 + chance.below(900)).to_string().into_bytes();
                 assert_eq!(lsm.get(&key).unwrap().as_ref(), model.get(&key));

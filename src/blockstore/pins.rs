@@ -106,7 +106,8 @@ impl Pins {
 
     /// Stores the pin of a CID, replacing any previous pin. The caller must have stored the blocks.
     pub fn set(&self, cid: Cid, pin: Pin) -> Result<(), Error> {
-        let (stamp, kind) = (self.leases.next_stamp(), pin.kind);
+        let stamp = self.leases.next_stamp();
+        let kind = pin.kind;
         self.catalog.write(move |transaction| {
             if pin.kind == PinKind::Direct && is_recursive(transaction, &cid)?.is_some() {
                 return Err(Error::PinnedRecursively(cid));
@@ -124,14 +125,12 @@ impl Pins {
     /// Pins `to` with the same pin name as `from`, which must be pinned recursively. If `unpins` is set, then unpins
     /// `from`.
     pub fn update(&self, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
-        let (stamp, removal) = (
-            self.leases.next_stamp(),
-            if unpins {
-                self.removal(&from)
-            } else {
-                Vec::new()
-            },
-        );
+        let stamp = self.leases.next_stamp();
+        let removal = if unpins {
+            self.removal(&from)
+        } else {
+            Vec::new()
+        };
         self.catalog.write(move |transaction| {
             let pin = is_recursive(transaction, &from)?.ok_or(Error::UpdateFrom)?;
             if from == to {

@@ -117,8 +117,11 @@ impl Scanner {
         read_ahead_bytes: usize,
     ) -> io::Result<Self> {
         let end = end.min(file.metadata()?.len());
-        let (buffer, buffer_at, has_gaps, unreadable, shortage) =
-            (Vec::new(), 0, false, None, None);
+        let buffer = Vec::new();
+        let buffer_at = 0;
+        let has_gaps = false;
+        let unreadable = None;
+        let shortage = None;
         Ok(Self {
             file,
             salt,
@@ -150,7 +153,8 @@ impl Scanner {
     /// Returns the next header and the offset of its data.
     pub(crate) fn next_header(&mut self) -> Option<(Header, u64)> {
         while self.at < self.end && self.shortage.is_none() {
-            let (salt, at) = (self.salt, self.at);
+            let salt = self.salt;
+            let at = self.at;
             if let Some(header) =
                 Header::decode(salt, at, self.read(at, FIXED_BYTES + usize::from(u8::MAX)))
             {
@@ -212,7 +216,8 @@ mod tests {
     fn damage_costs_only_the_records_that_it_hits() {
         histories("RECORDS", 200, |seed| {
             let mut chance = Chance::new(seed);
-            let (mut bytes, mut records) = (Vec::new(), Vec::new());
+            let mut bytes = Vec::new();
+            let mut records = Vec::new();
             for stamp in 0..20 {
                 // The data is a copy of earlier records, which must not be found a second time.
                 let data = bytes[..chance.below(bytes.len().min(90_000) + 1)].to_vec();

@@ -183,7 +183,8 @@ fn blocks_pins_and_counts_survive_reopening() {
 fn put_over_the_storage_limit_is_rejected_atomically() {
     let dir = tempfile::tempdir().unwrap();
     let repo = open(&args(dir.path(), 100));
-    let (small, large) = (block(&[1; 60]), block(&[2; 60]));
+    let small = block(&[1; 60]);
+    let large = block(&[2; 60]);
     repo.put(std::slice::from_ref(&small)).unwrap();
     let refused = repo.put(&[block(&[3; 30]), large.clone()]).unwrap_err();
     let text = refused.to_string();
@@ -213,7 +214,8 @@ fn put_over_the_storage_limit_is_rejected_atomically() {
 #[test]
 fn pins_follow_kubos_rules() {
     let (_dir, repo) = repo();
-    let (a, b) = (block(b"a").cid, block(b"b").cid);
+    let a = block(b"a").cid;
+    let b = block(b"b").cid;
     let error_text = |result: Result<(), Error>| result.unwrap_err().to_string();
     assert_eq!(
         error_text(repo.pins().remove(a, true)),

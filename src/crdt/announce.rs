@@ -68,7 +68,8 @@ impl Announcer {
     /// Announces heads until `stop` is cancelled, then sends a final announcement if one is pending.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let mut schedule = Schedule::new(self.rebroadcast_interval, Instant::now(), rand::random());
-        let (mut n_subscribers, mut hold_until) = (0, Instant::now());
+        let mut n_subscribers = 0;
+        let mut hold_until = Instant::now();
         let mut has_write = false;
         self.n_created.mark_unchanged();
         loop {

@@ -105,7 +105,8 @@ impl CompactionPolicy {
     /// Builds the callback that tells the announcer whether a Go peer may be waiting for a checkpoint, the replacement
     /// for deleted history ([`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint)).
     pub(super) fn awaits_checkpoint(&self) -> Box<dyn Fn(usize) -> bool + Send + Sync> {
-        let (network, db) = (self.network.clone(), self.db.clone());
+        let network = self.network.clone();
+        let db = self.db.clone();
         Box::new(move |n_subscribers| {
             let n_rust_peers = network
                 .connected_peers()
@@ -238,7 +239,8 @@ impl CompactionPolicy {
         cursor: &mut Vec<u8>,
         mut peers: Vec<PeerId>,
     ) -> Result<Option<Plan>, core::Error> {
-        let (db, mut next) = (self.db.clone(), cursor.clone());
+        let db = self.db.clone();
+        let mut next = cursor.clone();
         let found = tokio::task::spawn_blocking(move || {
             kv::read(&db, |view| {
                 Ok::<_, core::Error>((prune::find(&mut next, view)?, members::all(view)?, next))

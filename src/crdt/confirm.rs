@@ -44,10 +44,8 @@ pub(super) fn serve(
     let streams = network.accept(&[CONFIRM_PROTOCOL], MAX_QUEUED_REQUESTS)?;
     let admission = (network.clone(), Admission::new(REQUESTS, REQUESTS));
     let respond = move |peer, stream| {
-        let (is_trusted, responding) = (
-            trust.is_trusted(&peer),
-            respond(stream, db.clone(), commands.clone()),
-        );
+        let is_trusted = trust.is_trusted(&peer);
+        let responding = respond(stream, db.clone(), commands.clone());
         async move {
             if is_trusted {
                 responding.await

@@ -305,9 +305,13 @@ impl Fetcher {
             while fetches.len() < MAX_FETCHES
                 && let Some(want) = self.lock().queue.pop()
             {
-                let (cid, peer, limit) = (want.cid, want.announced_by(), self.limits.fetch);
-                let (fetcher, exchange, local_dag, arrivals) =
-                    (&self, &exchange, &local_dag, &arrivals);
+                let cid = want.cid;
+                let peer = want.announced_by();
+                let limit = self.limits.fetch;
+                let fetcher = &self;
+                let exchange = &exchange;
+                let local_dag = &local_dag;
+                let arrivals = &arrivals;
                 fetches.push(async move {
                     let fetched =
                         timeout(limit, fetcher.fetch(want, exchange, local_dag, arrivals)).await;
@@ -460,7 +464,9 @@ impl<'a> Streaming<'a> {
         let mut nodes = timeout(idle_timeout, exchange.stream(peer, request))
             .await
             .map_err(timed_out)??;
-        let (mut has_arrived, mut n_known, mut new_bytes) = (false, 0, 0);
+        let mut has_arrived = false;
+        let mut n_known = 0;
+        let mut new_bytes = 0;
         loop {
             let data = match timeout(idle_timeout, nodes.next()).await {
                 Ok(Ok(Some(data))) => data,

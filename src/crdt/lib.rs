@@ -178,7 +178,8 @@ impl Crdt {
             config.trusted_peers.iter().copied().chain(trusted),
         ));
         if let Some(network) = &network {
-            let (allowlist, trust) = (trust.allowlist().unwrap_or_default(), Arc::clone(&trust));
+            let allowlist = trust.allowlist().unwrap_or_default();
+            let trust = Arc::clone(&trust);
             network.reserve_for(Arc::new(move |peer| trust.is_trusted(peer)), allowlist);
         }
         let batching = batching(&config);
@@ -191,15 +192,12 @@ impl Crdt {
         let (commands, receiver) = mpsc::channel(capacity);
         let (arrivals_tx, arrivals) = mpsc::channel(MAX_QUEUED_NODES);
         let (parts_tx, parts) = mpsc::channel(1);
-        let (inbox, repair) = (Arc::new(Inbox::default()), Arc::new(Notify::new()));
-        let (unfetched, digests) = (
-            Arc::new(UnfetchedHeads::default()),
-            Arc::new(Digests::default()),
-        );
-        let (fetcher, recent) = (
-            Arc::new(Fetcher::default()),
-            Arc::new(RecentHeads::new(db.clone())),
-        );
+        let inbox = Arc::new(Inbox::default());
+        let repair = Arc::new(Notify::new());
+        let unfetched = Arc::new(UnfetchedHeads::default());
+        let digests = Arc::new(Digests::default());
+        let fetcher = Arc::new(Fetcher::default());
+        let recent = Arc::new(RecentHeads::new(db.clone()));
         let worker = Worker::new(WorkerArgs {
             kv: Arc::new(db.clone()),
             commands: receiver,
@@ -215,8 +213,11 @@ impl Crdt {
             on_stored: on_stored(network.clone()),
             indexer: index::Indexer::start(&tasks, &db, |row| Ok(core::Row::parse(row)?.value)),
         })?;
-        let (heads, n_created, due) = (worker.heads(), worker.n_created(), worker.due());
-        let (walking, fetching) = (worker.walking(), worker.fetching());
+        let heads = worker.heads();
+        let n_created = worker.n_created();
+        let due = worker.due();
+        let walking = worker.walking();
+        let fetching = worker.fetching();
         if !worker.state().can_merge_snapshot() {
             info!(target: "crdt", "the pinset of another peer was not taken whole when this one stopped: it is begun anew");
         }
@@ -234,15 +235,18 @@ impl Crdt {
         spawn_worker(&tasks, worker, stopped_tx);
         spawn_stopper(&tasks, commands.clone());
         if let Some(batching) = batching {
-            let (size, age) = (batching.max_size, config.batching.max_batch_age);
+            let size = batching.max_size;
+            let age = config.batching.max_batch_age;
             info!(target: "crdt", "'crdt batching' enabled: {size} items / {age}");
             tasks.spawn("crdt batch age", watch_age(due, commands.clone()));
         }
         let mut subscribers = watch::channel(0).1;
-        let (network_handle, digests_handle) = (network.clone(), Arc::clone(&digests));
+        let network_handle = network.clone();
+        let digests_handle = Arc::clone(&digests);
         if let Some(network) = &network {
             // The reference is weak to avoid a cycle, because the `members` closure may own the network.
-            let (trust, members) = (Arc::clone(&trust), Arc::downgrade(&members));
+            let trust = Arc::clone(&trust);
+            let members = Arc::downgrade(&members);
             network.protect_members(Arc::new(move || {
                 trust
                     .allowlist()
@@ -287,8 +291,8 @@ impl Crdt {
                 trust: Arc::clone(&trust),
                 announced: Arc::clone(&announced),
             };
-            let (awaits_checkpoint, max_hold) =
-                (policy.awaits_checkpoint(), policy.checkpoint_delay());
+            let awaits_checkpoint = policy.awaits_checkpoint();
+            let max_hold = policy.checkpoint_delay();
             policy.spawn(&tasks);
             spawn_repair(&tasks, config.repair_interval.to_std(), Arc::clone(&repair));
             let topic = topic(&config.cluster_name);

@@ -334,7 +334,8 @@ mod tests {
 
     /// Encodes and decodes the response to `request`, and returns the CIDs of its blocks.
     async fn respond(store: &Mem, request: &Request) -> Vec<Cid> {
-        let (mut ancestry, mut bytes) = (Ancestry::new(request), Vec::new());
+        let mut ancestry = Ancestry::new(request);
+        let mut bytes = Vec::new();
         loop {
             let mut chunk = Vec::new();
             kv::read(store, |view| ancestry.read(view, &mut chunk)).unwrap();

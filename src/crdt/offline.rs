@@ -121,7 +121,8 @@ pub struct Info {
 pub fn info(kv: &(impl Reads + ?Sized)) -> Result<Info, Error> {
     kv::read(kv, |view| {
         let state = State::load(view).map_err(message)?;
-        let (heads, max_height) = (state.heads().list(), state.heads().max_height());
+        let heads = state.heads().list();
+        let max_height = state.heads().max_height();
         Ok(Info {
             heads,
             max_height,
@@ -162,11 +163,9 @@ pub fn dot(kv: &(impl Reads + ?Sized), mut out: impl Write) -> Result<(), Error>
 fn draw(text: &mut String, cid: &Cid, node: &crdt_pb::Node<'_>) {
     let name = cid.to_string();
     let end = &name[name.len().saturating_sub(4)..];
-    let (height, n_adds, n_deletes) = (
-        node.delta.priority,
-        node.delta.elements.len(),
-        node.delta.tombstones.len(),
-    );
+    let height = node.delta.priority;
+    let n_adds = node.delta.elements.len();
+    let n_deletes = node.delta.tombstones.len();
     *text += &format!("{name} [label=\"{height} | {end}: +{n_adds} -{n_deletes}\"]\n{name} -> {{");
     node.links
         .iter()

@@ -50,7 +50,8 @@ pub(super) struct Replication {
 
 impl Replication {
     pub(super) fn new(fetcher: Arc<Fetcher>, recent: Arc<RecentHeads>) -> Self {
-        let (holders, holders_order) = (HashMap::new(), VecDeque::new());
+        let holders = HashMap::new();
+        let holders_order = VecDeque::new();
         Self {
             fetcher,
             recent,

@@ -114,7 +114,8 @@ struct Facts {
 
 impl Facts {
     fn new(source: &Source) -> Self {
-        let (nodes, conditional) = (Sorter::new(&source.scratch), Sorter::new(&source.scratch));
+        let nodes = Sorter::new(&source.scratch);
+        let conditional = Sorter::new(&source.scratch);
         Self {
             nodes,
             conditional,
@@ -264,7 +265,8 @@ pub fn compare(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<C
 /// Merges a Go peer's history into the replica in `kv`, as if another peer had announced it, and returns the Go peer's
 /// heads. An interrupted merge can be repeated. Blocks that the Go peer lacks are fetched after the start.
 pub fn merge(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<Cid>, Error> {
-    let (mut new_blocks, mut heads) = (Sorter::new(&source.scratch), Vec::new());
+    let mut new_blocks = Sorter::new(&source.scratch);
+    let mut heads = Vec::new();
     kv::read(kv, |view| {
         let visit = |fact: Dag<'_>| {
             match fact {
@@ -335,12 +337,14 @@ fn write_in_steps(
     mut step: impl FnMut(&mut dyn KvWrite) -> Result<Option<usize>, Error>,
 ) -> Result<(), Error> {
     let mut write_some = |t: &mut dyn KvWrite| {
-        let (mut n_steps, mut n_bytes) = (0, 0);
+        let mut n_steps = 0;
+        let mut n_bytes = 0;
         while n_steps < STEPS_PER_WRITE && n_bytes < MAX_WRITE_BYTES {
             let Some(n_written) = step(t)? else {
                 return Ok(true);
             };
-            (n_steps, n_bytes) = (n_steps + 1, n_bytes + n_written);
+            n_steps = n_steps + 1;
+            n_bytes = n_bytes + n_written;
         }
         Ok::<_, Error>(false)
     };

@@ -115,7 +115,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     })
     .await
     .map_err(Error::step("creating libp2p host"))?;
-    let (monitor_tasks, consensus_tasks) = (Tasks::new(), Tasks::new());
+    let monitor_tasks = Tasks::new();
+    let consensus_tasks = Tasks::new();
     let startup = consensus::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
     let db = open_store(config).await?;
     let calls = network
@@ -477,7 +478,8 @@ async fn open_store(config: &Config) -> Result<Db, Error> {
             && let Ok(Some(found)) = GoDatastore::find(&config)
             && found.recorded_outcome() == Some(false)
         {
-            let (path, advice) = (found.path(), found.how_to_prefer_it());
+            let path = found.path();
+            let advice = found.how_to_prefer_it();
             warn!(target: "service", "the pinset is empty, and the pins of the Go peer in {path} are ignored. {advice}");
         }
         Ok::<_, store::Error>(db)

@@ -607,12 +607,11 @@ mod tests {
 
     #[test]
     fn block_store_metrics_show_its_status() {
-        let (mut page, mut status) = (Page::default(), StoreStatus::default());
-        (
-            status.n_corrupt_blocks,
-            status.n_damaged_pins,
-            status.faults,
-        ) = (3, 2, vec![String::new()]);
+        let mut page = Page::default();
+        let mut status = StoreStatus::default();
+        status.n_corrupt_blocks = 3;
+        status.n_damaged_pins = 2;
+        status.faults = vec![String::new()];
         add_store_metrics(&mut page, &status);
         let text = page.into_text();
         for sample in [
@@ -650,10 +649,8 @@ mod tests {
         use std::time::{SystemTime, UNIX_EPOCH};
 
         let process = process::read();
-        let (resident_bytes, n_open_files) = (
-            process.resident_bytes.unwrap(),
-            process.n_open_files.unwrap(),
-        );
+        let resident_bytes = process.resident_bytes.unwrap();
+        let n_open_files = process.n_open_files.unwrap();
         assert!(
             resident_bytes > 1 << 20 && process.virtual_bytes.unwrap() > resident_bytes,
             "{process:?}"

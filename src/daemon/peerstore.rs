@@ -40,7 +40,8 @@ impl PeerstoreWriter {
         args: &RunArgs,
         tasks: &Tasks,
     ) -> Self {
-        let (file, follows) = (args.config.peerstore_path(), args.follows);
+        let file = args.config.peerstore_path();
+        let follows = args.follows;
         let every = if args.config.consensus() == Some(Consensus::Raft) {
             RAFT_SAVE_EVERY
         } else {
@@ -76,7 +77,8 @@ impl PeerstoreWriter {
         if !self.cluster.is_ready() {
             return;
         }
-        let (lines, mut written) = (self.network.peerstore_lines(), self.written.lock());
+        let lines = self.network.peerstore_lines();
+        let mut written = self.written.lock();
         if lines == *written && self.file.exists() {
             return;
         }

@@ -74,7 +74,8 @@ fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> R
         .cloned()
         .collect();
     let mut free = moved(&all).unwrap_or(all).into_iter();
-    let (mut keys, mut variables) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut variables = Vec::new();
     for setting in &listen_settings {
         let old: Vec<&Multiaddr> = setting.addrs.iter().filter(|addr| is_tcp(addr)).collect();
         let new: Vec<Multiaddr> = free.by_ref().take(old.len()).collect();
@@ -107,7 +108,8 @@ fn is_tcp(addr: &Multiaddr) -> bool {
 }
 
 fn listen_settings(config: &Config) -> Vec<ListenSetting<'_>> {
-    let (rest, pinsvc) = (&config.restapi, &config.pinsvcapi);
+    let rest = &config.restapi;
+    let pinsvc = &config.pinsvcapi;
     let mut listen_settings = vec![ListenSetting {
         step: "creating libp2p host",
         key: SWARM,

@@ -29,7 +29,8 @@ pub(super) fn read() -> Process {
 /// Reads the resource usage from the directory in which the `proc` file system is mounted.
 pub(super) fn read_from(directory: &Path) -> Process {
     let file = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap_or_default();
-    let (status, stat) = (file("self/status"), file("self/stat"));
+    let status = file("self/status");
+    let stat = file("self/stat");
     // The fields are counted from the end of the program name, which may contain spaces and parentheses.
     let fields: Vec<&str> = stat
         .rsplit_once(')')
@@ -72,7 +73,8 @@ fn line<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 /// Parses the bytes received and sent in the network namespace of this process.
 fn octets(netstat: &str) -> Option<(u64, u64)> {
     let mut lines = netstat.lines().filter(|line| line.starts_with("IpExt:"));
-    let (names, values) = (lines.next()?, lines.next()?);
+    let names = lines.next()?;
+    let values = lines.next()?;
     let find = |wanted: &str| {
         let mut pairs = names.split_whitespace().zip(values.split_whitespace());
         pairs

@@ -7,11 +7,9 @@ use cluster_compat::types::ClusterSettings;
 
 /// Returns the settings of a peer, without any secret. Performs blocking I/O.
 pub(super) fn of(config: &Config, is_embedded: bool) -> ClusterSettings {
-    let (node, proxy, mut settings) = (
-        &config.embedded,
-        &config.ipfsproxy,
-        ClusterSettings::default(),
-    );
+    let node = &config.embedded;
+    let proxy = &config.ipfsproxy;
+    let mut settings = ClusterSettings::default();
     if is_embedded {
         settings.private = node::swarm_key::find(node, &config.folder)
             .ok()

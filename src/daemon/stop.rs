@@ -68,7 +68,8 @@ impl RunningPeer {
         let db = self.db.clone();
         let _ = tokio::task::spawn_blocking(move || db.checkpoint()).await;
         if has_left {
-            let (config, db) = (self.config, self.db);
+            let config = self.config;
+            let db = self.db;
             if let Err(cause) =
                 tokio::task::spawn_blocking(move || consensus::wipe(&config, db)).await
             {

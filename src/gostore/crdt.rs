@@ -78,10 +78,8 @@ impl History {
         let prefix = parts.fold(b"/".to_vec(), |prefix, part| {
             [&prefix, part.as_bytes(), b"/"].concat()
         });
-        let (store, set) = (
-            Store::open(&source.path, &source.scratch)?,
-            Sorter::new(&source.scratch),
-        );
+        let store = Store::open(&source.path, &source.scratch)?;
+        let set = Sorter::new(&source.scratch);
         let path = source.path.clone();
         Ok(Self {
             store,

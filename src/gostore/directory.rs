@@ -80,7 +80,8 @@ pub struct Fingerprint {
 impl Fingerprint {
     /// Computes the fingerprint without opening a file. Performs blocking I/O.
     pub fn of(path: &Path) -> Result<Self, Error> {
-        let (mut digest, mut modified_at) = (Sha256::new(), SystemTime::UNIX_EPOCH);
+        let mut digest = Sha256::new();
+        let mut modified_at = SystemTime::UNIX_EPOCH;
         for name in Directory::list(path)?.names {
             let path = path.join(&name);
             let file = path.metadata().in_file(&path)?;

@@ -134,7 +134,8 @@ impl Run for LogRun {
         while rows.size() < LOG_BLOCK_BYTES
             && let Some((key, value)) = self.sorted.next()?
         {
-            let (mut key, mut value) = (Reader::new(key), Reader::new(value));
+            let mut key = Reader::new(key);
+            let mut value = Reader::new(value);
             let version = !Reader::at(key.take_last(9)?, 1)?.be(8)?;
             let kind = match value.byte()? {
                 byte if byte == Kind::Value as u8 => Kind::Value,
@@ -202,7 +203,8 @@ pub(crate) struct Merge {
 impl Merge {
     /// Starts a merge of `runs`, which are listed newest first.
     pub(crate) fn new(runs: Vec<Box<dyn Run>>) -> Result<Self, Error> {
-        let (mut cursors, mut n_bytes_read) = (Vec::new(), 0);
+        let mut cursors = Vec::new();
+        let mut n_bytes_read = 0;
         for (rank, run) in runs.into_iter().enumerate() {
             let mut cursor = Cursor {
                 run,

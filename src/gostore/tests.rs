@@ -77,7 +77,8 @@ impl Fixture {
     }
 
     fn read(&self) -> Result<Listing, Error> {
-        let (path, scratch) = (self.store.clone(), self.root.path().to_owned());
+        let path = self.store.clone();
+        let scratch = self.root.path().to_owned();
         let pins: Result<Vec<_>, Error> = if path.ends_with("raft") {
             raft::read(&path, &scratch)?.1.collect()
         } else {
@@ -102,7 +103,8 @@ impl Fixture {
 
     /// Returns the files of the store whose names end in one of `endings`.
     fn files(&self, endings: &[&str]) -> Vec<PathBuf> {
-        let (mut unvisited, mut files) = (vec![self.store.clone()], Vec::new());
+        let mut unvisited = vec![self.store.clone()];
+        let mut files = Vec::new();
         while let Some(path) = unvisited.pop() {
             match fs::read_dir(&path) {
                 Ok(entries) => unvisited.extend(entries.map(|entry| entry.unwrap().path())),
@@ -155,7 +157,8 @@ fn every_store_has_the_pins_that_the_go_peer_listed() {
 
 #[test]
 fn changed_bit_in_a_table_or_snapshot_is_an_error_that_names_the_file() {
-    let (mut rng, mut n_errors) = (StdRng::seed_from_u64(1), 0);
+    let mut rng = StdRng::seed_from_u64(1);
+    let mut n_errors = 0;
     for fixture in Fixture::all() {
         for file in fixture.files(&[".sst", ".ldb", "state.bin"]) {
             let mut content = fs::read(&file).unwrap();

@@ -183,11 +183,9 @@ impl<'a> Sections<'a> {
         let mut header = self.take(V2_HEADER_END as usize - PRAGMA.len() - 1).await?;
         // Skip the 16-byte characteristics field, which only describes the index.
         header.advance(16);
-        let (offset, size, index) = (
-            header.get_u64_le(),
-            header.get_u64_le(),
-            header.get_u64_le(),
-        );
+        let offset = header.get_u64_le();
+        let size = header.get_u64_le();
+        let index = header.get_u64_le();
         let bad = |text: String| Err(invalid(format!("invalid header of CAR version 2: {text}")));
         if offset < V2_HEADER_END {
             return bad(format!(

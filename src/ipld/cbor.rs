@@ -105,7 +105,8 @@ type Head = (u8, u8, u64);
 
 fn head(bytes: &mut &[u8]) -> Result<Head, String> {
     let first = take(bytes, 1)?[0];
-    let (major, short) = (first >> 5, first & 31);
+    let major = first >> 5;
+    let short = first & 31;
     let argument = match short {
         0..=23 => u64::from(short),
         24..=27 => take(bytes, 1 << (short - 24))?
@@ -182,7 +183,8 @@ impl Reader<'_, '_> {
     }
 
     fn list(&mut self, len: u64, depth: usize) -> Result<Value, String> {
-        let (mut items, mut n_items) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut n_items = 0;
         while has_next(&mut self.bytes, n_items, len)? {
             self.item(depth)
                 .and_then(|item| self.sink.push(&mut items, item))?;

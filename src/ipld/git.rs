@@ -87,8 +87,11 @@ fn text(bytes: &[u8]) -> Value {
 }
 
 fn commit(body: &[u8]) -> Result<Value, String> {
-    let (mut fields, mut parents, mut others) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut merged, mut signature) = (Vec::new(), None::<Vec<u8>>);
+    let mut fields = Vec::new();
+    let mut parents = Vec::new();
+    let mut others = Vec::new();
+    let mut merged = Vec::new();
+    let mut signature = None::<Vec<u8>>;
     let (lines, message) = header(body)?;
     for line in lines {
         let (key, value) = split(line, b' ').unwrap_or((line, &[]));

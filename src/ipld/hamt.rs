@@ -145,7 +145,8 @@ pub(crate) fn build_with_fanout(
         .collect();
     hashed.sort_by_key(|entry| entry.0);
     let next: Vec<u64> = hashed.iter().skip(1).map(|entry| entry.0).collect();
-    let (mut trie, mut nodes) = (Trie::new(cids, fanout), Vec::new());
+    let mut trie = Trie::new(cids, fanout);
+    let mut nodes = Vec::new();
     for (i, (hash, link)) in hashed.into_iter().enumerate() {
         trie.push(hash, next.get(i).copied(), link, |node| nodes.push(node))?;
     }
@@ -301,7 +302,8 @@ mod tests {
             entries.sort_by_key(|entry| entry.0);
             let mut expected = Vec::new();
             let root = by_recursion(&entries, 0, cids, &mut expected);
-            let (mut trie, mut found) = (Trie::new(cids, FANOUT), Vec::new());
+            let mut trie = Trie::new(cids, FANOUT);
+            let mut found = Vec::new();
             for (i, (hash, link)) in entries.iter().enumerate() {
                 let next = entries.get(i + 1).map(|entry| entry.0);
                 trie.push(*hash, next, link.clone(), |node| found.push(node))

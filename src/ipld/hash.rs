@@ -159,7 +159,8 @@ fn finish<H: Update + VariableOutput, E>(hasher: Result<H, E>, data: &[u8], out:
 pub fn murmur3(data: &[u8]) -> u64 {
     const C1: u64 = 0x87c3_7b91_1142_53d5;
     const C2: u64 = 0x4cf5_ad43_2745_937f;
-    let (mut h1, mut h2) = (0u64, 0u64);
+    let mut h1 = 0u64;
+    let mut h2 = 0u64;
     let mix1 = |k: u64| k.wrapping_mul(C1).rotate_left(31).wrapping_mul(C2);
     let mix2 = |k: u64| k.wrapping_mul(C2).rotate_left(33).wrapping_mul(C1);
     let (blocks, tail) = data.as_chunks::<16>();

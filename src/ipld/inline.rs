@@ -159,10 +159,8 @@ mod tests {
             let cid = identity_cid(len);
             let link = [&[0x0a, cid.len() as u8][..], &cid, &[0x12, 1, b'a']].concat();
             // Lengths above 127 take two bytes as varints.
-            let (mut hash_len, mut link_len) = (
-                unsigned_varint::encode::u64_buffer(),
-                unsigned_varint::encode::u64_buffer(),
-            );
+            let mut hash_len = unsigned_varint::encode::u64_buffer();
+            let mut link_len = unsigned_varint::encode::u64_buffer();
             let hash_len = unsigned_varint::encode::u64(cid.len() as u64, &mut hash_len);
             let link = [&[0x0a], hash_len, &link[2..]].concat();
             let node = [

@@ -182,7 +182,8 @@ fn unflatten(value: &Value, flattened: &[&str], list: &str, kind: &str) -> Resul
     };
     let is_flat = |key: &[u8]| flattened.iter().any(|name| name.as_bytes() == key);
     let has_list = value.step(list).is_some();
-    let (mut one, mut rest) = (Vec::new(), Vec::new());
+    let mut one = Vec::new();
+    let mut rest = Vec::new();
     for (key, value) in entries {
         match key.as_slice() {
             b"link" if kind == "JWS" => {}

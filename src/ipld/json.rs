@@ -200,7 +200,8 @@ impl Reader<'_, '_> {
     }
 
     fn list(&mut self, depth: usize) -> Result<Value, String> {
-        let (mut items, mut is_first) = (Vec::new(), true);
+        let mut items = Vec::new();
+        let mut is_first = true;
         while self.has_next(std::mem::take(&mut is_first), b']')? {
             self.value(depth)
                 .and_then(|item| self.sink.push(&mut items, item))?;

@@ -139,7 +139,9 @@ pub fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Optio
 /// Checks that the links of a node are consecutive, and that their fields are in order and not repeated. Other faults
 /// are left to [`read`].
 pub(super) fn check_field_order(node: &[u8]) -> Result<(), String> {
-    let (mut fields, mut has_links, mut previous) = (Fields::new(node), false, 0);
+    let mut fields = Fields::new(node);
+    let mut has_links = false;
+    let mut previous = 0;
     while let Ok(Some((number, field))) = fields.next() {
         if let (2, Field::Bytes(link)) = (number, field) {
             if has_links && previous == 1 {
@@ -155,9 +157,11 @@ pub(super) fn check_field_order(node: &[u8]) -> Result<(), String> {
 
 fn check_link_order(link: &[u8]) -> Result<(), String> {
     const NAMES: [&str; 4] = ["", "Hash", "Name", "Tsize"];
-    let (mut fields, mut previous) = (Fields::new(link), 0);
+    let mut fields = Fields::new(link);
+    let mut previous = 0;
     while let Ok(Some((number @ 1..=3, _))) = fields.next() {
-        let (name, before) = (NAMES[number as usize], NAMES[previous as usize]);
+        let name = NAMES[number as usize];
+        let before = NAMES[previous as usize];
         if number == previous {
             return Err(format!("protobuf: (PBLink) duplicate {name} section"));
         }
@@ -193,7 +197,9 @@ pub fn add_absent_fields(node: &mut Value) {
 }
 
 fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
-    let (mut hash, mut name, mut tsize) = (None, None, None);
+    let mut hash = None;
+    let mut name = None;
+    let mut tsize = None;
     let mut fields = Fields::new(link);
     while let Some((number, wire_type)) = fields.tag()? {
         let wanted = if number == 3 { 0 } else { 2 };
@@ -244,10 +250,8 @@ impl Node {
                 .long_cid
                 .as_deref()
                 .map_or_else(|| link.cid.to_bytes(), <[u8]>::to_vec);
-            let (name, tsize) = (
-                link.has_name.then_some(&link.name[..]),
-                link.has_tsize.then_some(link.tsize),
-            );
+            let name = link.has_name.then_some(&link.name[..]);
+            let tsize = link.has_tsize.then_some(link.tsize);
             RawLink {
                 hash: &hash,
                 name,
@@ -321,7 +325,10 @@ fn link_of(value: &Value) -> Result<PbLink, String> {
     let Value::Map(entries) = value else {
         return Err(value.wrong_kind("AssignNode", "dagpb.PBLink", "map"));
     };
-    let (mut cid, mut name, mut tsize, mut long_cid) = (None, None, None, None);
+    let mut cid = None;
+    let mut name = None;
+    let mut tsize = None;
+    let mut long_cid = None;
     for (key, value) in entries {
         match (key.as_slice(), value) {
             (b"Hash", Value::Link(link)) => cid = Some(**link),

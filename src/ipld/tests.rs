@@ -123,7 +123,8 @@ fn block_that_kubo_cannot_decode_is_refused_but_can_be_traversed() {
         ),
         (DAG_PB, "12091201610a0401550000", "found Name before Hash"),
     ] {
-        let (cid, block) = (cid(codec), hex::decode(block).unwrap());
+        let cid = cid(codec);
+        let block = hex::decode(block).unwrap();
         let error = check(&cid, &block, &mut |_| Ok(())).unwrap_err();
         assert!(error.contains(expected), "{error}");
         assert_eq!(value(&cid, &block), Err(error));

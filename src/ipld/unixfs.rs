@@ -40,7 +40,8 @@ impl UnixFs {
 
     /// Like [`UnixFs::decode`], but returns the data field as a slice, and leaves it empty in the message.
     pub(crate) fn decode_apart(bytes: &[u8]) -> Result<(Self, &[u8]), String> {
-        let (mut kind, mut content) = (None, &[][..]);
+        let mut kind = None;
+        let mut content = &[][..];
         let mut message = Self {
             kind: Kind::File,
             data: Vec::new(),
@@ -76,7 +77,8 @@ impl UnixFs {
                 (6, Field::Varint(fanout)) => message.fanout = fanout,
                 (7, Field::Varint(mode)) => message.mode = u32::try_from(mode).ok(),
                 (8, Field::Bytes(time)) => {
-                    let (mut seconds, mut nanos) = (0, 0);
+                    let mut seconds = 0;
+                    let mut nanos = 0;
                     let mut time = Fields::new(time);
                     while let Some(field) = time.next()? {
                         match field {
@@ -173,7 +175,8 @@ pub(super) fn with_type(kind: Kind) -> Vec<u8> {
 
 /// Returns the bytes that precede and follow `len` bytes of content in a leaf's UnixFS message.
 pub(super) fn around_content(kind: Kind, len: usize) -> (Vec<u8>, Vec<u8>) {
-    let (mut before, mut after) = (with_type(kind), Vec::new());
+    let mut before = with_type(kind);
+    let mut after = Vec::new();
     if len > 0 {
         put_bytes_head(&mut before, 2, len);
     }

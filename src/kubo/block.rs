@@ -55,12 +55,15 @@ impl Client {
     pub async fn block_stream(&self, mut blocks: mpsc::Receiver<Vec<Block>>) -> Result<(), Error> {
         let _event = self.event_at_end();
         let first = blocks.recv().await.ok_or(Error::NoBlocks)?;
-        let (mut n_blocks, mut n_bytes) = (first.len(), size_of_batch(&first));
+        let mut n_blocks = first.len();
+        let mut n_bytes = size_of_batch(&first);
         let (tx, rx) = mpsc::channel(1);
         let feed = async {
-            let (tx, mut is_probed) = (tx, false);
+            let tx = tx;
+            let mut is_probed = false;
             while let Some(batch) = blocks.recv().await {
-                (n_blocks, n_bytes) = (n_blocks + batch.len(), n_bytes + size_of_batch(&batch));
+                n_blocks = n_blocks + batch.len();
+                n_bytes = n_bytes + size_of_batch(&batch);
                 let is_large = n_blocks > MAX_PUT_BLOCKS || n_bytes > MAX_PUT_BYTES;
                 if is_large && !std::mem::replace(&mut is_probed, true) && self.can_import().await {
                     return Ok(Some(batch));
@@ -81,7 +84,8 @@ impl Client {
 
     /// Stores blocks that use the same hash function, with one `block/put` request.
     pub async fn put_blocks(&self, blocks: Vec<Block>) -> Result<(), Error> {
-        let (_event, no_more) = (self.event_at_end(), mpsc::channel(1).1);
+        let _event = self.event_at_end();
+        let no_more = mpsc::channel(1).1;
         metrics::BLOCKS_PUT.inc();
         self.upload(Format::Parts, blocks, no_more)
             .await
@@ -138,7 +142,8 @@ impl Client {
             Format::Car => IMPORT_PATH.to_owned(),
         };
         let upload = Upload::new(format, rest, first);
-        let (boundary, sent) = (upload.boundary.clone(), Arc::clone(&upload.sent));
+        let boundary = upload.boundary.clone();
+        let sent = Arc::clone(&upload.sent);
         let body = Outgoing::Blocks(Box::new(upload));
         let content_type =
             HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
@@ -301,7 +306,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn upload_times_out_only_while_waiting_for_daemon() {
         let timeout = Duration::from_secs(20);
-        let (sent, began) = (Mutex::new(UploadState::new(Format::Parts)), Instant::now());
+        let sent = Mutex::new(UploadState::new(Format::Parts));
+        let began = Instant::now();
         sent.lock().is_starved = true;
         let waits_for_blocks = tokio::time::timeout(10 * timeout, stalled(&sent, timeout)).await;
         assert!(

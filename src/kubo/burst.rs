@@ -30,7 +30,8 @@ impl Client {
     /// Counts a small upload, and returns whether it is part of a burst. If so, pass its blocks to
     /// [`Client::lock_gc_later`] instead of storing them first.
     pub fn continues_burst(&self) -> bool {
-        let (mut burst, now) = (self.inner.burst.0.lock(), Instant::now());
+        let mut burst = self.inner.burst.0.lock();
+        let now = Instant::now();
         let n_earlier = burst
             .filter(|(_, at)| now - *at <= MAX_GAP)
             .map_or(0, |(n, _)| n);

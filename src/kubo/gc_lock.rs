@@ -306,7 +306,8 @@ impl GcLock {
         };
         reply.limit = root_timeout.map_or(limit, Limit::after);
         let mut documents = Documents::default();
-        let (mut n_pinned, mut failure) = (0, None);
+        let mut n_pinned = 0;
+        let mut failure = None;
         while let Some(chunk) = reply.chunk().await? {
             let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<ImportLine<'_>>()? {

@@ -324,7 +324,8 @@ mod tests {
             "}{".repeat(100_000)
         );
         let mut documents = Documents::default();
-        let (mut n_parsed, mut seen) = (0, None);
+        let mut n_parsed = 0;
+        let mut seen = None;
         for byte in text.as_bytes().chunks(1) {
             let read = |reader: &mut Reader<'_>| {
                 n_parsed += 1;

@@ -317,7 +317,8 @@ impl Client {
         options: Options,
     ) -> Result<Self, Error> {
         let daemon = Arc::new(Daemon::new(address, proxy, &options.api_auth)?);
-        let (events, temp_pins) = (AtomicU64::new(0), TempPins::default());
+        let events = AtomicU64::new(0);
+        let temp_pins = TempPins::default();
         let inner = Inner {
             options,
             daemon,

@@ -79,7 +79,8 @@ impl GoCluster {
     }
 
     pub(super) fn set_observed(&self, cid: &Cid, is_whole: bool) {
-        let (mut observed, hash) = (self.observed.lock(), self.hasher.hash_one(cid));
+        let mut observed = self.observed.lock();
+        let hash = self.hasher.hash_one(cid);
         match is_whole {
             true => observed.insert(hash),
             false => observed.remove(&hash),
@@ -170,8 +171,9 @@ impl Client {
 
     /// The proxy answers `pin/ls` itself. `pin/verify` is the only command with which its daemon names its pins.
     async fn list_pins_behind_proxy(&self) -> Result<DaemonPins, Error> {
-        let (began, mut hashes, mut documents) =
-            (Instant::now(), HashSet::new(), Documents::default());
+        let began = Instant::now();
+        let mut hashes = HashSet::new();
+        let mut documents = Documents::default();
         let limit = Limit::after(LISTING_TIMEOUT);
         let mut reply = self
             .inner
@@ -211,7 +213,8 @@ impl Client {
         if !self.is_go_cluster() {
             return Ok(true);
         }
-        let (marker, go_cluster) = (marker_of(me)?, &self.inner.go_cluster);
+        let marker = marker_of(me)?;
+        let go_cluster = &self.inner.go_cluster;
         if self.pin_ls_cid(&marker, -1).await? == IpfsPinStatus::Unpinned {
             *go_cluster.unmarked_at.lock() = Some(Instant::now());
             self.inner

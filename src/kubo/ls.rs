@@ -174,7 +174,8 @@ impl Client {
 
     /// Lists the daemon's recursive and direct pins. Returns `None` if that fails or there are more than `max`.
     async fn all_pins(&self, max: usize) -> Option<HashSet<Cid>> {
-        let (mut listing, mut pinned) = (self.pin_ls(&["recursive", "direct"]), HashSet::new());
+        let mut listing = self.pin_ls(&["recursive", "direct"]);
+        let mut pinned = HashSet::new();
         for _ in 0..=max {
             let Some(listed) = listing.next().await else {
                 return Some(pinned);
@@ -186,7 +187,9 @@ impl Client {
 
     async fn count_lines(&self, path: &str) -> Result<usize, Error> {
         let mut reply = self.inner.list(path, self.request_limit()).await?;
-        let (mut documents, mut n_held, mut failure) = (Documents::default(), 0, None);
+        let mut documents = Documents::default();
+        let mut n_held = 0;
+        let mut failure = None;
         while let Some(chunk) = reply.chunk().await? {
             let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<LsLine<'_>>()? {
@@ -319,7 +322,9 @@ impl Listing {
             self.reply = None;
             return Ok(());
         };
-        let (client, ready, n_listed) = (&self.client, &mut self.ready, &mut self.n_listed);
+        let client = &self.client;
+        let ready = &mut self.ready;
+        let n_listed = &mut self.n_listed;
         let read = self.documents.feed(&chunk, |lines| {
             while let Some(line) = lines.next::<LsLine<'_>>()? {
                 *n_listed += 1;

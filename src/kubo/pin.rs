@@ -186,7 +186,9 @@ impl Client {
     }
 
     pub(super) async fn pin_add(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
-        let (cid, depth, name) = (pin.cid, pin.max_depth, &pin.options.name);
+        let cid = pin.cid;
+        let depth = pin.max_depth;
+        let name = &pin.options.name;
         let mut path = match depth {
             ..0 => format!("pin/add?arg={cid}&recursive=true&progress=true"),
             0 => format!("pin/add?arg={cid}&recursive=false&progress=true"),
@@ -236,7 +238,8 @@ impl Client {
             .post(path, None, Outgoing::Empty, first.limit(first.start))
             .await?;
         let mut documents = Documents::default();
-        let (mut highest, mut is_confirmed) = (0, false);
+        let mut highest = 0;
+        let mut is_confirmed = false;
         while let Some(chunk) = reply.chunk().await? {
             let mut has_progress = false;
             let mut failure = None;

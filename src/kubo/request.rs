@@ -166,8 +166,8 @@ impl Daemon {
                 .as_ref()
                 .map_or(address, |proxy| proxy.endpoint.clone()),
         );
-        let (throttle, [is_cluster, merges_pins]) =
-            (Throttle::new(PAUSE), [false; 2].map(AtomicBool::new));
+        let throttle = Throttle::new(PAUSE);
+        let [is_cluster, merges_pins] = [false; 2].map(AtomicBool::new);
         let in_process = OnceLock::new();
         Ok(Self {
             server,
@@ -406,7 +406,8 @@ impl Daemon {
         let opened = limit.enforce(self.server.connect()).await?;
         let link = opened.map_err(|cause| self.failed(&target, cause))?;
         let has_received = link.has_received();
-        let (daemon, path) = (Arc::clone(self), path.to_owned());
+        let daemon = Arc::clone(self);
+        let path = path.to_owned();
         let exchange = Box::pin(async move {
             match link.send(request).await {
                 Ok(response) => Ok(daemon.reply(&path, response)),

@@ -272,7 +272,8 @@ impl Client {
     /// Returns the temporary pins that are due, and schedules their next check. With `all`, returns every temporary pin
     /// that is not in use.
     pub fn take_due_temp_pins(&self, all: bool) -> Vec<DueTempPin> {
-        let (mut due, now) = (Vec::new(), Instant::now());
+        let mut due = Vec::new();
+        let now = Instant::now();
         for (root, temp_pin) in self.inner.temp_pins.lock().iter_mut() {
             if temp_pin.state == State::Due
                 || temp_pin.state == State::Waiting && (all || temp_pin.check_at <= now)

@@ -17,9 +17,11 @@ pub async fn answer_each<F: Future<Output = ()> + Send + 'static>(
     tasks: Tasks,
     answer: impl Fn(PeerId, Stream) -> F,
 ) {
-    let (stop, admission) = (tasks.token(), Arc::new(admission));
+    let stop = tasks.token();
+    let admission = Arc::new(admission);
     while let Some(Some((peer, stream))) = stop.run_until_cancelled(streams.recv()).await {
-        let (answer, admission) = (answer(peer, stream), Arc::clone(&admission));
+        let answer = answer(peer, stream);
+        let admission = Arc::clone(&admission);
         let is_trusted = network.has_trusted_quota(&peer);
         tasks.spawn_until_stopped(name.as_str(), async move {
             if let Some(_permit) = admission.admit(peer, is_trusted, 1).await {

@@ -60,7 +60,8 @@ pub(super) struct Records {
 impl Records {
     /// Creates an empty store. Without `local_content`, the store rejects all records.
     pub(super) fn new(local_peer: PeerId, local_content: Option<Content>) -> Self {
-        let (values, by_key) = (HashMap::new(), HashMap::new());
+        let values = HashMap::new();
+        let by_key = HashMap::new();
         Self {
             local_peer,
             local_content,
@@ -141,13 +142,15 @@ impl RecordStore for Records {
             .filter(|known| known.len() >= MAX_PROVIDERS)
             .and_then(|known| known.first())
         {
-            let (key, provider) = (oldest.key.clone(), oldest.provider);
+            let key = oldest.key.clone();
+            let provider = oldest.provider;
             self.remove_provider(&key, &provider);
         }
         if self.ages.len() >= MAX_RECORDS
             && let Some((_, (key, provider))) = self.ages.first_key_value()
         {
-            let (key, provider) = (key.clone(), *provider);
+            let key = key.clone();
+            let provider = *provider;
             self.remove_provider(&key, &provider);
         }
         self.ages
@@ -299,7 +302,8 @@ mod tests {
 
     #[test]
     fn provider_records_are_bounded_and_include_local_blocks() {
-        let (local, other) = (PeerId::random(), PeerId::random());
+        let local = PeerId::random();
+        let other = PeerId::random();
         let mut records = Records::new(local, Some(content(cid(1))));
         for _ in 0..2 {
             records.add_provider(record(1, other)).unwrap();

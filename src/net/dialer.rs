@@ -98,7 +98,8 @@ where
     ) -> Result<Self::Dial, TransportError<Self::Error>> {
         if addrs::is_dns(&addr) && self.created_at.elapsed() > RESOLVER_LIFETIME {
             self.resolving = with_resolver(self.sockets.with(AddressFilter::default()));
-            (self.filtering, self.created_at) = (None, Instant::now());
+            self.filtering = None;
+            self.created_at = Instant::now();
         }
         let filter = &self.sockets.filter;
         if !filter.applies_to(&addr) {

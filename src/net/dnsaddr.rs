@@ -165,7 +165,9 @@ where
     F: Future<Output = Vec<String>>,
 {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
-    let (mut found, mut lookups, mut n_lookups) = (Vec::new(), FuturesUnordered::new(), 0);
+    let mut found = Vec::new();
+    let mut lookups = FuturesUnordered::new();
+    let mut n_lookups = 0;
     let mut entries = vec![name.clone()];
     loop {
         for entry in entries {
@@ -280,7 +282,8 @@ mod tests {
 
     #[tokio::test]
     async fn nested_names_expand_to_the_wanted_peer_and_keep_their_host_names() {
-        let (wanted, other) = (PeerId::random(), PeerId::random());
+        let wanted = PeerId::random();
+        let other = PeerId::random();
         let look_up = |host: String| {
             let addrs = match host.as_str() {
                 "top.test" => vec![

@@ -199,7 +199,8 @@ fn swarm(
     let local_peer = keypair.public().to_peer_id();
     let (relayed, relay_client) = relay::client::new(local_peer);
     let traffic = Arc::new(Traffic::new(Instant::now()));
-    let (dial_timeout, has_quic) = (DIAL_TIMEOUT, false);
+    let dial_timeout = DIAL_TIMEOUT;
+    let has_quic = false;
     let transport = transport::build(transport::Args {
         keypair,
         secret,

@@ -316,7 +316,9 @@ impl Network {
                 Err(e) => error!(target: "pstoremgr", "error importing {origin}: {e}"),
             }
         }
-        let (discovery, stop, tasks) = (plan.discovery, plan.tasks.token(), plan.tasks.clone());
+        let discovery = plan.discovery;
+        let stop = plan.tasks.token();
+        let tasks = plan.tasks.clone();
         let (dnsaddrs, without_peer_id): (Vec<_>, Vec<_>) =
             without_peer_id.into_iter().partition(addrs::is_dnsaddr);
         let is_node = plan.content.is_some();

@@ -254,7 +254,8 @@ mod tests {
 
     #[test]
     fn addresses_expire_unless_peer_is_connected() {
-        let (peer, now) = (PeerId::random(), Instant::now());
+        let peer = PeerId::random();
+        let now = Instant::now();
         let mut store = Peerstore::default();
         store.add(peer, addr("/ip4/10.0.0.1/tcp/1"), Some(FILE_TTL), now);
         store.add(peer, addr("/ip4/10.0.0.2/tcp/1"), None, now);
@@ -271,7 +272,8 @@ mod tests {
 
     #[test]
     fn a_permanent_address_stays_permanent() {
-        let (peer, now) = (PeerId::random(), Instant::now());
+        let peer = PeerId::random();
+        let now = Instant::now();
         let mut store = Peerstore::default();
         store.add(peer, addr("/ip4/10.0.0.1/tcp/1"), None, now);
         store.add(peer, addr("/ip4/10.0.0.1/tcp/1"), Some(FILE_TTL), now);
@@ -280,7 +282,9 @@ mod tests {
 
     #[test]
     fn saved_addresses_are_ordered_by_priority_and_prefer_dns() {
-        let (first, second, now) = (PeerId::random(), PeerId::random(), Instant::now());
+        let first = PeerId::random();
+        let second = PeerId::random();
+        let now = Instant::now();
         let mut store = Peerstore::default();
         store.add(second, addr("/ip4/10.0.0.2/tcp/1"), None, now);
         store.add(second, addr("/ip4/10.0.0.1/tcp/1"), None, now);
@@ -305,7 +309,9 @@ mod tests {
 
     #[test]
     fn permanent_and_connected_peers_are_not_evicted() {
-        let (wanted, connected, now) = (PeerId::random(), PeerId::random(), Instant::now());
+        let wanted = PeerId::random();
+        let connected = PeerId::random();
+        let now = Instant::now();
         let mut store = Peerstore::default();
         store.add(wanted, addr("/ip4/10.0.0.1/tcp/1"), None, now);
         store.add(
@@ -334,14 +340,16 @@ mod tests {
 
     #[test]
     fn a_peer_cannot_fill_the_store() {
-        let (peer, now) = (PeerId::random(), Instant::now());
+        let peer = PeerId::random();
+        let now = Instant::now();
         let mut store = Peerstore::default();
         for port in 0..1000 {
             store.add(peer, addr(&format!("/ip4/10.0.0.1/tcp/{port}")), None, now);
         }
         assert_eq!(store.addrs(&peer, now).len(), MAX_ADDRS_PER_PEER);
         // Addresses with an expiry time are evicted in favour of new addresses.
-        let (other, new) = (PeerId::random(), addr("/ip4/10.0.0.2/tcp/1"));
+        let other = PeerId::random();
+        let new = addr("/ip4/10.0.0.2/tcp/1");
         for port in 0..1000 {
             store.add(
                 other,
@@ -357,7 +365,8 @@ mod tests {
 
     #[test]
     fn discovered_peer_is_saved_only_after_a_handshake() {
-        let (peer, now) = (PeerId::random(), Instant::now());
+        let peer = PeerId::random();
+        let now = Instant::now();
         let mut store = Peerstore::default();
         store.add(peer, addr("/ip4/10.0.0.1/tcp/1"), Some(RECENT_TTL), now);
         store.import(
@@ -378,14 +387,16 @@ mod tests {
 
     #[test]
     fn discovery_does_not_keep_a_peer_in_the_file() {
-        let ([neighbour, member, configured], now) =
-            ([(); 3].map(|()| PeerId::random()), Instant::now());
-        let (mut store, address) = (Peerstore::default(), addr("/ip4/10.0.0.1/tcp/1"));
+        let [neighbour, member, configured] = [(); 3].map(|()| PeerId::random());
+        let now = Instant::now();
+        let mut store = Peerstore::default();
+        let address = addr("/ip4/10.0.0.1/tcp/1");
         store.import(neighbour, address.clone(), Some(FILE_TTL), Some(1), now);
         store.import(member, address.clone(), Some(FILE_TTL), Some(2), now);
         store.import(configured, address.clone(), None, None, now);
         assert_eq!(store.saved_addrs(now).len(), 3);
-        let (soon, later) = (now + (FILE_TTL - RECENT_TTL / 2), now + FILE_TTL);
+        let soon = now + (FILE_TTL - RECENT_TTL / 2);
+        let later = now + FILE_TTL;
         store.add(neighbour, address.clone(), Some(RECENT_TTL), soon);
         store.import(member, address, Some(RECENT_TTL), None, soon);
         assert_eq!(store.by_priority(later).len(), 3);

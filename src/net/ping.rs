@@ -21,7 +21,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Starts to respond to the pings of all peers.
 pub(super) fn start(network: &Network, tasks: &Tasks) -> Result<(), Error> {
-    let (mut streams, responders) = (network.accept(&[PROTOCOL], MAX_QUEUED)?, tasks.clone());
+    let mut streams = network.accept(&[PROTOCOL], MAX_QUEUED)?;
+    let responders = tasks.clone();
     tasks.spawn_until_stopped("ping streams", async move {
         while let Some((_, stream)) = streams.recv().await {
             responders.spawn_until_stopped("ping responses", respond(stream));

@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn warnings_are_rate_limited_regardless_of_port() {
-        let (mismatch_log, start) = (SecretMismatchLog::default(), Instant::now());
+        let mismatch_log = SecretMismatchLog::default();
+        let start = Instant::now();
         let from = |port: u16| key(&format!("/ip4/192.0.2.1/tcp/{port}").parse().unwrap(), true);
         assert!(mismatch_log.is_new(from(1), start));
         assert!(!mismatch_log.is_new(from(2), start + WARNING_INTERVAL / 2));
@@ -151,7 +152,8 @@ mod tests {
 
     #[test]
     fn tracked_remotes_are_bounded() {
-        let (mismatch_log, start) = (SecretMismatchLog::default(), Instant::now());
+        let mismatch_log = SecretMismatchLog::default();
+        let start = Instant::now();
         let remote = |i: usize| {
             format!("/ip4/192.0.{}.{}/tcp/1", i / 256, i % 256)
                 .parse::<Multiaddr>()

@@ -81,7 +81,8 @@ impl Counts {
 
 /// Returns the indexes of an address's transport in [`TRANSPORTS`] and its IP version in [`IP_VERSIONS`].
 fn kind(addr: &Multiaddr) -> (usize, usize) {
-    let (mut transport, mut ip) = (0, 2);
+    let mut transport = 0;
+    let mut ip = 2;
     for part in addr {
         match part {
             Protocol::Ip4(_) if ip == 2 => ip = 0,
@@ -119,9 +120,8 @@ pub struct Stats {
 impl Network {
     /// Returns the statistics of this swarm since startup.
     pub fn stats(&self) -> Stats {
-        let (counts, read) = (&self.shared.traffic.counts, |n: &AtomicU64| {
-            n.load(Ordering::Relaxed)
-        });
+        let counts = &self.shared.traffic.counts;
+        let read = |n: &AtomicU64| n.load(Ordering::Relaxed);
         let mut opened = Vec::new();
         let mut key_types = Vec::new();
         for (dir, direction) in DIRECTIONS.into_iter().enumerate() {

@@ -73,7 +73,8 @@ async fn read(chain: &Path, key: &Path) -> Result<PemFiles, String> {
 }
 
 fn parse([chain_pem, key_pem]: PemFiles, chain: &Path, key: &Path) -> Result<tls::Config, String> {
-    let (chain, key) = (chain.display(), key.display());
+    let chain = chain.display();
+    let key = key.display();
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(&chain_pem)
         .collect::<Result<_, _>>()
         .ok()

@@ -314,7 +314,8 @@ impl Gateway {
             }
         }
         let url_path = byte_text::from_bytes(&url_path);
-        let (url_path, query) = (url_path.as_str(), Query::parse(raw_query));
+        let url_path = url_path.as_str();
+        let query = Query::parse(raw_query);
         if !is_site && let Some(location) = protocol_handler_path(url_path, &query)? {
             return redirect(StatusCode::MOVED_PERMANENTLY, &location);
         }

@@ -561,13 +561,11 @@ fn open(args: &RepoArgs) -> Result<Repo, Error> {
         .health
         .wait_for_within(Coverage::Complete, INDEX_START_TIMEOUT);
     if repo.is_new() {
-        let (block, pin) = (
-            empty_directory_block(),
-            Pin {
-                kind: PinKind::Recursive,
-                name: String::new(),
-            },
-        );
+        let block = empty_directory_block();
+        let pin = Pin {
+            kind: PinKind::Recursive,
+            name: String::new(),
+        };
         // A node without free space must still start, so that space can be freed.
         if let Err(cause) = repo
             .put(std::slice::from_ref(&block))

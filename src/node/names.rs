@@ -135,9 +135,13 @@ impl Names {
         replicas: Replicas,
         tasks: &Tasks,
     ) -> Self {
-        let (published, imported, changed) = (Arc::default(), Arc::default(), Arc::default());
-        let (keystore, search) = (Keystore::new(dir), Search::default());
-        let (cache, tasks) = (RecordCache::default(), tasks.clone());
+        let published = Arc::default();
+        let imported = Arc::default();
+        let changed = Arc::default();
+        let keystore = Keystore::new(dir);
+        let search = Search::default();
+        let cache = RecordCache::default();
+        let tasks = tasks.clone();
         Self {
             keystore,
             keypair,
@@ -178,7 +182,8 @@ impl Names {
         if name == SELF {
             return Ok(Some(self.keypair.clone()));
         }
-        let (keystore, name) = (self.keystore.clone(), name.to_owned());
+        let keystore = self.keystore.clone();
+        let name = name.to_owned();
         Ok(blocking(move || keystore.get(&name))
             .await?
             .map(|key| key.keypair))
@@ -213,7 +218,8 @@ impl Names {
 
     /// Stores a key durably under a name that is not in use.
     pub(super) async fn store(&self, name: &str, key: PrivateKey) -> Result<(), Error> {
-        let (keystore, name) = (self.keystore.clone(), name.to_owned());
+        let keystore = self.keystore.clone();
+        let name = name.to_owned();
         blocking(move || keystore.insert(&name, &key)).await
     }
 
@@ -240,7 +246,9 @@ impl Names {
                 "key name must have 1 to {MAX_KEY_NAME} bytes"
             )));
         }
-        let (keystore, from, to) = (self.keystore.clone(), from.to_owned(), to.to_owned());
+        let keystore = self.keystore.clone();
+        let from = from.to_owned();
+        let to = to.to_owned();
         let replaces = blocking(move || keystore.rename(&from, &to, may_replace)).await?;
         Ok((key, replaces))
     }
@@ -257,7 +265,8 @@ impl Names {
                 key.ok_or_else(|| Error::message(format!("no key named {name} was found")))?;
             keys.push((name.clone(), key));
         }
-        let (keystore, names) = (self.keystore.clone(), names.to_vec());
+        let keystore = self.keystore.clone();
+        let names = names.to_vec();
         blocking(move || names.iter().try_for_each(|name| keystore.remove(name))).await?;
         Ok(keys)
     }
@@ -311,10 +320,8 @@ impl Names {
         key: &Keypair,
         publication: RecordContent,
     ) -> Result<Result<(), net::Error>, Error> {
-        let (name, bytes) = (
-            key.public().to_peer_id(),
-            self.sign_and_store(key, publication).await?,
-        );
+        let name = key.public().to_peer_id();
+        let bytes = self.sign_and_store(key, publication).await?;
         let published = self.distribute(name, bytes).await;
         if published.is_ok() {
             self.published.lock().insert(name, Instant::now());
@@ -386,7 +393,8 @@ impl Names {
         // Both happen in the blocking task, which completes even if the request is dropped.
         blocking(move || {
             // A republication must not overwrite a record that was published since it read the old one.
-            let (_writing, row) = (replicas.writing.lock(), name.to_bytes());
+            let _writing = replicas.writing.lock();
+            let row = name.to_bytes();
             let stored = repo
                 .name_record(&row)?
                 .map(|bytes| ipns::verify(&name, &bytes, SystemTime::now()));
@@ -405,7 +413,8 @@ impl Names {
 
     /// Returns the locally stored record of a name, even if it has expired.
     async fn local_record(&self, name: &PeerId) -> Result<Option<Record>, Error> {
-        let (repo, row) = (self.repo.clone(), name.to_bytes());
+        let repo = self.repo.clone();
+        let row = name.to_bytes();
         let bytes = blocking(move || Ok(repo.name_record(&row)?)).await?;
         // Verifying at the Unix epoch accepts an expired record, whose sequence number still matters.
         Ok(bytes.and_then(|bytes| ipns::verify(name, &bytes, UNIX_EPOCH).ok()))
@@ -460,7 +469,9 @@ impl Names {
         is_offline: bool,
         check: impl Fn(&str, &str) -> Result<(), Error>,
     ) -> Result<Resolution, Error> {
-        let (mut name, mut rest, mut max_age) = (name.to_owned(), String::new(), Duration::MAX);
+        let mut name = name.to_owned();
+        let mut rest = String::new();
+        let mut max_age = Duration::MAX;
         for _ in 0..MAX_DEPTH {
             check(&name, &rest)?;
             let step = self.resolve_once(&name, is_offline).await?;
@@ -476,7 +487,8 @@ impl Names {
                 .map_or((next, String::new()), |(next, below)| {
                     (next, format!("/{below}"))
                 });
-            (name, rest) = (next.to_owned(), below + &rest);
+            name = next.to_owned();
+            rest = below + &rest;
         }
         Err(Error::message(
             "could not resolve name (recursion limit exceeded)",
@@ -588,7 +600,8 @@ impl Names {
 
     /// Returns the locally stored record of a name, unless it has expired.
     async fn valid_local_record(&self, name: &PeerId) -> Result<Option<SignedRecord>, Error> {
-        let (repo, row) = (self.repo.clone(), name.to_bytes());
+        let repo = self.repo.clone();
+        let row = name.to_bytes();
         let bytes = blocking(move || Ok(repo.name_record(&row)?)).await?;
         let stored =
             bytes.and_then(|bytes| SignedRecord::read(name, bytes, SystemTime::now()).ok());
@@ -648,11 +661,9 @@ impl Names {
             let Some(record) = self.local_record(&name).await? else {
                 continue;
             };
-            let (repo, row, remaining) = (
-                self.repo.clone(),
-                name.to_bytes(),
-                record.remaining_lifetime(SystemTime::now()),
-            );
+            let repo = self.repo.clone();
+            let row = name.to_bytes();
+            let remaining = record.remaining_lifetime(SystemTime::now());
             let lifetime = blocking(move || Ok(repo.name_lifetime(&row)?)).await?;
             // A record without a stored lifetime gets the default lifetime, or its remaining lifetime if that is
             // longer.

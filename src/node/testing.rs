@@ -13,7 +13,8 @@ use multihash_codetable::{Code, MultihashDigest as _};
 /// Opens an empty repository in a temporary directory.
 pub(super) fn repo() -> (tempfile::TempDir, Repo) {
     let dir = tempfile::tempdir().unwrap();
-    let (path, blockstore) = (dir.path().to_owned(), Blockstore::default());
+    let path = dir.path().to_owned();
+    let blockstore = Blockstore::default();
     let args = RepoArgs {
         dir: path.clone(),
         max_bytes: 1 << 30,

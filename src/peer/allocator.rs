@@ -67,7 +67,8 @@ pub struct AllocateArgs<'a> {
 
 /// Returns the peers that should hold a pin. An empty list means every peer.
 pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
-    let (min, max) = (args.min, args.max);
+    let min = args.min;
+    let max = args.max;
     if min.saturating_add(max) == 0 {
         return Err(Error::BadFactors { min, max });
     }
@@ -114,7 +115,8 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
         ordered.truncate(n_new);
         return Ok(ordered);
     }
-    let (zones, mut chosen): (_, Vec<PeerId>) = (zones(args), groups.current.into_keys().collect());
+    let zones: _ = zones(args);
+    let mut chosen: Vec<PeerId> = groups.current.into_keys().collect();
     let n_wanted = chosen.len() + n_new;
     let (preferred, others) = ordered
         .into_iter()
@@ -468,11 +470,9 @@ mod tests {
 
     fn run_allocate(request: &Request) -> Result<Vec<u8>, String> {
         let cid = Cid::default();
-        let (current, blacklist, preferred) = (
-            peers(&request.current),
-            peers(&request.blacklist),
-            peers(&request.preferred),
-        );
+        let current = peers(&request.current);
+        let blacklist = peers(&request.blacklist);
+        let preferred = peers(&request.preferred);
         let ineligible = peers(&request.ineligible);
         let result = allocate(&AllocateArgs {
             cid: &cid,
@@ -628,7 +628,8 @@ mod tests {
 
     #[test]
     fn many_pins_are_spread_over_equal_peers() {
-        let (all, metrics) = (peers(&[1, 2, 3, 4, 5]), equal_peers(5));
+        let all = peers(&[1, 2, 3, 4, 5]);
+        let metrics = equal_peers(5);
         let mut n_pins = BTreeMap::<PeerId, usize>::new();
         for n in 0..200_u8 {
             let cid = Cid::new_v1(0x55, multihash::Multihash::wrap(0, &[n]).unwrap());

@@ -252,7 +252,8 @@ impl PinsetSync {
         if self.consensus.dag_heads().is_none() {
             return Ok(());
         }
-        let (n_members, n_needed) = (members.len(), members.len() / 2 + 1);
+        let n_members = members.len();
+        let n_needed = members.len() / 2 + 1;
         let answers = stream::iter(members)
             .map(|peer| self.confirms(peer))
             .buffer_unordered(MAX_CONCURRENT);
@@ -301,7 +302,9 @@ impl PinsetSync {
 
     /// Asks the other peers until this one knows the pinset. Call this once the consensus is ready.
     pub(crate) async fn run(&self) {
-        let (began, mut has_warned, mut partial) = (Instant::now(), false, BTreeSet::new());
+        let began = Instant::now();
+        let mut has_warned = false;
+        let mut partial = BTreeSet::new();
         while let Err(waiting) = self.require() {
             if self.consensus.dag_heads().is_none() || self.round(&mut partial).await {
                 match self.mark_synced().await {
@@ -331,8 +334,8 @@ impl PinsetSync {
             .copied()
             .chain(self.trusted_neighbours())
             .collect();
-        let (mut wave, mut unanswered): (Vec<PeerId>, _) =
-            (asked.iter().copied().collect(), BTreeSet::new());
+        let mut wave: Vec<PeerId> = asked.iter().copied().collect();
+        let mut unanswered: _ = BTreeSet::new();
         // Connected peers respond first, and one of them may be enough.
         wave.sort_by_cached_key(|peer| !self.rpc.is_connected(peer));
         while !wave.is_empty() {
@@ -409,7 +412,8 @@ impl PinsetSync {
             future::ready(wire::status::decode(&reply, peer).map_err(Into::into))
         });
         let compared = async {
-            let (mut rows, mut has_old_pins) = (rows.take(MAX_COMPARED_PINS), false);
+            let mut rows = rows.take(MAX_COMPARED_PINS);
+            let mut has_old_pins = false;
             while let Some(row) = rows.try_next().await? {
                 let is_unpin =
                     Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none();
@@ -497,7 +501,8 @@ mod tests {
 
     #[test]
     fn only_an_older_or_a_removed_pin_predates_the_state() {
-        let (db, cid) = (Mem::new(), "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq");
+        let db = Mem::new();
+        let cid = "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq";
         sync_state::init(&db).unwrap();
         let new = Pin {
             timestamp: Time::now(),

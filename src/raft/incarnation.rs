@@ -47,7 +47,8 @@ pub(super) fn parse_handshake(mut bytes: &[u8]) -> Option<Handshake<'_>> {
     if let Some(rest) = bytes.strip_prefix(IDENTITY_PREFIX) {
         let (length, rest) = rest.split_first()?;
         let (identity, rest) = rest.split_at_checked(usize::from(*length))?;
-        (cluster, bytes) = (Some(ClusterIdentity::decode(identity).ok()?), rest);
+        cluster = Some(ClusterIdentity::decode(identity).ok()?);
+        bytes = rest;
     }
     let (incarnation, rest) = bytes.split_at_checked(ID_BYTES)?;
     let membership = match rest.split_first_chunk::<ID_BYTES>() {
@@ -244,7 +245,8 @@ impl IncarnationGate {
             parse_handshake(handshake).ok_or_else(|| format!("{peer} does not say who it is"))?;
         let mut registry = self.lock();
         registry.check_cluster(peer, &parsed)?;
-        let (presented, membership_at) = (parsed.incarnation, parsed.membership.map(|(_, at)| at));
+        let presented = parsed.incarnation;
+        let membership_at = parsed.membership.map(|(_, at)| at);
         let Registry {
             incarnations: records,
             membership_at: local_membership_at,
@@ -276,7 +278,8 @@ impl IncarnationGate {
         if member.incarnation == *presented {
             let seen_at = membership_at.or(*local_membership_at);
             if seen_at > member.seen_at {
-                (member.seen_at, member.is_persisted) = (seen_at, false);
+                member.seen_at = seen_at;
+                member.is_persisted = false;
             }
             return Ok(());
         }
@@ -377,10 +380,12 @@ mod tests {
 
     #[tokio::test]
     async fn rejoined_member_is_admitted_even_if_it_missed_a_later_membership() {
-        let (directory, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+        let directory = tempfile::tempdir().unwrap();
+        let tasks = Tasks::new();
         let disk: Arc<dyn Disk> = Arc::new(Lmdb(Db::open(directory.path(), 1 << 30).unwrap()));
         let writes = WriteQueue::start(&disk, &tasks);
-        let (me, other) = (PeerId::random(), PeerId::random());
+        let me = PeerId::random();
+        let other = PeerId::random();
         let at = |index| LogId::new(CommittedLeaderId::new(1, Member(me)), index);
         let both = Membership::new(vec![[Member(me), Member(other)].into()], ());
         let members = |index| StoredMembership::new(Some(at(index)), both.clone());

@@ -163,10 +163,12 @@ impl LeaderClient {
         request: Request,
         mut deadline: Instant,
     ) -> Result<(PeerId, Reply), DeliveryError> {
-        let (mut attempt, mut was_sent) = (0, false);
+        let mut attempt = 0;
+        let mut was_sent = false;
         while let Some(leader) = self.leader(deadline).await {
             was_sent = true;
-            let (started_at, pending) = (Instant::now(), self.send_once(leader, request.clone()));
+            let started_at = Instant::now();
+            let pending = self.send_once(leader, request.clone());
             let response = if matches!(
                 request,
                 Request::Members {

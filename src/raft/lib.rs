@@ -266,7 +266,8 @@ impl Raft {
                 .max(1),
             panic_guard: tasks.panic_guard("the Raft engine"),
         };
-        let (disk, progress) = (Arc::clone(&deps.disk), Arc::clone(&deps.progress));
+        let disk = Arc::clone(&deps.disk);
+        let progress = Arc::clone(&deps.progress);
         let (engine_tx, engine) = watch::channel(deps.start().await?);
         let local = Arc::new(RaftNode::new(RaftNodeArgs {
             peer,
@@ -570,8 +571,8 @@ impl Consensus for Raft {
     }
 
     async fn ready(&self) -> bool {
-        let (mut removed, stall_timeout) =
-            (self.removed.clone(), self.wait_for_leader + READY_MARGIN);
+        let mut removed = self.removed.clone();
+        let stall_timeout = self.wait_for_leader + READY_MARGIN;
         tokio::select! {
             biased;
             has_joined = wait_while_progressing(self.join(), self.local.progress.subscribe(), stall_timeout) => has_joined,

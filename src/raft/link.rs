@@ -264,7 +264,8 @@ impl Link {
         let lock = || waiting.lock();
         let requests = &mut self.requests;
         let sends = async {
-            let (mut number, mut next) = (0, Some(first));
+            let mut number = 0;
+            let mut next = Some(first);
             while let Some(queued) = next {
                 number += 1;
                 let frame = encode_request(number, &queued.request);

@@ -65,7 +65,8 @@ fn read_entries(
     end: u64,
     max_bytes: usize,
 ) -> Result<Vec<Entry>, store::Error> {
-    let (mut entries, mut n_bytes) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut n_bytes = 0;
     let mut damaged = None;
     let after = start.checked_sub(1).map(schema::key);
     view.scan(

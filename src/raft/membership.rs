@@ -56,7 +56,8 @@ impl RaftNode {
     async fn as_leader(&self) -> Result<Metrics, Reply> {
         // A leader that has removed itself keeps leading until the removal commits, but must not start another change.
         // The metrics may be stale, so this check reads openraft's state directly.
-        let (engine, me) = (self.engine(), Member(self.peer));
+        let engine = self.engine();
+        let me = Member(self.peer);
         let leads = engine.with_raft_state(move |state| {
             let members = state.membership_state.effective().membership();
             state.server_state == ServerState::Leader && members.get_node(&me).is_some()
@@ -123,10 +124,8 @@ impl RaftNode {
         let members = metrics.membership_config.membership();
         let member = Member(peer);
         let voters: BTreeSet<Member> = members.voter_ids().collect();
-        let (is_voter, is_known) = (
-            voters.contains(&member),
-            members.get_node(&member).is_some(),
-        );
+        let is_voter = voters.contains(&member);
+        let is_known = members.get_node(&member).is_some();
         match (is_removal, is_voter) {
             (true, true) if voters.len() == 1 => Err(Reply::Failed(ONLY_MEMBER.into())),
             (true, true) => self.remove(member).await,

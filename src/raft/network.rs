@@ -85,11 +85,9 @@ impl RaftNetworkFactory<Types> for ClientFactory {
     type Network = MemberClient;
 
     async fn new_client(&mut self, target: Member, _: &EmptyNode) -> MemberClient {
-        let (transport, disk, unstable) = (
-            Arc::clone(&self.transport),
-            Arc::clone(&self.disk),
-            Arc::clone(&self.unstable),
-        );
+        let transport = Arc::clone(&self.transport);
+        let disk = Arc::clone(&self.disk);
+        let unstable = Arc::clone(&self.unstable);
         MemberClient {
             transport,
             disk,
@@ -265,7 +263,9 @@ impl RaftNetwork<Types> for MemberClient {
                 .await;
         }
         rpc.leader_commit = self.durable_commit(rpc.leader_commit);
-        let (vote, previous, committed) = (rpc.vote, rpc.prev_log_id, rpc.leader_commit);
+        let vote = rpc.vote;
+        let previous = rpc.prev_log_id;
+        let committed = rpc.leader_commit;
         if rpc.entries.is_empty() {
             let request = Request::Append {
                 vote,
@@ -348,7 +348,8 @@ impl RaftNetwork<Types> for MemberClient {
             .meta
             .last_log_id
             .ok_or_else(|| failed("a snapshot of nothing".into()))?;
-        let (membership, body) = (snapshot.meta.last_membership, snapshot.snapshot);
+        let membership = snapshot.meta.last_membership;
+        let body = snapshot.snapshot;
         let header = SnapshotHeader {
             vote,
             last,

@@ -117,7 +117,8 @@ impl Proposals {
             );
             return Err(Error::Message(text));
         }
-        let (deadline, is_claimed) = (self.client.deadline(), Arc::new(AtomicBool::new(false)));
+        let deadline = self.client.deadline();
+        let is_claimed = Arc::new(AtomicBool::new(false));
         let (respond_to, response) = oneshot::channel();
         let write = QueuedWrite {
             change,
@@ -162,7 +163,8 @@ impl Proposals {
 
     /// Waits until each batch that has been sent so far is applied here, or can no longer be committed.
     pub(super) async fn wait_for_pending(&self) {
-        let (client, batches) = (&self.client, &self.batches);
+        let client = &self.client;
+        let batches = &self.batches;
         let _permit = batches.deciding.acquire().await;
         drop(batches.permits.acquire_many(MAX_BATCHES).await);
         let n_in_doubt = batches.n_in_doubt.load(Ordering::Relaxed);
@@ -218,7 +220,8 @@ async fn collect(
     batches: Arc<Batches>,
     tasks: Tasks,
 ) {
-    let (exclusive, last) = (Arc::new(Semaphore::new(1)), Arc::new(LastBatch::default()));
+    let exclusive = Arc::new(Semaphore::new(1));
+    let last = Arc::new(LastBatch::default());
     let mut next = None;
     loop {
         if next.is_none() {
@@ -235,8 +238,11 @@ async fn collect(
             tokio::time::timeout(MAX_BATCH_DELAY, Arc::clone(&exclusive).acquire_owned())
                 .await
                 .ok();
-        let (mut n_bytes, mut waiting, mut deadline) = (0, Vec::new(), first.deadline);
-        let (mut candidate, until) = (Some(first), Instant::now() + last.linger());
+        let mut n_bytes = 0;
+        let mut waiting = Vec::new();
+        let mut deadline = first.deadline;
+        let mut candidate = Some(first);
+        let until = Instant::now() + last.linger();
         while let Some(write) = candidate {
             if n_bytes > 0 && n_bytes + write.change.len() > MAX_BATCH_BYTES {
                 next = Some(write);
@@ -260,10 +266,12 @@ async fn collect(
             waiting.len() == 1 || n_bytes <= MAX_BATCH_BYTES,
             "only a single write may exceed the batch size"
         );
-        let (client, batches, last) =
-            (Arc::clone(&client), Arc::clone(&batches), Arc::clone(&last));
+        let client = Arc::clone(&client);
+        let batches = Arc::clone(&batches);
+        let last = Arc::clone(&last);
         tasks.spawn_until_stopped("raft batch", async move {
-            let (started_at, n_writes) = (Instant::now(), waiting.len());
+            let started_at = Instant::now();
+            let n_writes = waiting.len();
             let response = propose(&client, &mut waiting, deadline).await;
             match &response {
                 Ok(Some(index)) => _ = batches.last_index.fetch_max(*index, Ordering::Relaxed),

@@ -101,7 +101,8 @@ impl RaftNode {
 
     fn check(&self, batch: &Batch, conditions: &[Option<Condition>]) -> Result<Checked, String> {
         let (id, _, changes) = batch.read().map_err(|cause| cause.to_string())?;
-        let (mut written, mut holds) = (HashSet::new(), Vec::with_capacity(changes.len()));
+        let mut written = HashSet::new();
+        let mut holds = Vec::with_capacity(changes.len());
         for (change, condition) in changes.iter().zip(conditions) {
             let cid = match change {
                 Change::Pin(pin) => pin.cid,
@@ -167,7 +168,8 @@ impl RaftNode {
             Ok(excluded) => excluded,
             Err(refusal) => return refusal,
         };
-        let (mut batch, mut replaced) = (BatchWriter::default(), Vec::with_capacity(read.len()));
+        let mut batch = BatchWriter::default();
+        let mut replaced = Vec::with_capacity(read.len());
         for (read, change) in read.iter().zip(&changes) {
             let Change::Pin(pin) = change else {
                 return Reply::Failed("only pins can be replaced".into());

@@ -60,7 +60,8 @@ pub(super) fn start(
     )?;
     // Under Raft, every peer that has the secret is trusted.
     let limited = |quota| (network.clone(), Admission::new(quota, Quota::each(0)));
-    let (member, admission) = (Arc::clone(local), Arc::clone(gate));
+    let member = Arc::clone(local);
+    let admission = Arc::clone(gate);
     let serve = move |peer, stream| {
         log_failure(
             peer,
@@ -75,7 +76,8 @@ pub(super) fn start(
         serve,
     );
     tasks.spawn("raft requests", responses);
-    let (member, admission) = (Arc::clone(local), Arc::clone(gate));
+    let member = Arc::clone(local);
+    let admission = Arc::clone(gate);
     let serve = move |peer, stream| {
         let file = TempFile::new(&directory);
         log_failure(

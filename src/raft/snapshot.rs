@@ -190,7 +190,8 @@ pub(super) async fn capture(disk: &Arc<dyn Disk>) -> Result<(Metadata, SnapshotB
     let metadata = metadata
         .await
         .map_err(|_| Error::Message("the pinset was not read".into()))??;
-    let (recent, first) = (metadata.recent.clone(), metadata.first);
+    let recent = metadata.recent.clone();
+    let first = metadata.first;
     Ok((
         metadata,
         SnapshotBody {
@@ -208,7 +209,8 @@ fn export_pins(view: &dyn KvRead, directory: &Path) -> Result<TempFile, Error> {
         Error::Message(format!("writing {}: {cause}", file.path().display()))
     };
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, File::create(file.path()).map_err(failed)?);
-    let (mut outcome, mut n_rows) = (Ok(()), 0);
+    let mut outcome = Ok(());
+    let mut n_rows = 0;
     view.scan(Table::Values, b"", None, &mut |key, value| {
         n_rows += 1;
         outcome = out.write_all(&encode_row(key, value));

@@ -186,11 +186,9 @@ impl StateMachine {
         let last_event = merge.lock().bulk.end();
         self.send(last_event).await;
         merged?;
-        let (last, members, recent) = (
-            header.last,
-            header.membership.clone(),
-            header.recent.clone(),
-        );
+        let last = header.last;
+        let members = header.membership.clone();
+        let recent = header.recent.clone();
         let first = header.first;
         let finished = self.writes.commit(move |t| {
             first
@@ -264,8 +262,10 @@ impl RaftStateMachine<Types> for StateMachine {
         I: IntoIterator<Item = crate::protocol::Entry> + Send,
         I::IntoIter: Send,
     {
-        let (mut outcomes, mut events, mut update, mut last) =
-            (Vec::new(), Vec::new(), Update::default(), None);
+        let mut outcomes = Vec::new();
+        let mut events = Vec::new();
+        let mut update = Update::default();
+        let mut last = None;
         for entry in entries {
             let index = entry.log_id.index;
             last = Some(entry.log_id);
@@ -304,7 +304,8 @@ impl RaftStateMachine<Types> for StateMachine {
         update.forgotten = self
             .recent
             .forget_before(last.index.saturating_sub(schema::MAX_RECENT));
-        let (forgotten, first) = (update.forgotten_peers.clone(), update.first);
+        let forgotten = update.forgotten_peers.clone();
+        let first = update.first;
         self.writes
             .commit(move |t| update.write(t, &last))
             .await
@@ -419,7 +420,8 @@ pub(super) struct SnapshotBuilder(Arc<dyn Disk>);
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError<Member>> {
         let metadata = kv::read(self.0.kv(), |view| {
-            let (applied, members) = (schema::applied(view)?, schema::members(view)?);
+            let applied = schema::applied(view)?;
+            let members = schema::members(view)?;
             Ok(Metadata {
                 applied,
                 members,

@@ -120,7 +120,8 @@ async fn passes_the_consensus_suite() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_directory_reopens_only_for_its_owner() {
-    let (directory, peer) = (TempDir::new().unwrap(), PeerId::random());
+    let directory = TempDir::new().unwrap();
+    let peer = PeerId::random();
     let member = SingleMember::start(directory.path(), peer, config::Raft::default())
         .await
         .unwrap();
@@ -179,7 +180,8 @@ async fn gate(
 #[tokio::test(flavor = "multi_thread")]
 async fn new_incarnation_is_admitted_only_with_a_later_membership() {
     let tasks = Tasks::new();
-    let (local_peer, rejoined) = (PeerId::random(), PeerId::random());
+    let local_peer = PeerId::random();
+    let rejoined = PeerId::random();
     let both = [local_peer, rejoined];
     let (_a, here) = gate(local_peer, &tasks, Some((1, 5)), &both).await;
     let (_b, old) = gate(rejoined, &tasks, Some((1, 5)), &both).await;

@@ -43,7 +43,8 @@ pub fn export_pins(
     mut out: impl Write,
 ) -> Result<u64, Error> {
     let failed = |cause: std::io::Error| Error::Export(cause.to_string());
-    let (mut n_pins, mut text) = (0, Vec::new());
+    let mut n_pins = 0;
+    let mut text = Vec::new();
     for pin in pins {
         pin?.write_json(&mut text);
         text.push(b'\n');

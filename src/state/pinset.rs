@@ -144,7 +144,8 @@ impl Pinset {
         limit: usize,
     ) -> Result<(Vec<Pin>, Option<Cursor>), Error> {
         let mut pins = Vec::with_capacity(limit.min(PAGE_PINS));
-        let (mut last, mut n_excess_bytes) = (None, 0);
+        let mut last = None;
+        let mut n_excess_bytes = 0;
         read(&*self.source, |view| {
             let after = after.as_ref().map(|cursor| cursor.0.as_slice());
             view.scan(Table::Values, b"", after, &mut |key, value| {
@@ -169,7 +170,9 @@ impl Pinset {
         scratch: &Path,
         is_cancelled: impl Fn() -> bool,
     ) -> Result<Snapshot, Error> {
-        let (mut rows, mut n_unreadable, mut outcome) = (Sorter::new(scratch), 0, Ok(()));
+        let mut rows = Sorter::new(scratch);
+        let mut n_unreadable = 0;
+        let mut outcome = Ok(());
         read(&*self.source, |view| {
             view.scan(Table::Values, b"", None, &mut |key, value| {
                 if is_cancelled() {
@@ -296,18 +299,17 @@ impl Pinset {
     /// Streams the pins that match a query, in pages, tolerating concurrent writes. Falls back to a full scan of the
     /// pinset if the index is not ready.
     pub fn pages_of(&self, query: PinQuery) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
-        let (pinset, first) = (
-            self.clone(),
-            PinQuery {
-                limit: Some(PAGE_PINS),
-                ..query
-            },
-        );
+        let pinset = self.clone();
+        let first = PinQuery {
+            limit: Some(PAGE_PINS),
+            ..query
+        };
         let pages = stream::try_unfold(Some(first), move |query| {
             let pinset = pinset.clone();
             async move {
                 let Some(query) = query else { return Ok(None) };
-                let (page_query, finder) = (query.clone(), pinset.clone());
+                let page_query = query.clone();
+                let finder = pinset.clone();
                 let found = base::task::spawn_blocking(move || finder.find(&page_query)).await;
                 let Some(page) = found.map_err(|cause| Error::Aborted(cause.to_string()))?? else {
                     return Ok(Some((pinset.scan_for(query), None)));
@@ -391,7 +393,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_ignores_later_writes_and_counts_unreadable_pins() {
-        let ((store, pinset), scratch) = (pinset(10), tempfile::tempdir().unwrap());
+        let (store, pinset) = pinset(10);
+        let scratch = tempfile::tempdir().unwrap();
         assert!(pinset.snapshot(scratch.path(), || true).is_err());
         let mut snapshot = pinset.snapshot(scratch.path(), || false).unwrap();
         kv::write(&*store, |t| t.clear(Table::Values)).unwrap();

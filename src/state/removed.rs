@@ -59,7 +59,8 @@ pub(super) fn on_change(
             .map(|pin| pin.claims())
             .unwrap_or_default()
     };
-    let (had, left) = (claims(before), now.map(claims).unwrap_or_default());
+    let had = claims(before);
+    let left = now.map(claims).unwrap_or_default();
     let mut lost = had.clone();
     lost.retain(|claim: &Claim| {
         !claim.party.is_internal() && left.iter().all(|other| other.party != claim.party)
@@ -130,7 +131,8 @@ fn forget_claims(t: &mut dyn KvWrite, key: &[u8], ended: &[Claim]) -> Result<(),
         return forget_key(t, key);
     }
     pin.set_claims(claims);
-    let (time, encoded) = (removed_at.unix_nanos().to_be_bytes(), pin_pb::encode(&pin));
+    let time = removed_at.unix_nanos().to_be_bytes();
+    let encoded = pin_pb::encode(&pin);
     t.put(
         Table::Meta,
         &[REMOVED_PIN_PREFIX, key].concat(),

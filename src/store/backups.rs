@@ -114,7 +114,8 @@ impl DataDirectory {
     }
 
     fn back_up_as(&self, base: &Path, keep: usize) -> io::Result<PathBuf> {
-        let (partial, newest) = (backup(base, "tmp"), backup(base, 0));
+        let partial = backup(base, "tmp");
+        let newest = backup(base, 0);
         remove_path(&partial)?;
         let result = link_or_copy_all(&self.path, &partial, self.files).and_then(|()| {
             // If an interrupted attempt already backed up this state, replace that backup instead of rotating out an
@@ -173,7 +174,8 @@ fn is_same_file(a: &Path, b: &Path) -> bool {
 fn link_or_copy_all(from: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(to)?;
     for name in names {
-        let (from, to) = (from.join(name), to.join(name));
+        let from = from.join(name);
+        let to = to.join(name);
         if !exists(&from)? {
             continue;
         }

@@ -82,10 +82,8 @@ struct Checkpointer {
 
 impl Checkpointer {
     fn start(inner: &Arc<Inner>) -> std::io::Result<Self> {
-        let (watched, thread) = (
-            Arc::clone(inner),
-            std::thread::Builder::new().name("checkpoints".into()),
-        );
+        let watched = Arc::clone(inner);
+        let thread = std::thread::Builder::new().name("checkpoints".into());
         let thread =
             (inner.mode == Mode::Logged).then(|| thread.spawn(move || watched.run_checkpointer()));
         Ok(Self {
@@ -220,7 +218,8 @@ impl Db {
         self,
         job: impl FnOnce(&Self, &Self, &Path) -> Result<R, E>,
     ) -> Result<(Staged, R), E> {
-        let (dir, map_size_bytes) = (self.inner.dir.clone(), self.inner.map_size_bytes);
+        let dir = self.inner.dir.clone();
+        let map_size_bytes = self.inner.map_size_bytes;
         let old = self.into_last()?;
         let (staged, result) = Staged::build(&dir, map_size_bytes, |db, scratch| {
             let result = job(&old, db, scratch)?;

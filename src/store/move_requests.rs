@@ -168,7 +168,8 @@ pub fn move_of(view: &dyn KvRead, cid: &Cid) -> Result<Option<Move>, Error> {
 
 /// Inserts or overwrites the move of a CID. Returns true if the CID had no pending move.
 pub fn put_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, Error> {
-    let (from, to) = (order.from.to_bytes(), order.to.to_bytes());
+    let from = order.from.to_bytes();
+    let to = order.to.to_bytes();
     let length = [length_of(&from)];
     let max = order.max.map(i64::to_be_bytes);
     let key = move_key(&order.cid);
@@ -287,7 +288,8 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
             (PeerId::from_bytes(to).ok()?, Some(i64::from_be_bytes(*max)))
         }
     };
-    let (from, n_peers) = (PeerId::from_bytes(from).ok()?, u32::from_be_bytes(*n_peers));
+    let from = PeerId::from_bytes(from).ok()?;
+    let n_peers = u32::from_be_bytes(*n_peers);
     Some(Move {
         cid,
         from,
@@ -325,7 +327,8 @@ mod tests {
     #[test]
     fn drain_ends_round_trip() {
         let store = Mem::new();
-        let (one, other) = (PeerId::random(), PeerId::random());
+        let one = PeerId::random();
+        let other = PeerId::random();
         let end = DrainEnd {
             peer: one,
             at: -5,
@@ -359,7 +362,8 @@ mod tests {
     #[test]
     fn drains_and_moves_round_trip() {
         let store = Mem::new();
-        let (one, other) = (PeerId::random(), PeerId::random());
+        let one = PeerId::random();
+        let other = PeerId::random();
         let drains_in = [
             Drain {
                 peer: one,

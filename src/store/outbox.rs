@@ -78,7 +78,8 @@ pub fn update(t: &mut dyn KvWrite, key: &[u8], row: &Row) -> Result<(), Error> {
 
 /// Returns the outbox keys that are no longer in the pinset, which the IPFS daemon still has to unpin.
 pub fn unpins(kv: &(impl Reads + ?Sized)) -> Result<Vec<Vec<u8>>, Error> {
-    let (mut keys, mut failure) = (Vec::new(), None);
+    let mut keys = Vec::new();
+    let mut failure = None;
     kv::read(kv, |view| {
         view.scan(Table::Pending, b"", None, &mut |key, _| {
             match view.has(Table::Values, key) {
@@ -168,7 +169,11 @@ mod tests {
     }
 
     fn failure(reason: &str) -> Failure {
-        let (n_attempts, n_failures, since, failed_at, next_at) = (3, 2, 5, 6, -7);
+        let n_attempts = 3;
+        let n_failures = 2;
+        let since = 5;
+        let failed_at = 6;
+        let next_at = -7;
         Failure {
             kind: 1,
             cause: 2,

@@ -349,10 +349,8 @@ struct Node<'p> {
 
 /// Parses the entries of a page. Returns `None` if there are none or if one lies outside the page.
 fn nodes(page: &[u8]) -> Option<Vec<Node<'_>>> {
-    let (lower, upper) = (
-        number::<2>(page, 12)? as usize,
-        number::<2>(page, 14)? as usize,
-    );
+    let lower = number::<2>(page, 12)? as usize;
+    let upper = number::<2>(page, 14)? as usize;
     let offsets = page
         .get(PAGE_HEADER_BYTES..lower)
         .filter(|offsets| !offsets.is_empty() && lower <= upper)?;
@@ -390,7 +388,8 @@ mod tests {
         for round in 0..n_rounds {
             kv::write(&db, |t| {
                 (0..200).try_for_each(|_| {
-                    let (table, n) = (TABLES[chance.below(2)], chance.below(400));
+                    let table = TABLES[chance.below(2)];
+                    let n = chance.below(400);
                     let key = format!("{n:0width$}", width = n * 7 % 600).into_bytes();
                     if round % 40 > 15 || chance.one_in(5) {
                         return t.delete(table, &key).map(drop);
@@ -417,7 +416,8 @@ mod tests {
     }
 
     fn keys(dir: &Path) -> Vec<Vec<u8>> {
-        let (db, mut keys) = (Db::open_direct(dir, MAP).unwrap(), Vec::new());
+        let db = Db::open_direct(dir, MAP).unwrap();
+        let mut keys = Vec::new();
         let mut visit = |key: &[u8], _: &[u8]| {
             keys.push(key.to_vec());
             ControlFlow::Continue(())
@@ -440,8 +440,10 @@ mod tests {
     fn damaged_page_is_reported_unless_unused() {
         let mut chance = Chance::new(2);
         let dir = filled(3, &mut chance);
-        let (all, path) = (keys(dir.path()), dir.path().join(DATA_FILE));
-        let (intact, mut tables) = (std::fs::read(&path).unwrap(), Vec::new());
+        let all = keys(dir.path());
+        let path = dir.path().join(DATA_FILE);
+        let intact = std::fs::read(&path).unwrap();
+        let mut tables = Vec::new();
         let page_bytes = Checker::open(&path, Scope::All)
             .unwrap()
             .unwrap()

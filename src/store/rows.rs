@@ -54,7 +54,8 @@ impl<T: Rows> KvRead for T {
         after: Option<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
-        let (first, after) = (stored_prefix(prefix), after.map(stored_key));
+        let first = stored_prefix(prefix);
+        let after = after.map(stored_key);
         let from = match after.as_deref() {
             // LMDB has no empty keys, and rejects a seek to one.
             Some(after) if after >= first && !after.is_empty() => Bound::Excluded(after),
@@ -78,7 +79,8 @@ impl<T: Rows> KvRead for T {
         before: Option<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
-        let (end, before) = (end_of(stored_prefix(prefix)), before.map(stored_key));
+        let end = end_of(stored_prefix(prefix));
+        let before = before.map(stored_key);
         let until = match end.as_deref().into_iter().chain(before.as_deref()).min() {
             Some([]) => return Ok(()),
             until => until.map_or(Bound::Unbounded, Bound::Excluded),

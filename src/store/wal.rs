@@ -105,7 +105,8 @@ pub fn encode_record(epoch: Epoch, changes: &[u8]) -> Vec<u8> {
 /// Returns all changes of an epoch in a log file, in order. A torn last record was never acknowledged and is ignored.
 /// If any earlier record is damaged, the error is that record's offset.
 pub fn decode(epoch: Epoch, file: &[u8]) -> Result<Vec<Change<'_>>, usize> {
-    let (mut all, mut at) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut at = 0;
     while let Some(record) = decode_record(epoch, &file[at..]) {
         let mut rest = record;
         while !rest.is_empty() {
@@ -275,7 +276,8 @@ mod tests {
     #[test]
     fn torn_last_record_is_ignored_and_earlier_damage_is_an_error() {
         let records = CHANGES.map(|change| record(EPOCH, change));
-        let (file, second) = (records.concat(), records[0].len());
+        let file = records.concat();
+        let second = records[0].len();
         let last = second + records[1].len();
         assert_eq!(decode(EPOCH, &file).unwrap(), CHANGES);
         for at in 0..file.len() {

@@ -18,7 +18,8 @@ impl Tracker {
     /// Returns the current activity. If pins are running, this takes one second to measure their rates.
     pub async fn activity(&self) -> Activity {
         let shared = &self.shared;
-        let (began, before) = (Instant::now(), shared.fetching());
+        let began = Instant::now();
+        let before = shared.fetching();
         if !before.is_empty() {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
@@ -38,7 +39,8 @@ impl Tracker {
             let state = shared.lock();
             (state.ops.waiting(), state.ops.next_retry())
         };
-        let (peer, peername) = (shared.peer, shared.peername.clone());
+        let peer = shared.peer;
+        let peername = shared.peername.clone();
         Activity {
             peer,
             peername,

@@ -113,7 +113,8 @@ impl Tracker {
 
     /// Looks for signs that the daemon has lost pins. If there are any, waits briefly for the comparison.
     pub(super) async fn check_daemon(&self) -> Result<(), Error> {
-        let (shared, watch) = (&self.shared, &self.shared.daemon_watch);
+        let shared = &self.shared;
+        let watch = &self.shared.daemon_watch;
         let daemon = shared.ipfs.id().await;
         self.on_daemon_id(daemon.as_ref().ok().and_then(|daemon| daemon.id));
         daemon.map_err(Error::Listing)?;
@@ -137,10 +138,8 @@ impl Tracker {
     /// Asks the daemon for the next few confirmed pins.
     async fn sample_has_losses(&self) -> Result<bool, Error> {
         let shared = &self.shared;
-        let (mut sample, mut after) = (
-            Vec::new(),
-            shared.daemon_watch.observed.lock().cursor.take(),
-        );
+        let mut sample = Vec::new();
+        let mut after = shared.daemon_watch.observed.lock().cursor.take();
         let mut may_wrap = after.is_some();
         for _ in 0..MAX_PAGES {
             let (page, next) = scrub::page(shared, after, PAGE_PINS).await?;
@@ -157,12 +156,10 @@ impl Tracker {
 
 /// Samples the pinset from time to time, and compares all of it with the daemon after a withdrawal. Never returns.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let (tracker, watch) = (
-        Tracker {
-            shared: Arc::clone(&shared),
-        },
-        &shared.daemon_watch,
-    );
+    let tracker = Tracker {
+        shared: Arc::clone(&shared),
+    };
+    let watch = &shared.daemon_watch;
     loop {
         let _ = timeout(SAMPLE_EVERY, watch.check_due.notified()).await;
         let is_up = {
@@ -188,7 +185,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
 /// Finds all lost pins, and ends the withdrawal.
 async fn compare(shared: &Arc<Shared>) -> Result<(), Error> {
     let watch = &shared.daemon_watch;
-    let (n_begun, id) = (watch.withdrawals().n_begun, watch.observed.lock().id);
+    let n_begun = watch.withdrawals().n_begun;
+    let id = watch.observed.lock().id;
     if !shared.pinset.is_empty()? {
         reconcile::requeue_all_lost(shared).await?;
     }

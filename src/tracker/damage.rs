@@ -72,7 +72,8 @@ impl Tracker {
 impl Shared {
     /// Replaces the list of damaged pins.
     pub(super) async fn set_damaged(self: &Arc<Self>, roots: Arc<[Cid]>) {
-        let (shared, stop) = (Arc::clone(self), self.tasks.token());
+        let shared = Arc::clone(self);
+        let stop = self.tasks.token();
         // The blocking task is cancelled if the runtime is shutting down.
         let _ = base::task::spawn_blocking(move || shared.update_damaged(&roots, &stop)).await;
     }

@@ -355,7 +355,8 @@ impl Tracker {
             });
         // A scan that starts late would queue new pins a second time, so it runs only if there is something to find.
         if !matches!(shared.outbox.len(), Ok(0)) {
-            let (resuming, stop) = (Arc::clone(&shared), args.tasks.token());
+            let resuming = Arc::clone(&shared);
+            let stop = args.tasks.token();
             args.tasks.spawn("tracker resume", async move {
                 // The blocking task is cancelled if the runtime is shutting down.
                 let _ = base::task::spawn_blocking(move || resuming.resume(&stop)).await;
@@ -405,7 +406,8 @@ impl Tracker {
     /// on disk.
     pub fn pin_queue_size(&self) -> u64 {
         let state = self.shared.lock();
-        let (n_queued, are_all) = (state.ops.n_queued_pins() as u64, !state.spill.has_spilled);
+        let n_queued = state.ops.n_queued_pins() as u64;
+        let are_all = !state.spill.has_spilled;
         drop(state);
         // While some pins are queued only on disk, estimate their number from the size of the outbox, since most of its
         // rows are then pins.
@@ -446,7 +448,8 @@ impl Shared {
 
     /// Loads the work that an earlier run left in the outbox. Performs blocking I/O.
     fn resume(&self, stop: &CancellationToken) {
-        let (mut after, mut n_left) = (None, 0);
+        let mut after = None;
+        let mut n_left = 0;
         while !stop.is_cancelled() {
             let (cids, last) = match self.outbox.page(after.as_deref()) {
                 Ok(page) => page,

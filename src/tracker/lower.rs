@@ -32,12 +32,14 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
     if let Err(cause) = adopt_earlier_pins(&shared, had_pins.then_some(started_at)).await {
         warn!(target: "pintracker", "recording this peer's pins in the lower cluster: {cause}");
     }
-    let (mut pause, mut roots_due_at) = (MIN_PAUSE, Instant::now());
+    let mut pause = MIN_PAUSE;
+    let mut roots_due_at = Instant::now();
     loop {
         while !shared.ipfs.is_cluster() {
             shared.ipfs.kind_changed().await;
         }
-        let (began, checks_roots) = (Instant::now(), roots_due_at <= Instant::now());
+        let began = Instant::now();
+        let checks_roots = roots_due_at <= Instant::now();
         let unconfirmed = list_unconfirmed(&shared, checks_roots).await;
         let idle_for = MIN_PAUSE.max(began.elapsed() * IDLE_FACTOR);
         if checks_roots {
@@ -81,13 +83,15 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
 
 /// Returns the allocated pins that a Rust cluster has lost, or that have not been read through a Go cluster.
 async fn list_unconfirmed(shared: &Shared, checks_roots: bool) -> Result<Vec<Pin>, Error> {
-    let (mut listed, mut pins) = (shared.ipfs.pin_ls(&["recursive"]), Vec::new());
+    let mut listed = shared.ipfs.pin_ls(&["recursive"]);
+    let mut pins = Vec::new();
     while let Some((cid, status)) = listed
         .try_next()
         .await?
         .filter(|_| pins.len() < MAX_PER_CHECK)
     {
-        let (status, is_go) = (status.to_tracker_status(), shared.ipfs.is_go_cluster());
+        let status = status.to_tracker_status();
+        let is_go = shared.ipfs.is_go_cluster();
         if !is_go && status != TrackerStatus::UNEXPECTEDLY_UNPINNED {
             continue;
         }

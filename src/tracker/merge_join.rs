@@ -129,7 +129,8 @@ impl MergeJoin {
 
     /// Abandons the daemon's listing and discards its buffered entries.
     pub(super) fn abandon_listing(&mut self) {
-        (self.listed, self.held) = (None, Fingerprints::default());
+        self.listed = None;
+        self.held = Fingerprints::default();
     }
 
     /// Reads the next items from either the daemon's listing or the pinset.
@@ -244,7 +245,9 @@ impl MergeJoin {
 /// Removes as many of the first `cids` as fit into one step, and reads their current pins. Skips CIDs that have left the
 /// pinset.
 fn read(shared: &Shared, cids: &mut Vec<Cid>) -> Next {
-    let (mut pins, mut n_read, mut n_excess_bytes) = (Vec::new(), 0, 0);
+    let mut pins = Vec::new();
+    let mut n_read = 0;
+    let mut n_excess_bytes = 0;
     while n_read < cids.len() && n_excess_bytes < MAX_EXCESS_BYTES {
         match shared.pinset.get(&cids[n_read]) {
             Ok(pin) => pins.extend(pin.inspect(|pin| n_excess_bytes += pin.excess_bytes())),

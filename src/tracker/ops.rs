@@ -197,7 +197,8 @@ impl Ops {
 
         let mut operation = self.operation(kind, pin, n_attempts, retry_state, now);
         operation.noted_by = noted_by.or(row_before);
-        (operation.is_damaged, operation.confirmed_in) = (is_damaged, confirmed_in);
+        operation.is_damaged = is_damaged;
+        operation.confirmed_in = confirmed_in;
         let id = self.next_id();
         let outcome = match self.queue.push(operation.slot, id) {
             Ok(()) => Outcome::Queued(Lane::of(kind)),
@@ -319,7 +320,8 @@ impl Ops {
             let Some(operation) = self.by_id.get(&id) else {
                 break;
             };
-            let (kind, is_priority) = (operation.kind, operation.is_priority);
+            let kind = operation.kind;
+            let is_priority = operation.is_priority;
             let is_young = self.is_priority(kind, &operation.pin, operation.n_attempts, now);
             let slot = self.queue.slot(self.priority(
                 kind,
@@ -407,7 +409,8 @@ impl Ops {
                 operation.n_attempts += 1;
                 operation.changed_at = now;
             }
-            let (kind, is_damaged) = (operation.kind, operation.is_damaged);
+            let kind = operation.kind;
+            let is_damaged = operation.is_damaged;
             Job {
                 id,
                 kind,

@@ -211,7 +211,9 @@ impl Outbox {
 
     /// Reads up to `limit` outbox rows after the key `after`. Performs blocking I/O.
     pub(super) fn rows(&self, after: Option<&[u8]>, limit: usize) -> Result<Rows, Error> {
-        let (mut rows, mut n_seen, mut last) = (Vec::new(), 0, None);
+        let mut rows = Vec::new();
+        let mut n_seen = 0;
+        let mut last = None;
         kv::read(&*self.kv, |view| {
             let mut damaged = None;
             view.scan(Table::Pending, b"", after, &mut |key, value| {
@@ -267,7 +269,8 @@ impl Outbox {
     }
 
     fn add(&self, cid: &Cid, outcome: Outcome) {
-        let (key, mut unwritten) = (key::of_cid(cid), self.lock());
+        let key = key::of_cid(cid);
+        let mut unwritten = self.lock();
         if !matches!(outcome, Outcome::Update(_)) {
             unwritten.lost.remove(&key);
             unwritten.first_downloads.remove(&key);
@@ -307,7 +310,8 @@ impl Outbox {
     /// Writes the collected changes in one transaction. They stay in memory until that has succeeded.
     pub(super) async fn flush(&self) -> Result<(), Error> {
         let _writing = self.writing.acquire().await;
-        let (kv, batch) = (Arc::clone(&self.kv), self.lock().clone());
+        let kv = Arc::clone(&self.kv);
+        let batch = self.lock().clone();
         let n_changes = batch.outcomes.len() + batch.lost.len() + batch.first_downloads.len();
         if n_changes == 0 {
             return Ok(());

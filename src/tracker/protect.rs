@@ -95,7 +95,8 @@ impl Tracker {
     /// Pins a new pin's content in the IPFS daemon right away, if the daemon already has all of its blocks. Returns
     /// `None` if the request failed; the tracker then tries again when it processes the pin.
     pub async fn protect(&self, pin: &Pin) -> Option<LocalContent> {
-        let (shared, cid) = (&self.shared, &pin.cid);
+        let shared = &self.shared;
+        let cid = &pin.cid;
         let _ = tokio::time::timeout(UNPIN_TIMEOUT, shared.wait_for_unpin(cid)).await;
         shared.lock().lookups.begin(*cid, pin.max_depth == 0);
         let content = shared.ipfs.pin_local(pin).await;

@@ -77,7 +77,8 @@ pub(super) async fn requeue_all_lost(shared: &Arc<Shared>) -> Result<u64, Error>
     let tracker = Tracker {
         shared: Arc::clone(shared),
     };
-    let (mut n_lost, mut has_spilled) = (0, false);
+    let mut n_lost = 0;
+    let mut has_spilled = false;
     let requeued = async {
         let mut lost = tracker.status_all(TrackerStatus::UNEXPECTEDLY_UNPINNED);
         while let Some(pin) = lost.next().await.transpose()? {
@@ -113,7 +114,8 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
     let mut after = cursor
         .map_err(|cause: store::Error| Error::State(cause.into()))?
         .map(Cursor::from_bytes);
-    let (mut saved_at, mut n_lost) = (Instant::now(), 0);
+    let mut saved_at = Instant::now();
+    let mut n_lost = 0;
     loop {
         let (pins, next) = scrub::page(shared, after.clone(), N_PER_PAGE).await?;
         let began = Instant::now();

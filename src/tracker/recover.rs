@@ -51,7 +51,8 @@ impl Tracker {
         }
         // Failed pins are in the table, so their retry need not wait for the comparison of a large pinset with the
         // daemon.
-        let (tracker, has_failures) = (self.clone(), self.counts().errors > 0);
+        let tracker = self.clone();
+        let has_failures = self.counts().errors > 0;
         let lost = stream::once(async move {
             if has_failures && matches!(tracker.suspects_losses().await, Ok(false)) {
                 tracker.shared.reconcile_requested.notify_one();
@@ -84,7 +85,8 @@ impl Tracker {
         &self,
         status: TrackerStatus,
     ) -> impl Stream<Item = Option<Result<PinInfo, Error>>> + use<> {
-        let (tracker, until) = (self.clone(), self.shared.lock().ops.newest());
+        let tracker = self.clone();
+        let until = self.shared.lock().ops.newest();
         let pages = stream::unfold(
             (self.clone(), Some(None)),
             move |(tracker, after)| async move {

@@ -83,7 +83,8 @@ impl Shared {
         let mut after = None;
         loop {
             self.wait_for_remotes().await;
-            let (shared, held) = (Arc::clone(self), Arc::clone(&held));
+            let shared = Arc::clone(self);
+            let held = Arc::clone(&held);
             let page =
                 base::task::spawn_blocking(move || shared.drain_page(after.as_deref(), &held));
             match page.await {
@@ -136,7 +137,9 @@ impl Shared {
         held: &Fingerprints,
     ) -> Result<Option<Vec<u8>>, store::Error> {
         let (rows, last) = self.outbox.rows(after, ROWS_PER_PAGE)?;
-        let (mut acked, mut stopped_at, mut before) = (Vec::new(), None, after.map(<[u8]>::to_vec));
+        let mut acked = Vec::new();
+        let mut stopped_at = None;
+        let mut before = after.map(<[u8]>::to_vec);
         for (key, cid, row) in rows {
             if row.failure.is_none() && self.is_remote_pin(&cid) {
                 let state = self.lock();

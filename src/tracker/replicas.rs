@@ -173,7 +173,8 @@ impl Tracker {
     /// the other confirmations.
     pub async fn unconfirmed(&self) -> Result<UnconfirmedPins, Error> {
         self.check_daemon().await?;
-        let (shared, before) = (self.shared.clone(), self.shared.daemon_watch.withdrawals());
+        let shared = self.shared.clone();
+        let before = self.shared.daemon_watch.withdrawals();
         let listed = base::task::spawn_blocking(move || shared.list_unconfirmed()).await;
         let (mut pins, is_complete) =
             listed.map_err(|cause| state::Error::Aborted(cause.to_string()))??;
@@ -435,8 +436,10 @@ impl Shared {
         // A lost pin is in the table before it has a row. Failed pins come first, in case the list is cut.
         let mut cids = self.lock().ops.pins(MAX_UNCONFIRMED + 1);
         let mut is_complete = cids.len() <= MAX_UNCONFIRMED;
-        let (mut pins, mut seen) = (Vec::new(), HashSet::new());
-        let (mut after, mut has_rows) = (None, true);
+        let mut pins = Vec::new();
+        let mut seen = HashSet::new();
+        let mut after = None;
+        let mut has_rows = true;
         loop {
             for cid in cids.into_iter().filter(|cid| seen.insert(*cid)) {
                 pins.extend(self.describe_unconfirmed(cid)?);

@@ -185,7 +185,8 @@ pub(super) async fn page(
 
 /// Persists the start time and cursor of the current scrub.
 async fn save(shared: &Arc<Shared>, round: Round) -> Round {
-    let (kv, row) = (Arc::clone(&shared.kv), round.encode());
+    let kv = Arc::clone(&shared.kv);
+    let row = round.encode();
     let saved = base::task::spawn_blocking(move || {
         kv::write(&*kv, |t| t.put(Table::Meta, ROUND_KEY, &row))
     })

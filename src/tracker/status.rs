@@ -57,7 +57,8 @@ impl Tracker {
 
     /// Returns the statuses of up to a few dozen CIDs, in order. Recursive pins need only one request if none is lost.
     pub async fn statuses(&self, cids: &[Cid]) -> Vec<PinInfo> {
-        let (shared, me) = (&self.shared, &self.shared.me());
+        let shared = &self.shared;
+        let me = &self.shared.me();
         let local: Vec<LocalStatus> = cids.iter().map(|cid| shared.look_up(me, cid)).collect();
         let recursive = local.iter().filter_map(|local| match local {
             LocalStatus::Pin(pin) if pin.max_depth != 0 => Some(pin.cid),
@@ -244,7 +245,8 @@ impl List {
         } else {
             Stage::Pinset(shared.pinset.pages())
         };
-        let (listing, me) = (ListingGuard::begin(Arc::clone(&shared)), shared.me());
+        let listing = ListingGuard::begin(Arc::clone(&shared));
+        let me = shared.me();
         Self {
             shared,
             me,
@@ -296,7 +298,8 @@ impl List {
             Stage::MergeJoin(join) => match join.next(&self.shared).await {
                 Next::Progress => Some(Vec::new()),
                 Next::Pins(pins) => {
-                    let (me, filter) = (&self.me, self.filter);
+                    let me = &self.me;
+                    let filter = self.filter;
                     let mut page = self.shared.statuses_of_page(
                         me,
                         filter,

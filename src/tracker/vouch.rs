@@ -104,7 +104,8 @@ impl Tracker {
                 None => {
                     let pin = self.shared.pinset.get(cid).ok()??;
                     let slot = Arc::clone(&checks.slots).acquire_owned().await.ok()?;
-                    let (shared, (done, result)) = (Arc::clone(&self.shared), watch::channel(None));
+                    let shared = Arc::clone(&self.shared);
+                    let (done, result) = watch::channel(None);
                     checks.insert(*cid, result.clone());
                     self.shared
                         .tasks

@@ -49,7 +49,8 @@ pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
             tasks.spawn_until_stopped(format!("tracker {lane:?} {i}"), worker.run());
         }
     }
-    let (retrying, stop) = (Arc::clone(shared), tasks.token());
+    let retrying = Arc::clone(shared);
+    let stop = tasks.token();
     tasks.spawn("tracker retries", async move {
         stop.run_until_cancelled(retrying.retry_when_due()).await;
     });
@@ -190,7 +191,8 @@ impl Worker {
     /// Runs the abortable part of a job. Rare paths are boxed to keep the future small, because it is moved for every
     /// job.
     async fn work(&self, job: &Job, progress: &kubo::Progress) -> Result<WorkResult, kubo::Error> {
-        let (ipfs, cid) = (&self.shared.ipfs, &job.pin.cid);
+        let ipfs = &self.shared.ipfs;
+        let cid = &job.pin.cid;
         debug!(target: "pintracker", %cid, kind = ?job.kind, "asking the daemon");
         self.shared.wait_for_release(cid).await;
         let is_listed = self.shared.lock().damaged.contains(cid);
@@ -251,7 +253,8 @@ impl Worker {
     /// Ends an attempt to remove a local replica that the allocated peers do not have yet. The outbox row is kept, so
     /// that the removal is tried again later.
     fn on_retained(&self, job: &Job, retention: Retention) {
-        let (shared, cid) = (&self.shared, job.pin.cid);
+        let shared = &self.shared;
+        let cid = job.pin.cid;
         let mut state = shared.lock();
         state.running.remove(&job.id);
         shared.remote_finished.notify_one();

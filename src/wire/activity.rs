@@ -64,8 +64,11 @@ pub fn decode(data: &[u8], from: PeerId, peername: String) -> Result<Activity, E
 
 fn read_pin(reader: &mut Reader<'_>) -> Result<FetchedPin, Error> {
     let mut cid = None;
-    let (mut name, mut since, mut attempt, mut blocks, mut rate) =
-        (String::new(), Time::ZERO, 0, 0, 0.0);
+    let mut name = String::new();
+    let mut since = Time::ZERO;
+    let mut attempt = 0;
+    let mut blocks = 0;
+    let mut rate = 0.0;
     reader.record(&PIN_KEYS, |r, index| {
         match PIN_KEYS[index] {
             "c" => cid = r.cid()?,

@@ -161,7 +161,8 @@ fn decode_entry(message: &[u8]) -> Result<Part<'_>, Error> {
 }
 
 fn decode_block(message: &[u8]) -> Result<Part<'_>, Error> {
-    let (mut prefix, mut data): (&[u8], &[u8]) = (&[], &[]);
+    let mut prefix: &[u8] = &[];
+    let mut data: &[u8] = &[];
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -179,7 +180,8 @@ fn decode_block(message: &[u8]) -> Result<Part<'_>, Error> {
 }
 
 fn decode_presence(message: &[u8]) -> Result<Part<'_>, Error> {
-    let (mut cid, mut has): (&[u8], bool) = (&[], true);
+    let mut cid: &[u8] = &[];
+    let mut has: bool = true;
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -371,7 +373,8 @@ mod tests {
         for (frame, decoded) in recorded {
             let message = Message::decode(&frame).unwrap();
             assert_eq!(rebuilt(&message), framed(&frame));
-            let (mut entries, mut blocks) = (Vec::new(), Vec::new());
+            let mut entries = Vec::new();
+            let mut blocks = Vec::new();
             for part in message.parts() {
                 match part {
                     Part::Entry(entry) => entries.push(serde_json::json!({
@@ -481,7 +484,8 @@ mod tests {
         all.presence(&[1, 0x55, 0, 1, 9], false);
         all.pending_bytes(300);
         seeds.push(all.build()[2..].to_vec());
-        let (mut n_read, mut n_refused) = (0, 0);
+        let mut n_read = 0;
+        let mut n_refused = 0;
         for _ in 0..60_000 {
             let mut bytes = seeds[random.random_range(0..seeds.len())].clone();
             for _ in 0..random.random_range(1..6) {

@@ -95,7 +95,9 @@ pub fn encode_fetch(request: &FetchRequest) -> Vec<u8> {
 
 /// Decodes the argument of `Cluster.FetchAndPin`.
 pub fn decode_fetch(data: &[u8]) -> Result<FetchRequest, Error> {
-    let (mut wanted, mut party, mut limits) = (None, Party::users(), FetchLimits::default());
+    let mut wanted = None;
+    let mut party = Party::users();
+    let mut limits = FetchLimits::default();
     let mut reader = Reader::new(data);
     reader.record(&FETCH_KEYS, |r, index| {
         match FETCH_KEYS[index] {

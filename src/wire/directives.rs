@@ -100,8 +100,14 @@ fn write(out: &mut Writer, directive: &Directive) {
 }
 
 fn read(reader: &mut Reader<'_>) -> Result<Directive, Error> {
-    let (mut peer, mut successor, mut author, mut mover) = (None, None, None, None);
-    let (mut kind, mut version, mut is_active, mut since) = (0, 0, false, 0);
+    let mut peer = None;
+    let mut successor = None;
+    let mut author = None;
+    let mut mover = None;
+    let mut kind = 0;
+    let mut version = 0;
+    let mut is_active = false;
+    let mut since = 0;
     reader.record(&KEYS, |r, index| {
         match KEYS[index] {
             "p" => peer = r.peer()?,

@@ -81,7 +81,9 @@ pub fn encode_request(request: &EditRequest) -> Vec<u8> {
 
 /// Decodes the argument of `Cluster.Edit`.
 pub fn decode_request(data: &[u8]) -> Result<EditRequest, Error> {
-    let (mut cid, mut query, mut version) = (None, String::new(), PinVersion::default());
+    let mut cid = None;
+    let mut query = String::new();
+    let mut version = PinVersion::default();
     let mut reader = Reader::new(data);
     reader.record(&REQUEST_KEYS, |r, index| {
         match REQUEST_KEYS[index] {
@@ -110,8 +112,10 @@ pub fn encode_upper(request: &UpperRequest) -> Vec<u8> {
 
 /// Decodes the argument of `Cluster.PinForUpper`.
 pub fn decode_upper(data: &[u8]) -> Result<UpperRequest, Error> {
-    let (mut wanted, mut through, mut is_release, mut version) =
-        (None, None, false, PinVersion::default());
+    let mut wanted = None;
+    let mut through = None;
+    let mut is_release = false;
+    let mut version = PinVersion::default();
     let mut reader = Reader::new(data);
     reader.record(&UPPER_KEYS, |r, index| {
         match UPPER_KEYS[index] {
@@ -147,7 +151,8 @@ pub fn encode_response(edited: Option<&Edited>) -> Vec<u8> {
 
 /// Decodes the reply of `Cluster.Edit`.
 pub fn decode_response(data: &[u8]) -> Result<Option<Edited>, Error> {
-    let (mut edited, mut version) = (None, PinVersion::default());
+    let mut edited = None;
+    let mut version = PinVersion::default();
     Reader::new(data).record(&RESPONSE_KEYS, |r, index| {
         match RESPONSE_KEYS[index] {
             "p" => edited = Some(pin::decode(&r.bytes()?)?),
@@ -165,7 +170,8 @@ mod tests {
 
     #[test]
     fn version_survives_a_round_trip_with_and_without_nodes() {
-        let (cid, through) = (node_cid(b"pin"), cluster_compat::testing::samples::peer(1));
+        let cid = node_cid(b"pin");
+        let through = cluster_compat::testing::samples::peer(1);
         for nodes in [Vec::new(), vec![node_cid(b"a"), node_cid(b"b")]] {
             let version = PinVersion { height: 7, nodes };
             let edit = EditRequest {

@@ -127,7 +127,8 @@ impl FileRecord {
 
 fn read(reader: &mut Reader<'_>) -> Result<(Option<Cid>, FileRecord), Error> {
     const KEYS: [&str; 6] = ["c", "k", "s", "d", "t", "n"];
-    let (mut cid, mut record) = (None, FileRecord::default());
+    let mut cid = None;
+    let mut record = FileRecord::default();
     reader.record(&KEYS, |r, index| {
         match KEYS[index] {
             "c" => cid = r.cid()?,
@@ -227,7 +228,8 @@ mod tests {
             let mut below = generator(seed);
             let mut records = vec![FileRecord::new(Some(FileKind::File), Some(0), None); 3];
             for _ in 0..30 {
-                let (other, now) = (records[below(3)].clone(), below(50) as i64);
+                let other = records[below(3)].clone();
+                let now = below(50) as i64;
                 let record = &mut records[below(3)];
                 match below(8) {
                     0 => record.clear_names(now),

@@ -129,7 +129,8 @@ pub fn encode(report: &Report) -> Vec<u8> {
 
 /// Decodes the reply of `Cluster.Health`. Long lists and texts are truncated.
 pub fn decode(data: &[u8]) -> Result<Report, Error> {
-    let (mut report, mut unconfirmed) = (Report::default(), None);
+    let mut report = Report::default();
+    let mut unconfirmed = None;
     Reader::new(data).record(&KEYS, |r, index| {
         match KEYS[index] {
             "n" => report.name = read_text(r)?,
@@ -208,7 +209,9 @@ fn read_text(reader: &mut Reader<'_>) -> Result<String, Error> {
 fn read_unconfirmed(reader: &mut Reader<'_>) -> Result<Vec<Unconfirmed>, Error> {
     let mut pins = Vec::new();
     reader.list(|r| {
-        let (mut cid, mut replica, mut has_failed) = (None, Replica::Unknown, false);
+        let mut cid = None;
+        let mut replica = Replica::Unknown;
+        let mut has_failed = false;
         r.record(&["c", "r", "f"], |r, index| {
             match index {
                 0 => cid = r.cid()?,

@@ -34,7 +34,10 @@ pub fn encode_order(order: &DrainOrder) -> Vec<u8> {
 
 /// Decodes the argument of `Cluster.Drain`.
 pub fn decode_order(data: &[u8]) -> Result<DrainOrder, Error> {
-    let (mut peer, mut to, mut is_end, mut since) = (None, None, false, 0);
+    let mut peer = None;
+    let mut to = None;
+    let mut is_end = false;
+    let mut since = 0;
     let mut reader = Reader::new(data);
     reader.record(&DRAIN_KEYS, |r, index| {
         match index {
@@ -60,7 +63,8 @@ mod tests {
 
     #[test]
     fn orders_survive_a_round_trip() {
-        let (peer, to) = (PeerId::random(), PeerId::random());
+        let peer = PeerId::random();
+        let to = PeerId::random();
         for (to, is_end, since) in [
             (Some(to), false, 0),
             (None, true, 1_700_000_000_000_000_000),

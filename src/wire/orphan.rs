@@ -98,7 +98,8 @@ mod tests {
         }
         let peer = PeerId::random();
         for (name, from_cluster, error) in [("", false, ""), ("docs", true, "no")] {
-            let (name, error) = (name.to_owned(), error.to_owned());
+            let name = name.to_owned();
+            let error = error.to_owned();
             let orphan = Orphan {
                 cid: Some(cid),
                 name,

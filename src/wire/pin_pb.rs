@@ -59,18 +59,17 @@ pub fn put_claim_versions(value: &mut Vec<u8>, versions: &[ClaimVersion]) {
 
 /// Reads the versions of claims in an encoded pin.
 pub fn claim_versions(value: &[u8]) -> Result<Vec<ClaimVersion>, Error> {
-    let (mut fields, mut versions) = (Fields::new(value), Vec::new());
+    let mut fields = Fields::new(value);
+    let mut versions = Vec::new();
     while let Some(field) = fields.next()? {
         let (15, Value::Bytes(entry)) = field else {
             continue;
         };
-        let (mut entry, mut found) = (
-            Fields::new(entry),
-            ClaimVersion {
-                key: String::new(),
-                version: 0,
-            },
-        );
+        let mut entry = Fields::new(entry);
+        let mut found = ClaimVersion {
+            key: String::new(),
+            version: 0,
+        };
         while let Some(field) = entry.next()? {
             match field {
                 (1, Value::Bytes(bytes)) => found.key = text(bytes, "claim")?.to_owned(),
@@ -240,7 +239,8 @@ fn decode_options(
 
 fn decode_metadata(message: &[u8]) -> Result<(String, String), Error> {
     let mut fields = Fields::new(message);
-    let (mut key, mut value) = ("", "");
+    let mut key = "";
+    let mut value = "";
     while let Some(field) = fields.next()? {
         match field {
             (1, Value::Bytes(bytes)) => key = text(bytes, "metadata key")?,

@@ -153,7 +153,8 @@ pub fn encode(replicas: &[Evidence]) -> Vec<u8> {
 /// Decodes the reply of `PinTracker.Replicas` to a question about `n_asked` CIDs.
 pub fn decode(data: &[u8], n_asked: usize) -> Result<Vec<Evidence>, Error> {
     const KEYS: [&str; 5] = ["r", "s", "a", "x", "e"];
-    let (mut reader, mut replicas) = (Reader::new(data), Vec::new());
+    let mut reader = Reader::new(data);
+    let mut replicas = Vec::new();
     reader.list(|r| {
         let mut evidence = Evidence::new(Replica::Unknown, TrackerStatus::UNDEFINED);
         r.record(&KEYS, |r, index| {

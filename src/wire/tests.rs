@@ -107,10 +107,8 @@ fn without_empty_error(method: &str, data: &[u8]) -> Vec<u8> {
 fn recorded_arguments_and_replies_are_read_and_written_back() {
     for Recording { callee, items } in both() {
         for item in items {
-            let (title, method) = (
-                item["title"].as_str().unwrap(),
-                item["method"].as_str().unwrap(),
-            );
+            let title = item["title"].as_str().unwrap();
+            let method = item["method"].as_str().unwrap();
             let is_refused = item["error"]
                 .as_str()
                 .is_some_and(|error| error.starts_with("client does not"));
@@ -155,10 +153,8 @@ fn recorded_arguments_and_replies_are_read_and_written_back() {
 fn recorded_replies_decode_as_in_go() {
     let Recording { callee, items } = recording(include_str!("../../fixtures/wire/rpc-calls.json"));
     for item in items {
-        let (title, method) = (
-            item["title"].as_str().unwrap(),
-            item["method"].as_str().unwrap(),
-        );
+        let title = item["title"].as_str().unwrap();
+        let method = item["method"].as_str().unwrap();
         let replies = item["replies"].as_array().cloned().unwrap_or_default();
         for (pair, expected) in values(&item, "response").chunks(2).zip(replies) {
             if item.get("error").is_some() {

@@ -66,8 +66,13 @@ pub fn encode_with_bytes(known: &Known, n_bytes: Option<u64>) -> Vec<u8> {
 
 /// Decodes the reply of the peer `from` and ignores trailing bytes.
 pub fn decode(data: &[u8], from: PeerId) -> Result<Known, Error> {
-    let (mut row, mut next_try, mut held, mut blocks) = (Vec::new(), Time::ZERO, 0, 0);
-    let (mut at, mut preferred, mut metrics) = (Time::ZERO, Vec::new(), Vec::new());
+    let mut row = Vec::new();
+    let mut next_try = Time::ZERO;
+    let mut held = 0;
+    let mut blocks = 0;
+    let mut at = Time::ZERO;
+    let mut preferred = Vec::new();
+    let mut metrics = Vec::new();
     Reader::new(data).record(&KEYS, |r, index| {
         match KEYS[index] {
             "s" => row = r.bytes()?,

@@ -25,7 +25,8 @@ struct Lab {
 impl Lab {
     /// Makes a repository with every kind of pin, an MFS, a filestore, and keys with published names.
     fn new(algorithm: &str) -> Option<Self> {
-        let (home, peer) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let home = tempfile::tempdir().unwrap();
+        let peer = tempfile::tempdir().unwrap();
         let mut lab = Self {
             program: kubo::program()?,
             home,
@@ -207,10 +208,8 @@ fn block_files(lab: &Lab) -> Vec<PathBuf> {
 #[tokio::test(flavor = "multi_thread")]
 async fn repository_is_adopted_and_stays_unchanged() {
     let Some(lab) = Lab::new("rsa") else { return };
-    let (id, before) = (
-        lab.ipfs(&["config", "Identity.PeerID"]),
-        files_below(&lab.repo()),
-    );
+    let id = lab.ipfs(&["config", "Identity.PeerID"]);
+    let before = files_below(&lab.repo());
     for _ in 0..2 {
         let (code, printed) = lab.adopt(&[]);
         assert_eq!(code, Some(0), "{printed}");
@@ -224,7 +223,8 @@ async fn kills_lose_nothing_while_blocks_are_deleted() {
     let Some(lab) = Lab::new("ed25519") else {
         return;
     };
-    let (id, mut chance) = (lab.ipfs(&["config", "Identity.PeerID"]), Chance::new(1));
+    let id = lab.ipfs(&["config", "Identity.PeerID"]);
+    let mut chance = Chance::new(1);
     for round in 0..20 {
         let mut command = lab.command(&["--delete-blocks"]);
         let mut child = command

@@ -54,7 +54,8 @@ impl Target {
 
     /// Starts SeaweedFS on the loopback interface.
     async fn bucket() -> Option<Self> {
-        let (mut weed, mut this) = (Command::new(program_of("WEED_BIN")?), Self::directory());
+        let mut weed = Command::new(program_of("WEED_BIN")?);
+        let mut this = Self::directory();
         let credentials = json!([{ "accessKey": "key-id-of-the-test", "secretKey": SECRET_KEY }]);
         let identity = json!({ "name": "test", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List"] });
         fs::write(
@@ -62,7 +63,8 @@ impl Target {
             json!({ "identities": [identity] }).to_string(),
         )
         .unwrap();
-        let (s3, filer) = (free_port(), free_port());
+        let s3 = free_port();
+        let filer = free_port();
         weed.current_dir(this.dir.path())
             .env("HOME", this.dir.path());
         weed.args(
@@ -178,10 +180,8 @@ impl Target {
     async fn kill_a_run(&self, peer: &Peer) {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         let socket = self.dir.path().join("relay");
-        let (listener, budget) = (
-            tokio::net::UnixListener::bind(&socket).unwrap(),
-            tokio::sync::Semaphore::new(20 << 20),
-        );
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        let budget = tokio::sync::Semaphore::new(20 << 20);
         let relay = async |client: tokio::net::UnixStream| {
             let (mut requests, mut to_client) = client.into_split();
             let (mut responses, mut to_peer) = tokio::net::UnixStream::connect(peer.path("rest"))
@@ -269,7 +269,8 @@ async fn read(peer: &Peer, cid: &str, format: &str) -> Vec<u8> {
 
 /// Makes a pin of each kind, and returns the CID of the sharded one.
 async fn fill(members: &Members) -> String {
-    let (peer, bytes) = (&members.peers[0], content(26 << 20));
+    let peer = &members.peers[0];
+    let bytes = content(26 << 20);
     let two = "replication-min=2&replication-max=2";
     add(
         peer,
@@ -346,8 +347,10 @@ async fn fill(members: &Members) -> String {
 
 async fn cluster_survives_the_loss_of_every_peer(target: Target) {
     let old = start_cluster().await;
-    let (sharded, peer) = (fill(&old).await, &old.peers[0]);
-    let (pins, mut cars) = (pinset(peer).await, BTreeMap::new());
+    let sharded = fill(&old).await;
+    let peer = &old.peers[0];
+    let pins = pinset(peer).await;
+    let mut cars = BTreeMap::new();
     for cid in pins.keys() {
         cars.insert(cid, read(peer, cid, "car").await);
     }
@@ -443,8 +446,11 @@ async fn cluster_is_restored_from_s3() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_recovers_what_damage_does_not_touch_and_shortens_no_pin() {
-    let (members, target) = (start_cluster().await, Target::directory());
-    let (peer, mut cids, mut cars) = (&members.peers[0], Vec::new(), Vec::<PathBuf>::new());
+    let members = start_cluster().await;
+    let target = Target::directory();
+    let peer = &members.peers[0];
+    let mut cids = Vec::new();
+    let mut cars = Vec::<PathBuf>::new();
     // Each run writes one CAR file with two pins.
     for n in 0..8 {
         cids.push(
@@ -572,7 +578,8 @@ async fn restore_recovers_what_damage_does_not_touch_and_shortens_no_pin() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_version_that_its_name_no_longer_keeps_stays_pinned() {
-    let (members, target) = (start_cluster().await, Target::directory());
+    let members = start_cluster().await;
+    let target = Target::directory();
     let peer = &members.peers[0];
     let current =
         async || peer.rest("GET", "/names/site").await.documents().remove(0)["current"].take();
@@ -614,7 +621,8 @@ async fn restored_version_that_its_name_no_longer_keeps_stays_pinned() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn named_pin_that_has_expired_but_is_not_removed_yet_is_kept() {
-    let (members, target) = (start_cluster().await, Target::directory());
+    let members = start_cluster().await;
+    let target = Target::directory();
     let peer = &members.peers[0];
     let cid = add(peer, "name=brief&expire-in=100h", b"brief").await;
     wait_until_pinned(&members).await;

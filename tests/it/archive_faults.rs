@@ -24,7 +24,8 @@ fn stderr(output: &std::process::Output) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_share_the_line_and_the_age_and_a_minority_is_unconfirmed() {
-    let (mut members, target) = (start_cluster().await, Target::directory());
+    let mut members = start_cluster().await;
+    let target = Target::directory();
     let removed = add(&members.peers[0], "name=removed", b"removed").await;
     add(&members.peers[0], "name=kept", b"kept").await;
     wait_until_pinned(&members).await;
@@ -65,7 +66,8 @@ async fn members_share_the_line_and_the_age_and_a_minority_is_unconfirmed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pins_that_never_arrived_are_counted_without_a_search() {
-    let (mut peer, target) = (alone(|_| ()).await, Target::directory());
+    let mut peer = alone(|_| ()).await;
+    let target = Target::directory();
     peer.start().await;
     add(&peer, "name=stored", b"stored").await;
     for n in 0..3 {
@@ -93,7 +95,8 @@ async fn pins_that_never_arrived_are_counted_without_a_search() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolled_back_site_keeps_its_version_on_fewer_peers() {
-    let (members, target) = (start_cluster().await, Target::directory());
+    let members = start_cluster().await;
+    let target = Target::directory();
     let current = async |peer: &Peer| {
         peer.rest("GET", "/names/site").await.documents()[0]["current"]["version"].clone()
     };
@@ -194,7 +197,9 @@ fn corrupt(dir: &Path, block: &[u8]) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_replaces_a_corrupt_block_of_a_pinned_shard() {
-    let (mut peer, target, bytes) = (alone(|_| ()).await, Target::directory(), content(1 << 20));
+    let mut peer = alone(|_| ()).await;
+    let target = Target::directory();
+    let bytes = content(1 << 20);
     peer.start().await;
     add(
         &peer,

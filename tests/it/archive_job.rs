@@ -13,10 +13,8 @@ const PRUNE: &str = "--retry-lock 1h --keep-within 30d offsite\n";
 fn packaged_job_begins_no_archive_unasked_and_does_not_prune_after_a_failed_run() {
     let unit = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("packaging/systemd/ipfs-cluster-archive.service");
-    let (unit, dir) = (
-        fs::read_to_string(unit).unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+    let unit = fs::read_to_string(unit).unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let ctl = dir.path().join("ctl");
     write_script(&ctl, "echo \"$*\"; [ $2 = prune ] || exit $CODE");
     let script = unit

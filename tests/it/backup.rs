@@ -129,17 +129,13 @@ async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
         peer.start().await;
         // The test keeps adding new pins and removing the oldest, so the pinset is a sliding window of numbered pins.
         // Their CIDs are scattered across the store's key space.
-        let (n_slid, is_over, client) = (
-            AtomicUsize::new(0),
-            AtomicBool::new(false),
-            peer.client("rest"),
-        );
+        let n_slid = AtomicUsize::new(0);
+        let is_over = AtomicBool::new(false);
+        let client = peer.client("rest");
         let slide = async {
             while !is_over.load(Ordering::SeqCst) {
-                let (first, next) = (
-                    n_slid.load(Ordering::SeqCst),
-                    n_slid.load(Ordering::SeqCst) + N_PINS,
-                );
+                let first = n_slid.load(Ordering::SeqCst);
+                let next = n_slid.load(Ordering::SeqCst) + N_PINS;
                 let target = format!("/pins/{}?name=pin+{next}", cid(next));
                 assert_eq!(send(&client, "POST", &target).await.unwrap().status, 200);
                 assert_eq!(
@@ -158,7 +154,8 @@ async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
             })
             .await
             .unwrap();
-            let (n_acknowledged, saved) = (n_slid.load(Ordering::SeqCst), backup(&peer).await);
+            let n_acknowledged = n_slid.load(Ordering::SeqCst);
+            let saved = backup(&peer).await;
             is_over.store(true, Ordering::SeqCst);
             (n_acknowledged, saved)
         };
@@ -221,7 +218,8 @@ async fn backup_includes_writes_in_an_uncommitted_batch() {
 async fn raft_backup_warns_if_no_quorum_confirms_it() {
     let mut three = start_three().await;
     let leader = three.wait_for_leader().await;
-    let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let follower = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     pin(&three.peers[leader], 1, "acknowledged").await;
     let (_, text, warnings) = backup(&three.peers[follower]).await;
     assert_eq!(names(&text), ["acknowledged"]);
@@ -269,10 +267,8 @@ async fn failed_backup_keeps_the_previous_file() {
         ),
     ] {
         let serve = async {
-            let (mut stream, mut head) = (
-                BufReader::new(listener.accept().await.unwrap().0),
-                String::new(),
-            );
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            let mut head = String::new();
             while stream.read_line(&mut head).await.unwrap() > 2 {}
             let response = format!(
                 "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}",
@@ -300,10 +296,8 @@ async fn failed_backup_keeps_the_previous_file() {
 async fn empty_pinset_replaces_a_file_only_on_request() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = peer_of("lmdb", &daemon, |_| {});
-    let (host, file) = (
-        format!("/unix{}", peer.path("rest").display()),
-        pins_file(&peer, "earlier", 1),
-    );
+    let host = format!("/unix{}", peer.path("rest").display());
+    let file = pins_file(&peer, "earlier", 1);
     let check = |command: &dyn Fn(&[&str]) -> Output| {
         let refused = command(&[]);
         let message = String::from_utf8_lossy(&refused.stderr);
@@ -368,10 +362,8 @@ async fn crdt_cluster_is_restored_through_one_peer() {
     let mut members = Members::init(2, |_, daemon| crdt_member(daemon)).await;
     members.join(&[0, 1]).await;
     pin(&members.peers[0], 1, "saved").await;
-    let ((file, ..), saved) = (
-        backup(&members.peers[0]).await,
-        members.peers[0].pins().await,
-    );
+    let (file, ..) = backup(&members.peers[0]).await;
+    let saved = members.peers[0].pins().await;
     pin(&members.peers[0], 2, "later").await;
     eventually("both have both pins", async || {
         members.peers[1].pins().await.len() == 2

@@ -193,7 +193,8 @@ async fn blocks_are_exchanged_with_go_bitswap_in_both_directions() {
     );
     println!("{n_blocks} from the probe at once: {:?}", began.elapsed());
     // Request a block that the Go peer does not have yet and receives later.
-    let (late, likely) = (b"stored late", [go_peer]);
+    let late = b"stored late";
+    let likely = [go_peer];
     let (fetched, ()) = tokio::join!(network.fetch_block(cid_of(late), &likely), async {
         // The Go peer handles requests in order, so after this fetch it has also seen the request for the block that it
         // lacks.

@@ -118,7 +118,8 @@ impl Browser {
                 message.clear();
             }
         });
-        let (requests, errors) = (Vec::new(), Vec::new());
+        let requests = Vec::new();
+        let errors = Vec::new();
         let mut browser = Self {
             child,
             commands,
@@ -237,7 +238,8 @@ impl Browser {
         );
         while self.eval(&poll) != true {
             if Instant::now() > deadline {
-                let (text, errors) = (self.text(), &self.errors);
+                let text = self.text();
+                let errors = &self.errors;
                 panic!("never within {TIMEOUT:?}: {expression}\n{errors:?}\n{text}");
             }
         }

@@ -54,7 +54,9 @@ async fn run(is_raft: bool, default_seed: u64) {
     let end = Duration::from_secs(number("CHAOS_SECONDS").unwrap_or(DEFAULT_SECONDS));
     let (mut machines, endpoints) =
         Machines::start(3 + usize::try_from(seed % 3).unwrap(), is_raft).await;
-    let (ledger, is_over, end) = (Ledger::default(), Cell::new(false), Instant::now() + end);
+    let ledger = Ledger::default();
+    let is_over = Cell::new(false);
+    let end = Instant::now() + end;
     let chance = |stream: u64| Chance::new(seed * 8 + stream);
     let should_continue = || {
         let is_conclusive = ledger.n_acknowledged() >= MIN_ACKNOWLEDGED;

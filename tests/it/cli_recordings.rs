@@ -327,7 +327,8 @@ impl Run {
                 }
             }
         }
-        let (top, with_modes) = (self.dir(step), step["modes"] == true);
+        let top = self.dir(step);
+        let with_modes = step["modes"] == true;
         let mut found = Vec::new();
         walk(&top, &top, with_modes, &mut found);
         found.sort();
@@ -376,7 +377,8 @@ impl Run {
                     .is_some_and(|line| line.is_ok_and(|line| !line.is_empty()))
                 {}
                 let mut words = first.split(' ');
-                let (method, path) = (words.next().unwrap(), words.next().unwrap());
+                let method = words.next().unwrap();
+                let path = words.next().unwrap();
                 served.lock().unwrap().push(format!("{method} {path}"));
                 let _ = stream.write_all(pages.get(path).map_or("", String::as_str).as_bytes());
             }
@@ -404,7 +406,8 @@ fn without_log(text: &str) -> String {
 
 /// Returns the commands and flags that a help page lists.
 fn offers(page: &str) -> BTreeSet<String> {
-    let (mut names, mut section) = (BTreeSet::new(), String::new());
+    let mut names = BTreeSet::new();
+    let mut section = String::new();
     for line in page.lines() {
         let row = line.trim().split("  ").next().unwrap_or_default();
         if let Some(title) = TITLE.captures(line) {

@@ -122,7 +122,8 @@ async fn token_holder_gets_a_file_back_through_nginx_while_a_holder_is_down() {
     if !is_installed("nginx") {
         return;
     }
-    let (mut members, port) = (start_with(|_, _| ()).await, free_port());
+    let mut members = start_with(|_, _| ()).await;
+    let port = free_port();
     let created = members.peers[0]
         .rest("POST", "/tokens?name=user&scope=add")
         .await
@@ -150,7 +151,8 @@ async fn token_holder_gets_a_file_back_through_nginx_while_a_holder_is_down() {
         eventually("the holders are known", is_known).await.unwrap();
     }
 
-    let (dir, bytes) = (proxy.dir.path(), content(3 << 20));
+    let dir = proxy.dir.path();
+    let bytes = content(3 << 20);
     fs::create_dir_all(dir.join("papers/2025")).unwrap();
     fs::write(dir.join("papers/2025/tax return.pdf"), &bytes).unwrap();
     let allocations = holders.join(",");
@@ -275,10 +277,8 @@ async fn any_peer_serves_ranges_archives_and_shards_without_fetching() {
     assert!(fetch(&members, &sharded, &[]).await.bytes().await.unwrap() == bytes);
 
     // A direct pin keeps only its root, and a response that lacks a block must not look complete.
-    let (present, absent) = (
-        put(&members, "raw", &bytes[..100_000]).await,
-        test_support::cid(1),
-    );
+    let present = put(&members, "raw", &bytes[..100_000]).await;
+    let absent = test_support::cid(1);
     let partial = put_directory(&members, &[("a\n", present), ("b", absent)]).await;
     assert_eq!(
         members.peers[0]
@@ -347,8 +347,10 @@ async fn any_peer_serves_ranges_archives_and_shards_without_fetching() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn get_writes_only_complete_content_below_its_target() {
-    let (members, temp) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
-    let (dir, bytes) = (temp.path(), content(2 << 20));
+    let members = start_with(|_, _| ()).await;
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    let bytes = content(2 << 20);
     let out = dir.join("out");
     fs::create_dir_all(dir.join("site/empty")).unwrap();
     fs::create_dir(&out).unwrap();
@@ -383,21 +385,17 @@ async fn get_writes_only_complete_content_below_its_target() {
     );
 
     // This relay breaks every connection after 700 kB.
-    let (relay, socket) = (
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        members.peers[0].path("rest"),
-    );
-    let (host, tasks) = (
-        relay.local_addr().unwrap().to_string(),
-        base::task::Tasks::new(),
-    );
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let socket = members.peers[0].path("rest");
+    let host = relay.local_addr().unwrap().to_string();
+    let tasks = base::task::Tasks::new();
     let connections = tasks.clone();
     tasks.spawn_until_stopped("relay", async move {
         while let Ok((client, _)) = relay.accept().await {
             let (from_peer, mut to_peer) = UnixStream::connect(&socket).await.unwrap().into_split();
             connections.spawn_until_stopped("connection", async move {
-                let ((mut from_client, mut to_client), mut from_peer) =
-                    (client.into_split(), from_peer.take(700_000));
+                let (mut from_client, mut to_client) = client.into_split();
+                let mut from_peer = from_peer.take(700_000);
                 tokio::select! {
                     _ = tokio::io::copy(&mut from_client, &mut to_peer) => {}
                     _ = tokio::io::copy(&mut from_peer, &mut to_client) => {}
@@ -456,10 +454,8 @@ async fn get_writes_only_complete_content_below_its_target() {
     stdout(ctl(&members, &out, &["get", "site", "again"]));
     fs::remove_dir_all(out.join("again")).unwrap();
 
-    let (file, link) = (
-        put(&members, "raw", b"evil").await,
-        put(&members, "dag-pb", b"\x0a\x06\x08\x04\x12\x02..").await,
-    );
+    let file = put(&members, "raw", b"evil").await;
+    let link = put(&members, "dag-pb", b"\x0a\x06\x08\x04\x12\x02..").await;
     let inner = put_directory(&members, &[("outside", file)]).await;
     for (entries, reason) in [
         (&[("../outside", file)][..], "not safe"),
@@ -523,7 +519,8 @@ async fn get_writes_only_complete_content_below_its_target() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn file_is_not_lost_silently_because_another_has_the_same_content() {
-    let (members, dir) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
+    let members = start_with(|_, _| ()).await;
+    let dir = tempfile::tempdir().unwrap();
     let ctl = |args: &[&str]| ctl(&members, dir.path(), args);
     fs::create_dir(dir.path().join("folder")).unwrap();
     for name in ["keep.txt", "copy.txt", "folder/a"] {

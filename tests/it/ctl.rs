@@ -154,7 +154,8 @@ async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
-    let (first, second) = (cid(1).to_string(), cid(2).to_string());
+    let first = cid(1).to_string();
+    let second = cid(2).to_string();
     assert_eq!(
         ctl(&peer, &["pin", "add", "--no-status", &first]).0,
         Some(0)

@@ -86,7 +86,8 @@ async fn pin_events_are_ordered_and_resumable_after_a_restart() {
     });
     peer.start().await;
     let mut reader = Reader::open(&peer, "/events").await;
-    let (good, bad) = (cid(1).to_string(), cid(2).to_string());
+    let good = cid(1).to_string();
+    let bad = cid(2).to_string();
     assert_eq!(
         peer.rest("POST", &format!("/pins/{good}?name=a%0Ab"))
             .await

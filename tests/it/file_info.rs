@@ -100,7 +100,8 @@ async fn uploads_are_found_by_name_and_size_on_trusted_members_only() {
     // The untrusted member gets no records, so these are the sizes that its own daemon reports.
     for cid in [&tax, &empty] {
         let mut expected = file(first, cid).await;
-        (expected["name"], expected["other_names"]) = (json!(""), json!([]));
+        expected["name"] = json!("");
+        expected["other_names"] = json!([]);
         eventually("its daemon knows the size", async || {
             file(untrusted, cid).await == expected
         })

@@ -17,7 +17,8 @@ fn occupy_port() -> (TcpListener, String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn embedded_node_picks_other_ports_if_its_own_are_in_use() {
     let daemon = FakeKubo::start().await.unwrap();
-    let ((_swarm, swarm), (_gateway, gateway)) = (occupy_port(), occupy_port());
+    let (_swarm, swarm) = occupy_port();
+    let (_gateway, gateway) = occupy_port();
     let mut peer = Peer::init(&daemon, |config| {
         config["ipfs_connector"]["embedded"] = json!({
             "swarm_listen_multiaddress": [swarm], "gateway_listen_multiaddress": [gateway],
@@ -48,7 +49,8 @@ async fn embedded_node_picks_other_ports_if_its_own_are_in_use() {
 #[tokio::test(flavor = "multi_thread")]
 async fn port_conflict_error_lists_all_conflicts_and_suggests_free_ports() {
     let daemon = FakeKubo::start().await.unwrap();
-    let ((_swarm, swarm), (_rest, rest)) = (occupy_port(), occupy_port());
+    let (_swarm, swarm) = occupy_port();
+    let (_rest, rest) = occupy_port();
     let peer = Peer::init(&daemon, |config| {
         config["cluster"]["listen_multiaddress"] = json!([swarm, "/ip4/127.0.0.1/udp/9096/quic"]);
         config["api"]["restapi"]["http_listen_multiaddress"] = rest.clone().into();

@@ -309,10 +309,8 @@ async fn check_follower_lifecycle(
     pins: [String; 3],
     holds: impl AsyncFn(&str) -> bool,
 ) {
-    let (daemon_a, daemon_b) = (
-        FakeKubo::start().await.unwrap(),
-        FakeKubo::start().await.unwrap(),
-    );
+    let daemon_a = FakeKubo::start().await.unwrap();
+    let daemon_b = FakeKubo::start().await.unwrap();
     let owner = start_peer(program.as_ref(), &daemon_a, None, json!([])).await;
     pin(&owner, &pins[0], "before").await;
     let url = serve(&template(&owner).await);

@@ -13,13 +13,12 @@ const FOREIGN_PEER_ID: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_member_pins_its_share_of_a_snapshot_and_builds_the_index() {
-    let (daemon, fresh_daemon) = (
-        FakeKubo::start().await.unwrap(),
-        FakeKubo::start().await.unwrap(),
-    );
+    let daemon = FakeKubo::start().await.unwrap();
+    let fresh_daemon = FakeKubo::start().await.unwrap();
     let mut holder = Peer::init_raft(&daemon, SECRET, |_| {});
     let mut fresh = Peer::init_raft(&fresh_daemon, SECRET, |_| {});
-    let (id, path) = (fresh.id(), holder.path("pins.json"));
+    let id = fresh.id();
+    let path = holder.path("pins.json");
     let pin = |n: usize| {
         let (name, peer) = if n.is_multiple_of(EVERY) {
             ("own", id.as_str())

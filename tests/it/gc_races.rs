@@ -449,10 +449,8 @@ async fn pair(here: &FakeKubo, there: &FakeKubo) -> [Peer; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn received_blocks_are_temporarily_pinned_until_their_pin_completes() {
-    let (here, there) = (
-        FakeKubo::start().await.unwrap(),
-        FakeKubo::start().await.unwrap(),
-    );
+    let here = FakeKubo::start().await.unwrap();
+    let there = FakeKubo::start().await.unwrap();
     let [mut one, mut other] = pair(&here, &there).await;
     // Make every `pin/add` request to the second peer's IPFS daemon hang.
     there.set_rules(vec![Rule::new("pin/add", vec![Part::Hang])]);

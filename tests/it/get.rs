@@ -43,20 +43,16 @@ struct Relay {
 
 impl Relay {
     async fn start(members: &Members) -> Self {
-        let (listener, client) = (
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-            members.peers[0].client("rest"),
-        );
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = members.peers[0].client("rest");
         let relay = Self {
             host: listener.local_addr().unwrap().to_string(),
             traffic: Arc::default(),
             tasks: Tasks::new(),
         };
-        let (traffic, tasks, client) = (
-            Arc::clone(&relay.traffic),
-            relay.tasks.clone(),
-            client.clone(),
-        );
+        let traffic = Arc::clone(&relay.traffic);
+        let tasks = relay.tasks.clone();
+        let client = client.clone();
         relay.tasks.spawn_until_stopped("relay", async move {
             while let Ok((socket, _)) = listener.accept().await {
                 tasks.spawn_until_stopped(
@@ -115,15 +111,16 @@ async fn respond(mut socket: TcpStream, client: reqwest::Client, traffic: Arc<Mu
         .send()
         .await
         .unwrap();
-    let (status, mut body) = (response.status(), response.bytes().await.unwrap().to_vec());
+    let status = response.status();
+    let mut body = response.bytes().await.unwrap().to_vec();
     if let Interference::Corrupt = interference {
         let at = body.len() * 3 / 4;
         body[at] ^= 1;
     }
     {
         let mut traffic = traffic.lock();
-        (traffic.n_requests, traffic.n_bytes) =
-            (traffic.n_requests + 1, traffic.n_bytes + body.len());
+        traffic.n_requests = traffic.n_requests + 1;
+        traffic.n_bytes = traffic.n_bytes + body.len();
     }
     let head = format!(
         "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
@@ -147,8 +144,10 @@ fn read_tree(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tree_is_one_verified_stream_and_so_are_its_leftovers() {
-    let (members, temp) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
-    let (dir, relay) = (temp.path(), Relay::start(&members).await);
+    let members = start_with(|_, _| ()).await;
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    let relay = Relay::start(&members).await;
     fs::create_dir_all(dir.join("tree/a")).unwrap();
     (0..100)
         .for_each(|n| fs::write(dir.join(format!("tree/a/{n}")), (n % 90).to_string()).unwrap());
@@ -156,10 +155,8 @@ async fn tree_is_one_verified_stream_and_so_are_its_leftovers() {
     let root = stdout(ctl(&members, dir, &["add", "-r", "-Q", "--wait", "tree"]))
         .trim()
         .to_owned();
-    let (copy, staged) = (
-        dir.join("copy"),
-        dir.join(format!(".ipfs-get-{root}/content")),
-    );
+    let copy = dir.join("copy");
+    let staged = dir.join(format!(".ipfs-get-{root}/content"));
     let finish = |interference| {
         let (output, n_requests, n_bytes) = relay.get(dir, &root, interference);
         assert_eq!(stdout(output), "Saved 101 files (4.0 MiB) to copy\n");
@@ -207,7 +204,8 @@ async fn tree_is_one_verified_stream_and_so_are_its_leftovers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directories_and_files_get_their_stored_modes_and_times() {
-    let (members, temp) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
+    let members = start_with(|_, _| ()).await;
+    let temp = tempfile::tempdir().unwrap();
     let mut below: Option<cluster_compat::types::Cid> = None;
     let levels = [
         (UnixFs::file(b"x"), 0o600, 1000),
@@ -254,7 +252,8 @@ async fn directories_and_files_get_their_stored_modes_and_times() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn symbolic_link_gets_its_stored_time() {
-    let (members, temp) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
+    let members = start_with(|_, _| ()).await;
+    let temp = tempfile::tempdir().unwrap();
     let data = UnixFs::with_meta(&[8, 4, 18, 1, b'x'], None, Some((1000, 0))).ok();
     let link = put(
         &members,
@@ -280,7 +279,8 @@ async fn symbolic_link_gets_its_stored_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn error_in_the_middle_of_a_tree_names_its_entry_and_cause() {
-    let (members, temp) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
+    let members = start_with(|_, _| ()).await;
+    let temp = tempfile::tempdir().unwrap();
     let file = put(&members, "raw", b"x").await;
     let names = Vec::from_iter((0..50).map(|n| format!("a{n:02}")));
     let mut entries = Vec::from_iter(names.iter().map(|name| (name.as_str(), file)));

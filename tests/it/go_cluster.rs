@@ -169,7 +169,8 @@ impl MixedCluster {
 
     /// Pins CID number `n` through peer `at`, and returns the CID and the pin name.
     pub(crate) async fn pin(&self, at: usize, n: usize) -> (String, String) {
-        let (cid, name) = (cid(n).to_string(), format!("n{n}"));
+        let cid = cid(n).to_string();
+        let name = format!("n{n}");
         let reply = self.peers[at]
             .1
             .rest("POST", &format!("/pins/{cid}?name={name}"))
@@ -184,7 +185,8 @@ impl MixedCluster {
         let pins = stream::iter(from..from + n_pins).map(|n| {
             let client = client.clone();
             async move {
-                let (cid, name) = (cid(n).to_string(), format!("n{n}"));
+                let cid = cid(n).to_string();
+                let name = format!("n{n}");
                 let reply = send(&client, "POST", &format!("/pins/{cid}?name={name}"))
                     .await
                     .unwrap();

@@ -38,7 +38,9 @@ impl Drop for GoPeer {
 impl GoPeer {
     fn start(binary: &OsStr, kubo: &FakeKubo, peer_address: Option<&Multiaddr>) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (rest, swarm, proxy) = (free_port(), free_port(), free_port());
+        let rest = free_port();
+        let swarm = free_port();
+        let proxy = free_port();
         let command = |arguments: &[&str]| {
             let mut command = Command::new(binary);
             command

@@ -16,7 +16,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Returns the REST API requests that report on the whole cluster, for comparing the responses of Go and Rust peers.
 fn all_requests() -> Vec<(&'static str, String)> {
-    let (everywhere, one, none) = (cid(1), cid(2), cid(3));
+    let everywhere = cid(1);
+    let one = cid(2);
+    let none = cid(3);
     let requests = [
         ("GET", "/peers".to_owned()),
         ("GET", format!("/pins/{everywhere}")),
@@ -59,7 +61,8 @@ async fn start(mut cluster: MixedCluster, kinds: &[PeerKind]) -> MixedCluster {
     cluster.join_all(kinds).await;
     let (cid, name) = cluster.pin(0, 1).await;
     let mut expected = std::collections::BTreeMap::from([(cid, name)]);
-    let (cid, last) = (test_support::cid(2), cluster.ids.last().unwrap());
+    let cid = test_support::cid(2);
+    let last = cluster.ids.last().unwrap();
     let target = format!("/pins/{cid}?name=n2&replication=1&user-allocations={last}");
     let is_known = eventually_within(TIMEOUT, "each peer knows all metrics of all", async || {
         let mut is_known = true;
@@ -114,7 +117,8 @@ impl<'a> Comparison<'a> {
 
     /// Sends each request to all selected peers concurrently and compares the responses.
     async fn compare(&mut self, situation: &str, requests: &[(&'static str, String)]) {
-        let (cluster, queried) = (self.cluster, &self.queried);
+        let cluster = self.cluster;
+        let queried = &self.queried;
         let rows = requests.iter().map(|(method, target)| async move {
             let started = Instant::now();
             let responses = queried

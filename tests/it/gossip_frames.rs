@@ -277,7 +277,8 @@ fn recorded_peers_identify_themselves_with_signed_records() {
 /// Starts a peer that subscribes to a gossip topic, and a second peer that opens a raw `protocol` stream to the first.
 async fn listener(protocol: &'static str) -> (Peer, Peer, mpsc::Receiver<Message>, Stream) {
     let start = async || try_start(&config(), None, vec![]).await.unwrap();
-    let (listener, raw) = (start().await, start().await);
+    let listener = start().await;
+    let raw = start().await;
     let messages = listener
         .network
         .subscribe(TOPIC, Arc::new(|_: &PeerId, _: &[u8]| true))

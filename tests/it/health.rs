@@ -23,7 +23,8 @@ struct Observed {
 
 impl Observed {
     async fn start(n_peers: usize, init: fn(&FakeKubo) -> Peer) -> Self {
-        let (rest_port, metrics_port) = (free_port(), free_port());
+        let rest_port = free_port();
+        let metrics_port = free_port();
         let mut members = Members::init(n_peers, |_, daemon| init(daemon)).await;
         for (n, peer) in members.peers.iter().enumerate() {
             members.daemons[n].set_repo(10, 1000);
@@ -85,10 +86,8 @@ impl Observed {
         if summary.state.as_str() != state || found != kinds {
             return false;
         }
-        let (ctl, shell) = (
-            self.run(CTL, &["health", "summary"]),
-            self.run(SHELL, &["-c", "errors"]),
-        );
+        let ctl = self.run(CTL, &["health", "summary"]);
+        let shell = self.run(SHELL, &["-c", "errors"]);
         let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         let shows_problems = |output: &Output| {
             let text = words(&String::from_utf8_lossy(
@@ -143,7 +142,8 @@ impl Observed {
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_replicas_and_full_disks_are_reported_everywhere_and_cleared() {
     let mut cluster = Observed::start(2, |daemon| Peer::init_member(daemon, SECRET, |_| {})).await;
-    let (holder, only) = (cluster.members.ids[1].clone(), cid(1).to_string());
+    let holder = cluster.members.ids[1].clone();
+    let only = cid(1).to_string();
     cluster.expect("healthy", 0, &[]).await;
 
     cluster.members.daemons[1]

@@ -48,10 +48,8 @@ impl Helia {
             .kill_on_drop(true)
             .spawn()
             .unwrap();
-        let (commands, results) = (
-            process.stdin.take().unwrap(),
-            process.stdout.take().unwrap(),
-        );
+        let commands = process.stdin.take().unwrap();
+        let results = process.stdout.take().unwrap();
         Some(Self {
             commands,
             results: BufReader::new(results).lines(),
@@ -109,7 +107,8 @@ async fn files_are_exchanged_in_both_directions_over_one_connection() {
     let Some(mut helia) = Helia::start(None) else {
         return;
     };
-    let (node, bytes) = (LocalNode::start().await, content(30_000_000));
+    let node = LocalNode::start().await;
+    let bytes = content(30_000_000);
     let cid = node
         .rpc
         .send("add", &[], vec![bytes.clone()])
@@ -143,10 +142,8 @@ async fn remote_pinning_library_pins_lists_and_unpins_its_content() {
         }
     })
     .await;
-    let (url, added) = (
-        format!("http://127.0.0.1:{port}"),
-        helia.call(json!(["add", 5_000_000])).await,
-    );
+    let url = format!("http://127.0.0.1:{port}");
+    let added = helia.call(json!(["add", 5_000_000])).await;
     let cid = added["cid"].as_str().unwrap();
     assert_eq!(
         helia
@@ -176,7 +173,8 @@ async fn browser_exchanges_files_over_a_secure_websocket() {
     let Some(mut browser) = Helia::start_in_chromium() else {
         return;
     };
-    let (port, bytes) = (free_port(), content(5_000_000));
+    let port = free_port();
+    let bytes = content(5_000_000);
     let members = start_with(|at, config| {
         if at == 0 {
             listen_securely(config, port, &tls_fixture("p256"));
@@ -224,7 +222,8 @@ async fn verified_fetch_loads_a_site_by_cid_and_name_from_the_cluster_alone_whil
         config["ipfs_connector"]["embedded"]["gateway_listen_multiaddress"] = json!(gateway);
     })
     .await;
-    let (page, video) = (b"<h1>Our site</h1>".to_vec(), content(3_000_000));
+    let page = b"<h1>Our site</h1>".to_vec();
+    let video = content(3_000_000);
     let mut body = Vec::new();
     for (name, bytes) in [("index.html", &page), ("video", &video)] {
         body.extend(

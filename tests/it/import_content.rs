@@ -94,7 +94,8 @@ async fn serve(body: Vec<u8>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn several_car_files_are_one_upload() {
-    let (members, dir) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
+    let members = start_with(|_, _| ()).await;
+    let dir = tempfile::tempdir().unwrap();
     let files = shards(&dir);
     let (code, _, error) = ctl(
         &members.peers[0],
@@ -133,8 +134,10 @@ async fn several_car_files_are_one_upload() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn car_files_are_imported_only_if_they_are_complete() {
-    let (members, dir) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
-    let (peer, files) = (&members.peers[0], shards(&dir));
+    let members = start_with(|_, _| ()).await;
+    let dir = tempfile::tempdir().unwrap();
+    let peer = &members.peers[0];
+    let files = shards(&dir);
     for (part, reason) in [
         (&files[0], "no CAR file has its block"),
         (&files[1], "belong to no root"),
@@ -157,8 +160,10 @@ async fn car_files_are_imported_only_if_they_are_complete() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_below_an_inlined_root_are_imported_and_count_as_stored() {
-    let (members, dir) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
-    let (peer, path) = (&members.peers[0], dir.path().join("inlined.car"));
+    let members = start_with(|_, _| ()).await;
+    let dir = tempfile::tempdir().unwrap();
+    let peer = &members.peers[0];
+    let path = dir.path().join("inlined.car");
     let list = |cid| ipld::encode_cbor(&ipld::Value::List(vec![ipld::Value::link(cid, None)]));
     let leaf = block(ipld::RAW, vec![1; 500]);
     let inlined = Cid::new_v1(
@@ -189,8 +194,10 @@ async fn blocks_below_an_inlined_root_are_imported_and_count_as_stored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gateway_supplies_verified_content_and_long_metadata_arrives() {
-    let (members, blocks) = (start_with(|_, _| ()).await, dag());
-    let (peer, root) = (&members.peers[0], blocks[0].0);
+    let members = start_with(|_, _| ()).await;
+    let blocks = dag();
+    let peer = &members.peers[0];
+    let root = blocks[0].0;
     let meta: serde_json::Map<_, _> = (0..6)
         .map(|n| (format!("key{n}"), json!("x".repeat(2000))))
         .collect();

@@ -25,10 +25,8 @@ fn pin_value(cid: Cid, name: &str) -> String {
     let mut pin = pin_pb::decode_as(cid, b"").unwrap();
     pin.pin_type = cluster_compat::types::PinType::Data;
     pin.max_depth = -1;
-    (
-        pin.options.replication_factor_min,
-        pin.options.replication_factor_max,
-    ) = (-1, -1);
+    pin.options.replication_factor_min = -1;
+    pin.options.replication_factor_max = -1;
     pin.options.name = name.to_owned();
     hex::encode(pin_pb::encode(&pin))
 }
@@ -120,7 +118,8 @@ async fn go_pinset_becomes(
 }
 
 async fn pin(rust: &Peer, n: usize) -> (String, String) {
-    let (cid, name) = (cid(n).to_string(), format!("ours {n}"));
+    let cid = cid(n).to_string();
+    let name = format!("ours {n}");
     let reply = rust
         .rest("POST", &format!("/pins/{cid}?name=ours%20{n}"))
         .await;
@@ -129,7 +128,8 @@ async fn pin(rust: &Peer, n: usize) -> (String, String) {
 }
 
 async fn put(go: &mut ScriptedPeer, n: usize) -> (String, String) {
-    let (cid, name) = (cid(n), format!("go {n}"));
+    let cid = cid(n);
+    let name = format!("go {n}");
     go.run(&format!(
         "put {} {}",
         key::of_cid(&cid),
@@ -145,7 +145,8 @@ async fn pins_and_unpins_replicate_promptly_in_both_directions() {
         return;
     };
     let mut expected = BTreeMap::new();
-    let (mut to_go, mut to_rust) = (Vec::new(), Vec::new());
+    let mut to_go = Vec::new();
+    let mut to_rust = Vec::new();
     for n in 0..4 {
         let started = Instant::now();
         expected.extend([pin(&pair.rust, n).await]);
@@ -230,7 +231,10 @@ async fn malformed_nodes_and_gossip_are_tolerated() {
     let Some(mut pair) = Pair::start(&[], |_| {}).await else {
         return;
     };
-    let (good, empty, unreadable, height_zero) = (cid(1), cid(2), cid(3), cid(4));
+    let good = cid(1);
+    let empty = cid(2);
+    let unreadable = cid(3);
+    let height_zero = cid(4);
     let node = json!({
         "priority": 1,
         "elements": [

@@ -239,7 +239,8 @@ async fn blocks_of_all_sizes_and_late_blocks_are_exchanged() {
     }
 
     // Request a block that the Go peer does not have yet and receives later.
-    let (late, cid) = (block(200, 300), node_cid(&block(200, 300)));
+    let late = block(200, 300);
+    let cid = node_cid(&block(200, 300));
     let fetch = rust.network.fetch_block(cid, &[]);
     let serve = async {
         // The Go peer handles requests in order, so after this fetch it has also seen the request for the block that it

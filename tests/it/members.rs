@@ -276,13 +276,12 @@ async fn why_lists_an_offline_member_for_a_pin_on_every_peer() {
     })
     .await;
     members.wait_for_metrics(0, &[0, 1]).await;
-    let (pin, why) = (
-        format!("/pins/{}?replication=-1", cid(0)),
-        format!("/pins/{}/why", cid(0)),
-    );
+    let pin = format!("/pins/{}?replication=-1", cid(0));
+    let why = format!("/pins/{}/why", cid(0));
     assert_eq!(members.peers[0].rest("POST", &pin).await.status, 200);
     members.peers[1].kill();
-    let (peer, id) = (&members.peers[0], &members.ids[1]);
+    let peer = &members.peers[0];
+    let id = &members.ids[1];
     let is_listed = async || {
         let documents = peer.rest("GET", &why).await.documents();
         let rows = documents[0]["peers"].as_array().unwrap();
@@ -313,7 +312,8 @@ async fn removal_of_an_offline_member_warns_about_its_last_replicas() {
         assert_eq!(members.peers[0].rest("POST", &target).await.status, 200);
     }
     members.peers[1].kill();
-    let (peer, id) = (&members.peers[0], &members.ids[1]);
+    let peer = &members.peers[0];
+    let id = &members.ids[1];
     let is_offline = async || peer.rest("GET", "/peers/missing").await.text().contains(id);
     eventually("the member is offline", is_offline)
         .await

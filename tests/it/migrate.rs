@@ -223,7 +223,8 @@ async fn raft_cluster_migrates_from_go_and_back() {
     let Some(go) = go_service() else { return };
     let daemon = FakeKubo::start().await.unwrap();
     let init = || Peer::init_raft_program(go.clone(), &daemon, SECRET, |_| {});
-    let (mut first, mut second) = (init(), init());
+    let mut first = init();
+    let mut second = init();
     let wait_for_pins = async |peer: &Peer, n_pins: usize| {
         eventually("all pins are listed", async || {
             peer.pins().await.len() == n_pins

@@ -185,7 +185,8 @@ async fn drained_peer_hands_over_its_pins_and_gets_no_new_ones() {
 async fn move_and_drain_work_through_any_raft_member() {
     let three = start_three().await;
     let leader = three.wait_for_leader().await;
-    let (queried, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let queried = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     for at in 0..3 {
         three.wait_for_metrics(at, &[0, 1, 2]).await;
     }

@@ -324,7 +324,8 @@ async fn from_above(peer: &Peer, command: &str) {
         .send()
         .await
         .unwrap();
-    let (status, text) = (response.status(), response.text().await.unwrap());
+    let status = response.status();
+    let text = response.text().await.unwrap();
     assert_eq!(status, 200, "{command}: {text}\n{}", peer.log());
 }
 
@@ -336,8 +337,10 @@ async fn simultaneous_pins_from_above_through_different_peers_keep_both_owners()
     };
     let mut expected = BTreeMap::new();
     for n in 0..12 {
-        let (cid, kept) = (cid(n).to_string(), if n % 2 == 0 { first } else { second });
-        let (add, remove) = (format!("pin/add?arg={cid}"), format!("pin/rm?arg={cid}"));
+        let cid = cid(n).to_string();
+        let kept = if n % 2 == 0 { first } else { second };
+        let add = format!("pin/add?arg={cid}");
+        let remove = format!("pin/rm?arg={cid}");
         tokio::join!(from_above(first, &add), from_above(second, &add));
         tokio::join!(
             from_above(kept, &add),
@@ -391,7 +394,8 @@ async fn simultaneous_pins_from_above_through_different_peers_keep_both_owners()
 async fn content_of_an_upper_cluster_survives_the_unpins_of_a_lower_user_and_of_other_upper_clusters()
  {
     let nested = NestedClusters::start(None, None).await;
-    let (inner, cid) = (&nested.inner, cid(1).to_string());
+    let inner = &nested.inner;
+    let cid = cid(1).to_string();
     let mut second = Peer::init(&nested.daemon, |config| {
         let of_inner: Value =
             serde_json::from_slice(&std::fs::read(inner.path("service.json")).unwrap()).unwrap();
@@ -453,7 +457,8 @@ async fn content_of_an_upper_cluster_survives_the_unpins_of_a_lower_user_and_of_
 #[tokio::test(flavor = "multi_thread")]
 async fn go_peer_that_finds_a_pin_below_gets_a_claim_on_it() {
     let daemon = FakeKubo::start().await.unwrap();
-    let (mut peer, cid) = (Peer::init(&daemon, |_| {}), cid(1).to_string());
+    let mut peer = Peer::init(&daemon, |_| {});
+    let cid = cid(1).to_string();
     peer.start().await;
     assert_eq!(
         command(&peer, "proxy", &format!("pin/add?arg={cid}"), None)

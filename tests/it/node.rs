@@ -110,8 +110,10 @@ async fn killed_node_loses_no_acknowledged_write() {
         let progress = Arc::new(Notify::new());
         let mut work = tokio::task::JoinSet::new();
         for writer in 0..4 {
-            let (client, acknowledged) = (client.clone(), Arc::clone(&acknowledged));
-            let (next, progress) = (Arc::clone(&next), Arc::clone(&progress));
+            let client = client.clone();
+            let acknowledged = Arc::clone(&acknowledged);
+            let next = Arc::clone(&next);
+            let progress = Arc::clone(&progress);
             work.spawn(async move {
                 loop {
                     let file = Some(content(next.fetch_add(1, Ordering::Relaxed)));
@@ -322,7 +324,8 @@ async fn embedded() -> Peer {
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_with_embedded_node_adds_serves_and_unpins() {
     let mut peer = embedded().await;
-    let (rest, proxy) = (peer.client("rest"), peer.client("proxy"));
+    let rest = peer.client("rest");
+    let proxy = peer.client("proxy");
     let request = with_file(rest.post("http://peer/add"), b"hello world\n");
     let added = request.send().await.unwrap().text().await.unwrap();
     let cid = "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o";

@@ -25,7 +25,8 @@ async fn refusal(rpc: &Rpc, command: &str, args: &[&str]) -> String {
 
 /// Stops a node, and starts one with its stored peer lists. The old repository may stay locked for a moment.
 async fn restart(node: LocalNode) -> LocalNode {
-    let (old, new) = (node.stop().await, tempfile::tempdir().unwrap());
+    let old = node.stop().await;
+    let new = tempfile::tempdir().unwrap();
     std::fs::create_dir(new.path().join("ipfs")).unwrap();
     std::fs::copy(
         old.path().join("ipfs/peers.json"),
@@ -50,9 +51,11 @@ async fn wait_for_connection(node: &LocalNode, other: &LocalNode) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn edited_bootstrap_list_is_dialled_after_a_restart() {
-    let (node, other) = (LocalNode::start().await, LocalNode::start().await);
+    let node = LocalNode::start().await;
+    let other = LocalNode::start().await;
     let rpc = &node.rpc;
-    let (live, stranger) = (other.addr(), format!("/p2p/{STRANGER}"));
+    let live = other.addr();
+    let stranger = format!("/p2p/{STRANGER}");
     let [first, second, third] =
         [1, 2, 3].map(|port| format!("/ip4/127.0.0.1/tcp/{port}{stranger}"));
     assert_eq!(call(rpc, "bootstrap", &[]).await, json!({"Peers": []}));
@@ -102,8 +105,11 @@ async fn edited_bootstrap_list_is_dialled_after_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peering_peer_is_redialled_after_a_disconnect() {
-    let (node, other) = (LocalNode::start().await, LocalNode::start().await);
-    let (rpc, addr, id) = (&node.rpc, other.addr(), other.node.peer().to_base58());
+    let node = LocalNode::start().await;
+    let other = LocalNode::start().await;
+    let rpc = &node.rpc;
+    let addr = other.addr();
+    let id = other.node.peer().to_base58();
     assert_eq!(
         call(rpc, "swarm/peering/ls", &[]).await,
         json!({"Peers": []})
@@ -117,7 +123,8 @@ async fn peering_peer_is_redialled_after_a_disconnect() {
         call(rpc, "swarm/peering/ls", &[]).await["Peers"],
         json!([{"ID": id, "Addrs": [transport]}])
     );
-    let (peer, mut n_closed) = (format!("/p2p/{id}"), 0);
+    let peer = format!("/p2p/{id}");
+    let mut n_closed = 0;
     let has_reconnected = async || {
         let outcome = call(rpc, "swarm/disconnect", &[&peer]).await.to_string();
         n_closed += usize::from(outcome.contains("success"));
@@ -146,7 +153,8 @@ async fn peering_peer_is_redialled_after_a_disconnect() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn config_shows_unset_keys_as_null_and_changes_only_the_peer_lists() {
-    let (node, other) = (LocalNode::start().await, LocalNode::start().await);
+    let node = LocalNode::start().await;
+    let other = LocalNode::start().await;
     let rpc = &node.rpc;
     for key in [
         "Peering.Peers",
@@ -176,7 +184,8 @@ async fn config_shows_unset_keys_as_null_and_changes_only_the_peer_lists() {
             .contains("service.json")
     );
 
-    let (addr, id) = (other.addr(), other.node.peer().to_base58());
+    let addr = other.addr();
+    let id = other.node.peer().to_base58();
     let peers = json!([{"ID": id, "Addrs": [addr.split("/p2p/").next().unwrap()]}]);
     let set = rpc
         .call(

@@ -179,7 +179,8 @@ async fn sharded_file_may_be_larger_than_every_node() {
         config["ipfs_connector"]["embedded"]["storage_max_bytes"] = json!(5 << 20)
     })
     .await;
-    let (peer, bytes) = (&members.peers[0], content(8 << 20));
+    let peer = &members.peers[0];
+    let bytes = content(8 << 20);
     add(peer, "shard=true&shard-size=800000&replication=1", &bytes).await;
     let root = peer
         .rest("GET", "/allocations?filter=meta-pin")

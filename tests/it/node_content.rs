@@ -130,7 +130,8 @@ async fn ipld_documents_are_served_raw_or_as_html() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ipns_record_can_be_transferred_to_another_node() {
-    let (node, other) = (LocalNode::start().await, LocalNode::start().await);
+    let node = LocalNode::start().await;
+    let other = LocalNode::start().await;
     let publish = async |value: &str| {
         let args = [("arg", value), ("allow-offline", "true"), ("ttl", "90s")];
         node.rpc.call("name/publish", &args).await["Name"]
@@ -246,7 +247,8 @@ async fn range_request_needs_only_the_blocks_in_its_range() {
         .into_iter()
         .map(Result::unwrap)
         .collect();
-    let (middle, path) = (refs[1]["Ref"].as_str().unwrap(), format!("/ipfs/{root}"));
+    let middle = refs[1]["Ref"].as_str().unwrap();
+    let path = format!("/ipfs/{root}");
     node.rpc
         .call_raw("block/rm", &[("arg", middle)])
         .await

@@ -221,7 +221,9 @@ async fn paths_and_names_are_denied_with_exceptions() {
 
 #[tokio::test]
 async fn bitswap_sends_a_denied_block_only_to_members() {
-    let (node, member, stranger) = (isolated().await, isolated().await, isolated().await);
+    let node = isolated().await;
+    let member = isolated().await;
+    let stranger = isolated().await;
     let root = node
         .add_directory(&[("good", b"good"), ("bad", b"bad")])
         .await;

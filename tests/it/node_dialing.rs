@@ -54,7 +54,8 @@ fn lone_node(dir: &Path, variables: &[(&str, &str)]) -> tokio::process::Command 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn secure_websocket_uses_a_renewed_certificate_and_is_verified_with_the_system_roots() {
-    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port();
     let name = dir.path().join("site");
     let install = |fixture: &str, extension: &str| {
         std::fs::copy(
@@ -129,7 +130,8 @@ async fn secure_websocket_uses_a_renewed_certificate_and_is_verified_with_the_sy
 #[tokio::test]
 async fn unusable_certificate_settings_stop_the_start() {
     let path = |name: &str| tls_fixture(name).to_str().unwrap().to_owned();
-    let (secure, plain) = ("/ip4/127.0.0.1/tcp/0/tls/ws", "/ip4/127.0.0.1/tcp/0/ws");
+    let secure = "/ip4/127.0.0.1/tcp/0/tls/ws";
+    let plain = "/ip4/127.0.0.1/tcp/0/ws";
     for (listen, chain, key, expected) in [
         (
             secure,
@@ -201,7 +203,8 @@ async fn filtered_range_is_not_dialled_except_at_a_bootstrap_address() {
         .unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
-    let (port, stranger) = (listener.local_addr().unwrap().port(), PeerId::random());
+    let port = listener.local_addr().unwrap().port();
+    let stranger = PeerId::random();
     for host in ["/ip4/127.0.0.1", "/dns4/localhost", "/ip6/::ffff:127.0.0.1"] {
         for transport in ["", "/ws"] {
             let connect = format!("swarm/connect?arg={host}/tcp/{port}{transport}/p2p/{stranger}");
@@ -251,7 +254,8 @@ async fn members_get_no_provider_records_and_strangers_still_find_the_content() 
         .await
         .unwrap();
 
-    let (provider, other) = (node_id(&members, 0).await, node_id(&members, 1).await);
+    let provider = node_id(&members, 0).await;
+    let other = node_id(&members, 1).await;
     let provider = provider["ID"].as_str().unwrap();
     let names_provider = |text: &[u8]| {
         let events = serde_json::Deserializer::from_slice(text)

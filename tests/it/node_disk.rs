@@ -24,10 +24,8 @@ struct Disk {
 impl Disk {
     /// Mounts the disk and starts the node. Returns `None` if this machine does not allow mounts.
     async fn start() -> Option<Self> {
-        let (dir, exits) = (
-            tempfile::tempdir().unwrap(),
-            tempfile::NamedTempFile::new().unwrap(),
-        );
+        let dir = tempfile::tempdir().unwrap();
+        let exits = tempfile::NamedTempFile::new().unwrap();
         let script = format!(
             "mount -t tmpfs -o size={DISK_BYTES} tmpfs \"$1\" || exit 3; \
              while :; do \"$2\" --config \"$1\" node; echo >> \"$3\"; done"

@@ -239,7 +239,8 @@ async fn post(node: &LocalNode, command: &str, form: String) -> Vec<u8> {
         .post(url)
         .header("content-type", "multipart/form-data; boundary=b");
     let response = request.body(form).send().await.unwrap();
-    let (status, body) = (response.status(), response.bytes().await.unwrap());
+    let status = response.status();
+    let body = response.bytes().await.unwrap();
     assert_eq!(status, 200, "{command}: {body:?}");
     body.to_vec()
 }

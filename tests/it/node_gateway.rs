@@ -24,7 +24,8 @@ fn content(n: usize) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ipns_responses_are_cached_for_the_record_ttl() {
-    let (node, other) = (LocalNode::start().await, LocalNode::start().await);
+    let node = LocalNode::start().await;
+    let other = LocalNode::start().await;
     node.connect(&other).await;
     let root = node.add_directory(&[("page.html", b"<p>one</p>")]).await;
     let value = format!("/ipfs/{root}");
@@ -137,7 +138,8 @@ async fn car_contains_the_path_blocks_and_the_requested_scope() {
             .await;
         found["Cid"]["/"].as_str().unwrap().to_owned()
     };
-    let (dir, large) = (resolve("/b").await, resolve("/b/large").await);
+    let dir = resolve("/b").await;
+    let large = resolve("/b/large").await;
     let get = async |query: &str| {
         let response = node.get(&format!("/ipfs/{root}/b{query}"), &[]).await;
         assert_eq!(response.status(), 200, "{query}");
@@ -195,10 +197,8 @@ async fn car_repeats_blocks_only_with_dups() {
             ),
             (200, "none".into())
         );
-        let (kind, location) = (
-            header(&response, "content-type"),
-            header(&response, "content-location"),
-        );
+        let kind = header(&response, "content-type");
+        let location = header(&response, "content-location");
         (
             kind,
             location,
@@ -226,7 +226,8 @@ async fn car_repeats_blocks_only_with_dups() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_if_cached_fails_fast_for_missing_content() {
-    let (node, other) = (LocalNode::start().await, LocalNode::start().await);
+    let node = LocalNode::start().await;
+    let other = LocalNode::start().await;
     node.connect(&other).await;
     let root = node.add_directory(&[("here", b"this is here")]).await;
     let cached = [("cache-control", "only-if-cached")];

@@ -174,10 +174,8 @@ async fn random_dags_transfer_intact_in_both_directions() {
     let seed = number("NODE_SEED", 8);
     println!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed as u64);
-    let (kubo, embedded) = (
-        Kubo::start(&program, "127.0.0.1", |_| {}).await,
-        EmbeddedNode::start("127.0.0.1").await,
-    );
+    let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
+    let embedded = EmbeddedNode::start("127.0.0.1").await;
     embedded
         .rpc
         .call(
@@ -185,10 +183,8 @@ async fn random_dags_transfer_intact_in_both_directions() {
             &[("arg", &kubo.addr("/quic-v1").to_string())],
         )
         .await;
-    let (began, roots) = (
-        Instant::now(),
-        add_random_dags(&kubo.rpc, n_dags, &mut random).await,
-    );
+    let began = Instant::now();
+    let roots = add_random_dags(&kubo.rpc, n_dags, &mut random).await;
     println!("planted in Kubo: {:?}", began.elapsed());
     let began = Instant::now();
     compare(&kubo.rpc, &embedded.rpc, &roots).await;
@@ -262,10 +258,8 @@ async fn request_for_an_unavailable_block_times_out_and_clears_the_wantlist() {
     let Some(program) = kubo::program_on_request() else {
         return;
     };
-    let (kubo, embedded) = (
-        Kubo::start(&program, "127.0.0.1", |_| {}).await,
-        EmbeddedNode::start("127.0.0.1").await,
-    );
+    let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
+    let embedded = EmbeddedNode::start("127.0.0.1").await;
     embedded
         .rpc
         .call("swarm/connect", &[("arg", &kubo.addr("/tcp/").to_string())])

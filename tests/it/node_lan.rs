@@ -34,11 +34,9 @@ async fn publish(node: &LocalNode, value: &str, args: &[(&str, &str)]) -> Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ipns_name_resolves_between_nodes_and_follows_its_key() {
-    let (hub, one, other) = (
-        LocalNode::start().await,
-        LocalNode::start().await,
-        LocalNode::start().await,
-    );
+    let hub = LocalNode::start().await;
+    let one = LocalNode::start().await;
+    let other = LocalNode::start().await;
     one.connect(&hub).await;
     other.connect(&hub).await;
     let of_key = [("key", "site")];
@@ -86,7 +84,8 @@ async fn ipns_name_resolves_between_nodes_and_follows_its_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resolved_name_is_cached_until_its_record_is_replaced_locally() {
-    let (publisher, reader) = (LocalNode::start().await, LocalNode::start().await);
+    let publisher = LocalNode::start().await;
+    let reader = LocalNode::start().await;
     reader.connect(&publisher).await;
     let ttl = [("ttl", "1h")];
     let published = async || publish(&publisher, FIRST, &ttl).await.is_ok();
@@ -161,11 +160,9 @@ async fn ipns_record_is_republished_before_expiry_and_after_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn file_in_a_pinned_directory_is_provided_under_its_own_cid() {
-    let (hub, one, other) = (
-        LocalNode::start().await,
-        LocalNode::start().await,
-        LocalNode::start().await,
-    );
+    let hub = LocalNode::start().await;
+    let one = LocalNode::start().await;
+    let other = LocalNode::start().await;
     one.connect(&hub).await;
     other.connect(&hub).await;
     let dir = one
@@ -197,12 +194,10 @@ async fn private_network_admits_only_its_members() {
         std::fs::write(dir.path().join("ipfs/swarm.key"), key).unwrap();
         LocalNode::start_in(dir).await.unwrap()
     };
-    let (one, friend, outsider, open) = (
-        with_key("a").await,
-        with_key("a").await,
-        with_key("b").await,
-        LocalNode::start().await,
-    );
+    let one = with_key("a").await;
+    let friend = with_key("a").await;
+    let outsider = with_key("b").await;
+    let open = LocalNode::start().await;
     one.connect(&friend).await;
     for other in [&outsider, &open] {
         let refused = within(

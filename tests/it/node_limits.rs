@@ -274,7 +274,8 @@ async fn small_crafted_dags_use_bounded_memory() {
 async fn repeated_blocks_do_not_multiply_the_work() {
     let node = LocalNode::start().await;
     let mut dag = Dag::default();
-    let (file, empty) = (dag.text("x"), dag.text(""));
+    let file = dag.text("x");
+    let empty = dag.text("");
     let leaf = dag.shard(&[("00name", file)]);
     let sharded = (0..40).fold(leaf, |below, _| dag.shard(&[("00", below), ("01", below)]));
     let hollow = (0..40).fold(empty, |below, _| dag.file(b"", &[(below, 0); 2]));
@@ -367,10 +368,8 @@ async fn oversized_input_is_rejected_with_its_limit() {
     let site = dag.directory(&[("_redirects", rules)]);
     let deep_file = (0..200).fold(rules, |below, _| dag.file(b"", &[(below, 1)]));
     dag.store(&node.rpc).await;
-    let (host, long) = (
-        format!("{site}.ipfs.localhost"),
-        format!("z{}", "2".repeat(50_000)),
-    );
+    let host = format!("{site}.ipfs.localhost");
+    let long = format!("z{}", "2".repeat(50_000));
     for (target, host, status, expected) in [
         (
             format!("/{}", "x".repeat(8000)),
@@ -413,7 +412,8 @@ async fn oversized_input_is_rejected_with_its_limit() {
             "{expected}"
         );
     }
-    let (address, site) = (format!("/p2p/{long}"), site.to_string());
+    let address = format!("/p2p/{long}");
+    let site = site.to_string();
     for (endpoint, args, expected) in [
         ("cat", &[("arg", &*long)][..], "limit is 8192"),
         (
@@ -448,7 +448,8 @@ async fn oversized_input_is_rejected_with_its_limit() {
 async fn no_archive_writes_outside_of_its_root() {
     let node = LocalNode::start().await;
     let mut dag = Dag::default();
-    let (payload, outside) = (dag.text("PAYLOAD"), dag.symlink("/tmp"));
+    let payload = dag.text("PAYLOAD");
+    let outside = dag.symlink("/tmp");
     let inner = dag.directory(&[("x", payload)]);
     let with_link = dag.directory(&[("x", outside)]);
     // Build a file that is longer than its declared size. If the excess bytes reached a tar archive, they would be read

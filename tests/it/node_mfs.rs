@@ -46,7 +46,8 @@ async fn write(
     rng.fill_bytes(&mut data);
     content.resize(content.len().max(offset + len), 0);
     content[offset..offset + len].copy_from_slice(&data);
-    let (offset, count) = (offset.to_string(), len.to_string());
+    let offset = offset.to_string();
+    let count = len.to_string();
     data.extend(b"beyond the count");
     let args = [
         ("arg", "/file"),
@@ -73,7 +74,8 @@ async fn random_writes_give_the_cid_of_a_full_import() {
         ("chunker", "size-100000"),
     ];
     for seed in 0..9 {
-        let (mut rng, format) = (StdRng::seed_from_u64(seed as u64), formats[seed % 3]);
+        let mut rng = StdRng::seed_from_u64(seed as u64);
+        let format = formats[seed % 3];
         let mut content = vec![1; rng.random_range(CHUNK..6 * CHUNK)];
         let args = [&[("to-files", "/file"), layouts[seed / 3]], format].concat();
         node.rpc.send("add", &args, vec![content.clone()]).await;
@@ -114,7 +116,8 @@ async fn random_writes_give_the_cid_of_a_full_import() {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_across_subtrees_give_the_cid_of_a_full_import() {
     let node = LocalNode::start().await;
-    let (mut rng, mut content) = (StdRng::seed_from_u64(1), Vec::new());
+    let mut rng = StdRng::seed_from_u64(1);
+    let mut content = Vec::new();
     let subtree = 174 * CHUNK;
     for range in [
         (subtree - 3, 3),
@@ -137,10 +140,8 @@ async fn sharded_directory_changes_as_in_kubo() {
     let Some(program) = kubo::program() else {
         return;
     };
-    let (node, kubo) = (
-        LocalNode::start().await,
-        Kubo::start(&program, "127.0.0.1", |_| ()).await,
-    );
+    let node = LocalNode::start().await;
+    let kubo = Kubo::start(&program, "127.0.0.1", |_| ()).await;
     let mut rng = StdRng::seed_from_u64(2);
     // The directory is sharded from its 254th entry on.
     let path = |n: usize| format!("/dir/{n:0>1000}");
@@ -188,15 +189,11 @@ fn key(node: &LocalNode, dir: &Path, args: &str) -> Result<String, String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exported_key_publishes_on_another_running_node() {
-    let (one, other, dir) = (
-        LocalNode::start().await,
-        LocalNode::start().await,
-        tempfile::tempdir().unwrap(),
-    );
-    let (id, dir) = (
-        one.rpc.call("key/gen", &[("arg", "site")]).await["Id"].take(),
-        dir.path(),
-    );
+    let one = LocalNode::start().await;
+    let other = LocalNode::start().await;
+    let dir = tempfile::tempdir().unwrap();
+    let id = one.rpc.call("key/gen", &[("arg", "site")]).await["Id"].take();
+    let dir = dir.path();
     key(&one, dir, "export site").unwrap();
     assert_eq!(
         dir.join("site.key")
@@ -249,7 +246,8 @@ async fn key_files_equal_those_of_kubo() {
     let Some(program) = kubo::program() else {
         return;
     };
-    let (node, dir) = (LocalNode::start().await, tempfile::tempdir().unwrap());
+    let node = LocalNode::start().await;
+    let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let ipfs = |args: &str| {
         let mut command = Command::new(&program);

@@ -23,7 +23,8 @@ struct Daemon {
 impl Daemon {
     /// Starts Kubo without any of its public endpoints. `change` edits its configuration.
     async fn kubo(lab: &Lab, host: &Host, name: &str, change: impl FnOnce(&mut Value)) -> Self {
-        let (kubo, dir) = (kubo::program().unwrap(), lab.dir().join(name));
+        let kubo = kubo::program().unwrap();
+        let dir = lab.dir().join(name);
         let mut init = Command::from(host.command(&kubo));
         assert!(
             init.arg("init")
@@ -170,10 +171,8 @@ fn corrupt_blocks(repo: &Path) {
 #[tokio::test]
 async fn content_that_only_a_router_knows_is_pinned_over_http_and_wrong_bytes_are_refused() {
     let Some((lab, file)) = lab() else { return };
-    let (remote, local) = (
-        lab.host("internet", "10.1.0.1/24"),
-        lab.host("internet", "10.1.0.2/24"),
-    );
+    let remote = lab.host("internet", "10.1.0.1/24");
+    let local = lab.host("internet", "10.1.0.2/24");
     // The router and the providers speak libp2p only on their own loopback, where the node cannot reach them.
     let start = async |name: &str, port: u16| {
         Daemon::kubo(&lab, &remote, name, |config| {
@@ -239,7 +238,8 @@ async fn kubo_finds_our_content_by_its_cid_alone() {
     }
     let our_host = host(4);
     let node = Daemon::node(&lab, &our_host, &first, "").await;
-    let (cid, id) = (node.add(&file).await, node.run(&["id", "-f", "<id>"]).await);
+    let cid = node.add(&file).await;
+    let id = node.run(&["id", "-f", "<id>"]).await;
     let leaves = node.run(&["refs", &cid]).await;
     let blocks: Vec<&str> = leaves.lines().step_by(33).chain([cid.as_str()]).collect();
     let is_provided = async |block: &str| {

@@ -118,10 +118,8 @@ impl Cluster {
         all_ports.sort_unstable();
         let (swarm_ports, ports) = all_ports.split_at(3);
         let members = start_with(|at, config| {
-            let (connector, gateway) = (
-                &mut config["ipfs_connector"],
-                format!("/ip4/127.0.0.1/tcp/{}", ports[at]),
-            );
+            let connector = &mut config["ipfs_connector"];
+            let gateway = format!("/ip4/127.0.0.1/tcp/{}", ports[at]);
             connector["embedded"]["gateway_listen_multiaddress"] = json!([gateway]);
             let swarm = format!("/ip4/127.0.0.1/tcp/{}", swarm_ports[at]);
             connector["embedded"]["swarm_listen_multiaddress"] = json!([swarm]);
@@ -253,8 +251,10 @@ fn with_codec(cid: &str, codec: u64) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_only_gateway_serves_the_pinset_and_nothing_else() {
-    let (cluster, stranger) = (Cluster::start(true).await, LocalNode::start().await);
-    let (bytes, gateways) = (content(900_000), &cluster.gateways);
+    let cluster = Cluster::start(true).await;
+    let stranger = LocalNode::start().await;
+    let bytes = content(900_000);
+    let gateways = &cluster.gateways;
     cluster
         .call(1, &format!("swarm/connect?arg={}", stranger.addr()))
         .await;
@@ -357,7 +357,8 @@ async fn cluster_only_gateway_serves_the_pinset_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sharded_content_is_served_by_every_member() {
-    let (cluster, bytes) = (Cluster::start(true).await, content(1_500_000));
+    let cluster = Cluster::start(true).await;
+    let bytes = content(1_500_000);
     // The response to a sharded add ends with the CID of the cluster DAG, so the file's CID is computed elsewhere.
     add(
         &cluster.members.peers[0],
@@ -385,15 +386,11 @@ async fn sharded_content_is_served_by_every_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn content_and_names_outlive_a_member() {
-    let (mut cluster, bytes, signer) = (
-        Cluster::start(true).await,
-        content(600_000),
-        LocalNode::start().await,
-    );
-    let (old, cid) = (
-        cluster.add(&[0, 1], b"old").await,
-        cluster.add(&[0, 1], &bytes).await,
-    );
+    let mut cluster = Cluster::start(true).await;
+    let bytes = content(600_000);
+    let signer = LocalNode::start().await;
+    let old = cluster.add(&[0, 1], b"old").await;
+    let cid = cluster.add(&[0, 1], &bytes).await;
     let name = cluster.publish(0, &old).await;
     assert_eq!(
         cluster.gateways[2].get(&format!("/ipns/{name}")).await,
@@ -440,8 +437,10 @@ async fn content_and_names_outlive_a_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn router_lists_allocations_and_searches_for_other_content() {
-    let (cluster, stranger) = (Cluster::start(false).await, LocalNode::start().await);
-    let (cid, router) = (cluster.add(&[0], b"pinned").await, &cluster.gateways[1]);
+    let cluster = Cluster::start(false).await;
+    let stranger = LocalNode::start().await;
+    let cid = cluster.add(&[0], b"pinned").await;
+    let router = &cluster.gateways[1];
     let http = format!("/ip4/127.0.0.1/tcp/{}/http", cluster.gateways[0].0);
     let protocols = ["transport-bitswap", "transport-ipfs-gateway-http"];
     let expected =
@@ -470,10 +469,8 @@ async fn router_lists_allocations_and_searches_for_other_content() {
     cluster
         .call(1, &format!("swarm/connect?arg={}", stranger.addr()))
         .await;
-    let (foreign, id) = (
-        add_to(&stranger.rpc, &[], b"foreign").await,
-        stranger.node.peer().to_string(),
-    );
+    let foreign = add_to(&stranger.rpc, &[], b"foreign").await;
+    let id = stranger.node.peer().to_string();
     eventually("the DHT names the stranger", async || {
         router.providers(&foreign).await.contains(&id)
     })
@@ -535,11 +532,9 @@ async fn router_lists_allocations_and_searches_for_other_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_a_cluster_serves_its_own_pins() {
-    let (dir, stranger, denied) = (
-        tempfile::tempdir().unwrap(),
-        LocalNode::start().await,
-        b"denied",
-    );
+    let dir = tempfile::tempdir().unwrap();
+    let stranger = LocalNode::start().await;
+    let denied = b"denied";
     let denied_cid = add_to(&stranger.rpc, &[], denied).await;
     let (denied_name, record) = signed_record(&stranger, &denied_cid).await;
     std::fs::write(
@@ -558,10 +553,8 @@ async fn node_without_a_cluster_serves_its_own_pins() {
         ..Embedded::default()
     };
     let mut options = NodeOptions::default();
-    (
-        options.network.cluster_only_gateway,
-        options.network.routing_api,
-    ) = (true, true);
+    options.network.cluster_only_gateway = true;
+    options.network.routing_api = true;
     options.network.denylists = vec!["list.deny".into()];
     let args = NodeArgs {
         config,
@@ -587,10 +580,8 @@ async fn node_without_a_cluster_serves_its_own_pins() {
         .as_str()
         .unwrap()
         .to_owned();
-    let (root, leaf) = (
-        format!("/ipfs/{cid}?format=raw"),
-        format!("/ipfs/{link}?format=raw"),
-    );
+    let root = format!("/ipfs/{cid}?format=raw");
+    let leaf = format!("/ipfs/{link}?format=raw");
     assert_eq!(
         (gateway.status(&root).await, gateway.status(&leaf).await),
         (404, 404)
@@ -627,15 +618,14 @@ async fn node_without_a_cluster_serves_its_own_pins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pinned_content_is_not_requested_from_a_stranger() {
-    let (cluster, stranger) = (Cluster::start(true).await, LocalNode::start().await);
+    let cluster = Cluster::start(true).await;
+    let stranger = LocalNode::start().await;
     cluster
         .call(1, &format!("swarm/connect?arg={}", stranger.addr()))
         .await;
     // Nobody has the block, so a want that reaches the stranger stays in its list.
-    let (missing, marker) = (
-        test_support::cid(1).to_string(),
-        test_support::cid(2).to_string(),
-    );
+    let missing = test_support::cid(1).to_string();
+    let marker = test_support::cid(2).to_string();
     let pin = format!(
         "/pins/{missing}?replication=1&user-allocations={}",
         cluster.members.peers[0].id()
@@ -688,7 +678,8 @@ async fn kubo_with_the_cluster_as_its_only_router_fetches_a_pin() {
     let Some(program) = kubo::program() else {
         return;
     };
-    let (cluster, bytes) = (Cluster::start(true).await, content(900_000));
+    let cluster = Cluster::start(true).await;
+    let bytes = content(900_000);
     let cid = cluster.add(&[0], &bytes).await;
     let name = cluster.publish(0, &cid).await;
     let kubo = Kubo::start(&program, "127.0.0.1", |config| {

@@ -37,11 +37,9 @@ impl Server {
             n_requests: Arc::default(),
             tasks: Tasks::new(),
         };
-        let (tasks, n_requests, respond) = (
-            server.tasks.clone(),
-            Arc::clone(&server.n_requests),
-            Arc::new(respond),
-        );
+        let tasks = server.tasks.clone();
+        let n_requests = Arc::clone(&server.n_requests);
+        let respond = Arc::new(respond);
         server.tasks.spawn_until_stopped("server", async move {
             while let Ok((socket, _)) = listener.accept().await {
                 n_requests.fetch_add(1, Ordering::Relaxed);
@@ -66,10 +64,8 @@ impl Server {
             };
             format!("{}\n", json!({"Schema": "peer", "ID": id, "Addrs": [addr]}))
         };
-        let (records, known) = (
-            addrs.iter().map(record).collect::<String>(),
-            format!("/routing/v1/providers/{cid}?"),
-        );
+        let records = addrs.iter().map(record).collect::<String>();
+        let known = format!("/routing/v1/providers/{cid}?");
         Self::start(move |path| {
             std::future::ready(match path.starts_with(&known) {
                 true => ("200 OK".to_owned(), records.clone().into_bytes()),
@@ -82,7 +78,8 @@ impl Server {
     /// Starts a gateway that serves the blocks of `source`, after `change` has edited each response. `change` also gets
     /// the number of earlier requests.
     async fn gateway(source: &LocalNode, change: fn(usize, &mut Response)) -> Self {
-        let (port, n_requests) = (source.gateway_port(), AtomicUsize::new(0));
+        let port = source.gateway_port();
+        let n_requests = AtomicUsize::new(0);
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         Self::start(move |path| {
             let request = client.get(format!("http://127.0.0.1:{port}{path}")).send();
@@ -122,7 +119,8 @@ async fn serve<F: Future<Output = Response>>(
     socket: TcpStream,
     respond: impl Fn(String) -> F,
 ) -> std::io::Result<()> {
-    let (mut socket, mut head) = (BufReader::new(socket), String::new());
+    let mut socket = BufReader::new(socket);
+    let mut head = String::new();
     while socket.read_line(&mut head).await? > "\r\n".len() {}
     let Some(path) = head.split(' ').nth(1) else {
         return Ok(());
@@ -312,12 +310,12 @@ async fn http_is_not_used_if_switched_off_or_in_a_private_network() {
 
 #[tokio::test]
 async fn holders_are_looked_up_once_for_a_pin() {
-    let ((holder, cid, content), (stranger, ..)) = (source().await, source().await);
-    let (empty_holder, node) = (LocalNode::start().await, LocalNode::start().await);
-    let (root, holders) = (
-        cid.parse::<Cid>().unwrap(),
-        vec![empty_holder.node.peer(), holder.node.peer()],
-    );
+    let (holder, cid, content) = source().await;
+    let (stranger, ..) = source().await;
+    let empty_holder = LocalNode::start().await;
+    let node = LocalNode::start().await;
+    let root = cid.parse::<Cid>().unwrap();
+    let holders = vec![empty_holder.node.peer(), holder.node.peer()];
     let asked = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&asked);
     node.node.set_holders(Box::new(move |wanted| {
@@ -371,11 +369,9 @@ async fn failing_gateway(
     n_failures: usize,
     status: &'static str,
 ) -> Server {
-    let (port, failing, n_requests) = (
-        source.gateway_port(),
-        failing.to_owned(),
-        AtomicUsize::new(0),
-    );
+    let port = source.gateway_port();
+    let failing = failing.to_owned();
+    let n_requests = AtomicUsize::new(0);
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     Server::start(move |path| {
         let fails =

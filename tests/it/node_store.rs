@@ -63,7 +63,8 @@ async fn holds(members: &Members, at: usize, cid: &str, bytes: &[u8]) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_bit_in_the_only_replica_is_reported_until_the_content_is_added_again() {
-    let (members, bytes) = (start().await, content(600_000));
+    let members = start().await;
+    let bytes = content(600_000);
     let query = format!(
         "replication-min=1&replication-max=1&user-allocations={}",
         members.peers[0].id()
@@ -109,7 +110,8 @@ async fn changed_bit_in_the_only_replica_is_reported_until_the_content_is_added_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_heals_from_other_replicas_after_random_damage_to_every_file() {
-    let (mut members, bytes) = (start().await, content(400_000));
+    let mut members = start().await;
+    let bytes = content(400_000);
     let cid = add(&members.peers[0], "chunker=size-4096", &bytes).await;
     for seed in 0..4 {
         let is_pinned = async || statuses(&members, &cid).await == ["pinned"; 3];
@@ -155,7 +157,8 @@ async fn member_heals_from_other_replicas_after_random_damage_to_every_file() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lowering_the_factor_keeps_the_content_although_the_remaining_replica_is_corrupt() {
     // Nothing reads the corrupt block before the other peers want to release their replicas.
-    let (members, bytes) = (start_with(|_, _| ()).await, content(600_000));
+    let members = start_with(|_, _| ()).await;
+    let bytes = content(600_000);
     let cid = add(&members.peers[0], "", &bytes).await;
     eventually("every member pins it", async || {
         statuses(&members, &cid).await == ["pinned"; 3]
@@ -190,10 +193,8 @@ async fn lone_node_heals_the_pins_with_a_source_among_many_without() {
             .await
             .unwrap()
     };
-    let (node, source) = (
-        start(tempfile::tempdir().unwrap()).await,
-        start(tempfile::tempdir().unwrap()).await,
-    );
+    let node = start(tempfile::tempdir().unwrap()).await;
+    let source = start(tempfile::tempdir().unwrap()).await;
     let blocks = |n: u32| Vec::from_iter((0..n).map(|n| n.to_be_bytes().to_vec()));
     node.rpc
         .try_send("block/put", &[("pin", "true")], blocks(320))

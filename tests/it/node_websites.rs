@@ -154,10 +154,8 @@ async fn configured_dnslink_domain_is_served_as_a_website() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_fetch_gateway_returns_404_for_remote_content() {
-    let (node, other) = (
-        start(|config| config.no_fetch = true).await,
-        LocalNode::start().await,
-    );
+    let node = start(|config| config.no_fetch = true).await;
+    let other = LocalNode::start().await;
     node.connect(&other).await;
     let here = node.add_directory(&[("a.txt", b"here")]).await;
     let there = other.add_directory(&[("b.txt", b"there")]).await;

@@ -129,7 +129,8 @@ impl Collector {
             let mut open = Vec::new();
             for stream in listener.incoming().flatten() {
                 if responds {
-                    let (received, is_busy) = (Arc::clone(&received), Arc::clone(&is_busy));
+                    let received = Arc::clone(&received);
+                    let is_busy = Arc::clone(&is_busy);
                     std::thread::spawn(move || serve_collector(stream, &received, &is_busy));
                 } else {
                     open.push(stream);
@@ -284,7 +285,8 @@ async fn metrics_and_traces_match_those_of_a_go_peer() {
             "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"
         )
     );
-    let (exported, go_families) = (families(&text), recorded());
+    let exported = families(&text);
+    let go_families = recorded();
     for (name, family) in &go_families {
         match is_served(name) {
             true => assert_eq!(exported.get(name), Some(family), "{name}"),

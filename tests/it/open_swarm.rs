@@ -75,7 +75,8 @@ impl Drop for RustSwarm {
 
 impl RustSwarm {
     async fn start(ip: &str) -> Self {
-        let (tasks, store) = (Tasks::new(), Arc::new(MemoryBlocks::default()));
+        let tasks = Tasks::new();
+        let store = Arc::new(MemoryBlocks::default());
         let family = if ip.contains(':') { "ip6" } else { "ip4" };
         let listen = [
             format!("/{family}/{ip}/tcp/0"),

@@ -15,10 +15,8 @@ async fn document(peer: &Peer, method: &str, target: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn edit_preserves_other_fields_and_concurrent_edits() {
     let three = start_three().await;
-    let (pin, follower) = (
-        format!("/pins/{}", cid(1)),
-        (three.wait_for_leader().await + 1) % 3,
-    );
+    let pin = format!("/pins/{}", cid(1));
+    let follower = (three.wait_for_leader().await + 1) % 3;
     let peer = &three.peers[follower];
     three.wait_for_metrics(follower, &[follower]).await;
     document(
@@ -109,7 +107,8 @@ async fn orphan_removal_spares_pins_that_the_cluster_did_not_create() {
         .map(|row| (&row["cid"], &row["name"], &row["from_cluster"]))
         .collect();
     let [one, two, other] = [1, 2, 9].map(|n| json!(cid(n).to_string()));
-    let (no, yes) = (json!(false), json!(true));
+    let no = json!(false);
+    let yes = json!(true);
     let expected = [
         (&other, &json!(""), &no),
         (&one, &json!("n1"), &yes),

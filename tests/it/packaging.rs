@@ -248,7 +248,8 @@ fn debian_package_contains_binaries_unit_and_scripts() {
                 .stdout,
         )
     };
-    let (contents, info) = (dpkg_deb("--contents"), dpkg_deb("--info"));
+    let contents = dpkg_deb("--contents");
+    let info = dpkg_deb("--info");
     for path in [
         "usr/bin/ipfs-cluster-service",
         "usr/bin/ipfs-cluster-follow",

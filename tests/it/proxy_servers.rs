@@ -79,8 +79,10 @@ impl Proxy {
 
     /// Starts `program` with the file `name` of `packaging/proxy`.
     pub(crate) fn launch(program: &str, name: &str, ports: [u16; 5]) -> Self {
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-        let (root, temp) = (env!("CARGO_MANIFEST_DIR"), dir.path().display());
+        let dir = tempfile::tempdir().unwrap();
+        let port = free_port();
+        let root = env!("CARGO_MANIFEST_DIR");
+        let temp = dir.path().display();
         let mut sites = fs::read_to_string(format!("{root}/packaging/proxy/{name}")).unwrap();
         // The listener for sites takes the place of the gateway.
         sites = sites.replace("127.0.0.1:9099", "127.0.0.1:9098");
@@ -105,7 +107,8 @@ impl Proxy {
             .replace("listen [::]:443 ssl;", "")
             .replace("cluster.example.org", "localhost")
             .replace("example.org", "localhost");
-        let (mut command, path) = (Command::new(program), dir.path().join(name));
+        let mut command = Command::new(program);
+        let path = dir.path().join(name);
         let config = if program == "nginx" {
             command.args(["-e", "stderr", "-c"]).arg(&path);
             let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
@@ -184,7 +187,8 @@ async fn serves_every_port(program: &str) {
     if !is_installed(program) {
         return;
     }
-    let (dir, ports) = (tempfile::tempdir().unwrap(), PORTS.map(|_| free_port()));
+    let dir = tempfile::tempdir().unwrap();
+    let ports = PORTS.map(|_| free_port());
     let [rest, rpc, pins, gateway, swarm] = ports.map(|port| format!("/ip4/127.0.0.1/tcp/{port}"));
     let mut up = service(dir.path(), &["up", "--private"]);
     up.envs(ON_LOOPBACK).envs([

@@ -54,7 +54,8 @@ async fn docs(peer: &Peer) -> Value {
 
 /// Publishes, rolls back and removes a name through two members.
 async fn publish_and_roll_back(members: &Members) {
-    let (a, b) = (&members.peers[0], &members.peers[1]);
+    let a = &members.peers[0];
+    let b = &members.peers[1];
     let cids: Vec<String> = [(a, "one"), (b, "two"), (a, "three")]
         .map(|(peer, text)| {
             write_site(peer, text);
@@ -236,7 +237,8 @@ async fn version_joins_a_pin_that_waits_in_a_batch() {
             json!({ "max_batch_size": 100, "max_batch_age": "1m" });
     });
     members.start_and_wait_for_metrics(&[0]).await;
-    let (peer, cid) = (&members.peers[0], test_support::cid(1));
+    let peer = &members.peers[0];
+    let cid = test_support::cid(1);
     for (method, target) in [
         ("POST", format!("/pins/{cid}?name=mine")),
         ("POST", format!("/names/docs?cid={cid}")),
@@ -313,10 +315,8 @@ async fn broken_build_is_refused_and_skipped_files_are_named() {
 
     std::os::unix::fs::symlink("site", peer.path("result")).unwrap();
     let Output { stdout, stderr, .. } = ctl(peer, "publish docs ./result/ --force");
-    let (stdout, stderr) = (
-        String::from_utf8(stdout).unwrap(),
-        String::from_utf8(stderr).unwrap(),
-    );
+    let stdout = String::from_utf8(stdout).unwrap();
+    let stderr = String::from_utf8(stderr).unwrap();
     assert!(stdout.contains(&cid), "{stdout}{stderr}");
     assert!(
         stderr.contains("\"result/.well-known\"") && stderr.ends_with("Published 2 files, 18 B.\n"),

@@ -44,7 +44,8 @@ async fn post_site(peer: &Peer, socket: &str, target: &str, version: usize) -> V
         .send()
         .await
         .unwrap();
-    let (status, text) = (response.status(), response.text().await.unwrap());
+    let status = response.status();
+    let text = response.text().await.unwrap();
     assert_eq!(status, 200, "{target}: {text}");
     serde_json::Deserializer::from_str(&text)
         .into_iter()
@@ -220,7 +221,8 @@ async fn polling_client_gets_one_complete_version_during_switches_with_a_killed_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn caches_cannot_hide_a_rollback_and_denylists_apply() {
-    let (gateway, dir) = (Gateway::new(), tempfile::tempdir().unwrap());
+    let gateway = Gateway::new();
+    let dir = tempfile::tempdir().unwrap();
     let list = dir.path().join("list.deny");
     std::fs::write(&list, format!("/ipns/{HOST}/_redirects.bak\n")).unwrap();
     let members = start_alone(&gateway, |connector| {
@@ -460,7 +462,8 @@ async fn nginx_exposes_a_site_and_no_other_content() {
     if !is_installed("nginx") {
         return;
     }
-    let (gateway, host) = (Gateway::new(), "docs.localhost");
+    let gateway = Gateway::new();
+    let host = "docs.localhost";
     let sites = free_port();
     let members = start_alone(&gateway, |connector| {
         connector["names"] =
@@ -509,7 +512,8 @@ async fn nginx_exposes_a_site_and_no_other_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn listener_for_sites_serves_a_site_and_nothing_else() {
-    let (gateway, sites) = (Gateway::new(), Gateway::new());
+    let gateway = Gateway::new();
+    let sites = Gateway::new();
     let members = start_alone(&gateway, |connector| {
         connector["names"]["listen_multiaddress"] =
             json!([format!("/ip4/127.0.0.1/tcp/{}", sites.port)]);
@@ -567,7 +571,8 @@ async fn listener_for_sites_serves_a_site_and_nothing_else() {
 async fn unread_downloads_are_closed_and_keep_nobody_out() {
     let gateway = Gateway::new();
     let members = start_alone(&gateway, |_| {}).await;
-    let (peer, size) = (&members.peers[0], 24 << 20);
+    let peer = &members.peers[0];
+    let size = 24 << 20;
     std::fs::write(peer.path("video"), vec![1; size]).unwrap();
     crate::publish::run(
         peer,

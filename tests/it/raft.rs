@@ -62,14 +62,14 @@ struct Load {
 
 impl Load {
     fn start(peers: &[Peer]) -> Self {
-        let (stop, next) = (
-            Arc::new(AtomicBool::new(false)),
-            Arc::new(AtomicUsize::new(0)),
-        );
+        let stop = Arc::new(AtomicBool::new(false));
+        let next = Arc::new(AtomicUsize::new(0));
         let acknowledged = Arc::new(Mutex::new(BTreeSet::new()));
         let writers = (0..N_WRITERS).map(|n_writer| {
             let client = peers[n_writer % peers.len()].client("rest");
-            let (stop, next, acknowledged) = (stop.clone(), next.clone(), acknowledged.clone());
+            let stop = stop.clone();
+            let next = next.clone();
+            let acknowledged = acknowledged.clone();
             #[allow(
                 clippy::disallowed_methods,
                 reason = "the test joins these tasks itself"
@@ -116,7 +116,8 @@ async fn acknowledged_pins_survive_crashes_under_load() {
     let kill_for = seconds.map_or(KILL_FOR, Duration::from_secs);
     let mut three = start_three().await;
     let load = Load::start(&three.peers);
-    let (began, mut n_kills) = (Instant::now(), 0_usize);
+    let began = Instant::now();
+    let mut n_kills = 0_usize;
     while began.elapsed() < kill_for {
         let before = load.n();
         eventually("writes continue", async || load.n() > before + 20)

@@ -121,11 +121,13 @@ async fn member_that_lost_its_directory_rejoins() {
 #[tokio::test(flavor = "multi_thread")]
 async fn newcomer_that_lost_its_directory_while_joining_can_retry() {
     let three = start_three().await;
-    let (first, daemon) = (&three.peers[0], FakeKubo::start().await.unwrap());
+    let first = &three.peers[0];
+    let daemon = FakeKubo::start().await.unwrap();
     let (_, addr) = first.id_and_addr().await;
     let mut newcomer = Peer::init_raft(&daemon, SECRET, |_| {});
     newcomer.spawn(&["--bootstrap", &addr]);
-    let (id, client) = (newcomer.id(), newcomer.client("rest"));
+    let id = newcomer.id();
+    let client = newcomer.client("rest");
     let knows = async |what: &str| match client.get("http://peer/health/raft").send().await {
         Ok(reply) => reply.text().await.is_ok_and(|health| health.contains(what)),
         Err(_) => false,
@@ -310,7 +312,8 @@ async fn leader_with_a_full_disk_is_replaced_and_rejoins_when_space_is_freed() {
     limit_files(&three.peers[full], Some(data.len()));
 
     let other = three.peers[(full + 1) % 3].client("rest");
-    let (mut acknowledged, name) = (BTreeSet::new(), "n".repeat(2_000));
+    let mut acknowledged = BTreeSet::new();
+    let name = "n".repeat(2_000);
     for n in 0..200 {
         let response = send(&other, "POST", &format!("/pins/{}?name={name}", cid(n)))
             .await

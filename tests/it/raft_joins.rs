@@ -157,10 +157,8 @@ async fn imported_pinset_can_be_joined_while_a_founder_is_offline() {
     for peer in &mut three.peers {
         assert!(peer.stop().await.success());
     }
-    let (file, addr) = (
-        three.peers[0].path("pins.json").display().to_string(),
-        three.peers[0].addr(),
-    );
+    let file = three.peers[0].path("pins.json").display().to_string();
+    let addr = three.peers[0].addr();
     for command in ["export", "import"] {
         assert!(
             three.peers[0]

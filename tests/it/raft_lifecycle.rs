@@ -94,7 +94,8 @@ impl Deployment {
     /// Starts a peer that must refuse to run. Returns the last line of its log.
     async fn refusal(&mut self, n: usize) -> String {
         self.spawn(n);
-        let (status, log) = (self.peer(n).wait_for_exit().await, self.peer(n).log());
+        let status = self.peer(n).wait_for_exit().await;
+        let log = self.peer(n).log();
         assert_eq!(status.code(), Some(1), "{log}");
         log.lines().last().unwrap().to_owned()
     }
@@ -112,7 +113,8 @@ impl Deployment {
     /// Pins a new CID through a peer and returns whether the pin was acknowledged.
     async fn pin(&mut self, n: usize) -> bool {
         self.n_pins += 1;
-        let (client, cid) = (self.peer(n).client("rest"), cid(self.n_pins));
+        let client = self.peer(n).client("rest");
+        let cid = cid(self.n_pins);
         let is_done = send(&client, "POST", &format!("/pins/{cid}"))
             .await
             .is_ok_and(|reply| reply.status == 200);

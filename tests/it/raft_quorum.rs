@@ -41,7 +41,9 @@ async fn leader_alone() -> (Members, usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_without_quorum_are_not_resolved_from_the_local_pinset() {
     let (three, leader) = leader_alone().await;
-    let (peer, present, absent) = (&three.peers[leader], cid(1), cid(2));
+    let peer = &three.peers[leader];
+    let present = cid(1);
+    let absent = cid(2);
     let request = |socket: &str, method: &str, target: String| {
         peer.client(socket)
             .request(method.parse().unwrap(), format!("http://peer{target}"))
@@ -139,7 +141,8 @@ async fn failed_add_keeps_its_content_only_if_its_pin_commits() {
     let follower = &mut three.peers[(leader + 1) % 3];
     std::fs::remove_file(follower.path("pinsvc")).unwrap();
     follower.start().await;
-    let (peer, daemon) = (&three.peers[leader], &three.daemons[leader]);
+    let peer = &three.peers[leader];
+    let daemon = &three.daemons[leader];
     let next = format!("/pins/{}", cid(2));
     eventually("writes succeed", async || {
         peer.rest("POST", &next).await.status == 200

@@ -32,7 +32,8 @@ async fn readiness_needs_no_credentials_and_follows_the_daemon() {
     wait_for_probe(&peer, None).await;
     assert_eq!(peer.rest("GET", "/id").await.status, 401);
 
-    let (started, n_before) = (Instant::now(), daemon.n_requests("/api/v0/id"));
+    let started = Instant::now();
+    let n_before = daemon.n_requests("/api/v0/id");
     for _ in 0..100 {
         peer.rest("GET", "/health/ready").await;
     }

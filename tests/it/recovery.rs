@@ -168,7 +168,8 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
 
 /// Leaves the database as a crash during a burst of writes would: `data.mdb` is incomplete without `wal`.
 fn interrupt_burst(peer: &Peer, directory: &str) {
-    let (db, path) = (open(peer, directory), peer.path(directory).join("data.mdb"));
+    let db = open(peer, directory);
+    let path = peer.path(directory).join("data.mdb");
     let epoch = || {
         kv::read(&db, |view| {
             Ok::<_, store::Error>(view.get(Table::Meta, b"wal epoch")?.map(<[u8]>::to_vec))
@@ -177,7 +178,8 @@ fn interrupt_burst(peer: &Peer, directory: &str) {
     };
     let copy = (0..10_000).find_map(|_| {
         kv::write(&db, |t| t.put(Table::Meta, b"burst", b"")).unwrap();
-        let (before, copy) = (epoch()?, fs::read(&path).unwrap());
+        let before = epoch()?;
+        let copy = fs::read(&path).unwrap();
         (epoch()? == before).then_some(copy)
     });
     drop(db);

@@ -60,7 +60,8 @@ async fn node(peer: &Peer, line: &str) -> String {
 
 /// Checks that the peer lists the pins that the release listed, with every field that the release showed.
 async fn assert_same_pins(peer: &Peer) {
-    let (recorded, found) = (read(peer, "pins.json"), get(peer, "/allocations").await);
+    let recorded = read(peer, "pins.json");
+    let found = get(peer, "/allocations").await;
     assert_eq!(names(&found), names(&recorded));
     for (recorded, found) in recorded.lines().map(parse).zip(found.lines().map(parse)) {
         for (key, value) in recorded.as_object().unwrap() {
@@ -125,7 +126,9 @@ async fn assert_events(peer: &Peer, pins: &[&str]) {
     let request = peer
         .client("rest")
         .get(format!("http://peer/events?type=pinned&after={after}"));
-    let (mut response, mut events, mut at) = (request.send().await.unwrap(), String::new(), 0);
+    let mut response = request.send().await.unwrap();
+    let mut events = String::new();
+    let mut at = 0;
     for name in pins {
         let wanted = format!("\"name\":\"{name}\"");
         let event = async {

@@ -111,10 +111,12 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
     }
     let survivors = &peers[..N_PEERS - 1];
     let cpu_before: f64 = survivors.iter().map(cpu).sum();
-    let (n_before, n_all_before) = (requests("/api/v0/pin/add"), requests(""));
+    let n_before = requests("/api/v0/pin/add");
+    let n_all_before = requests("");
     peers[N_PEERS - 1].kill();
     let died_at = Instant::now();
-    let (mut last, mut changed_at) = (BTreeMap::new(), Instant::now());
+    let mut last = BTreeMap::new();
+    let mut changed_at = Instant::now();
     let replica_histogram = loop {
         sleep(Duration::from_secs(5)).await;
         let now = replica_histogram(&peers[0], &lost).await;
@@ -122,17 +124,16 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
             break now;
         }
         if now != last {
-            (last, changed_at) = (now, Instant::now());
+            last = now;
+            changed_at = Instant::now();
         } else if changed_at.elapsed() > STALL_TIMEOUT {
             break now;
         }
     };
     let took = died_at.elapsed().as_secs();
     let cpu: f64 = peers[..N_PEERS - 1].iter().map(cpu).sum::<f64>() - cpu_before;
-    let (n_added, n_all) = (
-        requests("/api/v0/pin/add") - n_before,
-        requests("") - n_all_before,
-    );
+    let n_added = requests("/api/v0/pin/add") - n_before;
+    let n_all = requests("") - n_all_before;
     println!(
         "{name}: pins by live copies {replica_histogram:?} after {took} s; CPU {cpu:.1} s; requests to daemons {n_all}, of them \
          pin/add {n_added}"

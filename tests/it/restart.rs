@@ -30,8 +30,9 @@ async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
         peer.start().await;
         let writers: Vec<_> = (0..N_WRITERS)
             .map(|_| {
-                let (client, acknowledged, next) =
-                    (peer.client("rest"), acknowledged.clone(), next.clone());
+                let client = peer.client("rest");
+                let acknowledged = acknowledged.clone();
+                let next = next.clone();
                 #[allow(
                     clippy::disallowed_methods,
                     reason = "the test joins these tasks itself"

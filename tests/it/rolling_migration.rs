@@ -96,7 +96,8 @@ impl Load {
             }
             return;
         }
-        let (cid, name) = (cid(n).to_string(), format!("n{n}"));
+        let cid = cid(n).to_string();
+        let name = format!("n{n}");
         let factors = if n.is_multiple_of(2) {
             ""
         } else {
@@ -168,7 +169,8 @@ async fn wait(
     peer: &Peer,
     mut holds: impl AsyncFnMut() -> Result<(), String>,
 ) -> Duration {
-    let (started, mut missing) = (Instant::now(), String::new());
+    let started = Instant::now();
+    let mut missing = String::new();
     let outcome = eventually_within(TIMEOUT, what, async || match holds().await {
         Ok(()) => true,
         Err(found) => {
@@ -325,7 +327,8 @@ async fn check_all(ledger: &Ledger, daemons: &[FakeKubo], peers: &[Peer], ids: &
             let more = listed
                 .keys()
                 .filter(|cid| !expected.contains_key(*cid) && !is_open(cid));
-            let (n_missing, n_more) = (missing.count(), more.count());
+            let n_missing = missing.count();
+            let n_more = more.count();
             let counts = format!(
                 "{n_missing} of {} missing, {n_more} too many",
                 expected.len()

@@ -58,12 +58,11 @@ async fn rpc_flood_from_one_peer_does_not_delay_another() {
     });
     peer.start().await;
     let (id, addr) = peer.id_and_addr().await;
-    let (id, addr): (PeerId, Multiaddr) = (id.parse().unwrap(), addr.parse().unwrap());
+    let id: PeerId = id.parse().unwrap();
+    let addr: Multiaddr = addr.parse().unwrap();
     let tasks = Tasks::new();
-    let (flooder, other) = (
-        caller(&addr, id, &tasks).await,
-        caller(&addr, id, &tasks).await,
-    );
+    let flooder = caller(&addr, id, &tasks).await;
+    let other = caller(&addr, id, &tasks).await;
     // The daemon never responds to the first calls of the flood, so they use up the flooding peer's quota and the other
     // calls of the flood wait behind them.
     let n_before = daemon.wait_for("repo/stat", 1).await.len();

@@ -44,10 +44,8 @@ impl<'a> Probe<'a> {
             .split_once(" : ")
             .unwrap_or_else(|| panic!("no options in {line}"));
         let mut before: Vec<&str> = requests.split("; ").collect();
-        let (request, filter) = (
-            before.pop().unwrap(),
-            filter.map(|text| Regex::new(text).unwrap()),
-        );
+        let request = before.pop().unwrap();
+        let filter = filter.map(|text| Regex::new(text).unwrap());
         Self {
             before,
             request,
@@ -88,7 +86,8 @@ impl Server {
             config["api"]["ipfsproxy"]["mode"] = mode.into();
         });
         peer.start().await;
-        let (client, node) = (peer.client(socket), peer.client("node-socket"));
+        let client = peer.client(socket);
+        let node = peer.client("node-socket");
         let placeholders = vec![("$ABSENT", cid(1).to_string())];
         let mut server = Self {
             peer,
@@ -339,10 +338,8 @@ fn multipart(upload: &str, previous: &[u8]) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn options_of_the_embedded_node_have_an_effect() {
-    let (mut server, other) = (
-        Server::start("node-socket", "").await,
-        LocalNode::start().await,
-    );
+    let mut server = Server::start("node-socket", "").await;
+    let other = LocalNode::start().await;
     server
         .text(&server.node, &format!("swarm/connect?arg={}", other.addr()))
         .await;

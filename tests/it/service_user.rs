@@ -22,7 +22,8 @@ fn run(peer: &Path, args: &[&str]) -> (bool, String) {
 
 /// Creates a peer in `dir/peer`, and imports one pin from the file `dir/pins`, which only the caller can read.
 fn import_into_new_peer(dir: &Path, consensus: &str) -> (PathBuf, String) {
-    let (peer, pins) = (dir.join("peer"), dir.join("pins").display().to_string());
+    let peer = dir.join("peer");
+    let pins = dir.join("pins").display().to_string();
     fs::write(&pins, serde_json::to_string(&Pin::new(cid(1))).unwrap()).unwrap();
     fs::set_permissions(&pins, fs::Permissions::from_mode(0o600)).unwrap();
     for args in [

@@ -59,7 +59,8 @@ async fn unpinning_a_sharded_root_removes_its_shards_its_cluster_dag_and_its_met
     peer.start().await;
     let events = add(&peer, "shard-size=6000&name=sh", "big", 12_000).await;
     let root = cid(&events, "big");
-    let (first, dag) = (cid(&events, "shard-0"), cid(&events, "sh-clusterDAG"));
+    let first = cid(&events, "shard-0");
+    let dag = cid(&events, "sh-clusterDAG");
     let pins = types(&peer).await;
     assert_eq!(pins[&root], "meta-pin");
     assert_eq!(pins[&dag], "clusterdag-pin");

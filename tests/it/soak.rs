@@ -158,7 +158,8 @@ fn check(at: usize, samples: &[Sample]) -> Vec<String> {
     // Discard the first fifth of the resource samples as warm-up, and compare the first and last quarters of the rest.
     let measured = &samples[n / 5..];
     let quarter = measured.len() / 4;
-    let (early, late) = (&measured[..quarter], &measured[measured.len() - quarter..]);
+    let early = &measured[..quarter];
+    let late = &measured[measured.len() - quarter..];
     type Read = fn(&Sample) -> usize;
     let rows: [(&str, Read, usize); 7] = [
         ("anonymous memory (KiB)", |sample| sample.anon_kib, 8 << 10),
@@ -171,7 +172,8 @@ fn check(at: usize, samples: &[Sample]) -> Vec<String> {
     ];
     let mut grown = Vec::new();
     for (what, read, slack) in rows {
-        let (before, after) = (median(early, read), median(late, read));
+        let before = median(early, read);
+        let after = median(late, read);
         eprintln!("peer {at}: {what}: {before} after the warm-up, {after} at the end");
         if after > before + before / 10 + slack {
             grown.push(format!("peer {at}: {what} grew from {before} to {after}"));
@@ -241,10 +243,8 @@ async fn resource_usage_is_stable_while_a_peer_restarts_repeatedly() {
         }
     };
     tokio::join!(load.run(), restarts, sampling);
-    let (n_requests, n_lost) = (
-        load.next.load(Ordering::Relaxed),
-        load.n_lost.load(Ordering::Relaxed),
-    );
+    let n_requests = load.next.load(Ordering::Relaxed);
+    let n_lost = load.n_lost.load(Ordering::Relaxed);
     eprintln!("{n_requests} requests, {n_lost} not acknowledged, {n_restarts} restarts");
     peers.push(restarting);
     // Finally, all peers must converge on the same pinset.

@@ -98,7 +98,8 @@ fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
 
 #[test]
 fn killed_import_leaves_the_old_or_the_new_state() {
-    let (old, new) = (lines("old", 3), lines("new", 4000));
+    let old = lines("old", 3);
+    let new = lines("new", 4000);
     let dir = ConfigDir::new();
     dir.import(&old);
     let before = dir.state();

@@ -91,7 +91,8 @@ async fn next(messages: &mut mpsc::Receiver<Message>) -> Message {
 
 #[tokio::test]
 async fn gossip_flows_both_ways_between_peers_with_the_same_secret() {
-    let (a, b) = (start().await, start().await);
+    let a = start().await;
+    let b = start().await;
     let mut to_a = a.network.subscribe(TOPIC, accept_all()).unwrap();
     let mut to_b = b.network.subscribe(TOPIC, accept_all()).unwrap();
     assert!(matches!(
@@ -152,7 +153,9 @@ async fn gossip_flows_both_ways_between_peers_with_the_same_secret() {
 #[tokio::test]
 async fn message_from_an_untrusted_signer_is_not_delivered() {
     // Peers `a` and `c` are connected only through `b`, and `c` does not trust `a`.
-    let (a, b, c) = (start().await, start().await, start().await);
+    let a = start().await;
+    let b = start().await;
+    let c = start().await;
     let _to_a = a.network.subscribe(TOPIC, accept_all()).unwrap();
     let mut to_b = b.network.subscribe(TOPIC, accept_all()).unwrap();
     let untrusted = a.network.local_peer();
@@ -202,7 +205,8 @@ async fn wrong_or_missing_secret_is_rejected() {
 
 #[tokio::test]
 async fn known_peers_are_dialled_at_the_start() {
-    let (a, b) = (start().await, start().await);
+    let a = start().await;
+    let b = start().await;
     let offline = full_addr(&start().await);
     let configured = Cluster {
         peer_addresses: vec![full_addr(&a)],
@@ -312,7 +316,9 @@ async fn peer_without_known_address_is_found_through_the_dht() {
         ..config()
     };
     let start = async || try_start(&config, Some(SECRET), vec![]).await.unwrap();
-    let (hub, leaf, other) = (start().await, start().await, start().await);
+    let hub = start().await;
+    let leaf = start().await;
+    let other = start().await;
     let is_private = |addr: &Multiaddr| {
         addr.iter().any(|part| match part {
             Protocol::Ip4(ip) => ip.is_private(),

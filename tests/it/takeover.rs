@@ -188,7 +188,8 @@ async fn random_history_of_a_go_peer_gives_the_same_pinset_on_each_store() {
     let Some(go) = go_service() else { return };
     let seed: u64 = std::env::var("SIM_SEED").map_or(1, |seed| seed.parse().unwrap());
     for store in ["pebble", "leveldb", "badger", "badger3", "raft"] {
-        let (daemon, mut chance) = (FakeKubo::start().await.unwrap(), Chance::new(seed));
+        let daemon = FakeKubo::start().await.unwrap();
+        let mut chance = Chance::new(seed);
         let mut peer = Peer::init_program(go.clone(), &daemon, |_| ());
         stdout(
             &peer,
@@ -208,7 +209,8 @@ async fn random_history_of_a_go_peer_gives_the_same_pinset_on_each_store() {
         for run in 0..3 {
             peer.start().await;
             for step in 0..50 + chance.below(100) {
-                let (cid, name) = (cid(chance.below(80)).to_string(), format!("{run}-{step}"));
+                let cid = cid(chance.below(80)).to_string();
+                let name = format!("{run}-{step}");
                 if chance.one_in(2) && pins.remove(&cid).is_some() {
                     change(&peer, "DELETE", &cid).await;
                 } else {

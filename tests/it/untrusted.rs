@@ -43,7 +43,8 @@ async fn sees_ping_of(members: &Members, other: usize) {
 async fn untrusted_member_with_a_frozen_daemon_affects_only_its_own_rows() {
     let mut members = cluster(|_| {}).await;
     members.start_and_wait_for_metrics(&[0, 1, 2]).await;
-    let (peer, frozen) = (&members.peers[0], members.ids[2].as_str());
+    let peer = &members.peers[0];
+    let frozen = members.ids[2].as_str();
     assert_eq!(
         peer.rest("POST", &format!("/pins/{}", cid(1))).await.status,
         200
@@ -113,7 +114,8 @@ async fn follower_does_not_reveal_its_private_pins() {
     let private = cid(7).to_string();
     members.daemons[2].set_pinned(&private, "recursive");
     members.start_and_wait_for_metrics(&[0, 2]).await;
-    let (operator, follower) = (&members.peers[0], &members.peers[2]);
+    let operator = &members.peers[0];
+    let follower = &members.peers[2];
     for peer in [operator, follower] {
         assert_eq!(peer.rest("POST", "/health/assume-synced").await.status, 204);
     }

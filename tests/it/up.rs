@@ -39,7 +39,9 @@ fn printed(output: &Output, code: i32) -> String {
 
 impl Machine {
     fn new() -> Self {
-        let (swarm_port, rest_port, gateway_port) = (free_port(), free_port(), free_port());
+        let swarm_port = free_port();
+        let rest_port = free_port();
+        let gateway_port = free_port();
         Self {
             dir: tempfile::tempdir().unwrap(),
             swarm_port,
@@ -152,7 +154,8 @@ impl Machine {
 
     /// Adds a file and returns its CID. Repeats the request while the cluster cannot write.
     async fn add(&self, content: &str) -> String {
-        let (client, url) = (client(), format!("http://127.0.0.1:{}", self.rest_port));
+        let client = client();
+        let url = format!("http://127.0.0.1:{}", self.rest_port);
         let add = async || {
             let request = with_file(client.post(format!("{url}/add")), content.as_bytes());
             let body = request.send().await.ok()?.text().await.ok()?;
@@ -230,11 +233,9 @@ async fn form_and_restart(consensus: &str) {
         .unwrap()
         .to_owned();
     for machine in [&first, &second, &third] {
-        let (config, log, key) = (
-            machine.json("service.json"),
-            machine.read("log"),
-            machine.read("swarm.key"),
-        );
+        let config = machine.json("service.json");
+        let log = machine.read("log");
+        let key = machine.read("swarm.key");
         assert!(config["consensus"][consensus].is_object(), "{config}");
         assert_eq!(config["cluster"]["disable_repinning"], false);
         assert_eq!(config["api"]["ipfsproxy"]["mode"], "kubo");
@@ -274,7 +275,8 @@ async fn one_token_forms_a_raft_cluster_that_outlives_the_inviter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn token_carries_name_trust_and_replication() {
-    let (mut first, mut second) = (Machine::new(), Machine::new());
+    let mut first = Machine::new();
+    let mut second = Machine::new();
     let trusted = PeerId::random().to_string();
     let env = [
         ("CLUSTER_CRDT_CLUSTERNAME", "photos"),
@@ -310,7 +312,8 @@ async fn new_peer_is_closed_to_web_pages_and_doctor_tells_how_to_close_an_old_on
     let mut machine = Machine::new();
     machine.up(&["--private"], &[]).await;
     let content = format!("/ipfs/{}", machine.add("confidential").await);
-    let (rest, gateway) = (machine.rest_port, machine.gateway_port);
+    let rest = machine.rest_port;
+    let gateway = machine.gateway_port;
     let get = async |port: u16, path: &str, headers: &[(&str, &str)]| {
         let request = client().get(format!("http://127.0.0.1:{port}{path}"));
         let request = headers.iter().fold(request, |request, (name, value)| {
@@ -423,7 +426,8 @@ async fn new_peer_is_closed_to_web_pages_and_doctor_tells_how_to_close_an_old_on
 
 #[tokio::test(flavor = "multi_thread")]
 async fn up_uses_the_daemon_that_kubo_names() {
-    let (daemon, mut machine) = (FakeKubo::start().await.unwrap(), Machine::new());
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut machine = Machine::new();
     let addr = daemon.multiaddr().to_string();
     machine.up(&["--kubo", &addr], &[]).await;
     let config = machine.json("service.json");
@@ -455,7 +459,8 @@ async fn up_uses_the_daemon_that_kubo_names() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_another_swarm_key_is_reported_and_so_is_a_lost_key() {
-    let (mut first, mut second) = (Machine::new(), Machine::new());
+    let mut first = Machine::new();
+    let mut second = Machine::new();
     first.up(&["--private"], &[]).await;
     second.up(&["--join", &first.invite()], &[]).await;
     first
@@ -484,11 +489,15 @@ async fn member_with_another_swarm_key_is_reported_and_so_is_a_lost_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn contradictions_are_refused_without_writing_or_quoting_the_token() {
-    let (mut private, public, new) = (Machine::new(), Machine::new(), Machine::new());
+    let mut private = Machine::new();
+    let public = Machine::new();
+    let new = Machine::new();
     private.up(&["--private"], &[]).await;
     private.kill();
     public.run(&["init", "--embedded"], 0);
-    let (token, public_token, kubo) = (private.invite(), public.invite(), on_loopback(1));
+    let token = private.invite();
+    let public_token = public.invite();
+    let kubo = on_loopback(1);
     let before = private.read("service.json");
     // If a command is accepted by mistake, the occupied ports make it fail instead of running forever.
     let _occupied = [&private, &public, &new]
@@ -576,8 +585,9 @@ async fn doctor_tells_a_wrong_secret_from_a_closed_port_and_a_wrong_id() {
     ] {
         assert!(report.contains(expected), "{report}");
     }
-    let (id, other_id, other_secret) =
-        (running.id(), PeerId::random().to_string(), "ab".repeat(32));
+    let id = running.id();
+    let other_id = PeerId::random().to_string();
+    let other_secret = "ab".repeat(32);
     for (secret, port, id, code, expected) in [
         (SECRET, running.swarm_port, &id, 0, " is reachable at "),
         (
@@ -596,7 +606,8 @@ async fn doctor_tells_a_wrong_secret_from_a_closed_port_and_a_wrong_id() {
             "has another peer ID",
         ),
     ] {
-        let (stopped, addr) = (Machine::new(), format!("{}/p2p/{id}", on_loopback(port)));
+        let stopped = Machine::new();
+        let addr = format!("{}/p2p/{id}", on_loopback(port));
         let mut init = stopped.command(&["init", "--embedded", "--peers", &addr]);
         printed(&init.env("CLUSTER_SECRET", secret).output().unwrap(), 0);
         let report = stopped.run(&["doctor"], code);

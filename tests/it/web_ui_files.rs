@@ -475,7 +475,8 @@ async fn sizes_and_durations_match_those_of_ctl() {
     let examples: Value = serde_json::from_str(include_str!("../../fixtures/values.json")).unwrap();
     for (table, function) in [("format_size", "size"), ("parse_duration", "parseDuration")] {
         for example in examples[table].as_array().unwrap() {
-            let (input, expected) = (&example[0], &example[1]);
+            let input = &example[0];
+            let expected = &example[1];
             let found = browser.eval(&format!(
                 "import('./values.js').then((one) => one.{function}({input}))"
             ));

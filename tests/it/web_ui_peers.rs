@@ -39,10 +39,8 @@ fn import(peer: &Peer, n_pins: usize) {
     for n in 0..n_pins {
         let mut pin = Pin::new(cid(n));
         pin.options.name = format!("pin {n}");
-        (
-            pin.options.replication_factor_min,
-            pin.options.replication_factor_max,
-        ) = (1, 1);
+        pin.options.replication_factor_min = 1;
+        pin.options.replication_factor_max = 1;
         pin.allocations = Some(vec![FOREIGN_PEER_ID.parse().unwrap()]);
         writeln!(file, "{}", json::to_string(&pin)).unwrap();
     }

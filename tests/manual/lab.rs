@@ -114,7 +114,8 @@ impl Lab {
             path.display()
         );
         writeln!(self.shell(machine), "{line}").unwrap();
-        let (output, start) = (path.with_extension("out"), Instant::now());
+        let output = path.with_extension("out");
+        let start = Instant::now();
         while start.elapsed() < COMMAND_TIMEOUT {
             let status = fs::read_to_string(path.with_extension("status")).unwrap_or_default();
             if status.ends_with('\n') {

@@ -217,14 +217,16 @@ fn examples_print_what_the_manual_shows() {
     assert!(!pages.is_empty(), "MANUAL_PAGE={filter} matches no page");
 
     let follow = |page: &str| {
-        let (mut reader, start) = (Reader::new(timeout)?, Instant::now());
+        let mut reader = Reader::new(timeout)?;
+        let start = Instant::now();
         let failure = reader
             .follow(&fs::read_to_string(root.join(page)).unwrap())
             .err();
         eprintln!("{page}: {:.0?}", start.elapsed());
         failure.map(|failure| format!("{}=== {page}:{failure}", reader.lab.logs()))
     };
-    let (queue, failures) = (Mutex::new(pages.iter()), Mutex::new(Vec::new()));
+    let queue = Mutex::new(pages.iter());
+    let failures = Mutex::new(Vec::new());
     let next_page = || queue.lock().unwrap().next();
     thread::scope(|scope| {
         for _ in 0..thread::available_parallelism().unwrap().get() {

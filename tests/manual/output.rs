@@ -85,7 +85,9 @@ impl Line {
                 .collect::<Vec<_>>()
                 .join(".*")
         };
-        let (mut pattern, mut copied, mut end) = (String::new(), Vec::new(), 0);
+        let mut pattern = String::new();
+        let mut copied = Vec::new();
+        let mut end = 0;
         for groups in ANY_PATTERN.captures_iter(&shown) {
             let kind = groups
                 .iter()
@@ -177,7 +179,9 @@ impl Expected {
 
 /// Returns the position in `actual` of each shown line. After a mismatch, the last ellipsis takes one more line.
 fn in_order(shown: &[Option<Line>], actual: &[String]) -> Option<Vec<usize>> {
-    let (mut next, mut position, mut positions) = (0, 0, Vec::new());
+    let mut next = 0;
+    let mut position = 0;
+    let mut positions = Vec::new();
     let mut last_ellipsis = None;
     while next < shown.len() || position < actual.len() {
         match shown.get(next) {
@@ -194,7 +198,8 @@ fn in_order(shown: &[Option<Line>], actual: &[String]) -> Option<Vec<usize>> {
                 let (ellipsis, resume, n_matched) =
                     last_ellipsis.filter(|(_, resume, _)| *resume <= actual.len())?;
                 positions.truncate(n_matched);
-                (next, position) = (ellipsis, resume);
+                next = ellipsis;
+                position = resume;
                 continue;
             }
         }

@@ -51,7 +51,8 @@ pub(crate) struct Step {
 pub(crate) fn parse(text: &str) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     let mut lines = (1..).zip(text.lines());
-    let (mut mode, mut skip) = (Mode::default(), false);
+    let mut mode = Mode::default();
+    let mut skip = false;
     while let Some((line, content)) = lines.next() {
         let trimmed = content.trim();
         if let Some(language) = trimmed.strip_prefix("```") {
@@ -69,7 +70,8 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Step>, String> {
                     "{line}: make this a console block, or skip it with a reason"
                 ));
             }
-            (mode, skip) = (Mode::default(), false);
+            mode = Mode::default();
+            skip = false;
         } else if let Some(start) = trimmed.strip_prefix("<!-- test:") {
             let mut directive = start.to_owned();
             while !directive.ends_with("-->") {

@@ -87,7 +87,8 @@ impl GoRand {
         let mut bytes = Vec::with_capacity(len);
         while bytes.len() < len {
             if self.n_left == 0 {
-                (self.value, self.n_left) = (self.int63(), 7);
+                self.value = self.int63();
+                self.n_left = 7;
             }
             if self.n_left == 7 && len - bytes.len() >= 7 {
                 bytes.extend_from_slice(&self.value.to_le_bytes()[..7]);

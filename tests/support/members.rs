@@ -18,7 +18,8 @@ pub struct Members {
 impl Members {
     /// Initialises `n` peers by calling `make` with each index. Does not start them.
     pub async fn init(n: usize, make: impl Fn(usize, &FakeKubo) -> Peer) -> Self {
-        let (mut daemons, mut peers) = (Vec::new(), Vec::new());
+        let mut daemons = Vec::new();
+        let mut peers = Vec::new();
         for n in 0..n {
             let daemon = FakeKubo::start().await.unwrap();
             let peer = make(n, &daemon);

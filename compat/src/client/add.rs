@@ -26,10 +26,12 @@ impl RestClient {
     /// Uploads files and pins their root (`POST /add`). Build `query` with [`AddParams::to_query`]. The results are
     /// provisional until the stream has ended without an error.
     pub fn add(&self, query: &Query, upload: Box<dyn Upload>) -> Items<AddedOutput> {
-        let (client, target) = (self.clone(), format!("/add?{}", query.encode()));
+        let client = self.clone();
+        let target = format!("/add?{}", query.encode());
         let params = AddParams::from_query(query).unwrap_or_default();
         let pins = !params.no_pin && query.get("only-hash") != "true";
-        let (is_sharded, is_wrapped) = (params.shard, params.wrap_with_directory);
+        let is_sharded = params.shard;
+        let is_wrapped = params.wrap_with_directory;
         let outputs = async move {
             let documents = client
                 .documents(Method::POST, &target, Payload::Files(upload))

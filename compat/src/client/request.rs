@@ -164,8 +164,8 @@ impl RestClient {
             .flat_map(move |opened| match opened {
                 Err(error) => stream::once(async { Err(error) }).boxed(),
                 Ok(documents) => {
-                    let (is_filtered, is_match) =
-                        (documents.response.is_filtered, is_match.clone());
+                    let is_filtered = documents.response.is_filtered;
+                    let is_match = is_match.clone();
                     let items = stream::unfold(Some(documents), |documents| async move {
                         let mut documents = documents?;
                         match documents.next().await {
@@ -192,7 +192,8 @@ impl RestClient {
         is_match: impl Fn(&T) -> bool,
     ) -> Result<Page<T>> {
         let mut documents = self.documents(Method::GET, target, Payload::None).await?;
-        let (mut items, next) = (Vec::new(), documents.response.next.take());
+        let mut items = Vec::new();
+        let next = documents.response.next.take();
         while let Some(item) = documents.next().await? {
             if documents.response.is_filtered || is_match(&item) {
                 items.push(item);
@@ -345,7 +346,8 @@ impl RestClient {
                         .headers
                         .get(X_NEXT_CURSOR)
                         .and_then(|next| next.to_str().ok());
-                    let (status, next) = (head.status, next.map(str::to_owned));
+                    let status = head.status;
+                    let next = next.map(str::to_owned);
                     let has = |name| head.headers.contains_key(name);
                     let is_proxied = has(SERVER) || has(VIA) || !has(TRAILER);
                     let has_end_line = head

@@ -150,7 +150,8 @@ fn read_directory(json: &Json<'_>) -> Result<BlockDirectory, String> {
             json.raw
         ));
     };
-    let (mut path, mut max_bytes) = (String::new(), None::<Size>);
+    let mut path = String::new();
+    let mut max_bytes = None::<Size>;
     for (name, value) in entries {
         let key = format!("{KEY}.{name}");
         match (name.to_ascii_lowercase().as_str(), &value.kind) {

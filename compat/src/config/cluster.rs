@@ -293,7 +293,8 @@ impl Component for Cluster {
             !(self.pin_only_on_trusted_peers && self.pin_only_on_untrusted_peers),
             "cluster.pin_only_on_trusted_peers and pin_only_on_untrusted_peers cannot both be true",
         )?;
-        let (min, max) = (self.replication_factor_min, self.replication_factor_max);
+        let min = self.replication_factor_min;
+        let max = self.replication_factor_max;
         require(
             min != 0 && max != 0,
             "cluster.replication_factor_min and max must be set",

@@ -200,10 +200,8 @@ impl Component for Pebble {
     fn validate(&self) -> Result<(), String> {
         let options = &self.pebble_options;
         let mut lines = String::new();
-        let (stop, compaction) = (
-            options.l0_stop_writes_threshold,
-            options.l0_compaction_threshold,
-        );
+        let stop = options.l0_stop_writes_threshold;
+        let compaction = options.l0_compaction_threshold;
         if stop != 0 && stop < compaction {
             lines += &format!(
                 "L0StopWritesThreshold ({stop}) must be >= L0CompactionThreshold ({compaction})\n"

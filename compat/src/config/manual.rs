@@ -145,7 +145,8 @@ fn components() -> BTreeMap<String, Vec<ManualRow>> {
 fn rewritten(page: &str) -> (String, Vec<String>) {
     let mut components = components();
     components.retain(|name, _| !WITHOUT_TABLE.contains(&name.as_str()));
-    let (mut lines, mut missing) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut missing = Vec::new();
     let mut component = None;
     let mut rest = page.lines().peekable();
     while let Some(line) = rest.next() {

@@ -646,10 +646,8 @@ fn new_identity_is_written_in_go_format() {
 #[test]
 fn identity_in_old_service_json_is_migrated() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, service) = (
-        dir.path().join("identity.json"),
-        dir.path().join("service.json"),
-    );
+    let path = dir.path().join("identity.json");
+    let service = dir.path().join("service.json");
     let old = Identity::generate().unwrap();
     std::fs::write(&service, format!(r#"{{"cluster":{}}}"#, old.to_json())).unwrap();
     let (loaded, extracted) = Identity::load(&path, &service, &Env::default()).unwrap();
@@ -670,7 +668,8 @@ fn identity_in_old_service_json_is_migrated() {
 
 #[test]
 fn identity_env_override_needs_matching_id_and_key() {
-    let (one, two) = (Identity::generate().unwrap(), Identity::generate().unwrap());
+    let one = Identity::generate().unwrap();
+    let two = Identity::generate().unwrap();
     let id = ("CLUSTER_ID".to_owned(), two.id.to_base58());
     let reason = one
         .clone()

@@ -25,7 +25,8 @@ impl Component for Verify {
     }
 
     fn validate(&self) -> Result<(), String> {
-        let (interval, budget) = (self.interval, self.daily_budget);
+        let interval = self.interval;
+        let budget = self.daily_budget;
         let is_off = interval == Duration::ZERO;
         let is_long = interval >= Duration::from_secs(1);
         require(

@@ -170,7 +170,8 @@ impl Time {
         out.push(b':');
         out.digits(second % 60, 2);
         if self.nanos != 0 {
-            let (mut fraction, mut width) = (self.nanos, 9);
+            let mut fraction = self.nanos;
+            let mut width = 9;
             while fraction % 10 == 0 {
                 fraction /= 10;
                 width -= 1;

@@ -154,7 +154,8 @@ impl Credentials {
     }
 
     fn check(&self, user: &[u8], password: &[u8]) -> Option<String> {
-        let (user_digest, password_digest) = (digest(user), digest(password));
+        let user_digest = digest(user);
+        let password_digest = digest(password);
         let is_known =
             self.digests
                 .iter()

@@ -92,7 +92,9 @@ pub async fn serve_with_tls(
                     continue;
                 }
             };
-            let (tls, handler, stop) = (tls.clone(), Arc::clone(&handler), stop.child_token());
+            let tls = tls.clone();
+            let handler = Arc::clone(&handler);
+            let stop = stop.child_token();
             let options = ConnOptions {
                 ends: stream.ends(),
                 ..options
@@ -206,10 +208,8 @@ async fn handle_request(
     peer: PeerAddr,
     handler: Handler,
 ) -> Result<http::Response<ResponseBody>, std::convert::Infallible> {
-    let (is_head, is_connect) = (
-        request.method() == Method::HEAD,
-        request.method() == Method::CONNECT,
-    );
+    let is_head = request.method() == Method::HEAD;
+    let is_connect = request.method() == Method::CONNECT;
     let version = request.version();
     let relay = Relay::detect(request.headers());
     if relay != Relay::default() {

@@ -59,7 +59,8 @@ impl Cors {
     /// Compiles a CORS policy from its options.
     pub fn new(options: &CorsOptions) -> Self {
         let mut all_origins = options.allowed_origins.is_empty();
-        let (mut origins, mut patterns) = (Vec::new(), Vec::new());
+        let mut origins = Vec::new();
+        let mut patterns = Vec::new();
         for origin in options
             .allowed_origins
             .iter()
@@ -125,7 +126,8 @@ impl Cors {
             }
             let method = request.method().clone();
             let origin = request.headers().get(ORIGIN).cloned();
-            let (cors, pending) = (Arc::clone(&cors), handler(request, peer));
+            let cors = Arc::clone(&cors);
+            let pending = handler(request, peer);
             Box::pin(async move {
                 let mut response = pending.await;
                 cors.decorate(&method, origin.as_ref(), response.headers_mut());

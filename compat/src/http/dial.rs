@@ -113,10 +113,8 @@ impl Endpoint {
 
     /// Converts the authority of an `http` URL (`host`, `host:port` or `[ip6]:port`). The default port is 80.
     pub fn of_authority(authority: &http::uri::Authority) -> Self {
-        let (host, port) = (
-            authority.host().trim_matches(['[', ']']),
-            authority.port_u16().unwrap_or(80),
-        );
+        let host = authority.host().trim_matches(['[', ']']);
+        let port = authority.port_u16().unwrap_or(80);
         match host.parse() {
             Ok(ip) => Self::Ip(ip, port),
             Err(_) => Self::Name(host.to_owned(), port, None),
@@ -306,10 +304,8 @@ async fn race(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, 
 /// Interleaves IPv4 and IPv6 addresses, starting with the family of the first address.
 fn interleave_families(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
     let is_first = |address: &&SocketAddr| address.is_ipv6() == addresses[0].is_ipv6();
-    let (mut first, mut second) = (
-        addresses.iter().filter(is_first),
-        addresses.iter().filter(|address| !is_first(address)),
-    );
+    let mut first = addresses.iter().filter(is_first);
+    let mut second = addresses.iter().filter(|address| !is_first(address));
     let mut order = Vec::with_capacity(addresses.len());
     while order.len() < addresses.len() {
         order.extend(first.next());
@@ -444,7 +440,8 @@ mod tests {
                 .local_addr()
                 .unwrap()
         };
-        let (one, other) = (refusing(), refusing());
+        let one = refusing();
+        let other = refusing();
         let error = any(&[one, other]).await.unwrap_err().to_string();
         assert_eq!(
             error,

@@ -153,7 +153,8 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
             .iter()
             .position(|byte| *byte == b':')
             .ok_or(BAD_REQUEST)?;
-        let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
+        let name = &line[..colon];
+        let value = line[colon + 1..].trim_ascii();
         if name.is_empty() || !name.iter().all(|byte| is_token(*byte)) {
             return Err(if name.first().is_none_or(u8::is_ascii_whitespace) {
                 BAD_REQUEST

@@ -74,7 +74,8 @@ mod tests {
 
     fn decompress(chunks: &[&[u8]]) -> Result<(Vec<u8>, usize), String> {
         let mut inflate = Inflate::default();
-        let (mut output, mut longest) = (Vec::new(), 0);
+        let mut output = Vec::new();
+        let mut longest = 0;
         for chunk in chunks {
             inflate.feed(Bytes::copy_from_slice(chunk));
             loop {

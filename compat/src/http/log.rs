@@ -248,10 +248,8 @@ mod tests {
     #[tokio::test]
     async fn completed_response_is_logged() {
         let line = logged(request("/version?a=%22"), || Body::whole("12345"), false).await;
-        let (start, end) = (
-            line.split_once('[').unwrap().0,
-            line.split_once("] ").unwrap().1,
-        );
+        let start = line.split_once('[').unwrap().0;
+        let end = line.split_once("] ").unwrap().1;
         assert_eq!(
             (start, end),
             ("127.0.0.1 - - ", "\"GET /version?a=%22 HTTP/1.1\" 200 5\n")

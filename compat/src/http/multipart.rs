@@ -414,7 +414,8 @@ impl PartHeaders {
                 "malformed MIME header: missing colon: {line}"
             )));
         };
-        let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
+        let name = &line[..colon];
+        let value = line[colon + 1..].trim_ascii();
         let slot = match &name.to_ascii_lowercase()[..] {
             b"content-disposition" => &mut self.disposition,
             b"content-type" => &mut self.content_type,

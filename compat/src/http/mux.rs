@@ -240,7 +240,8 @@ fn slash_redirect_to(method: &Method, uri: &Uri, query: &[u8]) -> Option<Respons
     if shorter.is_empty() {
         return None;
     }
-    let (origin, mut location) = (origin(uri), escape_path(shorter));
+    let origin = origin(uri);
+    let mut location = escape_path(shorter);
     if origin.is_empty() && (!location.starts_with("//") || location.starts_with("///")) {
         location = clean(&location);
     }

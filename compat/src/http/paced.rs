@@ -164,10 +164,8 @@ mod tests {
         let socket = TcpStream::connect(listener.local_addr().unwrap())
             .await
             .unwrap();
-        let (mut client, mut server) = (
-            Paced::new(Stream::Tcp(socket)),
-            listener.accept().await.unwrap().0,
-        );
+        let mut client = Paced::new(Stream::Tcp(socket));
+        let mut server = listener.accept().await.unwrap().0;
         for (n_bytes, is_paused) in [
             (BULK_BYTES - 1, false),
             (BULK_BYTES, true),

@@ -228,7 +228,8 @@ impl<B: Outgoing> Link<B> {
         let mut response = std::pin::pin!(tokio::task::unconstrained(
             http.sender.try_send_request(request)
         ));
-        let (connection, has_ended) = (&mut http.connection, &mut http.has_ended);
+        let connection = &mut http.connection;
+        let has_ended = &mut http.has_ended;
         let mut cause = None;
         let outcome = std::future::poll_fn(|cx| {
             if !*has_ended && let Poll::Ready(ended) = Pin::new(&mut *connection).poll(cx) {

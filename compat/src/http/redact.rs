@@ -72,10 +72,8 @@ pub(super) fn remove_api_auth<B>(request: &mut http::Request<B>) {
 
 /// Returns whether a `name=value` pair of a query has the name `api-auth`.
 fn is_api_auth(pair: &str) -> bool {
-    let (name, wanted) = (
-        pair.split('=').next().unwrap_or_default(),
-        API_AUTH.trim_end_matches('='),
-    );
+    let name = pair.split('=').next().unwrap_or_default();
+    let wanted = API_AUTH.trim_end_matches('=');
     name == wanted || (name.contains('%') && unescape(name).is_some_and(|name| name == wanted))
 }
 

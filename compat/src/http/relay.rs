@@ -147,7 +147,8 @@ fn is_from_nginx(headers: &HeaderMap) -> bool {
 
 /// Buffers `body` until the request has been read, the body has ended, or `max_bytes` are buffered.
 async fn hold(mut body: Body, max_bytes: usize, request_read: &CancellationToken) -> Body {
-    let (mut held, mut n_bytes) = (Vec::new(), 0);
+    let mut held = Vec::new();
+    let mut n_bytes = 0;
     while n_bytes < max_bytes {
         match request_read.run_until_cancelled(body.frame()).await {
             None => break,
@@ -232,7 +233,8 @@ mod tests {
 
     #[test]
     fn proxies_are_told_from_direct_clients() {
-        let (close, agent) = (("connection", "close"), ("user-agent", "any"));
+        let close = ("connection", "close");
+        let agent = ("user-agent", "any");
         assert_eq!(
             detect(&[agent, close, ("x-forwarded-for", "127.0.0.1")]),
             Relay::default()

@@ -348,7 +348,8 @@ fn handler<E: Copy + Send + Sync>(
         allow_credentials: config.cors_allow_credentials,
         max_age: config.cors_max_age.to_std(),
     }));
-    let (document, error_headers) = (site.document, Arc::clone(&custom));
+    let document = site.document;
+    let error_headers = Arc::clone(&custom);
     let error = move |status: StatusCode, message: &str| {
         let mut response = respond::document(status, document(status, message));
         respond::add_custom(&mut response, &error_headers);

@@ -46,7 +46,8 @@ const LOOKUP_COST: usize = 8;
 /// Handles `GET /pins`: lists the pins that match the request's filters.
 pub(super) async fn list(call: Call) -> Answer {
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
-    let (shared, lookup) = (&call.shared, &call.lookup);
+    let shared = &call.shared;
+    let lookup = &call.lookup;
     options.filters.party = Some(lookup.party.clone());
     if !options.cids.is_empty() {
         return Ok(page_response(shared, list_cids(lookup, &options).await?).await);
@@ -100,7 +101,8 @@ async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Fa
         )
     });
     let mut statuses = statuses.buffered(MAX_CONCURRENT);
-    let (mut results, mut failures) = (Vec::<PinStatus>::new(), Vec::new());
+    let mut results = Vec::<PinStatus>::new();
+    let mut failures = Vec::new();
     while let Some(item) = statuses.next().await {
         match item {
             Ok(status) => results.extend(status),
@@ -206,10 +208,8 @@ async fn search_index(
 /// Streams the statuses of all pins that the client sees. The status of a pin depends on all of its peers, so they
 /// cannot filter their lists.
 fn scan(lookup: &Lookup) -> Items<Found> {
-    let (infos, lookup) = (
-        lookup.api.status_all(TrackerStatus::UNDEFINED, false),
-        lookup.clone(),
-    );
+    let infos = lookup.api.status_all(TrackerStatus::UNDEFINED, false);
+    let lookup = lookup.clone();
     let found = infos.map_ok(move |info| {
         let lookup = lookup.clone();
         async move { lookup.complete(info).await }
@@ -312,7 +312,8 @@ fn stream_list(
     local: Vec<Multiaddr>,
 ) -> Response {
     let n_results = usize::try_from(found.count.min(options.limit)).unwrap_or(usize::MAX);
-    let (oldest, options) = (found.oldest, options.clone());
+    let oldest = found.oldest;
+    let options = options.clone();
     let items = scan(lookup);
     let results = items.try_filter_map(move |found| {
         let result = found

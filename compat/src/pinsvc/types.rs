@@ -168,7 +168,8 @@ impl ListOptions {
             text => Time::parse_rfc3339(text)
                 .map_err(|error| format!("error decoding '{key}' query param: {text}: {error}")),
         };
-        let (before, after) = (time("before")?, time("after")?);
+        let before = time("before")?;
+        let after = time("after")?;
         let limit = match query.get("limit") {
             "" => DEFAULT_LIMIT,
             text => parse_uint(text)

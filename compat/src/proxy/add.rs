@@ -38,7 +38,8 @@ const MAX_HELD_BYTES: usize = 32 << 20;
 
 /// Handles Kubo's `add` command by adding the uploaded files to the cluster.
 pub(super) async fn add(context: Context, request: Request) -> Response {
-    let (is_kubo_mode, may_write) = (context.shared.is_kubo_mode, Caller::may_write(&request));
+    let is_kubo_mode = context.shared.is_kubo_mode;
+    let may_write = Caller::may_write(&request);
     let (head, body) = request.into_parts();
     let upload = match Multipart::new(&head.headers, body) {
         Ok((upload, _)) => upload,

@@ -149,7 +149,8 @@ impl Dispatcher {
             return boxed(async { redirect });
         }
         uri_args::rewrite(&mut request);
-        let (shared, is_post) = (Arc::clone(&self.shared), request.method() == Method::POST);
+        let shared = Arc::clone(&self.shared);
+        let is_post = request.method() == Method::POST;
         let (matched, read, is_version, writes_mfs) = {
             let path = mux::decoded_path(request.uri());
             let text = std::str::from_utf8(&path)
@@ -190,7 +191,8 @@ impl Dispatcher {
         request: Request,
         peer: PeerAddr,
     ) -> BoxFuture<'static, Response> {
-        let (shared, is_kubo_mode) = (Arc::clone(&self.shared), self.shared.is_kubo_mode);
+        let shared = Arc::clone(&self.shared);
+        let is_kubo_mode = self.shared.is_kubo_mode;
         let query = Query::parse(request.uri().query().unwrap_or_default());
         match matched.target {
             Target::Put(put) if !put.may_pin(&query) => forward(shared, request, peer),

@@ -196,7 +196,8 @@ impl Proxy {
             tasks,
             stop,
         });
-        let (dispatcher, is_open) = (Dispatcher::new(Arc::clone(&shared)), guard.is_open());
+        let dispatcher = Dispatcher::new(Arc::clone(&shared));
+        let is_open = guard.is_open();
         let handler: Handler = Arc::new(move |request, peer| dispatcher.handle(request, peer));
         let handler = log.layer(access_control::layer(
             handler,

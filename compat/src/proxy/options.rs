@@ -32,7 +32,8 @@ pub(super) fn switch(query: &Query, names: &[&str]) -> Result<Option<bool>, Stri
                 ));
             }
             Some((first, _)) => {
-                let (first, key) = (quote(first), quote(key));
+                let first = quote(first);
+                let key = quote(key);
                 return Err(format!(
                     "duplicate command options were provided ({first} and {key})"
                 ));

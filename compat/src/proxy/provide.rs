@@ -46,7 +46,8 @@ impl Provide {
         if !self.is_wanted() {
             return;
         }
-        let (daemon, roots) = (context.shared.own_calls.clone(), roots.to_vec());
+        let daemon = context.shared.own_calls.clone();
+        let roots = roots.to_vec();
         let work = async move {
             for root in roots {
                 // A daemon announces only what it has, so it first fetches the root from the cluster.

@@ -269,7 +269,8 @@ fn data_of(body: Frames) -> Items<Bytes> {
 
 /// Reads all lines before it yields the first.
 async fn hold_back(mut lines: Items<Bytes>) -> api::Result<Items<Bytes>> {
-    let (mut held, mut n_bytes) = (Vec::new(), 0);
+    let mut held = Vec::new();
+    let mut n_bytes = 0;
     while let Some(line) = lines.try_next().await? {
         n_bytes += line.len();
         if n_bytes > MAX_HELD_BYTES {

@@ -45,7 +45,8 @@ pub(super) async fn read(
     request: Request,
     peer: PeerAddr,
 ) -> Response {
-    let (access, uri) = (AccessRequest::new(command, &request), request.uri().clone());
+    let access = AccessRequest::new(command, &request);
+    let uri = request.uri().clone();
     let raw_query = uri.query().unwrap_or_default();
     if shared.is_kubo_mode && options::is_on(&Query::parse(raw_query), &["offline", "local", "L"]) {
         let permit = match shared
@@ -56,7 +57,8 @@ pub(super) async fn read(
             Ok(permit) => permit,
             Err(refusal) => return *refusal,
         };
-        let (daemons, query) = (Daemons::all(&*shared.api), Query::parse(raw_query));
+        let daemons = Daemons::all(&*shared.api);
+        let query = Query::parse(raw_query);
         let holder = daemons.holder_of(query.get("arg")).await;
         if let Some(holder) = holder.filter(|holder| Some(holder) != daemons.peers.first()) {
             return with_headers(
@@ -122,7 +124,8 @@ async fn wait_for_stall(
 ) -> (Permit, PeerId) {
     let mut checks = pin!(repeated_checks(shared, access));
     while let Some(permit) = checks.next().await {
-        let (all, query) = (Daemons::all(&*shared.api), Query::parse(raw_query));
+        let all = Daemons::all(&*shared.api);
+        let query = Query::parse(raw_query);
         let own = all.peers.first().copied();
         let asked = if permit.is_daemon_up {
             all

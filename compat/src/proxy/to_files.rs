@@ -48,7 +48,8 @@ async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Res
         let Some((parent, last)) = path.rsplit_once('/').filter(|_| path.starts_with('/')) else {
             return Err("paths must start with a leading slash".to_owned());
         };
-        let (shown, parent) = (quote(path), if parent.is_empty() { "/" } else { parent });
+        let shown = quote(path);
+        let parent = if parent.is_empty() { "/" } else { parent };
         if n_linked > 0 && !last.is_empty() {
             return Err(format!(
                 "MFS destination is a file: only one entry can be copied to {shown}"
@@ -77,10 +78,8 @@ async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Res
             )
             .await
         {
-            let (cause, prefix) = (
-                cause.to_string(),
-                format!("cp: cannot put node in path {target}: "),
-            );
+            let cause = cause.to_string();
+            let prefix = format!("cp: cannot put node in path {target}: ");
             return Err(format!(
                 "cannot put node in path {}: {}",
                 quote(&target),

@@ -62,7 +62,8 @@ async fn perform(
     keeps: bool,
 ) -> crate::api::Result<(Cid, Cid)> {
     let Context { api, requester, .. } = context;
-    let (from, to) = (resolve(&**api, from).await?, resolve(&**api, to).await?);
+    let from = resolve(&**api, from).await?;
+    let to = resolve(&**api, to).await?;
     let options = PinOptions {
         pin_update: Some(from).filter(|from| *from != to),
         ..PinOptions::default()

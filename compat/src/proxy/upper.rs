@@ -116,7 +116,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn upper_peer_is_not_taken_for_stopped_before_it_can_have_sent_a_request() {
-        let (upper, peer) = (AnonymousUpper::default(), Some(PeerId::random()));
+        let upper = AnonymousUpper::default();
+        let peer = Some(PeerId::random());
         let request = async {
             tokio::time::sleep(Duration::from_secs(15)).await;
             upper.observe(&from("true"))
@@ -128,7 +129,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_before_an_upgrade_are_not_taken_for_those_of_another_peer() {
-        let (upper, peer) = (AnonymousUpper::default(), PeerId::random());
+        let upper = AnonymousUpper::default();
+        let peer = PeerId::random();
         upper.observe(&from("true"));
         tokio::time::sleep(Duration::from_secs(5)).await;
         upper.observe(&from(&peer.to_string()));

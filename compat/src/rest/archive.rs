@@ -30,7 +30,8 @@ pub(super) async fn state(call: Call) -> Answer {
 
 /// Handles `PUT /archive/runs/{run}`.
 pub(super) async fn record_run(call: Call) -> Answer {
-    let (id, is_good) = (call.params.get("run").to_owned(), call.flag("good")?);
+    let id = call.params.get("run").to_owned();
+    let is_good = call.flag("good")?;
     let is_plain = id
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));

@@ -82,7 +82,8 @@ pub(super) async fn one(call: Call) -> Answer {
 
 /// Handles `PUT /files/{hash}`: replaces the file names of a pin.
 pub(super) async fn rename(call: Call) -> Answer {
-    let (cid, names) = (cid(&call)?, call.query.get_all("name").collect::<Vec<_>>());
+    let cid = cid(&call)?;
+    let names = call.query.get_all("name").collect::<Vec<_>>();
     if names.is_empty() {
         return Err(Failure::bad_request(
             "the parameter name is missing; an empty one removes the file name",

@@ -399,7 +399,8 @@ impl Rest {
             request
                 .extensions_mut()
                 .insert(WholeCluster(Arc::clone(&api)));
-            let (cluster, is_write) = (Arc::clone(&api), request.method() == http::Method::POST);
+            let cluster = Arc::clone(&api);
+            let is_write = request.method() == http::Method::POST;
             let answer = endpoint.answer(Call {
                 api: Caller::api_for(&request, &api),
                 params,

@@ -31,7 +31,8 @@ pub(super) async fn pin(call: Call) -> Answer {
     let (cid, mut options) = target(&call)?;
     check_utf8(&call)?;
     resolve_allocations(&*call.api, &call.query, &mut options).await?;
-    let (expire_at, factors) = (options.expire_at, options.factors());
+    let expire_at = options.expire_at;
+    let factors = options.factors();
     Ok(written(
         call.api.pin(Pin::with_options(cid, options)).await?,
         expire_at,
@@ -60,7 +61,8 @@ pub(super) async fn pin_path(call: Call) -> Answer {
     let (path, mut options) = path_target(&call)?;
     check_utf8(&call)?;
     resolve_allocations(&*call.api, &call.query, &mut options).await?;
-    let (expire_at, factors) = (options.expire_at, options.factors());
+    let expire_at = options.expire_at;
+    let factors = options.factors();
     Ok(written(
         call.api.pin_path(&path, options).await?,
         expire_at,

@@ -37,13 +37,11 @@ pub(super) fn of(call: &Call) -> std::result::Result<Option<PinQuery>, Failure> 
 
 /// Handles `GET /allocations` with a query.
 pub(super) async fn pins(call: Call, query: PinQuery, types: PinTypes) -> Answer {
-    let (source, query) = (
-        Source {
-            api: call.api,
-            candidates: None,
-        },
-        PinQuery { types, ..query },
-    );
+    let source = Source {
+        api: call.api,
+        candidates: None,
+    };
+    let query = PinQuery { types, ..query };
     if query.limit.is_some() {
         let page = source.page(query).await?;
         return Ok(page_response(stream_of(page.items), page.next).await);
@@ -61,7 +59,8 @@ pub(super) async fn pins(call: Call, query: PinQuery, types: PinTypes) -> Answer
 
 /// Handles `GET /pins` with a query, returning the statuses of the matching pins.
 pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerStatus) -> Answer {
-    let (is_local, api) = (call.is_local(), call.api);
+    let is_local = call.is_local();
+    let api = call.api;
     let source = Source {
         candidates: candidates(&*api, &query, filter, is_local).await?,
         api: Arc::clone(&api),
@@ -78,7 +77,8 @@ pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerSta
         )
         .await);
     };
-    let (mut infos, mut n_scanned) = (Vec::<Result<GlobalPinInfo>>::new(), 0);
+    let mut infos = Vec::<Result<GlobalPinInfo>>::new();
+    let mut n_scanned = 0;
     loop {
         let page = source
             .page(PinQuery {
@@ -214,7 +214,8 @@ impl Source {
     /// Streams all pages of a query.
     fn every_page(self, query: PinQuery) -> Items<Vec<Pin>> {
         let pages = stream::try_unfold(Some(query.cursor.clone()), move |cursor| {
-            let (source, query) = (self.clone(), query.clone());
+            let source = self.clone();
+            let query = query.clone();
             async move {
                 let Some(cursor) = cursor else {
                     return Ok(None);

@@ -45,7 +45,8 @@ pub(super) async fn status_all(call: Call) -> Answer {
 /// Handles `GET /pins?cids=…`. Statuses are returned in order of completion.
 async fn status_cids(call: &Call, cids: &str) -> Answer {
     let cids = parse_cids(cids)?;
-    let (api, is_local) = (call.api.clone(), call.is_local());
+    let api = call.api.clone();
+    let is_local = call.is_local();
     let items = stream::iter(cids)
         .map(move |cid| {
             let api = api.clone();

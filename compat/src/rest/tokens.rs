@@ -58,10 +58,8 @@ pub(super) async fn create(call: Call) -> Answer {
         Scope::Read.as_str()
     };
     let request = TokenRequest::parse(query.get("name"), scope, query.get("expire-in"));
-    let (request, creator) = (
-        request.map_err(Failure::bad_request)?,
-        Caller::creator(&call.request),
-    );
+    let request = request.map_err(Failure::bad_request)?;
+    let creator = Caller::creator(&call.request);
     let mut created = match publish.is_empty() {
         true if own => call.api.create_own_token(request, &creator).await?,
         true => call.api.create_token_as(request, &creator).await?,

@@ -47,7 +47,8 @@ impl Call {
         request: Request,
     ) -> Result<Self, String> {
         let raw_query = request.uri().query().unwrap_or_default();
-        let (mut query, paths) = (Query::parse(raw_query), Query::parse_paths(raw_query));
+        let mut query = Query::parse(raw_query);
+        let paths = Query::parse_paths(raw_query);
         query.remove(PATH_OPTION);
         paths
             .get_all(PATH_OPTION)
@@ -275,7 +276,8 @@ pub(super) fn options(
         let value = values.first().copied().unwrap_or_default();
         check(option, key, value)?;
         if option.treatment == Treatment::Unsupported && !is_default(option, value) {
-            let (name, value) = (quote(name), quote(value));
+            let name = quote(name);
+            let value = quote(value);
             return Err(format!(
                 "option {name} is not supported with the value {value}; leave it out"
             ));

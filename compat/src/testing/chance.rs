@@ -53,7 +53,8 @@ pub fn histories(name: &str, n: u64, run: impl Fn(u64) + Sync) {
     let n_threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         for offset in 0..n_threads {
-            let (seeds, run) = (seeds.clone(), &run);
+            let seeds = seeds.clone();
+            let run = &run;
             scope.spawn(move || seeds.skip(offset).step_by(n_threads).for_each(run));
         }
     });

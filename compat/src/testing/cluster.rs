@@ -434,7 +434,8 @@ impl ClusterApi for FakeCluster {
 
     async fn connect_graph(&self) -> Result<ConnectGraph> {
         let _state = self.begin_call("connect_graph")?;
-        let (peer, ipfs) = (self.peer.to_string(), self.ipfs.to_string());
+        let peer = self.peer.to_string();
+        let ipfs = self.ipfs.to_string();
         Ok(ConnectGraph {
             cluster_id: self.peer,
             id_to_peername: BTreeMap::from([(peer.clone(), "peer0".into())]),
@@ -552,8 +553,11 @@ impl ClusterApi for FakeCluster {
             .values()
             .filter(|pin| pin.allocations.iter().flatten().any(|at| *at == id))
             .count();
-        let (since, peername) = (Time::from_unix(1_780_000_000, 0), String::new());
-        let (stuck, everywhere, reason) = (0, 0, String::new());
+        let since = Time::from_unix(1_780_000_000, 0);
+        let peername = String::new();
+        let stuck = 0;
+        let everywhere = 0;
+        let reason = String::new();
         let left = Some(left as u64);
         let drain = Drain {
             id,
@@ -591,10 +595,8 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
-        let (to, from) = (
-            self.resolve_peer(to)?,
-            from.map(|from| self.resolve_peer(from)).transpose()?,
-        );
+        let to = self.resolve_peer(to)?;
+        let from = from.map(|from| self.resolve_peer(from)).transpose()?;
         let mut state = self.begin_call("move_pin")?;
         let pin = state.pins.get_mut(&cid).ok_or_else(Error::not_found)?;
         let from = from.unwrap_or(self.peer);
@@ -624,7 +626,8 @@ impl ClusterApi for FakeCluster {
         stream::unfold(
             (upload, failure, late, false),
             move |(mut upload, failure, late, is_done)| {
-                let (fake, params) = (fake.clone(), params.clone());
+                let fake = fake.clone();
+                let params = params.clone();
                 async move {
                     if is_done {
                         return None;

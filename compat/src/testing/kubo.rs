@@ -333,7 +333,8 @@ impl FakeKubo {
     /// Sets the sizes that the `repo/stat` command reports.
     pub fn set_repo(&self, repo_size: u64, storage_max: u64) {
         let mut state = self.state();
-        (state.repo_size, state.storage_max) = (repo_size, storage_max);
+        state.repo_size = repo_size;
+        state.storage_max = storage_max;
     }
 
     /// Returns all requests received so far, in order.

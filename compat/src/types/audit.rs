@@ -119,7 +119,8 @@ impl AuditRow {
         if pin.pin_type == PinType::Meta {
             return row;
         }
-        let (mut n_allocated, mut n_unwanted) = (0, 0);
+        let mut n_allocated = 0;
+        let mut n_unwanted = 0;
         for (id, short) in info.peer_map.iter() {
             let Ok(peer) = parse_peer_id(id) else {
                 continue;
@@ -171,8 +172,10 @@ impl AuditRow {
     pub fn combine<'a>(&mut self, shards: impl Iterator<Item = &'a Self>) {
         for (n, shard) in shards.enumerate() {
             if n == 0 || (shard.missing, self.held) > (self.missing, shard.held) {
-                (self.min, self.max, self.held, self.missing) =
-                    (shard.min, shard.max, shard.held, shard.missing);
+                self.min = shard.min;
+                self.max = shard.max;
+                self.held = shard.held;
+                self.missing = shard.missing;
             }
             self.surplus = self.surplus.max(shard.surplus);
             self.shared_zone |= shard.shared_zone;
@@ -198,10 +201,8 @@ mod tests {
 
     fn pin(min: i64, max: i64, peers: &[PeerId]) -> Pin {
         let mut pin = Pin::new(CID.parse().unwrap());
-        (
-            pin.options.replication_factor_min,
-            pin.options.replication_factor_max,
-        ) = (min, max);
+        pin.options.replication_factor_min = min;
+        pin.options.replication_factor_max = max;
         pin.allocations = Some(peers.to_vec());
         pin
     }

@@ -208,7 +208,8 @@ fn from_digits(
     let mut limbs: Vec<u32> = Vec::with_capacity(text.len() / 4 + 1);
     // Digits are processed five at a time, because five digits of base 58 or less fit into 32 bits.
     for digits in text.chunks(5) {
-        let (mut carry, mut factor) = (0u64, 1u64);
+        let mut carry = 0u64;
+        let mut factor = 1u64;
         for &byte in digits {
             carry = carry * u64::from(base) + u64::from(digit(byte)?);
             factor *= u64::from(base);
@@ -292,7 +293,8 @@ fn decode_base32(text: &[u8], alphabet: &[u8; 32], padded: bool) -> Result<Vec<u
     let mut out = Vec::with_capacity(text.len() * 5 / 8 + 1);
     for (group, chunk) in text.chunks(8).enumerate() {
         let start = group * 8;
-        let (mut bits, mut n_digits) = (0u64, 0);
+        let mut bits = 0u64;
+        let mut n_digits = 0;
         for (i, byte) in chunk.iter().enumerate() {
             let is_last_group = start + 8 >= text.len();
             if padded && *byte == b'=' && i >= 2 && is_last_group {
@@ -345,7 +347,8 @@ fn decode_base64(text: &[u8], alphabet: &[u8; 64], padded: bool) -> Result<Vec<u
     let mut out = Vec::with_capacity(text.len() * 3 / 4 + 3);
     let mut at = 0;
     while at < text.len() {
-        let (mut bits, mut n_digits) = (0u32, 0);
+        let mut bits = 0u32;
+        let mut n_digits = 0;
         let mut is_last = false;
         while n_digits < 4 {
             let Some(byte) = text.get(at) else {

@@ -52,7 +52,8 @@ fn parse_v0(text: &[u8]) -> Option<Cid> {
     let mut limbs = [0u32; 9];
     let (first, rest) = text.split_first()?;
     let mut carry_in = |digits: &[u8]| {
-        let (mut value, mut factor) = (0u64, 1u64);
+        let mut value = 0u64;
+        let mut factor = 1u64;
         for digit in digits {
             let digit = BASE58[usize::from(*digit)];
             if digit == NONE {
@@ -92,7 +93,8 @@ fn parse_v1(digits: &[u8]) -> Option<Cid> {
         return None;
     }
     for (slot, group) in bytes.chunks_mut(5).zip(digits.chunks(8)) {
-        let (mut bits, mut seen) = (0u64, 0);
+        let mut bits = 0u64;
+        let mut seen = 0;
         for digit in group {
             let digit = BASE32[usize::from(*digit)];
             seen |= digit;

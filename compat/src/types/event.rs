@@ -415,7 +415,8 @@ impl EventBatch {
 
     /// Decodes a batch from JSON lines. An incomplete last line is ignored.
     pub fn from_lines(lines: Bytes) -> Result<Self, serde_json::Error> {
-        let (mut events, mut ends) = (Vec::new(), Vec::new());
+        let mut events = Vec::new();
+        let mut ends = Vec::new();
         let mut start = 0;
         for end in memchr::memchr_iter(b'\n', &lines).map(|at| at + 1) {
             events.push(serde_json::from_slice(&lines[start..end])?);
@@ -528,7 +529,8 @@ mod tests {
         let batch = EventBatch::new(vec![named(7, "a"), named(8, "b"), up]);
         let all = EventFilter::default();
         for form in [EventForm::Lines, EventForm::Sse] {
-            let (one, other) = (batch.encode(form, &all, 6), batch.encode(form, &all, 0));
+            let one = batch.encode(form, &all, 6);
+            let other = batch.encode(form, &all, 0);
             assert_eq!(one.as_ptr(), other.as_ptr());
         }
         let ids = |filter: &EventFilter, after| {

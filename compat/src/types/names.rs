@@ -179,7 +179,8 @@ impl PublishedName {
             .or(newest.map(|claim| claim.keep))
             .unwrap_or(DEFAULT_KEEP);
         if let Some(((stamp, current), _)) = winner {
-            (versions[current].stamp, versions[current].state) = (stamp, VersionState::Current);
+            versions[current].stamp = stamp;
+            versions[current].state = VersionState::Current;
             let mut past: Vec<usize> = (0..versions.len())
                 .filter(|&at| (versions[at].stamp, at) < (stamp, current))
                 .collect();
@@ -218,7 +219,8 @@ impl PublishedName {
             .iter()
             .filter(|one| one.id == wanted || one.version.to_string() == wanted)
             .collect();
-        let (name, shown) = (&self.name, quote(&excerpt(wanted)));
+        let name = &self.name;
+        let shown = quote(&excerpt(wanted));
         match found[..] {
             [version] => Ok(version),
             [] => by_cid.ok_or_else(|| {

@@ -155,7 +155,8 @@ impl PinOptions {
     /// Validates the replication factors after defaults have been applied. Go: `isReplicationFactorValid` in
     /// `cluster_config.go`.
     pub const fn check_factors(&self) -> Result<(), &'static str> {
-        let (min, max) = (self.replication_factor_min, self.replication_factor_max);
+        let min = self.replication_factor_min;
+        let max = self.replication_factor_max;
         Err(if min == 0 || max == 0 {
             "cluster.replication_factor_min and max must be set"
         } else if min > max {
@@ -227,7 +228,8 @@ impl PinOptions {
                 .cloned()
                 .collect::<Vec<_>>()
         };
-        let (origins, other_origins) = (addrs(self), addrs(other));
+        let origins = addrs(self);
+        let other_origins = addrs(other);
         self.name == other.name
             && self.mode == other.mode
             && self.replication_factor_min == other.replication_factor_min

@@ -21,14 +21,16 @@ impl Pin {
     /// Returns the claims that outlast a requested expiry, or that outweigh the requested replication factors. A zero
     /// time or factor was not requested.
     pub fn overruled(&self, expire_at: Time, (min, max): (i64, i64)) -> Vec<Overruled> {
-        let (mut found, cid) = (Vec::new(), self.cid);
+        let mut found = Vec::new();
+        let cid = self.cid;
         let claims = if self.options.has_marks() {
             self.claims()
         } else {
             Vec::new()
         };
         for claim in claims {
-            let (kept_until, who) = (claim.options.expire_at, claim.describe());
+            let kept_until = claim.options.expire_at;
+            let who = claim.describe();
             let mut overrule = |option, message| {
                 found.push(Overruled {
                     option,
@@ -78,7 +80,8 @@ mod tests {
 
     #[test]
     fn only_requested_options_that_another_claim_exceeds_are_reported() {
-        let (soon, later) = (Time::from_unix(100, 0), Time::from_unix(200, 0));
+        let soon = Time::from_unix(100, 0);
+        let later = Time::from_unix(200, 0);
         let claim = |party, expire_at, factors| {
             let mut options = PinOptions {
                 expire_at,

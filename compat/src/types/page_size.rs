@@ -98,7 +98,8 @@ impl<K: Ord, T> FirstPage<K, T> {
             if !is_too_long && n_before_last < MAX_PAGE_EXCESS_BYTES {
                 return;
             }
-            (self.n_excess_bytes, self.cutoff) = (n_before_last, Some(last.remove_entry().0));
+            self.n_excess_bytes = n_before_last;
+            self.cutoff = Some(last.remove_entry().0);
         }
     }
 

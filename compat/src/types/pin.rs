@@ -322,10 +322,8 @@ impl<T, M, D> PinJson<T, M, D> {
 impl<'de> Deserialize<'de> for Pin {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let json = PinJson::<PinType, PinMode, PinDepth>::deserialize(deserializer)?;
-        let (pin_type, mode) = (
-            json.pin_type.unwrap_or(PinType::Bad),
-            json.mode.unwrap_or_default(),
-        );
+        let pin_type = json.pin_type.unwrap_or(PinType::Bad);
+        let mode = json.mode.unwrap_or_default();
         let max_depth = json.max_depth;
         json.into_pin(pin_type, mode, max_depth)
     }

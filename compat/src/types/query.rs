@@ -606,7 +606,8 @@ impl<'q> Shortlist<'q> {
     /// Creates an empty selection. Fails if the query's cursor is invalid.
     pub fn new(query: &'q PinQuery) -> Result<Self, String> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
-        let (order, start_after) = (query.order(), query.position()?);
+        let order = query.order();
+        let start_after = query.position()?;
         Ok(Self {
             query,
             order,

@@ -50,10 +50,8 @@ impl VersionClaim {
             stamp,
             is_active,
         } = self;
-        let (cid, state) = (
-            cid.to_string(),
-            if *is_active { "active" } else { "pending" },
-        );
+        let cid = cid.to_string();
+        let state = if *is_active { "active" } else { "pending" };
         let end = cid
             .get(cid.len().saturating_sub(CID_END_CHARS)..)
             .unwrap_or_default();

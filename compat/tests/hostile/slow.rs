@@ -94,7 +94,8 @@ async fn unread_listings_apply_backpressure_and_block_no_client() {
     const N_CLIENTS: usize = 100;
     /// Maximum number of 1 KB response rows that hyper and the kernel can buffer for one client.
     const MAX_ROWS: usize = 16 << 10;
-    let (made, alive) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let made = Arc::new(AtomicUsize::new(0));
+    let alive = Arc::new(AtomicUsize::new(0));
     struct Alive(Arc<AtomicUsize>);
     impl Drop for Alive {
         fn drop(&mut self) {
@@ -102,9 +103,11 @@ async fn unread_listings_apply_backpressure_and_block_no_client() {
         }
     }
     let handler: Handler = {
-        let (made, alive) = (Arc::clone(&made), Arc::clone(&alive));
+        let made = Arc::clone(&made);
+        let alive = Arc::clone(&alive);
         Arc::new(move |request, _| {
-            let (made, alive) = (Arc::clone(&made), Arc::clone(&alive));
+            let made = Arc::clone(&made);
+            let alive = Arc::clone(&alive);
             boxed(async move {
                 if request.uri().path() != "/endless" {
                     return respond::document(http::StatusCode::OK, "{}\n");

@@ -68,10 +68,8 @@ async fn replacement_drops_meta_and_origins_and_keeps_replication() {
         old.options.origins = Some(vec![
             parse_multiaddr(&format!("/ip4/1.2.3.4/tcp/1/p2p/{IPFS}")).unwrap(),
         ]);
-        (
-            old.options.replication_factor_min,
-            old.options.replication_factor_max,
-        ) = (1, 2);
+        old.options.replication_factor_min = 1;
+        old.options.replication_factor_max = 2;
         server.fake.insert_pin(old);
         let mut wanted = json!({"cid": cid, "name": "new"});
         if let Some(meta) = meta {
@@ -174,7 +172,8 @@ async fn delegates_are_distinct_bounded_and_cover_every_daemon() {
         let server = Served::pinsvc(&HttpApi::pinsvc()).await;
         let mut peer_map = PeerMap::default();
         for n in 0..n_peers {
-            let (peer, daemon) = (PeerId::random(), PeerId::random());
+            let peer = PeerId::random();
+            let daemon = PeerId::random();
             // The public address is last, is announced twice, and lacks the peer ID.
             let private = (1..4).map(|port| format!("/ip4/10.0.0.{n}/tcp/{port}/p2p/{daemon}"));
             let addrs: Vec<String> = private

@@ -103,10 +103,8 @@ async fn successful_preflight_does_not_bypass_authorization() {
 async fn cached_access_decisions_apply_while_daemon_is_down() {
     let (server, kubo) = with_kubo().await;
     let never_asked = serve(parse_multiaddr(kubo.multiaddr()).unwrap()).await;
-    let (known, unknown) = (
-        "Origin: http://localhost:5001\r\n",
-        "Origin: http://page.example\r\n",
-    );
+    let known = "Origin: http://localhost:5001\r\n";
+    let unknown = "Origin: http://page.example\r\n";
     assert_eq!(status(&server, "pin/add", "").await, 200);
     assert_eq!(status(&server, "pin/add", known).await, 200);
     kubo.stop().await;

@@ -178,7 +178,8 @@ async fn closed_idle_connection_does_not_fail_a_request() {
     let counted = Arc::clone(&replies);
     let (closed_tx, mut closed) = mpsc::channel(64);
     let (addr, _daemon) = tcp_server(move |mut stream| {
-        let (counted, closed) = (Arc::clone(&counted), closed_tx.clone());
+        let counted = Arc::clone(&counted);
+        let closed = closed_tx.clone();
         async move {
             if read_head(&mut stream).await.is_some() {
                 counted.fetch_add(1, Ordering::SeqCst);
@@ -228,7 +229,8 @@ async fn client_disconnect_cancels_the_daemon_request() {
     let (closed_tx, mut closed) = mpsc::channel(1);
     let (arrived_tx, mut arrived) = mpsc::channel(1);
     let (addr, _daemon) = tcp_server(move |mut stream| {
-        let (closed, arrived) = (closed_tx.clone(), arrived_tx.clone());
+        let closed = closed_tx.clone();
+        let arrived = arrived_tx.clone();
         async move {
             read_head(&mut stream).await.unwrap();
             arrived.send(()).await.unwrap();

@@ -58,7 +58,8 @@ async fn start_servers(name: &str) -> Servers {
         cluster.insert_metric(metric);
     }
     let api: Arc<dyn ClusterApi> = Arc::new(cluster.clone());
-    let (mut apis, mut serving) = (Apis::new(), JoinSet::new());
+    let mut apis = Apis::new();
+    let mut serving = JoinSet::new();
     let dir = Path::new(".");
     let (listener, addr) = listen().await;
     apis.insert(Api::Rest, addr);

@@ -66,7 +66,8 @@ fn by_task(mut rows: Vec<(String, String)>) -> String {
         return aligned(&rows);
     }
     rows.sort_by_key(|(name, _)| place(name));
-    let (mut text, mut last) = (String::new(), None);
+    let mut text = String::new();
+    let mut last = None;
     for ((name, _), line) in rows.iter().zip(aligned(&rows).lines()) {
         let (task, _) = place(name);
         if last.replace(task) != Some(task) {

@@ -222,7 +222,8 @@ mod tests {
     }
 
     fn drawn(width: Option<usize>, answers: Vec<Rows>) -> String {
-        let (mut table, mut out) = (Table::default(), String::new());
+        let mut table = Table::default();
+        let mut out = String::new();
         for rows in answers {
             table.take(rows, &view(width), &mut out);
         }

@@ -25,7 +25,8 @@ async fn peer(
     let mut open = Vec::new();
     while let Ok((stream, _)) = listener.accept().await {
         let mut stream = BufReader::new(stream);
-        let (mut first, mut line) = (String::new(), String::new());
+        let mut first = String::new();
+        let mut line = String::new();
         stream.read_line(&mut first).await.unwrap();
         while line != "\r\n" {
             line.clear();
@@ -173,7 +174,8 @@ fn fake_session(cluster: &FakeCluster) -> (Session, Arc<Mutex<Vec<u8>>>) {
 async fn failed_lines_change_no_file_and_start_no_program() {
     let (mut session, _) = fake_session(&FakeCluster::new());
     let directory = tempfile::tempdir().unwrap();
-    let (old, new) = (directory.path().join("old"), directory.path().join("new"));
+    let old = directory.path().join("old");
+    let new = directory.path().join("new");
     std::fs::write(&old, "kept").unwrap();
     for command in [
         "pins where nosuch=1 | count",

@@ -99,7 +99,8 @@ impl Cache {
     /// Marks the cached data as stale, so that the next refresh fetches it again.
     pub(crate) fn invalidate(&self) {
         let mut state = self.lock();
-        (state.names_at, state.pins_at) = (None, None);
+        state.names_at = None;
+        state.pins_at = None;
     }
 
     /// Returns the peer names, waiting briefly if they have never been fetched.
@@ -158,7 +159,8 @@ async fn fetch_names(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapsh
     snapshot.send_modify(|snapshot| {
         let mut all = HashMap::clone(&snapshot.names);
         all.extend(expired.into_iter().chain(online));
-        (snapshot.has_fetched_names, snapshot.names) = (true, Arc::new(all));
+        snapshot.has_fetched_names = true;
+        snapshot.names = Arc::new(all);
     });
 }
 

@@ -563,7 +563,8 @@ mod tests {
 
     #[test]
     fn shell_has_every_command_of_ctl_and_every_argument_has_a_kind() {
-        let (shell, ctl) = (app(), ctl::app());
+        let shell = app();
+        let ctl = ctl::app();
         let in_shell = leaves(&shell);
         for (path, _) in leaves(&ctl) {
             assert!(

@@ -52,7 +52,10 @@ pub(crate) struct PartialCommand<'a> {
 
 /// Splits the text before the cursor into the words of its last command.
 pub(crate) fn typed(line: &str) -> PartialCommand<'_> {
-    let (mut words, mut start, mut quote, mut is_stage) = (Vec::new(), 0, None, false);
+    let mut words = Vec::new();
+    let mut start = 0;
+    let mut quote = None;
+    let mut is_stage = false;
     let mut is_escaped = false;
     for (at, c) in line.char_indices() {
         match (quote, c) {
@@ -617,13 +620,11 @@ mod tests {
             .parse()
             .unwrap();
         let names = Arc::new([(peer, "beta | !touch ran".to_owned())].into());
-        let (app, snapshot) = (
-            crate::shell::catalog::app(),
-            CacheSnapshot {
-                names,
-                ..CacheSnapshot::default()
-            },
-        );
+        let app = crate::shell::catalog::app();
+        let snapshot = CacheSnapshot {
+            names,
+            ..CacheSnapshot::default()
+        };
         for (line, before) in [
             ("diff be", "diff "),
             ("diff 'beta |", "diff "),

@@ -207,7 +207,8 @@ fn temporary_file() -> io::Result<File> {
         .mode(0o600)
         .open(&path)
         .map_err(|error| {
-            let (directory, cause) = (directory.display(), cause(&error));
+            let directory = directory.display();
+            let cause = cause(&error);
             io::Error::other(format!(
                 "cannot buffer the output in {directory}: {cause}; set TMPDIR to another directory"
             ))
@@ -225,7 +226,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("out").to_str().unwrap().to_owned();
         fs::write(&path, "old").unwrap();
-        let (screen, large) = (Screen::memory(None).0, "x".repeat(MAX_MEMORY_BYTES + 1));
+        let screen = Screen::memory(None).0;
+        let large = "x".repeat(MAX_MEMORY_BYTES + 1);
         let redirect = Redirect {
             path: path.clone(),
             append: false,

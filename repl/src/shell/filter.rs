@@ -430,7 +430,8 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
         let chars = &word.chars;
         let mut text: Option<(String, bool)> = None;
         // After a comparison operator, the value may contain any character except an unbalanced closing parenthesis.
-        let (mut at, mut is_value) = (0, matches!(found.last(), Some(Token::Op(_))));
+        let mut at = 0;
+        let mut is_value = matches!(found.last(), Some(Token::Op(_)));
         let mut n_open = 0;
         while let Some(&(c, is_quoted)) = chars.get(at) {
             if text.is_none() && word.empty_quotes.contains(&at) {

@@ -53,7 +53,8 @@ fn wrap_line(line: &str, max: usize) -> String {
 
 /// Joins the lines of each paragraph. Examples, lists and tables keep their lines.
 fn join_paragraphs(text: &str) -> String {
-    let (mut out, mut follows_prose) = (String::new(), false);
+    let mut out = String::new();
+    let mut follows_prose = false;
     for (at, line) in text.lines().enumerate() {
         let is_prose = !line.is_empty() && !line.starts_with(' ') && !line.contains("  ");
         if at > 0 {

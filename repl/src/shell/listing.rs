@@ -25,7 +25,8 @@ pub(crate) async fn candidates(
     kind: Argument,
     word: &str,
 ) -> Vec<(String, String)> {
-    let (typed, mut found) = (unquote(word), Vec::new());
+    let typed = unquote(word);
+    let mut found = Vec::new();
     let _ =
         tokio::time::timeout(TIMEOUT, Box::pin(collect(client, kind, &typed, &mut found))).await;
     found.retain(|name| name.starts_with(&typed) && !name.contains(is_control));

@@ -13,7 +13,8 @@ use crate::shell::parse::Word;
 
 /// Returns the command with its local paths expanded. `words` is the line that it was parsed from.
 pub(crate) fn expand(run: &Run, words: &[Word]) -> Result<Run, CommandError> {
-    let (mut flags, mut args) = (run.flags.clone(), Vec::new());
+    let mut flags = run.flags.clone();
+    let mut args = Vec::new();
     for flag in LOCAL_FLAGS {
         let word = words
             .iter()

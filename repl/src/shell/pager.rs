@@ -24,10 +24,8 @@ impl Pager {
         if self.is_stopped {
             return false;
         }
-        let (columns, page) = (
-            screen.columns().unwrap_or(80),
-            screen.lines().saturating_sub(1).max(1),
-        );
+        let columns = screen.columns().unwrap_or(80);
+        let page = screen.lines().saturating_sub(1).max(1);
         let n_rows: usize = text.lines().map(|line| height(line, columns)).sum();
         // Raw mode starts before the page is printed, so that every key pressed in response reaches the pager.
         if self.shows_all || self.n_rows + n_rows <= page || enable_raw_mode().is_err() {

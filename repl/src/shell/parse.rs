@@ -126,7 +126,9 @@ pub(crate) fn quote(text: &str) -> String {
 
 /// Removes the quotes and backslashes from a word that may be incomplete.
 pub(crate) fn unquote(word: &str) -> String {
-    let (mut out, mut quote, mut is_escaped) = (String::new(), None, false);
+    let mut out = String::new();
+    let mut quote = None;
+    let mut is_escaped = false;
     for c in word.chars() {
         match (quote, c) {
             _ if is_escaped => {

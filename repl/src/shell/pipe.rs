@@ -170,7 +170,9 @@ impl Pipe {
             screen,
             clock,
         } = args;
-        let (mut read, mut collected, mut columns) = (Vec::new(), None, Vec::<String>::new());
+        let mut read = Vec::new();
+        let mut collected = None;
+        let mut columns = Vec::<String>::new();
         for words in stages {
             let words: Vec<String> = words.iter().map(Word::to_string).collect();
             if let Some(other) = Format::parse(&words[0]).filter(|_| words.len() == 1) {

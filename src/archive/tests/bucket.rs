@@ -125,7 +125,8 @@ impl HttpConnector for Bucket {
 impl HttpService for Bucket {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (head, body) = request.into_parts();
-        let (body, latency) = (body.collect().await?.to_bytes(), self.state().latency);
+        let body = body.collect().await?.to_bytes();
+        let latency = self.state().latency;
         sleep(latency).await;
         let (response, is_fatal) = {
             let mut state = self.state();
@@ -229,7 +230,8 @@ impl State {
 
     fn list(&self, prefix: &str) -> String {
         let row = |(key, object): (&String, &Object)| {
-            let (size, time) = (object.bytes.len(), object.modified_at);
+            let size = object.bytes.len();
+            let time = object.modified_at;
             format!(
                 "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{time}</LastModified></Contents>"
             )
@@ -250,8 +252,8 @@ impl State {
         else {
             return refusal((404, "NoSuchKey"), None);
         };
-        let (mut response, mut part) =
-            (Response::builder().header("etag", "\"0\""), 0..bytes.len());
+        let mut response = Response::builder().header("etag", "\"0\"");
+        let mut part = 0..bytes.len();
         if let Some((first, last)) =
             range.and_then(|range| range.strip_prefix("bytes=")?.split_once('-'))
         {

@@ -32,7 +32,8 @@ async fn unreadable_file_costs_only_its_pins_and_the_next_run_replaces_it() {
         .flat_map(|dir| READ_ERRORS.map(|error| (dir, error)))
     {
         let (bucket, world) = archived().await;
-        let (key, began) = (bucket.keys(dir).pop().unwrap(), Instant::now());
+        let key = bucket.keys(dir).pop().unwrap();
+        let began = Instant::now();
         make_unreadable(&bucket, &key, 0..usize::MAX, error);
         let restored = world.successor().restore("latest", &[]).await.unwrap();
         let n_lost = u64::from(dir == "cars");
@@ -118,7 +119,8 @@ async fn outage_is_outlasted_for_fifteen_minutes_and_is_no_damage() {
     for (minutes, is_absent) in [(14, true), (14, false), (60, true), (60, false)] {
         let (bucket, world) = archived().await;
         bucket.state().latency = Duration::from_secs(1);
-        let (began, n_before) = (Instant::now(), bucket.state().n_requests);
+        let began = Instant::now();
+        let n_before = bucket.state().n_requests;
         // It begins while the CAR files are read.
         let outage = async {
             while bucket.state().n_requests < n_before + 18 {
@@ -126,8 +128,8 @@ async fn outage_is_outlasted_for_fifteen_minutes_and_is_no_damage() {
             }
             let end = Instant::now() + Duration::from_secs(minutes * 60);
             let mut state = bucket.state();
-            (state.absent_until, state.throttled_until) =
-                (is_absent.then_some(end), Some((end, 20)));
+            state.absent_until = is_absent.then_some(end);
+            state.throttled_until = Some((end, 20));
         };
         let archive = world.archive();
         let context = world.context(&archive);
@@ -194,7 +196,8 @@ async fn run_on_full_storage_prunes_by_the_present_time_and_tries_again() {
     world.set_pins(&[world.file(8)]);
     world.n_transferred().await;
     world.set_pins(&[world.file(9)]);
-    let (n_bytes, archive) = (bucket.state().n_bytes(), world.archive());
+    let n_bytes = bucket.state().n_bytes();
+    let archive = world.archive();
     bucket.state().quota = Some(n_bytes + 1000);
     let create = async |span| {
         let options = CreateOptions {

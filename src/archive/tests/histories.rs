@@ -104,7 +104,8 @@ impl History {
         let mut pins = self.world.cids();
         let removed: Vec<Cid> = pins.extract_if(.., |_| self.rng.random_bool(0.3)).collect();
         self.owed.retain(|pin| !removed.contains(pin));
-        let (first, alone) = (self.rng.random_range(0..30), self.world.successor());
+        let first = self.rng.random_range(0..30);
+        let alone = self.world.successor();
         let root = alone.directory(first..first + self.rng.random_range(1..3));
         self.dags
             .insert(root, alone.blocks.borrow().keys().copied().collect());
@@ -114,7 +115,8 @@ impl History {
     }
 
     fn change_storage(&mut self) {
-        let (mut state, rng) = (self.bucket.state(), &mut self.rng);
+        let mut state = self.bucket.state();
+        let rng = &mut self.rng;
         state.pass_an_hour();
         let end = Instant::now() + Duration::from_secs(rng.random_range(1..25));
         match rng.random_range(0..8) {
@@ -136,22 +138,19 @@ impl History {
     fn damage(&mut self) {
         let dir = self.pick(&["cars", "cars", "index", "runs"]).unwrap();
         // A manifest survives the loss of one copy only, and a killed command can leave just one.
-        let (mut keys, copies) = (self.bucket.keys(dir), self.bucket.keys("copies"));
+        let mut keys = self.bucket.keys(dir);
+        let copies = self.bucket.keys("copies");
         keys.retain(|key| dir != "runs" || copies.contains(&key.replace("runs", "copies")));
         let Some(key) = self.pick(&keys) else { return };
-        let (kind, error) = (
-            self.rng.random_range(0..5),
-            self.pick(&READ_ERRORS).unwrap(),
-        );
+        let kind = self.rng.random_range(0..5);
+        let error = self.pick(&READ_ERRORS).unwrap();
         if kind < 2 && dir == "cars" {
             self.destroyed.extend(self.blocks_in(&key));
         }
         let mut state = self.bucket.state();
         let object = state.objects.get_mut(&key).unwrap();
-        let (mut bytes, at) = (
-            object.bytes.to_vec(),
-            self.rng.random_range(0..object.bytes.len()),
-        );
+        let mut bytes = object.bytes.to_vec();
+        let at = self.rng.random_range(0..object.bytes.len());
         bytes[at] ^= 1;
         match kind {
             0 => object.bytes = bytes.into(),
@@ -162,7 +161,8 @@ impl History {
     }
 
     async fn create(&mut self) -> Option<Run> {
-        let (kill_point, is_limited) = (self.kill_point(), self.bucket.state().quota.is_some());
+        let kill_point = self.kill_point();
+        let is_limited = self.bucket.state().quota.is_some();
         let run = match self
             .bucket
             .kill_after(kill_point, self.world.create())
@@ -190,7 +190,8 @@ impl History {
     }
 
     async fn prune(&mut self) {
-        let (kill_point, keep_last) = (self.kill_point(), self.rng.random_range(1..3));
+        let kill_point = self.kill_point();
+        let keep_last = self.rng.random_range(1..3);
         let is_append_only = self.bucket.state().is_append_only;
         let is_intact = self.excused().is_empty();
         let quota = self.bucket.state().quota;
@@ -202,10 +203,8 @@ impl History {
             keep_last,
             ..PruneOptions::default()
         });
-        let (pruned, kept) = (
-            self.bucket.kill_after(kill_point, pruning).await,
-            self.kept_runs(),
-        );
+        let pruned = self.bucket.kill_after(kill_point, pruning).await;
+        let kept = self.kept_runs();
         self.bucket.state().quota = quota;
         self.saved.retain(|id, _| kept.contains(id));
         match pruned {
@@ -239,7 +238,8 @@ impl History {
         if self.kept_runs().is_empty() || self.bucket.state().quota.is_some() {
             return;
         }
-        let (kill_point, archive) = (self.kill_point(), self.bucket.open());
+        let kill_point = self.kill_point();
+        let archive = self.bucket.open();
         let Some(found) = self
             .bucket
             .kill_after(kill_point, crate::verify(&self.world.context(&archive)))
@@ -414,7 +414,8 @@ async fn saved_pins_survive_seeded_histories() {
     let n_histories =
         number("ARCHIVE_SEED").map_or(number("ARCHIVE_HISTORIES").unwrap_or(12), |_| 1);
     for seed in first..first + n_histories {
-        let (_replay, bucket) = (Replay(seed), Bucket::default());
+        let _replay = Replay(seed);
+        let bucket = Bucket::default();
         let mut history = History {
             rng: StdRng::seed_from_u64(seed),
             world: World::on(&bucket),

@@ -19,10 +19,8 @@ async fn run_after_a_partial_restore_begins_a_new_line() {
     let (old, first) = archived().await;
     let new = old.successor();
     new.restore("latest", &old.cids()[..1]).await.unwrap();
-    let (second, third) = (
-        new.create().await.unwrap().id,
-        new.create().await.unwrap().id,
-    );
+    let second = new.create().await.unwrap().id;
+    let third = new.create().await.unwrap().id;
     assert!(line_of(&first) != line_of(&second) && line_of(&second) == line_of(&third));
     let refusal = new.restore("latest", &[]).await.unwrap_err().to_string();
     assert!(
@@ -93,7 +91,8 @@ async fn member_that_has_missed_the_pins_of_an_unrecorded_run_begins_a_new_line(
     let old = World::new();
     old.state.take();
     old.set_pins(&[old.file(0), old.file(1)]);
-    let (first, survivor) = (old.create().await.unwrap().id, old.successor());
+    let first = old.create().await.unwrap().id;
+    let survivor = old.successor();
     survivor.peer.set(1);
     survivor
         .state
@@ -163,7 +162,8 @@ async fn unconfirmed_run_says_so_and_replaces_no_confirmed_one() {
         .take();
     world.warning.replace("no majority".into());
     world.set_pins(&world.cids()[..1]);
-    let (second, third) = (world.create().await.unwrap(), world.create().await.unwrap());
+    let second = world.create().await.unwrap();
+    let third = world.create().await.unwrap();
     assert!(second.unconfirmed && archived_at > world.state.borrow().as_ref().unwrap().archived_at);
     assert_eq!(
         world.prune(false).await.unwrap().kept_runs,
@@ -182,13 +182,11 @@ async fn unconfirmed_run_says_so_and_replaces_no_confirmed_one() {
 #[tokio::test]
 async fn new_archive_is_announced_or_refused() {
     let world = World::new();
-    let (archive, options) = (
-        world.archive(),
-        CreateOptions {
-            requires_existing: true,
-            ..OPTIONS
-        },
-    );
+    let archive = world.archive();
+    let options = CreateOptions {
+        requires_existing: true,
+        ..OPTIONS
+    };
     assert!(matches!(
         create_from(&world.context(&archive), &world, options).await,
         Err(Error::NoArchive(_))
@@ -209,13 +207,11 @@ async fn files_of_an_unfinished_run_are_no_archive() {
         .concat()
         .iter()
         .for_each(|file| fs::remove_file(file).unwrap());
-    let (archive, options) = (
-        world.archive(),
-        CreateOptions {
-            requires_existing: true,
-            ..OPTIONS
-        },
-    );
+    let archive = world.archive();
+    let options = CreateOptions {
+        requires_existing: true,
+        ..OPTIONS
+    };
     assert!(matches!(
         create_from(&world.context(&archive), &world, options).await,
         Err(Error::NoArchive(_))
@@ -280,13 +276,11 @@ async fn withdrawn_version_never_goes_live() {
     let version = |number: u64, stamp| {
         let mut pin = Pin::new(world.file(number as u32));
         let mut claim = VersionClaim::default();
-        (
-            claim.name,
-            claim.number,
-            claim.keep,
-            claim.stamp,
-            claim.is_active,
-        ) = ("site".into(), number, 5, stamp, true);
+        claim.name = "site".into();
+        claim.number = number;
+        claim.keep = 5;
+        claim.stamp = stamp;
+        claim.is_active = true;
         pin.set_claims(vec![Claim::new(
             claim.party(&pin.cid),
             PinOptions::default(),
@@ -312,10 +306,8 @@ async fn private_content_needs_a_private_cluster_and_what_is_lacking_is_listed()
     let set = |world: &World, private, tokens: &[&str]| {
         let mut state = world.state.borrow_mut();
         let settings = &mut state.as_mut().unwrap().settings;
-        (settings.private, settings.tokens) = (
-            private,
-            tokens.iter().map(|name| (*name).to_owned()).collect(),
-        );
+        settings.private = private;
+        settings.tokens = tokens.iter().map(|name| (*name).to_owned()).collect();
     };
     let (world, _) = archived().await;
     set(&world, Some(true), &["ci", "web"]);
@@ -341,7 +333,8 @@ async fn sharded_pin_fails_if_one_of_its_shards_has_no_pin() {
     let world = World::new();
     let files = [world.file(0), world.file(1)];
     let shards = files.map(|file| world.store(node(&[file])));
-    let (root, index) = (world.store(node(&files)), world.store(node(&shards)));
+    let root = world.store(node(&files));
+    let index = world.store(node(&shards));
     let pin = |cid, pin_type, reference| Pin {
         pin_type,
         reference,

@@ -568,10 +568,12 @@ fn caller(file: &str, line: u32) -> String {
 fn iso8601(time: Time) -> String {
     let offset = i64::from(time.offset_secs());
     let local = time.unix().saturating_add(offset);
-    let (days, second) = (local.div_euclid(86_400), local.rem_euclid(86_400));
+    let days = local.div_euclid(86_400);
+    let second = local.rem_euclid(86_400);
     // Convert the day count to a calendar date, using 400-year eras that start on 1 March.
     let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
+    let era = shifted.div_euclid(146_097);
+    let day_of_era = shifted.rem_euclid(146_097);
     let year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);

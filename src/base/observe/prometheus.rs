@@ -436,7 +436,8 @@ mod tests {
 
     #[test]
     fn histogram_buckets_are_cumulative_and_inclusive() {
-        let (sizes, latencies) = (Sizes::new(), Latencies::new());
+        let sizes = Sizes::new();
+        let latencies = Latencies::new();
         for n_bytes in [0, 1024, 1025, 5_000_000_000] {
             sizes.observe(n_bytes);
         }

@@ -17,8 +17,10 @@ impl Context {
     /// Parses a W3C `traceparent` header.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('-');
-        let (version, trace, span, flags) =
-            (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+        let version = parts.next()?;
+        let trace = parts.next()?;
+        let span = parts.next()?;
+        let flags = parts.next()?;
         let is_known = version == "00" && parts.next().is_none();
         let is_later =
             version.len() == 2 && version != "ff" && u8::from_str_radix(version, 16).is_ok();

@@ -56,7 +56,8 @@ impl<'a> Remover<'a> {
         keys: Vec<Vec<u8>>,
         is_garbage: impl Fn(&Entry, bool) -> bool,
     ) -> Result<Vec<(Vec<u8>, u64)>, Error> {
-        let (store, mut removed) = (self.store, Vec::new());
+        let store = self.store;
+        let mut removed = Vec::new();
         {
             let _reclaiming = store.lock_reclaiming(self.generation)?;
             let mut writer = store.writer.lock();
@@ -351,7 +352,8 @@ fn truncate(store: &Blocks, id: u64, end: u64) -> Result<(), Error> {
         "data is destroyed only under its lock"
     );
     assert!(id > LEGACY_PACK, "only packs are cut short");
-    let (path, mut writer) = (store.pack_path(id), store.writer.lock());
+    let path = store.pack_path(id);
+    let mut writer = store.writer.lock();
     if store
         .index
         .pack(id)

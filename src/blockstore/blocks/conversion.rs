@@ -86,7 +86,9 @@ pub(crate) fn convert(store: &Blocks) -> Result<(), Error> {
     };
     store.wait_for(Coverage::Complete)?;
     let generation = store.health.generation();
-    let (mut rows, mut pages, mut n_bytes) = (Vec::new(), Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut pages = Vec::new();
+    let mut n_bytes = 0;
     reader.scan(Table::Blocks, |leaf| {
         let Leaf::Rows(page, leaf_rows) = leaf else {
             return Ok::<_, Error>(());
@@ -138,7 +140,8 @@ fn convert_step(
 ) -> Result<(), Error> {
     store.check_running()?;
     let _reclaiming = store.lock_reclaiming(generation)?;
-    let (mut step, mut n_bytes) = (Vec::new(), 0);
+    let mut step = Vec::new();
+    let mut n_bytes = 0;
     for row in &rows {
         n_bytes += row.value.end - row.value.start;
         step.push((row.key.clone(), entry_of(row).location));

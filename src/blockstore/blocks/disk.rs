@@ -112,7 +112,9 @@ impl Disk {
     /// Lists the IDs and lengths of the packs. A directory that is missing, cannot be read or belongs to another node
     /// is offline and has none.
     pub(super) fn list(&self) -> io::Result<Vec<(u64, u64)>> {
-        let (dir, packs_dir, mut bad_pack) = (self.dir.display(), self.dir.join(PACKS), None);
+        let dir = self.dir.display();
+        let packs_dir = self.dir.join(PACKS);
+        let mut bad_pack = None;
         let mut list = || {
             let mut packs = Vec::from_iter(
                 self.pack_path(LEGACY_PACK)

@@ -384,7 +384,8 @@ fn read_manifest(dir: &Path) -> io::Result<(Lsm, Summary, BTreeMap<u64, Pack>)> 
             n_bytes,
             is_damaged,
         ]| {
-            let (live, is_damaged) = (Stat { n_objects, n_bytes }, is_damaged != 0);
+            let live = Stat { n_objects, n_bytes };
+            let is_damaged = is_damaged != 0;
             (
                 id,
                 Pack {

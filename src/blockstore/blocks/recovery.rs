@@ -67,7 +67,8 @@ fn list(store: &Blocks) -> io::Result<BTreeMap<u64, (usize, u64)>> {
 /// Brings the list of packs in line with the directories.
 pub(super) fn update_packs(store: &Blocks, writer: &mut Writer) -> io::Result<()> {
     let found = list(store)?;
-    let (mut lost, mut has_lost_records) = (Stat::default(), false);
+    let mut lost = Stat::default();
+    let mut has_lost_records = false;
     let is_unindexed = |(id, (_, n_bytes)): (&u64, &(usize, u64))| {
         *id != LEGACY_PACK && store.index.pack(*id).map_or(0, |pack| pack.indexed_bytes) < *n_bytes
     };
@@ -84,9 +85,11 @@ pub(super) fn update_packs(store: &Blocks, writer: &mut Writer) -> io::Result<()
             store.leases.observe(id);
             let pack = packs.entry(id).or_default();
             if file_bytes < pack.file_bytes.min(pack.indexed_bytes) {
-                (pack.is_damaged, has_lost_records) = (true, true);
+                pack.is_damaged = true;
+                has_lost_records = true;
             }
-            (pack.disk, pack.file_bytes) = (disk, file_bytes);
+            pack.disk = disk;
+            pack.file_bytes = file_bytes;
             if id == LEGACY_PACK {
                 // Entries beyond the end of a truncated file count too, until they are found to be lost.
                 pack.indexed_bytes = u64::MAX;
@@ -179,7 +182,9 @@ fn index_again(store: &Blocks, id: u64) {
     store.health.set_coverage(Coverage::Partial);
     store.index.edit_packs(|packs| {
         if let Some(pack) = packs.get_mut(&id) {
-            (pack.indexed_bytes, pack.live, pack.unindexed) = (0, Stat::default(), None);
+            pack.indexed_bytes = 0;
+            pack.live = Stat::default();
+            pack.unindexed = None;
         }
     });
     writer.count_bytes(0);
@@ -187,7 +192,8 @@ fn index_again(store: &Blocks, id: u64) {
 
 /// Merges runs of the index if that is due. Only the maintenance thread calls this.
 pub(super) fn merge_runs(store: &Blocks) -> Result<(), Error> {
-    let (coverage, dir) = (store.health.coverage(), &store.index.dir);
+    let coverage = store.health.coverage();
+    let dir = &store.index.dir;
     let is_stopped = || store.health.is_stopping() || store.health.coverage() < coverage;
     let replaced = match store.index.rows.merge(&is_stopped) {
         Err(cause) if cause.kind() == ErrorKind::Interrupted => return Ok(()),
@@ -222,7 +228,8 @@ pub(crate) fn checkpoint(store: &Blocks) -> Result<(), Error> {
 
 /// Indexes the parts of the packs that the index does not cover, oldest first.
 fn index_packs(store: &Blocks) -> Result<(), Error> {
-    let (mut logged_at, mut from) = (Instant::now(), LEGACY_PACK + 1);
+    let mut logged_at = Instant::now();
+    let mut from = LEGACY_PACK + 1;
     let unindexed_bytes = |pack: &Pack| pack.file_bytes.saturating_sub(pack.indexed_bytes);
     while store.health.coverage() != Coverage::Damaged {
         store.check_running()?;
@@ -290,12 +297,15 @@ fn sync_tail(store: &Blocks, id: u64, pack: &Pack, file: &File) {
 
 /// Verifies and indexes the next records of a pack.
 fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
-    let (path, start) = (store.pack_path(id), pack.indexed_bytes);
+    let path = store.pack_path(id);
+    let start = pack.indexed_bytes;
     let opened = File::open(&path)
         .inspect(|file| sync_tail(store, id, pack, file))
         .and_then(|file| Scanner::new(file, id, start, pack.file_bytes, STEP_BYTES as usize / 4));
-    let (mut found, mut end, mut unreadable, mut has_gaps) =
-        (Vec::new(), pack.file_bytes, Some(start..start), true);
+    let mut found = Vec::new();
+    let mut end = pack.file_bytes;
+    let mut unreadable = Some(start..start);
+    let mut has_gaps = true;
     match opened {
         Ok(mut scanner) => {
             while scanner.position() < start + STEP_BYTES
@@ -308,7 +318,8 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
             scanner
                 .finish()
                 .map_err(|cause| Error::message(format!("reading {}: {cause}", path.display())))?;
-            (unreadable, has_gaps) = (scanner.unreadable.clone(), scanner.has_gaps);
+            unreadable = scanner.unreadable.clone();
+            has_gaps = scanner.has_gaps;
             end = Some(scanner.position())
                 .filter(|end| *end > start)
                 .unwrap_or(end);

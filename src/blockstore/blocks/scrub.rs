@@ -33,10 +33,8 @@ pub(crate) fn step(store: &Blocks, cursor: Cursor) -> Result<Option<(Cursor, u64
     let Some((id, end)) = next else {
         return Ok(None);
     };
-    let (start, path) = (
-        if id == cursor.pack { cursor.offset } else { 0 },
-        store.pack_path(id),
-    );
+    let start = if id == cursor.pack { cursor.offset } else { 0 };
+    let path = store.pack_path(id);
     let next_pack = Cursor {
         pack: id + 1,
         offset: 0,

@@ -85,8 +85,10 @@ impl Writer {
         disks.sort_by_key(|(space, disk)| (std::cmp::Reverse(*space), *disk));
         let mut failure = None;
         for (space, disk) in disks {
-            let (mut admitted, mut blocks, mut keys, mut n_bytes) =
-                (Vec::new(), Vec::new(), HashSet::new(), 0);
+            let mut admitted = Vec::new();
+            let mut blocks = Vec::new();
+            let mut keys = HashSet::new();
+            let mut n_bytes = 0;
             for (i, job) in jobs.iter().enumerate() {
                 if results[i].is_some() {
                     continue;
@@ -193,12 +195,15 @@ impl Writer {
             .filter(|pack| pack.is_intact(store, disk));
         let mut pack = open.map_or_else(|| OpenPack::create(store, disk), Ok)?;
         assert!(pack.id > LEGACY_PACK, "only packs are appended to");
-        let (start, mut entries) = (pack.n_bytes, Vec::with_capacity(blocks.len()));
+        let start = pack.n_bytes;
+        let mut entries = Vec::with_capacity(blocks.len());
         let mut write = || {
-            let (mut buffer, mut at) = (Vec::new(), start);
+            let mut buffer = Vec::new();
+            let mut at = start;
             for (block, old) in blocks {
                 let created = old.map_or(stamp, |old| old.created);
-                let (n_bytes, leaf_flags) = (block.data.len() as u32, block.leaf_flags);
+                let n_bytes = block.data.len() as u32;
+                let leaf_flags = block.leaf_flags;
                 assert!(
                     block
                         .moved_from
@@ -254,7 +259,8 @@ impl Writer {
             self.set(store, &block.key, *old, Some(entry));
         }
         self.count_bytes(end - start);
-        (pack.n_bytes, pack.n_records) = (end, pack.n_records + blocks.len() as u64);
+        pack.n_bytes = end;
+        pack.n_records = pack.n_records + blocks.len() as u64;
         if pack.n_bytes < MAX_PACK_BYTES && pack.n_records < MAX_PACK_RECORDS {
             self.open_packs.insert(disk, pack);
         }
@@ -301,8 +307,8 @@ impl Writer {
 
     /// Makes all changes of the index durable.
     pub(super) fn checkpoint(&mut self, store: &Blocks) -> Result<(), Error> {
-        let (needs_pin_check, is_legacy_indexed) =
-            (store.health.needs_pin_check(), self.is_legacy_indexed);
+        let needs_pin_check = store.health.needs_pin_check();
+        let is_legacy_indexed = self.is_legacy_indexed;
         let summary = Summary {
             stamp: 0,
             needs_pin_check,
@@ -324,7 +330,9 @@ impl Writer {
                     store.index.dir.display()
                 ))
             })?;
-            (self.unsaved_bytes, self.has_unsaved_changes, self.saved) = (0, false, Some(summary));
+            self.unsaved_bytes = 0;
+            self.has_unsaved_changes = false;
+            self.saved = Some(summary);
         }
         Ok(())
     }
@@ -356,10 +364,8 @@ impl OpenPack {
     }
 
     fn is_intact(&self, store: &Blocks, disk: usize) -> bool {
-        let (named, open) = (
-            store.disks[disk].pack_path(self.id).metadata(),
-            self.file.metadata(),
-        );
+        let named = store.disks[disk].pack_path(self.id).metadata();
+        let open = self.file.metadata();
         matches!((named, open), (Ok(named), Ok(open)) if named.ino() == open.ino() && named.len() == self.n_bytes)
             && store
                 .index
@@ -399,11 +405,9 @@ fn no_space(store: &Blocks, job: &Job) -> NoSpace {
             size::ibytes(DISK_RESERVE_BYTES)
         ),
     };
-    let (used, limit, needed) = (
-        size::bytes(store.stat().n_bytes),
-        size::bytes(store.max_bytes()),
-        size::bytes(n_bytes),
-    );
+    let used = size::bytes(store.stat().n_bytes);
+    let limit = size::bytes(store.max_bytes());
+    let needed = size::bytes(n_bytes);
     let message = format!(
         "{} and run `ipfs-cluster-ctl ipfs gc`, or {remedy} (the limit is {limit}, {used} are used, and the next write \
          needs {needed})",

@@ -69,7 +69,8 @@ impl Causes {
 
 impl Attempt {
     fn is_worth_repeating(&self, repo: &Repo, is_urgent: bool) -> bool {
-        let (causes, elapsed) = (Causes::of(repo), self.ended_at.elapsed());
+        let causes = Causes::of(repo);
+        let elapsed = self.ended_at.elapsed();
         let has_rested = elapsed >= self.took * BACKOFF_FACTOR;
         let has_changed = !self.was_urgent
             || causes.n_unpins != self.causes.n_unpins
@@ -144,7 +145,8 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     {
         return;
     }
-    let (started_at, causes) = (Instant::now(), Causes::of(repo));
+    let started_at = Instant::now();
+    let causes = Causes::of(repo);
     // Twice the headroom keeps the next write from starting another collection.
     let wanted_bytes = if is_urgent {
         needed_bytes.saturating_add(2 * usage.headroom())

@@ -25,7 +25,9 @@ fn recursive() -> Pin {
 #[test]
 fn collection_removes_only_unpinned_blocks() {
     let (_dir, repo) = repo();
-    let (leaf, lone, direct) = (block(b"leaf"), block(b"lone"), block(b"direct"));
+    let leaf = block(b"leaf");
+    let lone = block(b"lone");
+    let direct = block(b"direct");
     let root = node(&[leaf.cid]);
     repo.put(&[leaf.clone(), lone.clone(), direct.clone(), root.clone()])
         .unwrap();
@@ -49,7 +51,8 @@ fn collection_removes_only_unpinned_blocks() {
 #[test]
 fn lease_protects_new_and_rewritten_blocks() {
     let (_dir, repo) = repo();
-    let (old, new) = (block(b"old"), block(b"new"));
+    let old = block(b"old");
+    let new = block(b"new");
     repo.put(std::slice::from_ref(&old)).unwrap();
     let lease = repo.leases().acquire(None);
     repo.put(&[old.clone(), new.clone()]).unwrap();
@@ -90,8 +93,11 @@ fn block_marked_during_a_collection_is_not_swept() {
 #[test]
 fn mfs_blocks_survive_even_if_linked_during_a_collection() {
     let (_dir, repo) = repo();
-    let (leaf, other, lone) = (block(b"leaf"), block(b"other"), block(b"lone"));
-    let (root, copied) = (node(&[leaf.cid]), node(&[other.cid]));
+    let leaf = block(b"leaf");
+    let other = block(b"other");
+    let lone = block(b"lone");
+    let root = node(&[leaf.cid]);
+    let copied = node(&[other.cid]);
     repo.put(&[
         leaf.clone(),
         other.clone(),
@@ -101,7 +107,8 @@ fn mfs_blocks_survive_even_if_linked_during_a_collection() {
     ])
     .unwrap();
     repo.set_mfs_root(root.cid).unwrap();
-    let (collection, mut swept) = (Collection::mark(&repo, None).unwrap(), Vec::new());
+    let collection = Collection::mark(&repo, None).unwrap();
+    let mut swept = Vec::new();
     protect(&repo, copied.cid).unwrap();
     collection
         .sweep(FOREVER, &mut |cid| swept.push(cid))
@@ -179,7 +186,8 @@ fn corrupt_root_keeps_its_leaves_but_not_newer_garbage() {
 fn lost_node_returns_from_the_reserve_of_a_store_that_is_full_of_older_garbage() {
     let dir = tempfile::tempdir().unwrap();
     let repo = open(&args(dir.path(), 200_000));
-    let (garbage, pinned) = (file(&repo, 1, 4), file(&repo, 2, 4));
+    let garbage = file(&repo, 1, 4);
+    let pinned = file(&repo, 2, 4);
     pin(&repo, &pinned);
     corrupt(dir.path(), &pinned[4]);
     assert!(collect(&repo, |_| {}).is_err());
@@ -304,7 +312,8 @@ fn collection_returns_the_space_of_small_and_large_blocks() {
 fn automatic(grace_seconds: i64) -> (tempfile::TempDir, Repo) {
     let dir = tempfile::tempdir().unwrap();
     let mut args = args(dir.path(), 1_000_000);
-    (args.blockstore.auto_gc, args.blockstore.gc_watermark) = (true, 50);
+    args.blockstore.auto_gc = true;
+    args.blockstore.gc_watermark = 50;
     args.blockstore.gc_grace = cluster_compat::go::time::Duration(grace_seconds * 1_000_000_000);
     let repo = open(&args);
     (dir, repo)
@@ -313,7 +322,8 @@ fn automatic(grace_seconds: i64) -> (tempfile::TempDir, Repo) {
 #[test]
 fn watermark_spares_recent_writes_and_recent_unpins() {
     let (_dir, repo) = automatic(5);
-    let (old, unpinned) = (file(&repo, 1, 10), file(&repo, 2, 10));
+    let old = file(&repo, 1, 10);
+    let unpinned = file(&repo, 2, 10);
     pin(&repo, &unpinned);
     std::thread::sleep(std::time::Duration::from_millis(5100));
     make_space(&repo, 0);

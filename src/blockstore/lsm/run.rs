@@ -82,7 +82,8 @@ impl Page {
         if checksum(id, start, rows) != *sum {
             return Err(damaged());
         }
-        let (mut starts, mut rest) = (Vec::new(), rows);
+        let mut starts = Vec::new();
+        let mut rest = rows;
         while !rest.is_empty() {
             starts.push((rows.len() - rest.len()) as u32);
             rest = decode_row(rest).ok_or_else(damaged)?.1;
@@ -120,8 +121,10 @@ impl Run {
             out.write_all(page)
                 .map(|()| at + std::mem::take(page).len() as u64)
         };
-        let (mut page, mut fences, mut previous, mut at) =
-            (Vec::new(), Vec::new(), Vec::new(), 0_u64);
+        let mut page = Vec::new();
+        let mut fences = Vec::new();
+        let mut previous = Vec::new();
+        let mut at = 0_u64;
         for row in rows {
             let (key, value) = row?;
             assert!(
@@ -156,7 +159,8 @@ impl Run {
     }
 
     pub(super) fn open(file: File, id: u64) -> io::Result<Self> {
-        let (n_bytes, mut trailer) = (file.metadata()?.len(), [0; 8]);
+        let n_bytes = file.metadata()?.len();
+        let mut trailer = [0; 8];
         let end = n_bytes.checked_sub(8).ok_or_else(damaged)?;
         file.read_exact_at(&mut trailer, end)?;
         let fences_at = u64::from_be_bytes(trailer);

@@ -99,7 +99,8 @@ fn conversion_survives_power_cuts_and_the_loss_of_the_index() {
 #[test]
 fn damaged_page_of_an_earlier_release_costs_only_its_rows() {
     histories("LEGACY_DAMAGE", 30, |seed| {
-        let (dir, mut chance) = (tempfile::tempdir().unwrap(), Chance::new(seed));
+        let dir = tempfile::tempdir().unwrap();
+        let mut chance = Chance::new(seed);
         let blocks = write_legacy(dir.path(), 90);
         let path = dir.path().join("blocks/data.mdb");
         // A page that has the key of a block is a page of a tree.

@@ -50,7 +50,8 @@ fn damage(path: &Path, chance: &mut Chance) {
 #[test]
 fn damage_to_any_file_yields_no_wrong_bytes_and_is_repaired_by_writing_again() {
     histories("STORE_DAMAGE", 40, |seed| {
-        let (dir, mut chance) = (tempfile::tempdir().unwrap(), Chance::new(seed));
+        let dir = tempfile::tempdir().unwrap();
+        let mut chance = Chance::new(seed);
         let args = args(dir.path(), 1 << 30);
         let mut repo = Some(open(&args));
         let all = fill(repo.as_ref().unwrap(), &mut chance);
@@ -233,10 +234,8 @@ fn catalog_takes_each_record_from_the_intact_copy_and_reports_a_loss_from_both()
     let dir = tempfile::tempdir().unwrap();
     let mut args = args(dir.path(), 4 << 10);
     args.blockstore.auto_gc = true;
-    let (repo, blocks) = (
-        open_paused(&args),
-        Vec::from_iter((0..4).map(|seed| noise(seed, 1000))),
-    );
+    let repo = open_paused(&args);
+    let blocks = Vec::from_iter((0..4).map(|seed| noise(seed, 1000)));
     repo.put(&blocks).unwrap();
     blocks.iter().for_each(|block| {
         repo.pins()

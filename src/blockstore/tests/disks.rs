@@ -30,11 +30,9 @@ fn n_readable(repo: &Repo, blocks: &[Block]) -> usize {
 #[test]
 fn lost_disk_costs_only_its_blocks_and_they_return_with_it() {
     let dir = tempfile::tempdir().unwrap();
-    let (args, other, away) = (
-        two_disks(dir.path()),
-        dir.path().join("other"),
-        dir.path().join("away"),
-    );
+    let args = two_disks(dir.path());
+    let other = dir.path().join("other");
+    let away = dir.path().join("away");
     let repo = open(&args);
     let blocks = fill(&repo, 30);
     assert!(
@@ -85,7 +83,8 @@ fn directory_with_the_limit_zero_is_emptied() {
 
 #[test]
 fn directory_of_another_node_and_a_directory_named_twice_are_refused() {
-    let (dir, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let second = tempfile::tempdir().unwrap();
     let mut args = two_disks(dir.path());
     drop(open(&args));
     let stranger = RepoArgs {
@@ -115,8 +114,10 @@ fn directory_of_another_node_and_a_directory_named_twice_are_refused() {
 
 #[test]
 fn disk_of_another_node_that_is_mounted_later_is_not_used() {
-    let (dir, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (ours, theirs) = (dir.path().join("other"), second.path().join("other"));
+    let dir = tempfile::tempdir().unwrap();
+    let second = tempfile::tempdir().unwrap();
+    let ours = dir.path().join("other");
+    let theirs = second.path().join("other");
     let stranger = RepoArgs {
         owner: "stranger".into(),
         ..two_disks(second.path())
@@ -139,10 +140,8 @@ fn disk_of_another_node_that_is_mounted_later_is_not_used() {
 #[test]
 fn replaced_disk_is_marked_without_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let (repo, mark) = (
-        open_paused(&two_disks(dir.path())),
-        dir.path().join("other/packs/owner-test"),
-    );
+    let repo = open_paused(&two_disks(dir.path()));
+    let mark = dir.path().join("other/packs/owner-test");
     fs::remove_file(&mark).unwrap();
     maintain_once(&repo);
     assert!(mark.exists());

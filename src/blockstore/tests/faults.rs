@@ -82,7 +82,8 @@ fn every_error_counts_as_a_fault_of_the_file_except_a_shortage() {
 fn pack_that_cannot_be_opened_is_reported_until_it_returns() {
     for finder in ["read", "scrub", "start"] {
         let dir = tempfile::tempdir().unwrap();
-        let (args, blocks) = (args(dir.path(), 1 << 30), [noise(1, 5000), noise(2, 5000)]);
+        let args = args(dir.path(), 1 << 30);
+        let blocks = [noise(1, 5000), noise(2, 5000)];
         let mut repo = open_paused(&args);
         repo.put(&blocks).unwrap();
         maintain_once(&repo);
@@ -121,7 +122,8 @@ fn pack_that_cannot_be_opened_is_reported_until_it_returns() {
 fn no_single_unreadable_file_prevents_the_start() {
     for n in 0.. {
         let dir = tempfile::tempdir().unwrap();
-        let (args, one) = (args(dir.path(), 1 << 30), noise(1, 5000));
+        let args = args(dir.path(), 1 << 30);
+        let one = noise(1, 5000);
         let repo = open(&args);
         repo.put(std::slice::from_ref(&one)).unwrap();
         repo.pins()
@@ -158,10 +160,8 @@ fn catalog_is_not_replaced_while_no_copy_can_be_opened() {
 #[test]
 fn write_fault_lasts_until_a_write_succeeds() {
     let dir = tempfile::tempdir().unwrap();
-    let (repo, packs) = (
-        open_paused(&args(dir.path(), 1 << 30)),
-        dir.path().join("blocks/packs"),
-    );
+    let repo = open_paused(&args(dir.path(), 1 << 30));
+    let packs = dir.path().join("blocks/packs");
     fs::remove_dir(&packs).unwrap();
     assert!(repo.put(&[noise(1, 10)]).is_err());
     // The directory can be listed again, but a directory in the place of the probe's file refuses the write.
@@ -180,7 +180,8 @@ fn write_fault_is_not_taken_for_a_lack_of_space() {
     let mut args = args(dir.path(), 1 << 30);
     args.blockstore.auto_gc = true;
     args.blockstore.gc_grace = cluster_compat::go::time::Duration::from_mins(60);
-    let (repo, garbage) = (open_paused(&args), [noise(1, 5000)]);
+    let repo = open_paused(&args);
+    let garbage = [noise(1, 5000)];
     repo.put(&garbage).unwrap();
     assert!(while_failing(Call::Sync, Errno::IO, || repo.put(&[noise(2, 5000)])).is_err());
     let refusal = repo.put(&[noise(3, 5000)]).unwrap_err().to_string();
@@ -200,7 +201,8 @@ fn write_fault_is_not_taken_for_a_lack_of_space() {
 fn unwritable_catalog_or_index_is_reported_and_offers_no_space_until_a_write_succeeds() {
     for name in ["catalog.a", "catalog.b", "index/manifest"] {
         let dir = tempfile::tempdir().unwrap();
-        let (repo, one) = (open_paused(&args(dir.path(), 1 << 20)), noise(1, 10));
+        let repo = open_paused(&args(dir.path(), 1 << 20));
+        let one = noise(1, 10);
         let path = dir.path().join("blocks").join(name);
         fs::remove_file(&path)
             .and_then(|()| fs::create_dir(&path))
@@ -241,11 +243,9 @@ fn fault_of_an_intact_catalog_lasts_until_a_test_write_succeeds() {
 fn unreachable_directory_does_not_prevent_the_start() {
     for (name, n_left) in [("blocks/index", 1), ("blocks/packs", 0)] {
         let dir = tempfile::tempdir().unwrap();
-        let (args, blocks, path) = (
-            args(dir.path(), 1 << 30),
-            [noise(1, 5000)],
-            dir.path().join(name),
-        );
+        let args = args(dir.path(), 1 << 30);
+        let blocks = [noise(1, 5000)];
+        let path = dir.path().join(name);
         open(&args).put(&blocks).unwrap();
         let away = make_unreachable(&path);
         let repo = Repo {
@@ -269,10 +269,8 @@ fn unreachable_directory_does_not_prevent_the_start() {
 #[test]
 fn scrub_finds_all_blocks_of_an_unreadable_pack_and_the_probe_brings_them_back() {
     let dir = tempfile::tempdir().unwrap();
-    let (repo, blocks) = (
-        open_paused(&args(dir.path(), 1 << 30)),
-        [1, 2, 3].map(|seed| noise(seed, 5000)),
-    );
+    let repo = open_paused(&args(dir.path(), 1 << 30));
+    let blocks = [1, 2, 3].map(|seed| noise(seed, 5000));
     repo.put(&blocks).unwrap();
     let step = || blocks::scrub::step(repo.blocks(), blocks::scrub::Cursor::default());
     assert!(while_failing(Call::Read, Errno::NOMEM, step).is_err());
@@ -292,10 +290,8 @@ fn scrub_finds_all_blocks_of_an_unreadable_pack_and_the_probe_brings_them_back()
 #[test]
 fn pack_is_indexed_once_a_failed_read_succeeds() {
     for errno in [Errno::NOMEM, Errno::IO] {
-        let (dir, blocks) = (
-            tempfile::tempdir().unwrap(),
-            [1, 2, 3].map(|seed| noise(seed, 5000)),
-        );
+        let dir = tempfile::tempdir().unwrap();
+        let blocks = [1, 2, 3].map(|seed| noise(seed, 5000));
         let repo = reopen_after_crash(dir.path(), &blocks);
         let indexed = while_failing(Call::Read, errno, || {
             recovery::maintain(repo.blocks(), true)
@@ -331,10 +327,8 @@ fn catalog_is_not_replaced_while_its_reads_fail() {
 #[test]
 fn tail_that_cannot_be_synced_is_readable_but_is_written_again() {
     for errno in [Errno::IO, Errno::NOSPC] {
-        let (dir, blocks) = (
-            tempfile::tempdir().unwrap(),
-            [1, 2, 3].map(|seed| noise(seed, 5000)),
-        );
+        let dir = tempfile::tempdir().unwrap();
+        let blocks = [1, 2, 3].map(|seed| noise(seed, 5000));
         let repo = reopen_after_crash(dir.path(), &blocks);
         let pack = files_in(&dir.path().join("blocks/packs")).remove(0);
         while_failing(Call::Sync, errno, || {

@@ -93,10 +93,8 @@ impl Disk {
         paths.dedup();
         for path in paths {
             // A name that was created, replaced or deleted since the directory's last sync has either state.
-            let (old, new) = (
-                self.names.get(&path).map(|file| file.try_clone().unwrap()),
-                File::open(&path).ok(),
-            );
+            let old = self.names.get(&path).map(|file| file.try_clone().unwrap());
+            let new = File::open(&path).ok();
             let copy = image.path().join(path.strip_prefix(&self.dir).unwrap());
             fs::create_dir_all(copy.parent().unwrap()).unwrap();
             let Some(file) = (if self.chance.one_in(2) { old } else { new }) else {
@@ -141,13 +139,17 @@ fn tail_that_recovery_indexes_is_synced_first() {
 #[test]
 fn acknowledged_blocks_and_pins_survive_power_cuts() {
     histories("POWER_CUT", 6, |seed| {
-        let (dir, mut chance) = (tempfile::tempdir().unwrap(), Chance::new(seed));
+        let dir = tempfile::tempdir().unwrap();
+        let mut chance = Chance::new(seed);
         let mut repo = open_paused(&args(dir.path(), 1 << 30));
         Disk::follow(dir.path(), seed);
-        let (mut pinned, mut unpinned, mut n_cuts) = (Vec::<Vec<Block>>::new(), Vec::new(), 0);
+        let mut pinned = Vec::<Vec<Block>>::new();
+        let mut unpinned = Vec::new();
+        let mut n_cuts = 0;
         for step in 0..50 {
             // The step's own change may or may not be in an image.
-            let (mut added, mut removed) = (None, None);
+            let mut added = None;
+            let mut removed = None;
             match chance.below(10) {
                 0..5 => {
                     let n_bytes = [300, 3000, 40_000][chance.below(3)];

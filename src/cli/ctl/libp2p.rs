@@ -19,7 +19,8 @@ pub(in crate::cli) fn dialer(secret: Option<[u8; 32]>) -> Dialer {
     let host = Arc::new(OnceCell::new());
     let tasks = Tasks::new();
     Dialer::new(move |address| {
-        let (host, tasks) = (Arc::clone(&host), tasks.clone());
+        let host = Arc::clone(&host);
+        let tasks = tasks.clone();
         Box::pin(async move {
             let host = host.get_or_try_init(|| start(secret, tasks)).await;
             dial(host.map_err(|error| error.to_string())?, &address).await

@@ -30,7 +30,8 @@ pub(super) async fn rebuild_index(context: &Context) -> Result<(), Failure> {
 }
 
 async fn rebuild(context: &Context) -> Result<(), Failure> {
-    let (config, folder) = (super::node::config(context).await?, context.folder.clone());
+    let config = super::node::config(context).await?;
+    let folder = context.folder.clone();
     let directory = config.embedded.path(&folder);
     if !directory.is_dir() {
         let cause = format!(

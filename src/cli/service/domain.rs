@@ -100,7 +100,8 @@ impl Domain {
         add_websocket(&mut config.embedded.swarm_listen_multiaddress);
         config.network.present = true;
         let network = &mut config.network.value;
-        (network.cluster_only_gateway, network.routing_api) = (true, true);
+        network.cluster_only_gateway = true;
+        network.routing_api = true;
         network.gateway_allowed_origins = vec!["*".to_owned()];
         add_missing(&mut network.denylists, [DENYLISTS.to_owned()]);
         add_missing(&mut network.address_filters, ["server".to_owned()]);
@@ -218,7 +219,8 @@ mod tests {
     #[test]
     fn settings_are_saved_once_and_the_caddyfile_names_no_api() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, env) = (dir.path().join("service.json"), Env::default());
+        let path = dir.path().join("service.json");
+        let env = Env::default();
         let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, dir.path());
         super::super::init::embed(&mut config);
         let gateway = test_support::free_port();

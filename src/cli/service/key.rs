@@ -108,7 +108,8 @@ fn export(keystore: &Keystore, run: &Run) -> Result<String, String> {
     let [name] = &run.args[..] else {
         return Err("give the name of one key; \"key list\" shows them".into());
     };
-    let (name, format) = (name.to_string_lossy(), key_format(run)?);
+    let name = name.to_string_lossy();
+    let format = key_format(run)?;
     if name == "self" {
         return Err(
             "the key 'self' is the node's identity; copy ipfs/identity.json instead".into(),
@@ -158,7 +159,9 @@ fn import(keystore: &Keystore, run: &Run) -> Result<String, String> {
     let [name, path] = &run.args[..] else {
         return Err("give a name for the key, and its file".into());
     };
-    let (name, format, mut bytes) = (name.to_string_lossy(), key_format(run)?, Vec::new());
+    let name = name.to_string_lossy();
+    let format = key_format(run)?;
+    let mut bytes = Vec::new();
     let read = as_caller(|| File::open(path))
         .and_then(|file| file.take(MAX_KEY_BYTES as u64).read_to_end(&mut bytes));
     read.map_err(|cause| format!("{}: {cause}", path.display()))?;

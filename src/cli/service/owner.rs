@@ -36,14 +36,17 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
     else {
         return Ok(());
     };
-    let (uid, gid, directory) = (owner.uid(), owner.gid(), folder.display());
+    let uid = owner.uid();
+    let gid = owner.gid();
+    let directory = folder.display();
     let failed = |cause: io::Error| {
         Failure::new(
             OPERATION,
             format!("{cause}; run the command as user {uid}, who owns {directory}"),
         )
     };
-    let (root_gid, root_groups) = (getegid(), rustix::process::getgroups().unwrap_or_default());
+    let root_gid = getegid();
+    let root_groups = rustix::process::getgroups().unwrap_or_default();
     set_groups(Gid::from_raw(gid), &[])
         .and_then(|()| set_user(Uid::from_raw(uid)))
         .map_err(failed)?;
@@ -84,7 +87,8 @@ pub(super) fn as_caller<T>(open: impl FnOnce() -> io::Result<T>) -> io::Result<T
 
 /// Returns the first of a peer's main files and directories that exists, and that the current user cannot use.
 fn first_inaccessible(folder: &Path) -> Option<PathBuf> {
-    let (read, write) = (Access::READ_OK, Access::READ_OK | Access::WRITE_OK);
+    let read = Access::READ_OK;
+    let write = Access::READ_OK | Access::WRITE_OK;
     let needs = [
         ("", write),
         ("service.json", read),

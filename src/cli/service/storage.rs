@@ -86,7 +86,8 @@ pub(super) fn change(
         )
     })?;
     write_private(path, &text)?;
-    let (before, after) = (size::bytes(before), size::bytes(bytes));
+    let before = size::bytes(before);
+    let after = size::bytes(bytes);
     Ok(Some(format!(
         "Changed the storage limit in {} from {before} to {after}.\n",
         path.display()
@@ -95,10 +96,8 @@ pub(super) fn change(
 
 /// States the node's storage limit, and whether it collects garbage automatically.
 pub(super) fn describe(config: &Config) -> String {
-    let (own, further) = (
-        config.embedded.storage_max_bytes,
-        &config.blockstore.directories,
-    );
+    let own = config.embedded.storage_max_bytes;
+    let further = &config.blockstore.directories;
     let total = size::bytes(
         further
             .iter()

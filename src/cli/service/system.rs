@@ -100,7 +100,8 @@ impl Unit<'_> {
 
 /// Parses the assignments of an environment file, with the quotes and escapes of `systemd.exec(5)`.
 fn parse_variables(text: &str) -> Vec<(String, String)> {
-    let (mut variables, mut rest) = (Vec::new(), text.trim_start());
+    let mut variables = Vec::new();
+    let mut rest = text.trim_start();
     while !rest.is_empty() {
         let (line, next) = rest.split_once('\n').unwrap_or((rest, ""));
         rest = match line
@@ -122,7 +123,8 @@ fn parse_variables(text: &str) -> Vec<(String, String)> {
 
 /// Splits `text` into the value at its start and the remaining lines.
 fn parse_value(text: &str) -> (String, &str) {
-    let (mut value, mut chars) = (String::new(), text.chars());
+    let mut value = String::new();
+    let mut chars = text.chars();
     let quote = text
         .chars()
         .next()

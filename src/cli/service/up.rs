@@ -295,12 +295,14 @@ impl Request {
             .consensus
             .filter(|wanted| config.consensus() != Some(*wanted))
         {
-            let (wanted, actual) = (consensus_name(wanted), mode(config));
+            let wanted = consensus_name(wanted);
+            let actual = mode(config);
             conflicts.push(format!(
                 "--consensus is {wanted}, but the peer is in {actual} mode"
             ));
         }
-        let (source, daemon) = (self.kubo_source, &config.ipfshttp.node_multiaddress);
+        let source = self.kubo_source;
+        let daemon = &config.ipfshttp.node_multiaddress;
         match &self.kubo {
             Some(addr) if config.embedded.present => {
                 conflicts.push(format!(
@@ -354,14 +356,16 @@ fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32
         conflicts.push("the invitation has another cluster secret than the peer".to_owned());
     }
     if config.consensus() != Some(invitation.consensus) {
-        let (wanted, actual) = (consensus_name(invitation.consensus), mode(config));
+        let wanted = consensus_name(invitation.consensus);
+        let actual = mode(config);
         conflicts.push(format!(
             "the invitation is for {wanted} mode, but the peer is in {actual} mode"
         ));
     } else if invitation.consensus == Consensus::Crdt
         && invitation.cluster_name != config.crdt.cluster_name
     {
-        let (wanted, actual) = (&invitation.cluster_name, &config.crdt.cluster_name);
+        let wanted = &invitation.cluster_name;
+        let actual = &config.crdt.cluster_name;
         conflicts.push(format!(
             "the invitation's cluster_name is {wanted:?}, but the peer's is {actual:?}"
         ));
@@ -404,7 +408,8 @@ fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
         (token, None) => Ok(token.map(str::to_owned)),
         (None, Some(path)) => {
             // The limit leaves space for the rest of the line that `invite` prints.
-            let (mut bytes, limit) = (Vec::new(), 2 * invitation::MAX_BYTES as u64);
+            let mut bytes = Vec::new();
+            let limit = 2 * invitation::MAX_BYTES as u64;
             let file = super::owner::as_caller(|| std::fs::File::open(path));
             match file.and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
                 Ok(_) => Ok(Some(String::from_utf8_lossy(&text::to_utf8(bytes)).into_owned())),

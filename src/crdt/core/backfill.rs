@@ -151,7 +151,8 @@ fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
 
 impl Backfill {
     fn read_names(&mut self, view: &dyn KvRead) -> Result<(), Error> {
-        let (mut n_read, mut last) = (0, Vec::new());
+        let mut n_read = 0;
+        let mut last = Vec::new();
         let after = (!self.after.is_empty()).then_some(self.after.as_slice());
         let queue = &mut self.queue;
         view.scan(Table::Merged, b"", after, &mut |node, _| {

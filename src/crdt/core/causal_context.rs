@@ -38,10 +38,8 @@ pub(super) struct MergedNode {
 impl MergedNode {
     pub(super) fn parse(row: &[u8]) -> Option<Self> {
         let (merged_in, listed_in) = row.split_first_chunk::<NUMBER>()?;
-        let (merged_in, listed_in) = (
-            u32::from_be_bytes(*merged_in),
-            u32::from_be_bytes(listed_in.try_into().ok()?),
-        );
+        let merged_in = u32::from_be_bytes(*merged_in);
+        let listed_in = u32::from_be_bytes(listed_in.try_into().ok()?);
         Some(Self {
             merged_in,
             listed_in,

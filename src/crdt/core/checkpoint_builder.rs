@@ -261,10 +261,8 @@ impl<'a> ChunkWriter<'a> {
         if std::mem::take(&mut self.n_bytes) == 0 {
             return;
         }
-        let (elements, tombstones) = (
-            std::mem::take(&mut self.elements),
-            std::mem::take(&mut self.tombstones),
-        );
+        let elements = std::mem::take(&mut self.elements);
+        let tombstones = std::mem::take(&mut self.tombstones);
         let delta = Delta {
             elements: elements
                 .iter()

@@ -122,7 +122,8 @@ impl Merged {
                 });
                 entry.is_stored |= claim.is_some();
                 if (version, claim.is_none()) >= (entry.version, entry.claim.is_none()) {
-                    (entry.version, entry.claim) = (version, claim);
+                    entry.version = version;
+                    entry.claim = claim;
                 }
             }
         }
@@ -132,7 +133,8 @@ impl Merged {
     /// Appends the versions of its claims to `value`, which replaces `read` in a DAG node of the given height.
     pub(super) fn stamp(&self, read: &[u8], value: &[u8], height: u64) -> Vec<u8> {
         let claims = |value| decode(value).as_ref().map(claims_of).unwrap_or_default();
-        let (before, now) = (decode(read), decode(value));
+        let before = decode(read);
+        let now = decode(value);
         // A party that pins again with the same options changes only the timestamp. That must beat a concurrent release.
         let renewed = before
             .zip(now)
@@ -140,7 +142,8 @@ impl Merged {
         let renewed = renewed
             .and_then(|(_, now)| now.claims().into_iter().next())
             .map(|lead| lead.party);
-        let (before, now) = (claims(read), claims(value));
+        let before = claims(read);
+        let now = claims(value);
         let mut versions = Vec::new();
         for (key, claim) in &now {
             let is_unchanged = before.get(key).is_some_and(|old| old.is_same(claim))
@@ -208,7 +211,8 @@ impl Merged {
                 .position(|other| other.party == claim.party)
                 .unwrap_or(usize::MAX)
         });
-        let (was_everywhere, factors) = (pin.is_pin_everywhere(), pin.options.factors());
+        let was_everywhere = pin.is_pin_everywhere();
+        let factors = pin.options.factors();
         pin.set_claims(claims);
         if pin.is_pin_everywhere() {
             pin.allocations = None;
@@ -220,7 +224,8 @@ impl Merged {
             .max_depth
             .filter(|_| pin.max_depth == 0 && pin.reference.is_none())
         {
-            (pin.max_depth, pin.options.mode) = (depth, PinMode::Recursive);
+            pin.max_depth = depth;
+            pin.options.mode = PinMode::Recursive;
         }
         let mut corrected = pin_pb::encode(&pin);
         if decode(value).is_some_and(|shown| pin_pb::encode(&shown) == corrected) {

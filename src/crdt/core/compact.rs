@@ -82,7 +82,9 @@ impl State {
         let Some(mut compacting) = self.compacting.take() else {
             return Ok(());
         };
-        let (mut n_rows, mut n_bytes, mut failure) = (0, 0, None);
+        let mut n_rows = 0;
+        let mut n_bytes = 0;
+        let mut failure = None;
         let after = (!compacting.after.is_empty()).then_some(compacting.after.clone());
         view.scan(Table::Blocks, b"", after.as_deref(), &mut |node, row| {
             n_rows += 1;

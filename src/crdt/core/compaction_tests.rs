@@ -81,7 +81,8 @@ fn pruning_leaves_one_add_of_a_key_that_was_written_often() {
 
 #[test]
 fn pruning_keeps_an_add_that_a_late_delete_has_not_seen() {
-    let (mut one, mut other) = (Replica::new(), Replica::new());
+    let mut one = Replica::new();
+    let mut other = Replica::new();
     one.feed(Event::Put {
         key: "/K",
         value: b"concurrent",
@@ -133,7 +134,8 @@ fn pruning_keeps_base_of_conditional_add() {
 fn large_tombstone_sets_are_split_into_nodes_that_go_peers_can_fetch() {
     let largest = vec![7; crdt_pb::MAX_VALUE_BYTES];
     for (n_adds, value) in [(70_000, None), (1000, Some(&largest))] {
-        let (mut replica, mut other) = (with_many_adds(n_adds, b"v"), with_many_adds(n_adds, b"v"));
+        let mut replica = with_many_adds(n_adds, b"v");
+        let mut other = with_many_adds(n_adds, b"v");
         replica.feed(
             value.map_or(Event::Delete { key: "/K" }, |value| Event::Put {
                 key: "/K",
@@ -150,7 +152,8 @@ fn large_tombstone_sets_are_split_into_nodes_that_go_peers_can_fetch() {
 #[test]
 fn go_peer_reads_and_deletes_a_key_with_many_adds_in_a_checkpoint() {
     let value = vec![7; crdt_pb::MAX_VALUE_BYTES];
-    let (mut replica, mut go) = (with_many_adds(9000, &value), Replica::new());
+    let mut replica = with_many_adds(9000, &value);
+    let mut go = Replica::new();
     go.make_go_peer();
     replica.feed(Event::Root);
     receive(&replica, &mut go);
@@ -182,7 +185,8 @@ fn pruned_key_is_added_again_for_go_peers_because_they_unpin_for_any_tombstone()
         for event in [Event::Lean(false), Event::Repair, Event::Root] {
             replica.feed(event);
         }
-        let (checkpoint, values) = (replica.state.heads().list(), replica.values());
+        let checkpoint = replica.state.heads().list();
+        let values = replica.values();
         (0..3).for_each(|_| replica.feed(Event::Reconcile(&[])));
         assert_eq!(
             replica.state.heads().list() != checkpoint,

@@ -433,7 +433,8 @@ mod tests {
 
     /// Returns two replicas that share one key and only synchronize when the test tells them to.
     fn two_replicas() -> [Replica; 2] {
-        let (mut one, mut other) = (Replica::new(), Replica::new());
+        let mut one = Replica::new();
+        let mut other = Replica::new();
         one.feed(Event::Put {
             key: "/K",
             value: b"read",
@@ -490,7 +491,8 @@ mod tests {
     #[test]
     fn delete_during_a_walk_also_removes_the_base_that_has_not_arrived() {
         for is_batched in [false, true] {
-            let (mut writer, mut behind) = (Replica::new(), Replica::new());
+            let mut writer = Replica::new();
+            let mut behind = Replica::new();
             writer.feed(Event::Put {
                 key: "/K",
                 value: b"read",

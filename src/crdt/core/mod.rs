@@ -189,7 +189,8 @@ impl State {
     /// Loads the state, including the pending batch and the interrupted DAG traversals. [`Event::Continue`] resumes the
     /// traversals.
     pub fn load(view: &dyn KvRead) -> Result<Self, Error> {
-        let (heads, walk) = (Heads::load(view)?, Walk::load(view)?);
+        let heads = Heads::load(view)?;
+        let walk = Walk::load(view)?;
         let snapshot = SnapshotState::load(view)?;
         let mut state = Self {
             heads,
@@ -459,8 +460,8 @@ impl State {
         let mut top = delta.clone();
         let mut n_bytes = top.encoded_len();
         while n_bytes > MAX_DELTA_BYTES && !top.tombstones.is_empty() {
-            let (mut tombstones, rest) =
-                (Vec::new(), n_bytes.saturating_sub(SPLIT_TOMBSTONE_BYTES));
+            let mut tombstones = Vec::new();
+            let rest = n_bytes.saturating_sub(SPLIT_TOMBSTONE_BYTES);
             while let Some(tombstone) = top.tombstones.pop_if(|_| n_bytes > rest) {
                 n_bytes -= tombstone.encoded_len();
                 tombstones.push(tombstone);

@@ -66,7 +66,9 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
     let Some(heads) = complete_heads(&[], view)? else {
         return Ok(None);
     };
-    let (mut found, mut n_adds, mut last) = (Vec::new(), 0, Vec::new());
+    let mut found = Vec::new();
+    let mut n_adds = 0;
+    let mut last = Vec::new();
     let after = (!cursor.is_empty()).then_some(cursor.as_slice());
     view.scan(Table::Adds, b"", after, &mut |pair, _| {
         let key = keys::split_pair(pair).and_then(|(key, _)| keys::id_of_pair(key));
@@ -79,13 +81,11 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
         ControlFlow::Break(())
     })?;
     *cursor = last;
-    let (mut plan, mut n_left) = (
-        Plan {
-            heads,
-            keys: Vec::new(),
-        },
-        MAX_ADDS,
-    );
+    let mut plan = Plan {
+        heads,
+        keys: Vec::new(),
+    };
+    let mut n_left = MAX_ADDS;
     for key in found {
         let Some(mut superseded) = superseded(key, view)? else {
             continue;
@@ -117,7 +117,8 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
         return Ok(None);
     }
     let height = adds::best(&live).map_or(0, |add| add.priority);
-    let (mut kept, mut removed) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut removed = Vec::new();
     for AddRef {
         node,
         priority,

@@ -241,7 +241,8 @@ fn stale_adds(
     view: &dyn KvRead,
 ) -> Result<Vec<(String, Vec<String>)>, Error> {
     let prefix = row(checkpoint, STALE, b"");
-    let (mut found, mut n_rows) = (Vec::<(String, Vec<String>)>::new(), 0);
+    let mut found = Vec::<(String, Vec<String>)>::new();
+    let mut n_rows = 0;
     view.scan(Table::Meta, &prefix, None, &mut |row, _| {
         let text = row
             .get(prefix.len()..)

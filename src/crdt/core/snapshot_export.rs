@@ -141,7 +141,9 @@ pub fn page<'a>(
     after: &str,
     max_bytes: usize,
 ) -> Result<Page<'a>, Error> {
-    let (mut found, mut large, mut n_bytes) = (Vec::new(), None, 0);
+    let mut found = Vec::new();
+    let mut large = None;
+    let mut n_bytes = 0;
     each_ref(view, range, after, &mut |entry| {
         n_bytes += entry.size();
         if n_bytes <= max_bytes {

@@ -117,8 +117,10 @@ impl State {
         if !is_snapshot_useful || is_overdue {
             return Ok(is_snapshot_useful);
         }
-        let (mut n_listed, mut n_new) = (0_u64, 0_u64);
-        let (last_snapshot, mut failure) = (causal_context::last_snapshot(view)?, None);
+        let mut n_listed = 0_u64;
+        let mut n_new = 0_u64;
+        let last_snapshot = causal_context::last_snapshot(view)?;
+        let mut failure = None;
         view.scan(Table::Merged, b"", None, &mut |node, row| {
             n_listed += 1;
             match causal_context::is_merged_row(row, last_snapshot) {
@@ -202,7 +204,8 @@ impl State {
             return Ok(false);
         };
         let last_snapshot = causal_context::last_snapshot(view)?;
-        let (mut n_seen, mut last) = (0, Vec::new());
+        let mut n_seen = 0;
+        let mut last = Vec::new();
         let from = (!after.is_empty()).then_some(after.as_slice());
         view.scan(Table::Merged, b"", from, &mut |node, row| {
             match causal_context::MergedNode::parse(row) {
@@ -457,7 +460,9 @@ fn join(
         .iter()
         .filter_map(|pair| keys::node_of_pair(&pair[prefix.len()..]))
         .collect();
-    let (mut live, mut new, mut is_changed) = (Vec::new(), Vec::new(), false);
+    let mut live = Vec::new();
+    let mut new = Vec::new();
+    let mut is_changed = false;
     for add in remote {
         if known.contains(add.node.as_slice()) {
             live.push(AddRef::from(add));

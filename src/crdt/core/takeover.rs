@@ -78,10 +78,12 @@ pub fn resume_walk(
 /// Writes the value, the adds and the tombstones of a key, after all DAG nodes. See
 /// [`gostore::crdt::Set::has_stale_values`].
 pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> Result<(), Error> {
-    let (key, mut effects) = (entry.key.as_str(), Effects::default());
+    let key = entry.key.as_str();
+    let mut effects = Effects::default();
     let prefix = keys::pair_prefix(key);
     let has_lost_blocks = t.len(Table::Merged)? > 0;
-    let (mut inline_add, mut has_live_add) = (None, false);
+    let mut inline_add = None;
+    let mut has_live_add = false;
     for id in &entry.adds {
         let is_live = entry.tombstones.binary_search(id).is_err();
         has_live_add |= is_live;
@@ -139,7 +141,8 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
 
 /// Records the conflicts of the conditional adds in a DAG node, which Go peers ignore. Call this after all entries.
 pub fn note_conditional_adds(t: &mut dyn KvWrite, hash: &[u8]) -> Result<(), Error> {
-    let (view, mut effects) = (t.as_read(), Effects::default());
+    let view = t.as_read();
+    let mut effects = Effects::default();
     if let Some(block) = blocks::get(view, hash)?
         && causal_context::is_merged(hash, view)?
         && let Ok(Node { delta, .. }) = crdt_pb::decode_node(block.data)

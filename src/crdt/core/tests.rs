@@ -209,7 +209,8 @@ pub(super) fn replay(history: &Value) -> Replica {
     let mut withheld = HashMap::new();
     for step in history["steps"].as_array().unwrap() {
         if let Some(block) = step["block"].as_str() {
-            let (cid, block) = (cid(&step["node"]), hex::decode(block).unwrap());
+            let cid = cid(&step["node"]);
+            let block = hex::decode(block).unwrap();
             let place = if step["withheld"] == true {
                 &mut withheld
             } else {
@@ -240,7 +241,8 @@ fn recorded_histories_produce_same_state_as_go() {
             "ours"
         };
         history[variant].as_object_mut().unwrap().remove("listed");
-        let (found, expected) = (replica.describe(), &history[variant]);
+        let found = replica.describe();
+        let expected = &history[variant];
         assert_eq!(found, *expected, "history {}", history["name"]);
         n_histories += 1;
     }
@@ -553,7 +555,8 @@ fn unavailable_tip_is_dropped_until_announced_again() {
 
 #[test]
 fn delete_that_uncovers_older_value_is_reported_as_put() {
-    let (mut one, mut other) = (Replica::new(), Replica::new());
+    let mut one = Replica::new();
+    let mut other = Replica::new();
     one.feed(Event::Put {
         key: "/K",
         value: b"one",
@@ -590,7 +593,8 @@ fn delete_merged_before_its_add_is_reported_once() {
     });
     let add = one.made[0];
     one.feed(Event::Delete { key: "/K" });
-    let (mut other, tip) = (Replica::new(), one.made[1]);
+    let mut other = Replica::new();
+    let tip = one.made[1];
     for cid in [add, tip] {
         other
             .known
@@ -632,7 +636,8 @@ fn compacted_set_keeps_one_row_per_key() {
 
 #[test]
 fn interrupted_snapshot_does_not_affect_next_snapshot() {
-    let (mut from, mut to) = (Replica::new(), Replica::new());
+    let mut from = Replica::new();
+    let mut to = Replica::new();
     from.feed(Event::Put {
         key: "/A",
         value: b"a",

@@ -141,7 +141,8 @@ impl Walk {
             return Some(());
         }
         let (height, rest) = row.split_first_chunk::<8>()?;
-        let (height, is_promoted) = (u64::from_be_bytes(*height), rest == [1]);
+        let height = u64::from_be_bytes(*height);
+        let is_promoted = rest == [1];
         let tip = Tip {
             height,
             is_promoted,

@@ -94,7 +94,8 @@ fn fixture(fake: FakeExchange) -> Fixture {
         limits: SHORT,
         ..Fetcher::default()
     });
-    let (fake, tasks) = (Arc::new(fake), Tasks::new());
+    let fake = Arc::new(fake);
+    let tasks = Tasks::new();
     let (arrivals_tx, arrivals) = mpsc::channel(64);
     let exchange: Arc<dyn Exchange> = fake.clone();
     tasks.spawn(
@@ -131,7 +132,8 @@ fn block(n: usize) -> Vec<u8> {
 
 #[tokio::test(start_paused = true)]
 async fn unserved_node_times_out_without_blocking_other_fetches() {
-    let (missing, there) = (node_cid(b"missing"), node_cid(&block(1)));
+    let missing = node_cid(b"missing");
+    let there = node_cid(&block(1));
     let mut fixture = fixture(FakeExchange {
         blocks: [(there, block(1))].into(),
         ..FakeExchange::default()
@@ -249,7 +251,8 @@ async fn bogus_heads_delay_only_their_announcer() {
         blocks: [(there, block(1))].into(),
         ..FakeExchange::default()
     });
-    let (liar, honest) = (PeerId::random(), PeerId::random());
+    let liar = PeerId::random();
+    let honest = PeerId::random();
     let lies: HashSet<Cid> = (0..MAX_FETCHES_PER_PEER * 2)
         .map(|n| node_cid(&n.to_be_bytes()))
         .collect();

@@ -49,7 +49,9 @@ impl Request {
                 malformed(format!("invalid CID {} in a request", hex::encode(bytes)))
             })
         };
-        let (mut want, mut have, mut max_bytes) = (None, Vec::new(), 0);
+        let mut want = None;
+        let mut have = Vec::new();
+        let mut max_bytes = 0;
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {

@@ -183,7 +183,9 @@ impl Request {
 
     /// Decodes a snapshot request.
     pub fn decode(message: &[u8]) -> Result<Self, Error> {
-        let (mut kind, mut after, mut ranges) = (0, "", Vec::new());
+        let mut kind = 0;
+        let mut after = "";
+        let mut ranges = Vec::new();
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {
@@ -227,7 +229,9 @@ impl Frame {
 
     /// Decodes a frame whose length prefix has been removed.
     pub fn decode(message: &[u8]) -> Result<Self, Error> {
-        let (mut nodes, mut deletes, mut rows) = (Vec::new(), Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut deletes = Vec::new();
+        let mut rows = Vec::new();
         let mut digests = Vec::new();
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
@@ -331,7 +335,9 @@ impl SnapshotHeader {
 
 /// Decodes a message with two fields. Returns field 1 as bytes, field 2 as bytes, and field 2 as a number.
 fn decode_pair(message: &[u8]) -> Result<(&[u8], &[u8], u64), Error> {
-    let (mut first, mut second, mut number): (&[u8], &[u8], u64) = (b"", b"", 0);
+    let mut first: &[u8] = b"";
+    let mut second: &[u8] = b"";
+    let mut number: u64 = 0;
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {

@@ -204,7 +204,8 @@ impl SnapshotClient {
             return Ok(vec![String::new()]);
         }
         let remote = fetch_digests(&self.network, peer).await?;
-        let (db, digests) = (self.db.clone(), Arc::clone(&self.digests));
+        let db = self.db.clone();
+        let digests = Arc::clone(&self.digests);
         let local = tokio::task::spawn_blocking(move || digests.list(&db)).await;
         let local = local
             .map_err(|cause| cause.to_string())?

@@ -32,7 +32,8 @@ pub(crate) async fn keys(
     peer: PeerId,
 ) -> Result<Option<Vec<String>>, String> {
     let remote = fetch_digests(network, peer).await?;
-    let (own_db, own_digests) = (db.clone(), Arc::clone(digests));
+    let own_db = db.clone();
+    let own_digests = Arc::clone(digests);
     let local = tokio::task::spawn_blocking(move || own_digests.list(&own_db)).await;
     let local = local
         .map_err(|cause| cause.to_string())?

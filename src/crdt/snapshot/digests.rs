@@ -101,7 +101,8 @@ impl Digests {
     /// Returns the digests of all non-empty ranges, in key order. Performs blocking I/O; the first call reads the whole
     /// set.
     pub(crate) fn list(&self, db: &Db) -> Result<Vec<Digest>, core::Error> {
-        let (mut found, mut after) = (Vec::new(), String::new());
+        let mut found = Vec::new();
+        let mut after = String::new();
         loop {
             let n_commits = self.lock().n_commits;
             let begun = Instant::now();

@@ -173,7 +173,8 @@ impl FrameSink {
                 return ControlFlow::Continue(last);
             }
         };
-        let (key, n_bytes) = (entry.key.clone(), entry.size());
+        let key = entry.key.clone();
+        let n_bytes = entry.size();
         if self.can_split {
             let mut parts = entry.into_parts(PAGE_BYTES).peekable();
             while let Some(part) = parts.next() {

@@ -63,10 +63,12 @@ impl Peer {
     }
 
     async fn pins(&self) -> usize {
-        let (mut n_pins, mut cursor) = (0, None);
+        let mut n_pins = 0;
+        let mut cursor = None;
         loop {
             let (page, next) = self.crdt.pinset().page(cursor, 10_000).unwrap();
-            (n_pins, cursor) = (n_pins + page.len(), next);
+            n_pins = n_pins + page.len();
+            cursor = next;
             if cursor.is_none() {
                 return n_pins;
             }
@@ -282,7 +284,8 @@ async fn stopping_the_tasks_alone_flushes_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trust_follows_configuration_and_runtime_changes() {
-    let (friend, untrusted) = (PeerId::random(), PeerId::random());
+    let friend = PeerId::random();
+    let untrusted = PeerId::random();
     let dir = TempDir::new().unwrap();
     let config = config::Crdt {
         trust_all: false,
@@ -380,7 +383,8 @@ async fn journal_is_committed_before_pinset_is_readable() {
     ] {
         let dir = TempDir::new().unwrap();
         let db = Db::open(dir.path(), MAP).unwrap();
-        let (key, value) = (key::of_cid(&cid(1)), pin_pb::encode(&pin(1, "left")));
+        let key = key::of_cid(&cid(1));
+        let value = pin_pb::encode(&pin(1, "left"));
         let row = [
             &[1][..],
             &(key.len() as u32).to_be_bytes(),

@@ -27,7 +27,8 @@ pub(super) struct Member {
 }
 
 pub(super) fn trusting(trusted: &[PeerId]) -> config::Crdt {
-    let (trust_all, trusted_peers) = (trusted.is_empty(), trusted.to_vec());
+    let trust_all = trusted.is_empty();
+    let trusted_peers = trusted.to_vec();
     config::Crdt {
         trust_all,
         trusted_peers,

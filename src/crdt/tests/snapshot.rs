@@ -113,7 +113,8 @@ async fn untrusted_peer_is_not_a_snapshot_source() {
     let (parts, _parts) = mpsc::channel(1);
     let trust = Arc::clone(&selective.peer.crdt.trust);
     let walking = watch::channel(None).1;
-    let (db, digests) = (selective.peer.db.clone(), Arc::default());
+    let db = selective.peer.db.clone();
+    let digests = Arc::default();
     let snapshot_client = SnapshotClient {
         network: selective.network.clone(),
         trust,
@@ -220,10 +221,8 @@ async fn new_peer_installs_large_snapshot() {
         }
     }
     second.wait_for_heads(&first.peer.crdt.heads()).await;
-    let (took, per_pin) = (
-        begun.elapsed(),
-        second.peer.db.size_bytes().unwrap() / n_pins,
-    );
+    let took = begun.elapsed();
+    let per_pin = second.peer.db.size_bytes().unwrap() / n_pins;
     eprintln!("{n_pins} pins on a fresh peer after {took:.1?}, {per_pin} bytes a pin");
     assert_eq!(second.peer.db.len(Table::Values).unwrap(), n_pins);
 }
@@ -232,7 +231,8 @@ async fn new_peer_installs_large_snapshot() {
 async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
     use futures::AsyncWriteExt as _;
     let server = Member::start(trusting(&[PeerId::random()]), &[]).await;
-    let (id, mut held) = (server.network.local_peer(), Vec::new());
+    let id = server.network.local_peer();
+    let mut held = Vec::new();
     for _ in 0..5 {
         let stranger = Member::start(config::Crdt::default(), &[&server]).await;
         let mut streams = Vec::new();
@@ -292,7 +292,8 @@ async fn member_with(versions: impl IntoIterator<Item = (u64, String)>) -> Membe
     let written = kv::write(&db, |t| {
         let mut state = State::load(t.as_read())?;
         for (n, name) in versions {
-            let (key, value) = (key::of_cid(&cid(n)), pin_pb::encode(&pin(n, &name)));
+            let key = key::of_cid(&cid(n));
+            let value = pin_pb::encode(&pin(n, &name));
             state
                 .handle(
                     Event::Put {

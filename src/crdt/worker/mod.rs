@@ -224,7 +224,8 @@ impl Worker {
 
     /// Waits for work and returns the queued commands and replication input. Commands have priority.
     async fn wait(&mut self) -> (Vec<Cmd>, RemoteInput) {
-        let (mut group, mut input) = (Vec::new(), RemoteInput::default());
+        let mut group = Vec::new();
+        let mut input = RemoteInput::default();
         let is_paused = self.paused_until.is_some();
         // DAG nodes of other peers must wait while a snapshot is being merged.
         let can_merge = !is_paused && !self.state.is_merging_snapshot();
@@ -298,7 +299,8 @@ impl Worker {
     }
 
     fn write(&mut self, group: &[Cmd]) -> Result<Committed, core::Error> {
-        let (n_batched, due) = (self.n_batched, *self.due.borrow());
+        let n_batched = self.n_batched;
+        let due = *self.due.borrow();
         let must_flush = group.iter().any(|command| {
             matches!(command, Cmd::Flush { key, .. } if key.as_ref().is_none_or(|key| self.state.has_pending_write(key)))
         });
@@ -307,8 +309,9 @@ impl Worker {
                 self.replication.go_peers.clone_from(go_peers);
             }
         }
-        let (state, batching, n_batched_now) =
-            (&mut self.state, self.batching, &mut self.n_batched);
+        let state = &mut self.state;
+        let batching = self.batching;
+        let n_batched_now = &mut self.n_batched;
         let written = kv::write(&*self.kv, |transaction| {
             let mut done = Committed::default();
             let mut handle = |event: Event<'_>, done: &mut Committed| {

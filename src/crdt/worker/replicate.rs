@@ -61,10 +61,12 @@ impl Worker {
 
     fn merge(&mut self, tips: &[Cid], repair: bool) -> Result<Committed, core::Error> {
         let started = Instant::now();
-        let (state, replication) = (&mut self.state, &mut self.replication);
+        let state = &mut self.state;
+        let replication = &mut self.replication;
         kv::write(&*self.kv, |transaction| {
             let mut done = Committed::default();
-            let (mut events, mut is_full) = (VecDeque::new(), false);
+            let mut events = VecDeque::new();
+            let mut is_full = false;
             if !tips.is_empty() {
                 events.push_back(Event::Announced(tips));
             }

@@ -66,10 +66,8 @@ impl Worker {
                 was_stuck,
                 bulk: Bulk::new(self.indexer.clone()),
             };
-            let (state, bulk) = (
-                &mut self.state,
-                &mut self.install_progress.get_or_insert_with(begun).bulk,
-            );
+            let state = &mut self.state;
+            let bulk = &mut self.install_progress.get_or_insert_with(begun).bulk;
             let effects = kv::write(&*self.kv, |transaction| {
                 bulk.prepare(transaction)?;
                 let effects = state.handle(Event::Take(step), transaction.as_read())?;
@@ -78,7 +76,8 @@ impl Worker {
             })?;
             self.digests.on_changed(effects.touched());
             joined = effects.joined;
-            let (mut changes, unsettled) = (effects.changes, effects.unsettled);
+            let mut changes = effects.changes;
+            let unsettled = effects.unsettled;
             changes.retain(|change| bulk.count(matches!(change, Change::Put { before: None, .. })));
             let others = bulk.progress();
             self.publish(Committed {
@@ -93,7 +92,8 @@ impl Worker {
             }
         }
         if let (InstallStep::End { from, .. }, Some(progress)) = (part, &self.install_progress) {
-            let (n_changed, took) = (progress.bulk.n_changed(), progress.since.elapsed());
+            let n_changed = progress.bulk.n_changed();
+            let took = progress.since.elapsed();
             info!(target: "crdt", "installed the snapshot from {from}: {n_changed} pins changed in {took:.1?}");
         }
         Ok(true)

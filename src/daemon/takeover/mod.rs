@@ -101,7 +101,8 @@ impl<'a> GoDatastore<'a> {
             }
             (None, _) => return Ok(None),
         };
-        let (fingerprint, record) = (Fingerprint::of(&path)?, Record::read(&config.folder)?);
+        let fingerprint = Fingerprint::of(&path)?;
+        let record = Record::read(&config.folder)?;
         let source = Source {
             path,
             namespace: config.crdt.datastore_namespace.clone(),

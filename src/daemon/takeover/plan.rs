@@ -71,7 +71,8 @@ mod tests {
             is_related,
             last_pinned_at: Some(pinned_at),
         };
-        let (datastore_modified_at, database_modified_at) = (at(modified_at), at(100));
+        let datastore_modified_at = at(modified_at);
+        let database_modified_at = at(100);
         plan(&Facts {
             comparison: &comparison,
             has_recorded_heads,

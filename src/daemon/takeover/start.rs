@@ -19,8 +19,9 @@ const EXTENSION: Duration = Duration::from_secs(60);
 
 /// Prepares the data of a Go peer for the start, if the directory has any.
 pub(in crate::daemon) async fn run(args: &RunArgs) -> Result<(), Error> {
-    let (config, start_empty, knows_peers) =
-        (args.config.clone(), args.start_empty, args.knows_peers());
+    let config = args.config.clone();
+    let start_empty = args.start_empty;
+    let knows_peers = args.knows_peers();
     let percent = Arc::new(AtomicU8::new(0));
     let reported = Arc::clone(&percent);
     let progress = move |done: f64| reported.store((done * 100.0) as u8, Ordering::Relaxed);

@@ -38,8 +38,9 @@ impl Header {
         let n_before = reader.rest.len();
         let (flags, n_key_bytes, n_value_bytes, expires_at) = match version {
             Version::One => {
-                let (n_key_bytes, n_value_bytes, expires_at) =
-                    (reader.be(4)?, reader.be(4)?, reader.be(8)?);
+                let n_key_bytes = reader.be(4)?;
+                let n_value_bytes = reader.be(4)?;
+                let expires_at = reader.be(8)?;
                 (reader.take(2)?[0], n_key_bytes, n_value_bytes, expires_at)
             }
             Version::Three => (
@@ -75,10 +76,8 @@ impl<'a> Entry<'a> {
     pub(crate) fn decode(data: &'a [u8], version: Version) -> Option<Self> {
         let mut reader = Reader::new(data);
         let mut header = Header::decode(&mut reader, version).ok()?;
-        let (key, value) = (
-            reader.take(header.n_key_bytes).ok()?,
-            reader.take(header.n_value_bytes).ok()?,
-        );
+        let key = reader.take(header.n_key_bytes).ok()?;
+        let value = reader.take(header.n_value_bytes).ok()?;
         let checked = &data[..data.len() - reader.rest.len()];
         if version == Version::One {
             header.flags &= !IS_POINTER;
@@ -112,10 +111,8 @@ impl Window {
     fn at(&mut self, offset: u64, n_bytes: u64) -> Decoded<&[u8]> {
         let end = (offset + n_bytes).min(self.input.len);
         if offset < self.offset || end > self.offset + self.data.len() as u64 {
-            (self.data, self.offset) = (
-                self.input.read_up_to(offset, n_bytes.max(READ_BYTES))?,
-                offset,
-            );
+            self.data = self.input.read_up_to(offset, n_bytes.max(READ_BYTES))?;
+            self.offset = offset;
         }
         Ok(self
             .data
@@ -174,7 +171,8 @@ pub(crate) fn replay(
         start = FILE_HEADER_BYTES;
     }
     // The first pass finds the end of the last committed transaction.
-    let (mut offset, mut committed_end) = (start, start);
+    let mut offset = start;
+    let mut committed_end = start;
     while let Some(Entry { header, .. }) = window.entry(offset, version)? {
         offset += header.n_bytes;
         if header.flags & IS_IN_TRANSACTION == 0 {

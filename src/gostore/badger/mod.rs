@@ -127,7 +127,8 @@ pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, Valu
             .last()
             .is_some_and(|last| *last >= numbers.len() as u64);
     let moves = has_moves.then(merge).transpose()?;
-    let (directory, files) = (directory.path.clone(), HashMap::new());
+    let directory = directory.path.clone();
+    let files = HashMap::new();
     Ok((
         merge()?,
         ValueLog {
@@ -175,7 +176,8 @@ fn unflushed_logs(
 type ListedTables = BTreeMap<u64, (u64, Format)>;
 
 pub(crate) fn decode_manifest(data: &[u8]) -> Decoded<(Version, ListedTables)> {
-    let (mut reader, mut tables) = (Reader::new(data), ListedTables::new());
+    let mut reader = Reader::new(data);
+    let mut tables = ListedTables::new();
     require(reader.take(4)? == b"Bdgr", "it is not a manifest of Badger")?;
     let version = match reader.be(4)? {
         4 => Version::One,
@@ -183,7 +185,8 @@ pub(crate) fn decode_manifest(data: &[u8]) -> Decoded<(Version, ListedTables)> {
         other => return Err(unsupported(format!("Badger's format version {other}"))),
     };
     while !reader.is_empty() {
-        let (n_bytes, checksum) = (reader.be(4)?, reader.be(4)?);
+        let n_bytes = reader.be(4)?;
+        let checksum = reader.be(4)?;
         let changes = reader.take(n_bytes)?;
         require(crc32c(changes) == checksum, "a record has a wrong checksum")?;
         apply_changes(changes, version, &mut tables)?;
@@ -202,8 +205,11 @@ pub(crate) fn apply_changes(
         let (1, Value::Bytes(change)) = field else {
             return Err(damaged("a record has an unknown field"));
         };
-        let (mut number, mut is_deletion, mut level, mut sha256, mut compression) =
-            (0, false, 0, None, 0);
+        let mut number = 0;
+        let mut is_deletion = false;
+        let mut level = 0;
+        let mut sha256 = None;
+        let mut compression = 0;
         let mut fields = Fields::new(change);
         while let Some(field) = fields.next()? {
             match field {

@@ -58,7 +58,8 @@ impl Table for BadgerTable {
                 sha256
                     .iter()
                     .try_for_each(|sha256| verify_file(&input, sha256))?;
-                let (_bloom_filter, ends) = (read_part(1)?, read_part(4)?);
+                let _bloom_filter = read_part(1)?;
+                let ends = read_part(4)?;
                 let mut start = 0;
                 ends.chunks(4)
                     .map(be)
@@ -66,7 +67,8 @@ impl Table for BadgerTable {
                     .collect()
             }
             Format::Three { .. } => {
-                let (checksum, index) = (read_part(1)?, read_part(1)?);
+                let checksum = read_part(1)?;
+                let index = read_part(1)?;
                 verify(&index, &checksum)?;
                 decode_index(&index)?
             }
@@ -114,7 +116,8 @@ fn verify_file(input: &Input, sha256: &[u8; 32]) -> Decoded<()> {
 
 /// Checks `data` against a `Checksum` message of Badger 3.
 fn verify(data: &[u8], checksum: &[u8]) -> Decoded<()> {
-    let (mut fields, mut expected) = (Fields::new(checksum), 0);
+    let mut fields = Fields::new(checksum);
+    let mut expected = 0;
     while let Some(field) = fields.next()? {
         match field {
             (2, Value::Varint(sum)) => expected = sum,
@@ -145,7 +148,8 @@ pub(crate) fn decode_index(index: &[u8]) -> Decoded<Vec<Range<u64>>> {
     let blocks = (1..=number(vector, 4)?).map(|position| {
         let block = follow(vector + 4 * position)?;
         let value = |n: u64| field(block, n)?.map_or(Ok(0), |at| number(at, 4));
-        let (offset, n_bytes) = (value(1)?, value(2)?);
+        let offset = value(1)?;
+        let n_bytes = value(2)?;
         Ok(offset..offset + n_bytes)
     });
     blocks.collect()
@@ -174,16 +178,20 @@ impl Keys {
             self.first.clone_from(&self.current);
         }
         let mut value = Reader::new(value);
-        let (flags, expires_at) = (value.take(2)?[0], value.varint()?);
+        let flags = value.take(2)?[0];
+        let expires_at = value.varint()?;
         rows.push(super::row(&self.current, flags, expires_at, value.rest)?)
     }
 }
 
 pub(crate) fn decode_block_1(block: &[u8], rows: &mut Rows) -> Decoded<()> {
-    let (mut reader, mut keys) = (Reader::new(block), Keys::default());
+    let mut reader = Reader::new(block);
+    let mut keys = Keys::default();
     loop {
-        let (n_shared, n_own, n_value, _previous) =
-            (reader.be(2)?, reader.be(2)?, reader.be(2)?, reader.be(4)?);
+        let n_shared = reader.be(2)?;
+        let n_own = reader.be(2)?;
+        let n_value = reader.be(2)?;
+        let _previous = reader.be(4)?;
         if n_shared + n_own == 0 {
             return Ok(());
         }
@@ -193,13 +201,15 @@ pub(crate) fn decode_block_1(block: &[u8], rows: &mut Rows) -> Decoded<()> {
 
 /// Decodes a block of Badger 3 without its checksum. The entries are followed by their offsets and their number.
 pub(crate) fn decode_block_3(block: &[u8], rows: &mut Rows) -> Decoded<()> {
-    let (mut entries, mut keys) = (Reader::new(block), Keys::default());
+    let mut entries = Reader::new(block);
+    let mut keys = Keys::default();
     let n_entries = be(entries.take_last(4)?);
     let ends = entries.take_last(4 * n_entries)?.chunks(4).skip(1).map(le);
     let mut start = 0;
     for end in ends.chain([entries.rest.len() as u64]) {
         let mut entry = Reader::new(entries.take(end.checked_sub(start).ok_or_else(ends_early)?)?);
-        let (n_shared, n_own) = (entry.le(2)?, entry.le(2)?);
+        let n_shared = entry.le(2)?;
+        let n_own = entry.le(2)?;
         keys.push_row(n_shared, entry.take(n_own)?, entry.rest, rows)?;
         start = end;
     }

@@ -24,7 +24,9 @@ impl<'a> Columns<'a> {
     /// Decodes the header, which follows `n_custom_bytes` that depend on the kind of block.
     pub(crate) fn decode(block: &'a [u8], n_custom_bytes: u64, n_columns: u64) -> Decoded<Self> {
         let mut reader = Reader::at(block, n_custom_bytes)?;
-        let (version, n_found, n_rows) = (reader.byte()?, reader.le(2)?, reader.le(4)?);
+        let version = reader.byte()?;
+        let n_found = reader.le(2)?;
+        let n_rows = reader.le(4)?;
         require(
             version == 1 && n_found == n_columns,
             "a block has unexpected columns",
@@ -158,10 +160,8 @@ pub(crate) struct PrefixedSlices<'a> {
 impl PrefixedSlices<'_> {
     /// Turns `key` from the key of the previous row into that of `row`.
     pub(crate) fn advance(&self, row: u64, key: &mut Vec<u8>) -> Decoded<()> {
-        let (bundle, position) = (
-            row / self.bundle_rows * (self.bundle_rows + 1),
-            row % self.bundle_rows,
-        );
+        let bundle = row / self.bundle_rows * (self.bundle_rows + 1);
+        let position = row % self.bundle_rows;
         let rest = self.slices.get(bundle + 1 + position)?;
         // Within a bundle, an empty rest repeats the previous key.
         if position == 0 || !rest.is_empty() {

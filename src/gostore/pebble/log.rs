@@ -42,7 +42,9 @@ pub(crate) enum Chunk<'a> {
 pub(crate) fn decode_chunk(data: &[u8], number: Option<u64>) -> Chunk<'_> {
     let decode = || -> Decoded<Chunk<'_>> {
         let mut reader = Reader::new(data);
-        let (checksum, length, code) = (reader.le(4)?, reader.le(2)?, usize::from(reader.byte()?));
+        let checksum = reader.le(4)?;
+        let length = reader.le(2)?;
+        let code = usize::from(reader.byte()?);
         let header_bytes = match (code, number) {
             (1..=4, None) | (5..=12, Some(_)) => HEADER_BYTES[(code - 1) / 4],
             _ => return Ok(Chunk::Invalid),
@@ -55,7 +57,8 @@ pub(crate) fn decode_chunk(data: &[u8], number: Option<u64>) -> Chunk<'_> {
             }
         }
         let chunk = Reader::new(data).take(header_bytes as u64 + length)?;
-        let (data, position) = (&chunk[header_bytes..], (code - 1) % 4);
+        let data = &chunk[header_bytes..];
+        let position = (code - 1) % 4;
         if masked_crc32c(&chunk[6..]) != checksum {
             return Ok(Chunk::Altered(data));
         }
@@ -121,7 +124,8 @@ impl Log {
                         "the chunks of a record are out of order",
                     )?;
                     self.record.extend_from_slice(data);
-                    (self.at, is_within_record) = (self.at + n_bytes, true);
+                    self.at = self.at + n_bytes;
+                    is_within_record = true;
                     if is_last {
                         return Ok(Some(&self.record));
                     }
@@ -146,11 +150,10 @@ impl Log {
 
     fn next_block(&mut self) -> Decoded<()> {
         self.block_offset += BLOCK_BYTES as u64;
-        (self.block, self.at) = (
-            self.input
-                .read_up_to(self.block_offset, BLOCK_BYTES as u64)?,
-            0,
-        );
+        self.block = self
+            .input
+            .read_up_to(self.block_offset, BLOCK_BYTES as u64)?;
+        self.at = 0;
         Ok(())
     }
 

@@ -43,8 +43,9 @@ pub(crate) struct ListedTable {
 
 impl Manifest {
     pub(crate) fn read(path: &Path) -> Decoded<Self> {
-        let (mut log, mut manifest, mut has_edits) =
-            (Log::open(path, None)?, Self::default(), false);
+        let mut log = Log::open(path, None)?;
+        let mut manifest = Self::default();
+        let mut has_edits = false;
         while let Some(edit) = log.next()? {
             manifest.apply(edit)?;
             has_edits = true;
@@ -55,7 +56,8 @@ impl Manifest {
 
     pub(crate) fn apply(&mut self, edit: &[u8]) -> Decoded<()> {
         // A table that moves to another level is both deleted and added, in either order.
-        let (mut reader, mut added) = (Reader::new(edit), Vec::new());
+        let mut reader = Reader::new(edit);
+        let mut added = Vec::new();
         while !reader.is_empty() {
             match reader.varint()? {
                 COMPARATOR if reader.sized()? == b"leveldb.BytewiseComparator" => {}
@@ -65,7 +67,8 @@ impl Manifest {
                 NEXT_FILE_NUMBER | PREVIOUS_LOG_NUMBER => _ = reader.varint()?,
                 COMPACT_POINTER => _ = (reader.varint()?, reader.sized()?),
                 DELETED_FILE => {
-                    let (_level, number) = (reader.varint()?, reader.varint()?);
+                    let _level = reader.varint()?;
+                    let number = reader.varint()?;
                     require(
                         self.tables.remove(&number).is_some(),
                         "it deletes a table that it does not list",
@@ -83,8 +86,11 @@ impl Manifest {
 }
 
 fn decode_table(tag: u64, reader: &mut Reader<'_>) -> Decoded<(u64, ListedTable)> {
-    let (level, number, n_bytes) = (reader.varint()?, reader.varint()?, reader.varint()?);
-    let (mut first, _last) = (Reader::new(reader.sized()?), reader.sized()?);
+    let level = reader.varint()?;
+    let number = reader.varint()?;
+    let n_bytes = reader.varint()?;
+    let mut first = Reader::new(reader.sized()?);
+    let _last = reader.sized()?;
     let version = le(first.take_last(8)?) >> 8;
     if tag != NEW_FILE {
         let _sequence_numbers = (reader.varint()?, reader.varint()?);

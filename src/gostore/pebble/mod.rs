@@ -125,7 +125,8 @@ fn read_logs(
     let mut numbers = directory.numbers("log");
     numbers.retain(|number| *number >= manifest.first_log);
     let mut first_sequence = None;
-    let (mut sorter, mut unfinished) = (LogSorter::new(&directory.path, scratch), None::<PathBuf>);
+    let mut sorter = LogSorter::new(&directory.path, scratch);
+    let mut unfinished = None::<PathBuf>;
     for number in numbers.iter().copied() {
         let path = directory.numbered(number, "log");
         let mut log = Log::open(&path, is_pebble.then_some(number)).in_file(&path)?;
@@ -194,9 +195,12 @@ pub(crate) fn decode_batch(
     mut visit: impl FnMut(Row<'_>) -> Decoded<()>,
 ) -> Decoded<()> {
     let mut reader = Reader::new(record);
-    let (first_version, n_expected, mut n_rows) = (reader.le(8)?, reader.le(4)?, 0);
+    let first_version = reader.le(8)?;
+    let n_expected = reader.le(4)?;
+    let mut n_rows = 0;
     while !reader.is_empty() {
-        let (code, key) = (reader.byte()?, reader.sized()?);
+        let code = reader.byte()?;
+        let key = reader.sized()?;
         if code == LOG_DATA {
             continue;
         }

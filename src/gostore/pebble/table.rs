@@ -134,7 +134,8 @@ impl SsTable {
 
     /// Reads the type of the index from the metadata blocks, and refuses a table whose data is not all in data blocks.
     fn has_two_level_index(&self, metaindex: Handle) -> Decoded<bool> {
-        let (mut properties, mut has_two_levels) = (None, false);
+        let mut properties = None;
+        let mut has_two_levels = false;
         decode_pairs(
             &self.read(metaindex)?,
             self.version.has_columnar_metaindex(),
@@ -206,14 +207,18 @@ fn decode_pairs(
 ) -> Decoded<()> {
     if is_columnar {
         let columns = Columns::decode(block, 0, 2)?;
-        let (keys, values) = (columns.slices(0)?, columns.slices(1)?);
+        let keys = columns.slices(0)?;
+        let values = columns.slices(1)?;
         return (0..columns.n_rows).try_for_each(|row| visit(keys.get(row)?, values.get(row)?));
     }
-    let (mut reader, mut key) = (Reader::new(block), Vec::new());
+    let mut reader = Reader::new(block);
+    let mut key = Vec::new();
     let n_restart_points = le(reader.take_last(4)?);
     reader.take_last(4 * n_restart_points)?;
     while !reader.is_empty() {
-        let (n_shared, n_own, n_value) = (reader.varint()?, reader.varint()?, reader.varint()?);
+        let n_shared = reader.varint()?;
+        let n_own = reader.varint()?;
+        let n_value = reader.varint()?;
         require(
             n_shared <= key.len() as u64,
             "a key shares more bytes than its predecessor has",
@@ -231,7 +236,8 @@ pub(crate) fn decode_index(block: &[u8], version: Version) -> Decoded<Vec<Handle
     if version.has_columnar_data() {
         // The other columns have the separator keys and the block properties.
         let columns = Columns::decode(block, 0, 4)?;
-        let (offsets, sizes) = (columns.numbers(1)?, columns.numbers(2)?);
+        let offsets = columns.numbers(1)?;
+        let sizes = columns.numbers(2)?;
         for row in 0..columns.n_rows {
             handles.push(Handle {
                 offset: offsets.get(row)?,
@@ -276,8 +282,10 @@ pub(crate) fn decode_data(block: &[u8], version: Version, rows: &mut Rows) -> De
     }
     // The other columns are bitmaps that say whether the key differs from the previous one, and whether it is obsolete.
     let columns = Columns::decode(block, 4, 7)?;
-    let (keys, suffixes) = (columns.prefixed_slices(0)?, columns.slices(1)?);
-    let (trailers, values) = (columns.numbers(2)?, columns.slices(4)?);
+    let keys = columns.prefixed_slices(0)?;
+    let suffixes = columns.slices(1)?;
+    let trailers = columns.numbers(2)?;
+    let values = columns.slices(4)?;
     if columns.has_any_bit(5)? {
         return Err(indirect());
     }

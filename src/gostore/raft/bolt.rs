@@ -100,7 +100,8 @@ impl Bolt {
 /// Visits the keys and values of a leaf page, or returns the children of a branch page.
 pub(crate) fn decode_page(page: &[u8], is_root: bool, visit: &mut Visit<'_>) -> Decoded<Vec<u64>> {
     let mut header = Reader::at(page, 8)?;
-    let (flags, n_elements) = (header.le(2)?, header.le(2)?);
+    let flags = header.le(2)?;
+    let n_elements = header.le(2)?;
     require(
         matches!(flags, BRANCH | LEAF) && (is_root || n_elements > 0),
         "a page is empty or of a wrong type",
@@ -112,12 +113,14 @@ pub(crate) fn decode_page(page: &[u8], is_root: bool, visit: &mut Visit<'_>) -> 
         let mut element = Reader::at(page, offset)?;
         let position = match flags {
             BRANCH => {
-                let (position, _n_key_bytes) = (element.le(4)?, element.le(4)?);
+                let position = element.le(4)?;
+                let _n_key_bytes = element.le(4)?;
                 children.push(element.le(8)?);
                 position
             }
             _ => {
-                let (_flags, position) = (element.le(4)?, element.le(4)?);
+                let _flags = element.le(4)?;
+                let position = element.le(4)?;
                 let mut data = Reader::at(page, offset + position)?;
                 visit(data.take(element.le(4)?)?, data.take(element.le(4)?)?)?;
                 position

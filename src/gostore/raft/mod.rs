@@ -50,7 +50,8 @@ pub struct Pins {
 pub fn read(directory: &Path, scratch: &Path) -> Result<(Position, Pins), Error> {
     let log_path = directory.join("raft.db");
     let log = directory::lock(&log_path)?;
-    let (mut sorter, mut position) = (Sorter::new(scratch), Position::default());
+    let mut sorter = Sorter::new(scratch);
+    let mut position = Position::default();
     if let Some(snapshot) = Snapshot::newest(&directory.join("snapshots"))? {
         snapshot.scan(|key, value| Ok(sorter.push(key, value)?))?;
         position = snapshot.position;
@@ -89,7 +90,8 @@ fn replay(input: Input, position: &mut Position, sorter: &mut Sorter) -> Decoded
 
 /// Advances `position` by one log entry. If the entry changes a pin, returns the pin's key and its new value.
 pub(crate) fn apply(entry: &[u8], position: &mut Position) -> Decoded<Option<(String, Vec<u8>)>> {
-    let (mut numbers, mut data) = ([None; 3], None);
+    let mut numbers = [None; 3];
+    let mut data = None;
     Reader::new(entry).record(&["Index", "Term", "Type", "Data"], |reader, field| {
         match numbers.get_mut(field) {
             Some(number) => *number = Some(reader.uint()?),
@@ -106,7 +108,8 @@ pub(crate) fn apply(entry: &[u8], position: &mut Position) -> Decoded<Option<(St
             "entry {index} follows entry {last}, so a snapshot or a part of the log is lost"
         )));
     }
-    (position.index, position.term) = (index, term);
+    position.index = index;
+    position.term = term;
     match kind {
         COMMAND => return decode_command(&data).map(Some),
         NO_OPERATION | BARRIER => {}
@@ -117,7 +120,8 @@ pub(crate) fn apply(entry: &[u8], position: &mut Position) -> Decoded<Option<(St
 }
 
 fn decode_command(data: &[u8]) -> Decoded<(String, Vec<u8>)> {
-    let (mut pin, mut operation) = (None, 0);
+    let mut pin = None;
+    let mut operation = 0;
     Reader::new(data).record(&["c", "p"], |reader, field| {
         match field {
             0 => pin = Some(wire::pin::read(reader)?),

@@ -116,7 +116,8 @@ impl Snapshot {
             input.len == self.n_bytes,
             "its size differs from the one in meta.json",
         )?;
-        let (mut digest, mut buffer) = (CRC64.digest(), Vec::new());
+        let mut digest = CRC64.digest();
+        let mut buffer = Vec::new();
         for offset in (0..input.len).step_by(READ_BYTES as usize) {
             let data = input.read_up_to(offset, READ_BYTES)?;
             digest.update(&data);

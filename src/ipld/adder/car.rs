@@ -37,7 +37,8 @@ pub(super) async fn read(
     };
     let name = name(&entry)?;
     let mut sections = Sections::of_upload(upload, car::MAX_SECTION_BYTES);
-    let (mut roots, mut seen) = (sections.roots().await?, HashSet::new());
+    let mut roots = sections.roots().await?;
+    let mut seen = HashSet::new();
     roots.retain(|root| seen.insert(*root));
     match roots.len() {
         0 => return Err(Error::car("empty car, no roots")),

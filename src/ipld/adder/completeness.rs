@@ -94,7 +94,8 @@ mod tests {
         let (_, nodes) = Index::default().into_nodes();
         let mut index = Index::default();
         index.push(&nodes[0].cid);
-        let (leaf, root) = (&nodes[0], &index.into_nodes().1[0]);
+        let leaf = &nodes[0];
+        let root = &index.into_nodes().1[0];
         let is_whole = |blocks: &[(Cid, &[u8])]| {
             let mut seen = Completeness::default();
             blocks
@@ -102,7 +103,8 @@ mod tests {
                 .for_each(|(cid, data)| seen.add(cid, data).unwrap());
             seen.check(root.cid).is_ok()
         };
-        let (leaf_block, root_block) = ((leaf.cid, &leaf.data[..]), (root.cid, &root.data[..]));
+        let leaf_block = (leaf.cid, &leaf.data[..]);
+        let root_block = (root.cid, &root.data[..]);
         assert!(is_whole(&[leaf_block, root_block]) && is_whole(&[root_block, leaf_block]));
         assert!(!is_whole(&[leaf_block]) && !is_whole(&[root_block]));
         assert!(!is_whole(&[(

@@ -37,7 +37,9 @@ impl Describer {
         } else {
             path
         });
-        let (kind, size, dag_size) = (Some(kind), Some(size), Some(dag_size));
+        let kind = Some(kind);
+        let size = Some(size);
+        let dag_size = Some(dag_size);
         host.describe(
             cid,
             FileInfo {

@@ -167,8 +167,10 @@ impl<'a> DirectoryNodes<'a> {
         options: &ImportOptions,
     ) -> Result<Self, Error> {
         let entries = tree.descendants(dir);
-        let (open, complete) = (Vec::new(), VecDeque::new());
-        let (limits, empty) = (options.directories, directory(cids, &[]));
+        let open = Vec::new();
+        let complete = VecDeque::new();
+        let limits = options.directories;
+        let empty = directory(cids, &[]);
         let mut nodes = Self {
             tree,
             entries,
@@ -332,7 +334,8 @@ impl<'a> DirectoryNodes<'a> {
             Remaining::Sharded { trie, .. } => (trie.finish(), true),
         };
         let root = with_directory_metadata(self.cids, root, self.tree.metadata(open.dir));
-        let (cid, tsize) = (root.block.cid, root.tsize);
+        let cid = root.block.cid;
+        let tsize = root.tsize;
         let path = self.path[..open.path_len].to_vec();
         self.path
             .truncate(self.open.last().map_or(0, |above| above.path_len));

@@ -95,7 +95,8 @@ pub fn import_shaped(
     host: Arc<dyn Host>,
 ) -> BoxStream<'static, Result<AddedOutput, Error>> {
     let mut options = ImportOptions::default();
-    (options.inline_limit, options.max_file_links) = (shape.inline_limit, shape.max_file_links);
+    options.inline_limit = shape.inline_limit;
+    options.max_file_links = shape.max_file_links;
     import_with(params, options, upload, host)
         .map(|event| Ok(event?.output))
         .boxed()

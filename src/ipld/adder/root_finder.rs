@@ -98,7 +98,8 @@ mod tests {
 
     #[test]
     fn roots_are_found_in_any_block_order() {
-        let (a, b) = (block(0x55, b"a"), block(0x55, b"b"));
+        let a = block(0x55, b"a");
+        let b = block(0x55, b"b");
         let file = node(&[&a, &b, &a]);
         let root = node(&[&file]);
         let lone = block(0x55, b"lone");

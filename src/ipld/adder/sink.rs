@@ -76,7 +76,8 @@ impl Sink {
                 "hash identity for blocks of more than 64 bytes".into(),
             ));
         }
-        let (size, limit) = (block.data.len(), max_block_bytes(&block.cid));
+        let size = block.data.len();
+        let limit = max_block_bytes(&block.cid);
         if size > limit && !matches!(self, Self::Discard) {
             return Err(Error::Api(api::Error::bad_request(format!(
                 "block {} has {size} bytes, but IPFS nodes cannot exchange more than {limit} bytes in one block; \

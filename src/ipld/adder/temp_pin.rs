@@ -59,7 +59,8 @@ mod tests {
     #[test]
     fn temp_pin_links_blocks_as_raw_and_is_salted() {
         let hash = Code::Sha2_256.digest(b"x");
-        let (v0, cbor) = (Cid::new_v0(hash).unwrap(), Cid::new_v1(0x71, hash));
+        let v0 = Cid::new_v0(hash).unwrap();
+        let cbor = Cid::new_v1(0x71, hash);
         let nodes = || {
             let mut builder = TempPinBuilder::default();
             builder.push(&v0);
@@ -67,7 +68,8 @@ mod tests {
             assert_eq!(builder.len(), 2);
             builder.into_nodes()
         };
-        let (one, other) = (nodes(), nodes());
+        let one = nodes();
+        let other = nodes();
         let links = shard_links(&one[0].data).unwrap();
         assert_eq!(
             (links.len(), links[0], links[1]),

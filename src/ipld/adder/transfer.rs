@@ -113,7 +113,8 @@ impl Transfer {
     async fn start(&self, function: (u64, u8)) -> Result<Stream, Error> {
         let (blocks, received) = mpsc::channel(MAX_QUEUED_BATCHES);
         let (result, ended) = oneshot::channel();
-        let (destinations, hold) = (self.destinations.clone(), self.hold.clone());
+        let destinations = self.destinations.clone();
+        let hold = self.hold.clone();
         let start = TransferRequest {
             destinations,
             hold,

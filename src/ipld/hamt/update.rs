@@ -49,7 +49,8 @@ impl Update {
         let slot = self
             .slot(self.hash, self.path.len())
             .map_err(|cause| cause.to_string())?;
-        let (width, mut slots) = (prefix_len(self.fanout), Slots::new());
+        let width = prefix_len(self.fanout);
+        let mut slots = Slots::new();
         let data = pb::each_link(block, |link| {
             let invalid = "invalid link name in a sharded directory";
             let (prefix, name) = link.name.split_at_checked(width).ok_or(invalid)?;

@@ -110,7 +110,8 @@ impl Entries {
                 self.walk.source.record_progress();
                 return Ok(Some(link));
             }
-            let (cid, shard) = (link.cid, Fingerprint::of(&link.cid));
+            let cid = link.cid;
+            let shard = Fingerprint::of(&link.cid);
             if self.shards.contains(&shard) {
                 return Err(Error::message(format!(
                     "invalid sharded directory: the shard {cid} occurs twice"

@@ -97,7 +97,8 @@ impl<T> LinkList<T> {
 
     fn push_bytes(&mut self, cid: &[u8], name: &[u8], value: T) -> Result<(), String> {
         let start = self.bytes.len();
-        let (name_start, end) = (start + cid.len(), start + cid.len() + name.len());
+        let name_start = start + cid.len();
+        let end = start + cid.len() + name.len();
         let n_bytes = end + (self.items.len() + 1) * size_of::<Item<T>>();
         if n_bytes > self.max_bytes {
             // The error names the memory limit of the whole request. This list's own limit may be lower, because a
@@ -122,7 +123,8 @@ impl<T> LinkList<T> {
     /// Pushes the links of a DAG node in reverse order, so that its first link is popped first.
     pub fn push_reversed(&mut self, links: Self) -> Result<(), Error> {
         for item in links.items.into_iter().rev() {
-            let (cid, name) = (item.cid(&links.bytes), item.name(&links.bytes));
+            let cid = item.cid(&links.bytes);
+            let name = item.name(&links.bytes);
             self.push_bytes(cid, name, item.value)
                 .map_err(Error::message)?;
         }

@@ -65,7 +65,8 @@ pub async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
     else {
         return Err(Error::message("could not resolve name"));
     };
-    let (namespace, root) = (*namespace, *root);
+    let namespace = *namespace;
+    let root = *root;
     source.record_progress();
     let mut long_cid = None;
     if let Some((block, long)) = inlined.as_deref().cloned() {
@@ -98,7 +99,8 @@ pub async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
                     source.add_inlined(block);
                 }
                 at += n_segments;
-                (cid, long_cid) = (next, long);
+                cid = next;
+                long_cid = long;
                 roots.push(next);
             }
             Step::Value => {

@@ -121,7 +121,8 @@ impl Rule {
         } else {
             self.to.split(['?', '#']).next().unwrap_or_default()
         };
-        let (mut out, mut rest) = (String::new(), to);
+        let mut out = String::new();
+        let mut rest = to;
         while out.len() <= MAX_TARGET_BYTES
             && let Some(at) = rest.find(':')
         {

@@ -99,8 +99,11 @@ impl Dag {
 }
 
 fn export(root: Cid, allows_duplicates: bool) -> ExportSpec {
-    let (path_blocks, rest) = (Vec::new(), Some((root, ExportScope::All)));
-    let (skips_missing, includes_inlined, max_blocks) = (false, false, MAX_VISITED);
+    let path_blocks = Vec::new();
+    let rest = Some((root, ExportScope::All));
+    let skips_missing = false;
+    let includes_inlined = false;
+    let max_blocks = MAX_VISITED;
     ExportSpec {
         root,
         path_blocks,
@@ -143,7 +146,8 @@ pub(super) fn assert_over_budget<T>(result: Result<T, Error>) {
 #[tokio::test]
 async fn blocks_without_content_exhaust_the_budget() {
     let mut dag = Dag::default();
-    let (directory, file) = (dag.hollow_directory(), dag.hollow_file());
+    let directory = dag.hollow_directory();
+    let file = dag.hollow_file();
     assert_over_budget(n_entries(&source(&dag.0), directory).await);
     assert_over_budget(
         unixfs::bytes(source(&dag.0), file, 0..200)
@@ -168,10 +172,8 @@ async fn false_size_fails_a_read_however_it_is_resumed() {
                 &[(inner, 4 + size)],
                 &[(inner, 4 + size), (leaf, 4)],
             ] {
-                let (root, total) = (
-                    dag.file(parts),
-                    parts.iter().map(|(_, size)| size).sum::<u64>(),
-                );
+                let root = dag.file(parts);
+                let total = parts.iter().map(|(_, size)| size).sum::<u64>();
                 let mut offset = 0;
                 let refusal = loop {
                     match unixfs::bytes(source(&dag.0), root, offset..total)
@@ -196,7 +198,9 @@ async fn false_size_fails_a_read_however_it_is_resumed() {
 #[tokio::test]
 async fn every_range_of_a_file_with_empty_parts_is_read() {
     let mut dag = Dag::default();
-    let (empty, raw, leaf) = (dag.leaf(b""), dag.add(block(b"ab")), dag.leaf(b"cd"));
+    let empty = dag.leaf(b"");
+    let raw = dag.add(block(b"ab"));
+    let leaf = dag.leaf(b"cd");
     let inner = dag.file(&[(empty, 0), (raw, 2), (empty, 0)]);
     let root = dag.file(&[(inner, 2), (empty, 0), (leaf, 2), (empty, 0)]);
     for start in 0..=4 {
@@ -227,7 +231,8 @@ async fn source_yields_although_its_blocks_are_always_ready() {
 #[tokio::test]
 async fn wide_directory_of_empty_files_is_within_the_budget() {
     let mut dag = Dag::default();
-    let (empty, n) = (dag.leaf(b""), MAX_READS_WITHOUT_PROGRESS + 100);
+    let empty = dag.leaf(b"");
+    let n = MAX_READS_WITHOUT_PROGRESS + 100;
     let root = dag.directory(&vec![empty; n]);
     let source = source(&dag.0);
     assert_eq!(n_entries(&source, root).await.unwrap(), n);
@@ -242,7 +247,8 @@ async fn wide_directory_of_empty_files_is_within_the_budget() {
 #[test]
 fn each_distinct_block_is_visited_once_whatever_the_shape() {
     histories("WALK", 6, |seed| {
-        let (mut dag, mut chance) = (Dag::default(), Chance::new(seed));
+        let mut dag = Dag::default();
+        let mut chance = Chance::new(seed);
         // Each level links to every node of the level below, so the number of paths grows exponentially.
         let (n_levels, width, n_repeats) =
             [(9000, 1, 2), (2, 9000, 1), (30, 4, 30)][seed as usize % 3];
@@ -261,8 +267,8 @@ fn each_distinct_block_is_visited_once_whatever_the_shape() {
             .build()
             .unwrap()
             .block_on(async {
-                let (mut walk, mut visited) =
-                    (Distinct::new(source(&dag.0), MAX_LINK_BYTES), vec![root]);
+                let mut walk = Distinct::new(source(&dag.0), MAX_LINK_BYTES);
+                let mut visited = vec![root];
                 walk.descend(root).await.unwrap();
                 while let Some(link) = walk.next().await.unwrap() {
                     walk.descend(link.cid).await.unwrap();

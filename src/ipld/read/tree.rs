@@ -111,7 +111,8 @@ impl Tree {
         let Some((link, place)) = self.walk.next().await? else {
             return Ok(None);
         };
-        let (level, depth) = (usize::from(place.level), usize::from(place.depth));
+        let level = usize::from(place.level);
+        let depth = usize::from(place.depth);
         if level > 0 {
             self.position.truncate(level - 1);
             self.position.push(place.number);
@@ -175,7 +176,8 @@ impl Tree {
     }
 
     async fn expand(&mut self, step: &Step, block: Bytes) -> Result<Part, Error> {
-        let (cid, place) = (step.cid, step.place);
+        let cid = step.cid;
+        let place = step.place;
         let part = self
             .walk
             .expand(cid, block, move |block| open(cid, place, block))

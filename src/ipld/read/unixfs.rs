@@ -127,7 +127,8 @@ pub(super) fn decode_apart(block: &Bytes) -> Result<(UnixFs, Bytes), Error> {
 
 /// Returns the number of links of a dag-pb block, and the cumulative DAG size that the links declare.
 pub fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
-    let (mut n_links, mut tsize) = (0, block.len() as u64);
+    let mut n_links = 0;
+    let mut tsize = block.len() as u64;
     let counted = pb::read(block, |link| {
         n_links += 1;
         tsize = tsize.saturating_add(link.tsize.unwrap_or_default());

@@ -276,7 +276,9 @@ mod tests {
 
     #[test]
     fn each_address_is_confirmed_and_withdrawn_separately() {
-        let (mut addresses, start, both) = (Addresses::default(), Instant::now(), [TCP, QUIC]);
+        let mut addresses = Addresses::default();
+        let start = Instant::now();
+        let both = [TCP, QUIC];
         assert_eq!(
             round(&mut addresses, &both, &[TCP], start).reachable,
             parse(&[TCP])
@@ -298,11 +300,9 @@ mod tests {
 
     #[test]
     fn old_address_is_withdrawn_soon_after_a_move() {
-        let (mut addresses, start, new) = (
-            Addresses::default(),
-            Instant::now(),
-            ["/ip4/11.2.0.1/tcp/4001"],
-        );
+        let mut addresses = Addresses::default();
+        let start = Instant::now();
+        let new = ["/ip4/11.2.0.1/tcp/4001"];
         round(&mut addresses, &[TCP], &[TCP], start);
         round(&mut addresses, &new, &new, start + FIRST_BACKOFF);
         assert_eq!(
@@ -318,7 +318,8 @@ mod tests {
             ("/ip6/2a00::1/tcp/1", true),
             ("/ip4/11.2.0.1/tcp/1", false),
         ] {
-            let (mut addresses, now) = (Addresses::default(), Instant::now());
+            let mut addresses = Addresses::default();
+            let now = Instant::now();
             round(&mut addresses, &[TCP], &[TCP], now);
             addresses.observe(&parse::<Vec<_>>(&[seen]));
             for _ in 0..MAX_FAILURES {
@@ -334,7 +335,8 @@ mod tests {
 
     #[test]
     fn doubtful_announced_address_is_tested_before_other_candidates() {
-        let (mut addresses, start) = (Addresses::default(), Instant::now());
+        let mut addresses = Addresses::default();
+        let start = Instant::now();
         round(&mut addresses, &[TCP, QUIC], &[TCP], start);
         addresses.record(
             &TCP.parse().unwrap(),
@@ -349,7 +351,8 @@ mod tests {
 
     #[test]
     fn confirmation_expires_without_a_server_and_only_failures_make_the_node_private() {
-        let (mut addresses, start) = (Addresses::default(), Instant::now());
+        let mut addresses = Addresses::default();
+        let start = Instant::now();
         round(&mut addresses, &[TCP], &[TCP], start);
         let end = start + CONFIRMATION_LIFETIME;
         addresses.record(&TCP.parse().unwrap(), Outcome::Untested, end);

@@ -40,7 +40,8 @@ pub(super) fn start(network: &Network, tasks: &Tasks) -> Result<(), Error> {
 }
 
 async fn run(network: Network, client: Client) {
-    let (mut addresses, mut reported) = (Addresses::default(), Verdict::default());
+    let mut addresses = Addresses::default();
+    let mut reported = Verdict::default();
     loop {
         tokio::time::sleep(ROUND_EVERY).await;
         let observed = network.shared.contacts.observed();

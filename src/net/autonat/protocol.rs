@@ -56,10 +56,8 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn start(network: &Network, tasks: &Tasks) -> Result<Self, Error> {
-        let (mut streams, nonces) = (
-            network.accept(&[DIAL_BACK], MAX_DIAL_BACKS)?,
-            Nonces::default(),
-        );
+        let mut streams = network.accept(&[DIAL_BACK], MAX_DIAL_BACKS)?;
+        let nonces = Nonces::default();
         let expected = Arc::clone(&nonces);
         tasks.spawn_until_stopped("autonat dial-backs", async move {
             let streams = futures::stream::poll_fn(|cx| streams.poll_recv(cx));

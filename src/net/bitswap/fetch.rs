@@ -209,7 +209,8 @@ impl Wants {
         let Some(wanted) = self.wants.get_mut(cid).filter(|wanted| wanted.only != only) else {
             return;
         };
-        (wanted.only, wanted.is_missing) = (only, false);
+        wanted.only = only;
+        wanted.is_missing = false;
         let excluded: BTreeSet<PeerId> = wanted
             .requests
             .keys()

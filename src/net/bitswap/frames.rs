@@ -115,7 +115,9 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 
     async fn length(&mut self, first: u8) -> io::Result<usize> {
-        let (mut length, mut byte, mut shift) = (0, first, 0);
+        let mut length = 0;
+        let mut byte = first;
+        let mut shift = 0;
         loop {
             length |= usize::from(byte & 0x7f) << shift;
             if byte < 0x80 {

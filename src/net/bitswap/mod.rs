@@ -233,7 +233,8 @@ impl Network {
 
     /// Fails if the hash of a CID is too short or unknown, so that a fetched block could not be verified.
     pub fn check_verifiable(&self, cid: &Cid) -> Result<(), Error> {
-        let (code, size) = (cid.hash().code(), cid.hash().size());
+        let code = cid.hash().code();
+        let size = cid.hash().size();
         match is_verifiable(self.shared.bitswap.digest, code, size) {
             true => Ok(()),
             false => Err(Error::Unverifiable { cid: *cid, code }),

@@ -459,7 +459,8 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
                 match write_wants(&mut stream, protocol, &outbox, was_broken).await {
                     Ok(()) => {
                         close(Some((stream, protocol))).await;
-                        (backoff, was_broken) = (FIRST_BACKOFF, false);
+                        backoff = FIRST_BACKOFF;
+                        was_broken = false;
                         continue;
                     }
                     Err(e) => {
@@ -537,7 +538,8 @@ mod tests {
                 want,
                 wants_dont_have: true,
             };
-            let (block, have) = (item(Want::Block), item(Want::Have));
+            let block = item(Want::Block);
+            let have = item(Want::Have);
             let responses = |extra, items: &[Item]| -> Vec<(Cid, Response)> {
                 read(&Largest(extra), &PeerId::random(), items)
                     .into_iter()

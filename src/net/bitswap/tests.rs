@@ -45,7 +45,8 @@ fn cid_of(data: &[u8]) -> Cid {
 }
 
 async fn peer() -> (TestPeer, Arc<MemoryBlocks>) {
-    let (peer, store) = (TestPeer::start().await, Arc::new(MemoryBlocks::default()));
+    let peer = TestPeer::start().await;
+    let store = Arc::new(MemoryBlocks::default());
     peer.network
         .serve_blocks(Arc::clone(&store) as Arc<dyn Blocks>);
     (peer, store)
@@ -165,7 +166,8 @@ async fn answer(answers: &mut Wantlists) -> (Vec<Vec<u8>>, Vec<(Cid, bool)>) {
         }
     };
     let (bytes, _) = within("an answer", reader.next()).await.unwrap().unwrap();
-    let (mut blocks, mut presences) = (Vec::new(), Vec::new());
+    let mut blocks = Vec::new();
+    let mut presences = Vec::new();
     for part in Message::decode(&bytes).unwrap().parts() {
         match part {
             Part::Block { prefix, data } => {
@@ -184,7 +186,8 @@ async fn answer(answers: &mut Wantlists) -> (Vec<Vec<u8>>, Vec<(Cid, bool)>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocks_are_fetched_sequentially_and_concurrently() {
-    let ((a, store), (b, _)) = (peer().await, peer().await);
+    let (a, store) = peer().await;
+    let (b, _) = peer().await;
     b.meets(&a, BITSWAP).await;
     let n_blocks = std::env::var("BITSWAP_CHAIN")
         .ok()
@@ -218,7 +221,9 @@ const MAX_TEST_BLOCK: usize = wire::bitswap_pb::MAX_BLOCK_BYTES;
 
 #[tokio::test]
 async fn block_stored_later_reaches_all_waiters() {
-    let ((a, store), (b, _), (c, _)) = (peer().await, peer().await, peer().await);
+    let (a, store) = peer().await;
+    let (b, _) = peer().await;
+    let (c, _) = peer().await;
     b.meets(&a, BITSWAP).await;
     let cid = cid_of(b"later");
     let unwanted = cid_of(b"given up");
@@ -492,7 +497,8 @@ async fn responses_to_wants_match_go() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn want_flood_does_not_block_other_peers() {
-    let ((a, store), (honest, _)) = (peer().await, peer().await);
+    let (a, store) = peer().await;
+    let (honest, _) = peer().await;
     honest.meets(&a, BITSWAP).await;
     let cid = store.put(b"block");
     let (raw, mut answers) = scripted(&a).await;

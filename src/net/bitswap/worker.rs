@@ -237,7 +237,8 @@ impl Worker {
         let stop = self.tasks.token().child_token();
         let outbox = Arc::new(Outbox::default());
         let sending = peer::send_wants(self.network.clone(), peer, Arc::clone(&outbox));
-        let (until, events) = (stop.clone(), self.network.shared.bitswap.events.clone());
+        let until = stop.clone();
+        let events = self.network.shared.bitswap.events.clone();
         self.tasks.spawn("bitswap wants", async move {
             tokio::select! {
                 () = until.cancelled() => {}
@@ -340,7 +341,9 @@ async fn accept(mut streams: mpsc::Receiver<(PeerId, Stream)>, network: Network,
             peer,
             is_trusted,
         };
-        let (network, of_reader, stop) = (network.clone(), tasks.clone(), stop.clone());
+        let network = network.clone();
+        let of_reader = tasks.clone();
+        let stop = stop.clone();
         tasks.spawn("bitswap reader", async move {
             let activity = network.shared.streams.activity(&peer);
             let mut reader = Reader::new(stream, allowance, activity);
@@ -367,8 +370,11 @@ async fn read(
     while let Some((bytes, budget)) = reader.next().await? {
         let bytes = Bytes::from(bytes);
         let message = Message::decode(&bytes).map_err(std::io::Error::other)?;
-        let (mut blocks, mut n_unverifiable, mut n_data_bytes) = (Vec::new(), 0, 0);
-        let (mut presences, mut has_wants) = (Vec::new(), message.is_full);
+        let mut blocks = Vec::new();
+        let mut n_unverifiable = 0;
+        let mut n_data_bytes = 0;
+        let mut presences = Vec::new();
+        let mut has_wants = message.is_full;
         for part in message.parts() {
             match part {
                 Part::Entry(_) => has_wants = true,

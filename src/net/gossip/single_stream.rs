@@ -253,7 +253,8 @@ mod tests {
         let mut gossip =
             Gossip::new(gossipsub::Behaviour::new(signed, gossipsub::Config::default()).unwrap());
         gossip.subscribe(&IdentTopic::new("topic")).unwrap();
-        let (peer_id, addr) = (PeerId::random(), Multiaddr::empty());
+        let peer_id = PeerId::random();
+        let addr = Multiaddr::empty();
         let endpoint = &ConnectedPoint::Listener {
             local_addr: addr.clone(),
             send_back_addr: addr.clone(),

@@ -103,7 +103,8 @@ impl Mdns {
         if self.joined_v4.is_empty() && self.joined_v6.is_empty() {
             warn!(target: "cluster", "no interface takes part in multicast yet: mDNS discovery finds nobody");
         }
-        let (mut from_v4, mut from_v6) = (vec![0; MAX_PACKET_BYTES], vec![0; MAX_PACKET_BYTES]);
+        let mut from_v4 = vec![0; MAX_PACKET_BYTES];
+        let mut from_v6 = vec![0; MAX_PACKET_BYTES];
         let mut pause = FIRST_QUERY_INTERVAL;
         let ask = tokio::time::sleep(Duration::ZERO);
         tokio::pin!(ask);

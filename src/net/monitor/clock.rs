@@ -65,19 +65,18 @@ impl Clock {
 
     /// Estimates the clock skew. Returns zero if it is within the tolerance, and `None` if the pings are inconclusive.
     fn offset(&self) -> Option<i64> {
-        let ((first_now, first_expire), (last_now, last_expire)) =
-            (self.pings.front()?, self.pings.back()?);
-        let (arrived, sent) = (
-            last_now.saturating_sub(*first_now),
-            last_expire.saturating_sub(*first_expire),
-        );
+        let (first_now, first_expire) = self.pings.front()?;
+        let (last_now, last_expire) = self.pings.back()?;
+        let arrived = last_now.saturating_sub(*first_now);
+        let sent = last_expire.saturating_sub(*first_expire);
         // Delayed pings arrive in a burst and would look like a clock that is behind.
         if self.pings.len() < N_PINGS || sent <= 0 || arrived.saturating_mul(2) < sent {
             return None;
         }
         let pairs = self.pings.iter().zip(self.pings.iter().skip(1));
         let intervals = pairs.map(|(a, b)| b.1.saturating_sub(a.1));
-        let (shortest, longest) = (intervals.clone().min()?, intervals.max()?);
+        let shortest = intervals.clone().min()?;
+        let longest = intervals.max()?;
         if shortest.saturating_mul(MAX_STRETCH) < longest {
             return None;
         }

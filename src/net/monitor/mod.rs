@@ -224,7 +224,8 @@ impl Shared {
         let Some(peer) = metric.peer else {
             return warn!(target: "monitor", "a metric without a peer is dropped");
         };
-        let (name, expire) = (metric.name.clone(), metric.expire);
+        let name = metric.name.clone();
+        let expire = metric.expire;
         let is_good = !is_discarded(&metric, metric.received_at);
         let add = if self.is_trusted(&peer) {
             Peers::add

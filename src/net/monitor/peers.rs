@@ -91,7 +91,8 @@ impl Peers {
         metric: Metric,
         is_received: bool,
     ) -> Result<(), Rejection> {
-        let (peer, now) = (checked_sender(&metric)?, metric.received_at);
+        let peer = checked_sender(&metric)?;
+        let now = metric.received_at;
         let n_bytes = OVERHEAD_BYTES + metric.name.len() + metric.value.len();
         // Membership depends on the ping metric, so a quarter of the peer's quota is reserved for it.
         let max_bytes =
@@ -120,7 +121,8 @@ impl Peers {
         }
         let usage = self.untrusted.entry(peer).or_default();
         usage.bytes_by_name.insert(metric.name.clone(), n_bytes);
-        (usage.n_bytes, usage.heard_at) = (usage.n_bytes - replaced + n_bytes, now);
+        usage.n_bytes = usage.n_bytes - replaced + n_bytes;
+        usage.heard_at = now;
         self.untrusted_bytes = self.untrusted_bytes - replaced + n_bytes;
         self.insert(peer, metric, is_received);
         Ok(())

@@ -59,7 +59,8 @@ pub(super) fn subscribe(shared: &Arc<Shared>, tasks: &Tasks) -> Result<(), Error
     };
     // Metrics are accepted from all peers, because pins can also be allocated to untrusted peers.
     let mut messages = network.subscribe(TOPIC, Arc::new(|_, _| true))?;
-    let (shared, stop) = (Arc::clone(shared), tasks.token());
+    let shared = Arc::clone(shared);
+    let stop = tasks.token();
     tasks.spawn("monitor gossip", async move {
         loop {
             let message = tokio::select! {

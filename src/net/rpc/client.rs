@@ -87,7 +87,8 @@ impl Client {
         call: Call,
         arguments: BoxStream<'static, Bytes>,
     ) -> Replies {
-        let (network, method) = (self.network.clone(), self.method_for(&peer, call));
+        let network = self.network.clone();
+        let method = self.method_for(&peer, call);
         let mut span = traced::span(Kind::Client, call.method(), &peer);
         let is_traced = span.context().is_some();
         // Only a stream that is open in both directions can be reset, which cancels the call. Go peers need the end of
@@ -222,7 +223,8 @@ pub(super) fn streaming<S: RpcStream>(
     mut arguments: BoxStream<'static, Bytes>,
     stays_open: bool,
 ) -> Replies {
-    let ((reader, mut writer), method) = (tokio::io::split(stream), *method);
+    let (reader, mut writer) = tokio::io::split(stream);
+    let method = *method;
     let sending = async move {
         let sent = async {
             writer.write_all(&service_id(&method).encode()).await?;
@@ -240,7 +242,8 @@ pub(super) fn streaming<S: RpcStream>(
         let sent = sent.await;
         (writer, sent)
     };
-    let (incoming, sending) = (Incoming::new(reader), Some(sending.boxed()));
+    let incoming = Incoming::new(reader);
+    let sending = Some(sending.boxed());
     let success = Response {
         service: service_id(&method),
         ..Response::default()

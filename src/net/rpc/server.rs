@@ -223,14 +223,12 @@ where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (reader, writer) = tokio::io::split(stream);
-    let (mut incoming, mut outgoing) = (
-        Incoming::new(reader),
-        Outgoing {
-            writer,
-            pending: Vec::new(),
-            served: None,
-        },
-    );
+    let mut incoming = Incoming::new(reader);
+    let mut outgoing = Outgoing {
+        writer,
+        pending: Vec::new(),
+        served: None,
+    };
     let max_bytes = if handler.is_trusted(&peer) {
         usize::MAX
     } else {

@@ -94,10 +94,8 @@ impl Handler for Fake {
         let id = self.id.clone();
         match call {
             Call::Peers | Call::Query => {
-                let (started, released) = (
-                    Arc::clone(&self.started),
-                    NotifyOnDrop(Arc::clone(&self.released)),
-                );
+                let started = Arc::clone(&self.started);
+                let released = NotifyOnDrop(Arc::clone(&self.released));
                 stream::once(async move {
                     let _released = released;
                     started.notify_one();
@@ -398,10 +396,8 @@ async fn dropping_client_future_cancels_remote_call() {
     let callee = network(&tasks).await;
     let caller = network(&tasks).await;
     let streams = callee.accept(&[PROTOCOL], MAX_WAITING).unwrap();
-    let (server, stop) = (
-        Server::new(Arc::clone(&handler) as Arc<dyn Handler>),
-        tasks.token(),
-    );
+    let server = Server::new(Arc::clone(&handler) as Arc<dyn Handler>);
+    let stop = tasks.token();
     tasks.spawn("server", server.run(streams, stop));
     let peer = callee.local_peer();
     let addr = callee.listen_addrs()[0]
@@ -456,15 +452,14 @@ async fn call_flood_does_not_starve_other_callers() {
     let handler = Arc::new(Fake::default());
     handler.hangs.store(true, Ordering::SeqCst);
     let (tx, rx) = mpsc::channel(8);
-    let (tasks, stop) = (Tasks::new(), CancellationToken::new());
+    let tasks = Tasks::new();
+    let stop = CancellationToken::new();
     tasks.spawn(
         "server",
         Server::new(handler).serve(rx, |stream| stream, stop.clone()),
     );
-    let (greedy, modest) = (
-        PeerId::random(),
-        parse_peer_id("12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi").unwrap(),
-    );
+    let greedy = PeerId::random();
+    let modest = parse_peer_id("12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi").unwrap();
     let mut open = Vec::new();
     for _ in 0..512 {
         let (ours, theirs) = tokio::io::duplex(256);
@@ -495,7 +490,8 @@ async fn call_flood_does_not_starve_other_callers() {
 #[tokio::test]
 async fn transfers_leave_the_quota_of_control_calls_free() {
     let (tx, rx) = mpsc::channel(8);
-    let (tasks, peer) = (Tasks::new(), PeerId::random());
+    let tasks = Tasks::new();
+    let peer = PeerId::random();
     tasks.spawn(
         "server",
         Server::new(Arc::new(Fake::default())).serve(rx, |stream| stream, tasks.token()),

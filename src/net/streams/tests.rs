@@ -40,7 +40,8 @@ impl TestPeer {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_hundred_streams_opened_at_once_dial_once_and_all_arrive() {
-    let (a, b) = (TestPeer::start().await, TestPeer::start().await);
+    let a = TestPeer::start().await;
+    let b = TestPeer::start().await;
     b.echo(4);
     a.knows(&b);
     let echoes = futures::future::join_all((0..500).map(|i| {
@@ -56,7 +57,8 @@ async fn five_hundred_streams_opened_at_once_dial_once_and_all_arrive() {
 
 #[tokio::test]
 async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side() {
-    let (a, b) = (TestPeer::start().await, TestPeer::start().await);
+    let a = TestPeer::start().await;
+    let b = TestPeer::start().await;
     let mut streams = b.network.accept(&[ECHO], 16).unwrap();
     a.knows(&b);
     let (mut ours, _) = a.network.open(b.id(), &[ECHO]).await.unwrap();
@@ -111,7 +113,8 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
 
 #[tokio::test]
 async fn open_failures_report_their_cause() {
-    let (a, b) = (TestPeer::start().await, TestPeer::start().await);
+    let a = TestPeer::start().await;
+    let b = TestPeer::start().await;
     let mut events = a.network.peer_events();
     b.echo(4);
     let error = a.network.open(b.id(), &[ECHO]).await.unwrap_err();
@@ -170,7 +173,8 @@ async fn open_failures_report_their_cause() {
 
 #[tokio::test]
 async fn a_protocol_is_accepted_again_when_its_acceptor_left() {
-    let (a, b) = (TestPeer::start().await, TestPeer::start().await);
+    let a = TestPeer::start().await;
+    let b = TestPeer::start().await;
     a.knows(&b);
     drop(b.network.accept(&[ECHO], 4).unwrap());
     if let Ok((mut stream, _)) = a.network.open(b.id(), &[ECHO]).await {
@@ -186,7 +190,8 @@ async fn a_protocol_is_accepted_again_when_its_acceptor_left() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stream_flood_does_not_affect_other_peers() {
-    let (honest, target) = (TestPeer::start().await, TestPeer::start().await);
+    let honest = TestPeer::start().await;
+    let target = TestPeer::start().await;
     honest.knows(&target);
     target.echo(4);
     let mut slow = target.network.accept(&[SLOW], 8).unwrap();
@@ -241,13 +246,15 @@ async fn stream_flood_does_not_affect_other_peers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn untrusted_peers_share_one_limit_and_each_keeps_a_few_streams() {
-    let (target, trusted) = (TestPeer::start().await, TestPeer::start().await);
+    let target = TestPeer::start().await;
+    let trusted = TestPeer::start().await;
     let trusted_id = trusted.id();
     target
         .network
         .reserve_for(Arc::new(move |peer| *peer == trusted_id), vec![trusted_id]);
     let mut streams = target.network.accept(&[SLOW], 1024).unwrap();
-    let (mut peers, mut kept) = (Vec::new(), Vec::new());
+    let mut peers = Vec::new();
+    let mut kept = Vec::new();
     for n_expected in [64, 64, 64, 64, 20, 4] {
         let peer = RawPeer::connect(&target).await;
         for _ in 0..n_expected {

@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn peer_is_busy_during_transfer_and_after_recent_block() {
-        let (activity, now) = (Arc::<Activity>::default(), Instant::now());
+        let activity = Arc::<Activity>::default();
+        let now = Instant::now();
         assert!(!activity.is_busy(now));
         let transfers = [activity.begin(), activity.begin()];
         assert!(activity.is_busy(now));

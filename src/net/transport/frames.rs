@@ -56,7 +56,8 @@ impl<S> SplitFrames<S> {
 
     /// Starts the next part of the current frame.
     fn next_part(&mut self) -> State {
-        let (mut header, n_body) = (self.received, self.n_unassigned.min(MAX_BODY_BYTES));
+        let mut header = self.received;
+        let n_body = self.n_unassigned.min(MAX_BODY_BYTES);
         self.n_unassigned -= n_body;
         if header[1] == DATA {
             header[8..].copy_from_slice(&n_body.to_be_bytes());
@@ -173,7 +174,8 @@ mod tests {
 
     /// Reads `input`, which arrives in pieces of random sizes.
     async fn split(input: &[u8], seed: u64) -> io::Result<Vec<u8>> {
-        let (mut rng, mut rest) = (StdRng::seed_from_u64(seed), input);
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut rest = input;
         let pieces = std::iter::from_fn(|| {
             let n_max = 1_usize << rng.random_range(0..18);
             let piece = rest.split_off(..rest.len().min(rng.random_range(1..=n_max)))?;
@@ -188,10 +190,8 @@ mod tests {
 
     #[tokio::test]
     async fn long_data_frame_is_split_and_other_frames_are_unchanged() {
-        let (max, body) = (
-            MAX_BODY_BYTES,
-            (0..=250).cycle().take((2 << 20) + 5).collect::<Vec<u8>>(),
-        );
+        let max = MAX_BODY_BYTES;
+        let body = (0..=250).cycle().take((2 << 20) + 5).collect::<Vec<u8>>();
         let parts: Vec<&[u8]> = body.chunks(1 << 20).collect();
         let others = [
             frame(1, 1, 9 << 20, &[]),

@@ -124,7 +124,8 @@ impl Worker {
                 known.iter().cloned().partition(addrs::is_relayed);
             let attempt = match dial.next {
                 Step::Direct => {
-                    (dial.next, dial.n_known) = (Step::Relayed, known.len());
+                    dial.next = Step::Relayed;
+                    dial.n_known = known.len();
                     self.dial_at(peer, direct)
                 }
                 Step::Relayed => {
@@ -136,7 +137,8 @@ impl Worker {
                     }
                 }
                 Step::Search => {
-                    (dial.next, dial.reason) = (Step::Found, reason.clone());
+                    dial.next = Step::Found;
+                    dial.reason = reason.clone();
                     let is_awaited = !dial.waiting.is_empty();
                     if is_awaited && self.look_up(peer) {
                         Ok(())
@@ -197,7 +199,8 @@ impl Worker {
         let is_starting = !protocols.contains(&StreamProtocol::new(rpc::PROTOCOL));
         let was_starting = std::mem::replace(&mut remote.is_starting, is_starting);
         if was_starting && !is_starting {
-            let (peer, addr) = (remote.peer, remote.addr.clone());
+            let peer = remote.peer;
+            let addr = remote.addr.clone();
             let options = DialOpts::peer_id(peer)
                 .condition(PeerCondition::Always)
                 .addresses(vec![addr]);

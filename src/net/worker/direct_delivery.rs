@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn metric_is_relayed_unless_its_author_reaches_every_neighbour() {
-        let ([a, b, c], now) = ([(); 3].map(|()| PeerId::random()), Instant::now());
+        let [a, b, c] = [(); 3].map(|()| PeerId::random());
+        let now = Instant::now();
         let mut middle = peer_among(b, &[a, c], now);
         assert!(!is_relayed(&peer_among(a, &[b, c], now), &mut middle, now));
         assert!(is_relayed(&peer_among(a, &[b], now), &mut middle, now));
@@ -159,8 +160,10 @@ mod tests {
 
     #[test]
     fn silent_link_is_noticed_before_the_pings_expire() {
-        let ([a, b, c], now) = ([(); 3].map(|()| PeerId::random()), Instant::now());
-        let (mut sender, mut middle) = (peer_among(a, &[b, c], now), peer_among(b, &[a, c], now));
+        let [a, b, c] = [(); 3].map(|()| PeerId::random());
+        let now = Instant::now();
+        let mut sender = peer_among(a, &[b, c], now);
+        let mut middle = peer_among(b, &[a, c], now);
         is_relayed(&middle, &mut sender, now + LIFETIME / 2);
         assert!(
             sender

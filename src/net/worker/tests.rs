@@ -36,7 +36,8 @@ async fn start(change: impl FnOnce(&mut Worker)) -> TestPeer {
 }
 
 async fn start_as(mut plan: Plan, change: impl FnOnce(&mut Worker)) -> TestPeer {
-    let (local_peer, tasks) = (plan.keypair.public().to_peer_id(), plan.tasks.clone());
+    let local_peer = plan.keypair.public().to_peer_id();
+    let tasks = plan.tasks.clone();
     let (commands, inbox) = mpsc::channel(MAX_COMMANDS);
     let (bitswap, fetches) = Bitswap::new(std::mem::take(&mut plan.bitswap));
     let shared = Arc::new(Shared::new(
@@ -95,7 +96,8 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
     .unwrap();
 
     let caller = start(keep_direct_addresses).await;
-    let (hidden_peer, caller_peer) = (hidden.network.local_peer(), caller.network.local_peer());
+    let hidden_peer = hidden.network.local_peer();
+    let caller_peer = caller.network.local_peer();
     let at_relay = full_addr(&relay)
         .with(Protocol::P2pCircuit)
         .with(Protocol::P2p(hidden_peer));
@@ -123,7 +125,8 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
 #[tokio::test]
 async fn peer_that_was_dialled_during_its_start_is_dialled_again() {
     let other = start(|_| {}).await;
-    let (peer, addr) = (other.network.local_peer(), full_addr(&other));
+    let peer = other.network.local_peer();
+    let addr = full_addr(&other);
     let dialler = start(|worker| {
         let early = ConnectionId::new_unchecked(usize::MAX);
         worker.seen.insert(early, Remote::new(peer, addr, true));
@@ -151,7 +154,8 @@ async fn peer_that_was_dialled_during_its_start_is_dialled_again() {
 #[tokio::test]
 async fn peer_that_refused_gossip_during_its_start_is_disconnected() {
     let other = start(|_| {}).await;
-    let (peer, addr) = (other.network.local_peer(), full_addr(&other));
+    let peer = other.network.local_peer();
+    let addr = full_addr(&other);
     let dialler = start(|worker| {
         worker.seen.insert(
             ConnectionId::new_unchecked(usize::MAX),
@@ -228,8 +232,10 @@ async fn neither_side_trims_the_connection_of_a_reservation() {
         trim_above(worker, 1);
     })
     .await;
-    let (relay_addr, hidden_addr) = (full_addr(&relay), full_addr(&hidden));
-    let (relay_peer, mut events) = (relay.network.local_peer(), hidden.network.peer_events());
+    let relay_addr = full_addr(&relay);
+    let hidden_addr = full_addr(&hidden);
+    let relay_peer = relay.network.local_peer();
+    let mut events = hidden.network.peer_events();
     hidden.network.connect(&relay_addr).await.unwrap();
     let has_reservation = || {
         hidden
@@ -255,13 +261,16 @@ async fn neither_side_trims_the_connection_of_a_reservation() {
 
 #[test]
 fn both_ends_and_the_relay_of_a_circuit_are_exempt_until_it_closes() {
-    let (relay, src_peer_id, dst_peer_id) = (PeerId::random(), PeerId::random(), PeerId::random());
+    let relay = PeerId::random();
+    let src_peer_id = PeerId::random();
+    let dst_peer_id = PeerId::random();
     let direct: Multiaddr = format!("/ip4/10.0.0.7/tcp/1/p2p/{relay}").parse().unwrap();
     let inbound = |local_addr| ConnectedPoint::Listener {
         local_addr,
         send_back_addr: Multiaddr::empty(),
     };
-    let (mut reach, connection) = (Reachability::default(), ConnectionId::new_unchecked(1));
+    let mut reach = Reachability::default();
+    let connection = ConnectionId::new_unchecked(1);
     reach.opened(ConnectionId::new_unchecked(0), &inbound(direct.clone()));
     reach.opened(connection, &inbound(direct.with(Protocol::P2pCircuit)));
     reach.on_relay_service(&relay::Event::CircuitReqAccepted {
@@ -304,12 +313,10 @@ async fn busy_and_protected_connections_are_not_trimmed() {
     let mut streams = hub.network.accept(&[PROTOCOL], 1).unwrap();
     hub.network.serve_blocks(Arc::new(Everything));
     let hub_peer = hub.network.local_peer();
-    let (caller, reader, member, wanted) = (
-        start(|_| {}).await,
-        start(|_| {}).await,
-        start(|_| {}).await,
-        start(|_| {}).await,
-    );
+    let caller = start(|_| {}).await;
+    let reader = start(|_| {}).await;
+    let member = start(|_| {}).await;
+    let wanted = start(|_| {}).await;
     let member_peer = member.network.local_peer();
     hub.network
         .protect_members(Arc::new(move || vec![member_peer]));
@@ -373,7 +380,8 @@ async fn start_open(change: impl FnOnce(&mut Worker)) -> TestPeer {
 
 #[tokio::test]
 async fn a_server_stores_all_provider_records_of_one_stream() {
-    let (server, provider) = (start_open(|_| {}).await, start_open(|_| {}).await);
+    let server = start_open(|_| {}).await;
+    let provider = start_open(|_| {}).await;
     let cids: Vec<Cid> = (0..1000_u32)
         .map(|n| Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes())))
         .collect();
@@ -477,11 +485,9 @@ async fn busy_and_protected_kubo_connections_are_not_trimmed() {
 
 #[tokio::test]
 async fn discovered_peer_with_another_secret_is_not_saved() {
-    let (own, member, neighbour) = (
-        start(|_| {}).await,
-        start(|_| {}).await,
-        TestPeer::start().await,
-    );
+    let own = start(|_| {}).await;
+    let member = start(|_| {}).await;
+    let neighbour = TestPeer::start().await;
     for found in [&neighbour, &member] {
         let found = Cmd::Found {
             peer: found.id(),

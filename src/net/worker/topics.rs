@@ -270,7 +270,8 @@ mod tests {
     #[test]
     fn untrusted_gossip_is_limited_for_each_signer_and_for_all_together() {
         let now = Instant::now();
-        let (mut limit, greedy) = (RateLimit::new(now), PeerId::random());
+        let mut limit = RateLimit::new(now);
+        let greedy = PeerId::random();
         assert_eq!(
             (0..1000).filter(|_| limit.admits(greedy, 1, now)).count(),
             128

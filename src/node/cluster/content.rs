@@ -150,7 +150,8 @@ impl Content {
             .iter()
             .map(|cid| Fingerprint::of(&to_v1(cid)))
             .collect();
-        let (root, mut confirmed) = (Arc::new(root), self.0.confirmed.lock());
+        let root = Arc::new(root);
+        let mut confirmed = self.0.confirmed.lock();
         for block in blocks {
             confirmed.insert(block, Arc::clone(&root));
         }
@@ -163,10 +164,8 @@ impl Content {
             .acquire()
             .await
             .map_err(|_| Error::Stopped)?;
-        let (mut responses, mut found) = (
-            self.0.cluster.ask_members(Message::FindPin(cid)),
-            Ownership::Foreign,
-        );
+        let mut responses = self.0.cluster.ask_members(Message::FindPin(cid));
+        let mut found = Ownership::Foreign;
         while let Some(response) = responses.next().await {
             match response {
                 Message::Pin(root) => {
@@ -248,7 +247,8 @@ mod tests {
 
     #[test]
     fn confirmed_blocks_are_bounded_and_used_ones_stay() {
-        let (mut confirmed, root) = (Confirmed::default(), Arc::new(block(b"root").cid));
+        let mut confirmed = Confirmed::default();
+        let root = Arc::new(block(b"root").cid);
         let of = |n: usize| Fingerprint::of(&Cid::new_v1(n as u64, *root.hash()));
         for n in 0..3 * GENERATION {
             confirmed.insert(of(n), Arc::clone(&root));
@@ -260,7 +260,8 @@ mod tests {
 
     #[test]
     fn only_a_raw_request_matches_other_codecs() {
-        let (raw, node) = (block(b"a").cid, block_with_codec(ipld::DAG_PB, b"a").cid);
+        let raw = block(b"a").cid;
+        let node = block_with_codec(ipld::DAG_PB, b"a").cid;
         assert!(aliases(&raw).contains(&node));
         assert_eq!(aliases(&Cid::new_v0(*node.hash()).unwrap()), [node]);
     }

@@ -125,7 +125,8 @@ impl Table {
         cid: &Cid,
         mut select: impl FnMut(&Cid) -> Result<Option<R>, Error>,
     ) -> Result<Option<R>, Error> {
-        let (mut pending, mut seen) = (vec![(*cid, None)], HashSet::new());
+        let mut pending = vec![(*cid, None)];
+        let mut seen = HashSet::new();
         for _ in 0..MAX_STEPS {
             let Some((child, number)) = pending.pop() else {
                 break;
@@ -200,11 +201,13 @@ impl ParentIndex {
 
     /// Builds a table and adds new pins to it. Returns when the table should be built again.
     async fn build_and_extend(&self, repo: &Repo) -> Result<(), Error> {
-        let (mut new_pins, n_unpins_before) = (repo.pins().subscribe(), repo.pins().n_unpins());
+        let mut new_pins = repo.pins().subscribe();
+        let n_unpins_before = repo.pins().n_unpins();
         let table = Arc::new(Table::new(repo));
         let (n_pins, n_links) = add_pins(&table, repo, None).await?;
         *self.table.lock() = Some(Arc::clone(&table));
-        let (mut n_new_links, mut roots) = (0, Some(Vec::new()));
+        let mut n_new_links = 0;
+        let mut roots = Some(Vec::new());
         loop {
             let requested = *self.requested.lock();
             let batch = drain(&mut new_pins, roots);
@@ -249,7 +252,8 @@ async fn add_pins(
     repo: &Repo,
     roots: Option<Vec<Cid>>,
 ) -> Result<(u64, u64), Error> {
-    let (table, repo) = (Arc::clone(table), repo.clone());
+    let table = Arc::clone(table);
+    let repo = repo.clone();
     blocking(move || {
         repo.blocks().wait_for(Coverage::Complete)?;
         let add = |(n_dags, n_links), root| Ok((n_dags + 1, n_links + table.add_dag(&repo, root)?));
@@ -283,7 +287,9 @@ mod tests {
 
     #[test]
     fn shared_block_is_found_below_each_of_its_roots() {
-        let ((_dir, repo), leaf, cached) = (repo(), block(b"leaf"), block(b"cached"));
+        let (_dir, repo) = repo();
+        let leaf = block(b"leaf");
+        let cached = block(b"cached");
         let shared = node(&[leaf.cid, leaf.cid]);
         let roots: Vec<_> = (0..100u8)
             .map(|n| node(&[shared.cid, block(&[n]).cid]))
@@ -308,9 +314,11 @@ mod tests {
 
     #[tokio::test]
     async fn index_covers_earlier_and_later_recursive_pins() {
-        let ((_dir, repo), index) = (repo(), Arc::<ParentIndex>::default());
+        let (_dir, repo) = repo();
+        let index = Arc::<ParentIndex>::default();
         let pin = |data: &[u8], kind| {
-            let (leaf, root) = (block(data), node(&[block(data).cid]));
+            let leaf = block(data);
+            let root = node(&[block(data).cid]);
             repo.put(&[leaf.clone(), root.clone()]).unwrap();
             repo.pins()
                 .set(
@@ -329,10 +337,8 @@ mod tests {
                 .await
                 .is_some_and(|table| is_below(&table, &leaf, &root))
         };
-        let (earlier, direct) = (
-            pin(b"earlier", PinKind::Recursive),
-            pin(b"direct", PinKind::Direct),
-        );
+        let earlier = pin(b"earlier", PinKind::Recursive);
+        let direct = pin(b"direct", PinKind::Direct);
         let tasks = base::task::Tasks::new();
         tasks.spawn_until_stopped("index", Arc::clone(&index).run(repo.clone(), false));
         let indexed = async {
@@ -348,7 +354,8 @@ mod tests {
 
     #[test]
     fn missed_pins_cause_a_full_scan() {
-        let ((sender, mut receiver), cid) = (broadcast::channel(2), block(b"a").cid);
+        let (sender, mut receiver) = broadcast::channel(2);
+        let cid = block(b"a").cid;
         sender.send(cid).unwrap();
         assert_eq!(drain(&mut receiver, Some(Vec::new())), Some(vec![cid]));
         (0..3).for_each(|_| assert!(sender.send(cid).is_ok()));

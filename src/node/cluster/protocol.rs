@@ -131,7 +131,8 @@ impl Cluster {
     pub(crate) fn ask_members(&self, request: Message) -> BoxStream<'static, Message> {
         let this = self.clone();
         let responses = stream::iter(self.responders()).map(move |node| {
-            let (this, request) = (this.clone(), request.clone());
+            let this = this.clone();
+            let request = request.clone();
             async move { this.ask(node, &request).await }
         });
         responses
@@ -169,7 +170,8 @@ mod tests {
 
     #[tokio::test]
     async fn messages_round_trip_and_truncated_ones_are_rejected() {
-        let (cid, name) = (block(b"a").cid, PeerId::random());
+        let cid = block(b"a").cid;
+        let name = PeerId::random();
         let record = |is_guest| Message::Record {
             name,
             bytes: vec![7; ipns::MAX_BYTES],

@@ -73,7 +73,8 @@ impl Scope {
         let Some(pin) = self.pin.get().copied().filter(|_| cid.codec() != ipld::RAW) else {
             return Ok(());
         };
-        let (content, block) = (self.content.clone(), block.clone());
+        let content = self.content.clone();
+        let block = block.clone();
         compute(block.len(), move || {
             content.confirm(pin, &links(&cid, &block));
             Ok(())

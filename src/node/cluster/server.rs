@@ -145,7 +145,8 @@ async fn share_records(core: Arc<Core>) {
                 continue;
             }
         };
-        let (cluster, records) = (&core.cluster, &records);
+        let cluster = &core.cluster;
+        let records = &records;
         let send = |node| async move {
             for record in records {
                 cluster.ask(node, record).await?;

@@ -56,7 +56,8 @@ impl Denylist {
         let opened = blocking(move || {
             let first_snapshot = files::scan(&paths)?;
             let (rules, fault) = files::load(&first_snapshot)?;
-            let (rules, fault) = (RwLock::new(Arc::new(rules)), RwLock::new(fault));
+            let rules = RwLock::new(Arc::new(rules));
+            let fault = RwLock::new(fault);
             Ok(Some(Arc::new(Self {
                 rules,
                 fault,

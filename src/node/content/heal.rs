@@ -79,7 +79,8 @@ pub(crate) async fn run(core: Arc<Core>, damage: Arc<Damage>) {
             let _ = losses.changed().await;
             continue;
         }
-        let (repo, started_at) = (core.repo.clone(), Instant::now());
+        let repo = core.repo.clone();
+        let started_at = Instant::now();
         let surveyed = blocking(move || survey(&repo)).await;
         let took = started_at.elapsed();
         match surveyed {
@@ -210,7 +211,8 @@ fn each_missing(
 /// Returns once the pins are complete or unpinned. It returns earlier once the MFS blocks have arrived or the MFS has
 /// changed, because only another traversal finds what is missing below them.
 async fn repair_all(core: &Core, damage: &Damage, mut repairs: Vec<Repair>) {
-    let (had_mfs_blocks, mut round) = (has_mfs_blocks(&repairs), 0);
+    let had_mfs_blocks = has_mfs_blocks(&repairs);
+    let mut round = 0;
     while !repairs.is_empty() && has_mfs_blocks(&repairs) == had_mfs_blocks {
         // The longest timeout is left out if other repairs would have to wait for it.
         let timeouts =
@@ -223,7 +225,8 @@ async fn repair_all(core: &Core, damage: &Damage, mut repairs: Vec<Repair>) {
             let due: Vec<_> = due
                 .filter(|(_, repair)| repair.lacks == fetches || takes_all)
                 .collect();
-            let (timeout, max_wants) = (timeouts[at], (MAX_ATTEMPTS / due.len().max(1)).max(1));
+            let timeout = timeouts[at];
+            let max_wants = (MAX_ATTEMPTS / due.len().max(1)).max(1);
             let pass = Pass {
                 core,
                 damage,
@@ -255,12 +258,10 @@ impl Pass<'_> {
     async fn run(&self, due: Vec<(usize, Repair)>, repairs: &mut [Repair]) {
         let attempts =
             stream::iter(due).map(|(i, repair)| async move { (i, self.attempt(repair).await) });
-        let (mut ended, mut n_unpublished) = (
-            attempts
-                .buffer_unordered(MAX_ATTEMPTS)
-                .ready_chunks(MAX_ATTEMPTS),
-            0,
-        );
+        let mut ended = attempts
+            .buffer_unordered(MAX_ATTEMPTS)
+            .ready_chunks(MAX_ATTEMPTS);
+        let mut n_unpublished = 0;
         while let Some(results) = ended.next().await {
             for (i, lacks) in results {
                 n_unpublished +=
@@ -301,7 +302,8 @@ impl Pass<'_> {
         let Some(kind) = self.needed_kind(repair).await? else {
             return Ok(Lack::Nothing);
         };
-        let (cid, session) = (repair.cid, self.core.fetcher.session());
+        let cid = repair.cid;
+        let session = self.core.fetcher.session();
         let (session, leaves) = match self.fetches {
             Lack::Nodes => (session.using_reserve(), Leaves::Skip),
             _ => (session, Leaves::Trust),
@@ -326,8 +328,9 @@ impl Pass<'_> {
 
     /// Waits until an attempt has stalled or its pin has been removed, and returns what is still lacking.
     async fn watch(&self, repair: Repair, progress: &Progress) -> Lack {
-        let (mut seen, mut stalled_for, pins) =
-            (progress.get(), Duration::ZERO, self.core.repo.pins());
+        let mut seen = progress.get();
+        let mut stalled_for = Duration::ZERO;
+        let pins = self.core.repo.pins();
         let mut n_unpins = pins.n_unpins();
         loop {
             sleep(CHECK_EVERY).await;

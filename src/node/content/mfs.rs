@@ -317,7 +317,8 @@ fn with_meta(block: &Block, mode: Option<u32>, mtime: Option<(i64, u32)>) -> Res
 /// Encodes a dag-pb node as a block with the same CID version and hash function as `like`.
 fn dag_pb(like: &Cid, node: &Node) -> Result<Block, Error> {
     let data = Bytes::from(node.encode());
-    let (code, len) = (like.hash().code(), like.hash().size());
+    let code = like.hash().code();
+    let len = like.hash().size();
     let hash = ipld::hash::digest(code, len, &data).ok_or_else(|| {
         Error::message(format!(
             "unrecognized hash function: {:?}",
@@ -544,7 +545,8 @@ impl Edit {
     ) -> Result<(), Error> {
         let cid = lookup(&self.source, path).await?;
         let block = self.source.block(cid).await?;
-        let (mut mode, mut mtime) = (None, None);
+        let mut mode = None;
+        let mut mtime = None;
         let block = if cid.codec() == RAW {
             change(&mut mode, &mut mtime);
             // A raw block cannot hold metadata, so its content is wrapped in a CIDv0 dag-pb node, as in Kubo.
@@ -556,7 +558,8 @@ impl Edit {
             blocking(move || with_meta(&dag_pb(&like, &node)?, mode, mtime)).await?
         } else {
             let unixfs = read(&self.source, cid).await?;
-            (mode, mtime) = (unixfs.mode, unixfs.mtime);
+            mode = unixfs.mode;
+            mtime = unixfs.mtime;
             change(&mut mode, &mut mtime);
             blocking(move || {
                 with_meta(

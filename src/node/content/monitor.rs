@@ -62,7 +62,9 @@ impl StoreMonitor {
         let Some(repo) = self.repo.upgrade() else {
             return StoreStatus::default();
         };
-        let (blocks, health, damage) = (repo.blocks(), &repo.blocks().health, &self.damage);
+        let blocks = repo.blocks();
+        let health = &repo.blocks().health;
+        let damage = &self.damage;
         let conditions = [
             (
                 health.coverage() < Coverage::Packs,

@@ -100,7 +100,8 @@ pub(crate) async fn walk(
     seen.insert(Fingerprint::of(&root), ())?;
     todo.push_cid(&root, ())?;
     let mut steps: FuturesUnordered<BoxFuture<'_, Result<Step, Error>>> = FuturesUnordered::new();
-    let (mut has_lookup, mut missing) = (false, VecDeque::new());
+    let mut has_lookup = false;
+    let mut missing = VecDeque::new();
     loop {
         while steps.len() - usize::from(has_lookup) < max_wants
             && let Some(cid) = missing.pop_front()
@@ -170,8 +171,9 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
         } else {
             0
         };
-        let (mut blocks, mut to_write, mut n_bytes) =
-            (Vec::with_capacity(cids.len()), Vec::new(), 0);
+        let mut blocks = Vec::with_capacity(cids.len());
+        let mut to_write = Vec::new();
+        let mut n_bytes = 0;
         for cid in cids {
             let entry = match repo.lookup(&cid)? {
                 Lookup::Present(entry) => Some(entry),
@@ -300,7 +302,8 @@ impl IndirectPins {
 
     /// Like [`Self::new`], but leaves out the blocks that have a pin of their own.
     pub(crate) async fn without_own_pins(source: &Source) -> Result<Self, Error> {
-        let (mut indirect, mut pins) = (Self::new(source), all(source.repo().clone()));
+        let mut indirect = Self::new(source);
+        let mut pins = all(source.repo().clone());
         while let Some((cid, _)) = pins.try_next().await? {
             indirect.walk.skip(&cid)?;
         }

@@ -195,7 +195,8 @@ impl Source {
         let Some(block) = self.inlined(&cid) else {
             return self.blocks.fetch(cid).await;
         };
-        let (repo, data) = (self.repo().clone(), block.data.clone());
+        let repo = self.repo().clone();
+        let data = block.data.clone();
         blocking(move || Ok(repo.put(&[block])?)).await?;
         Ok(data)
     }

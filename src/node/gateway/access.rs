@@ -80,7 +80,8 @@ impl Access {
                 )));
             }
             let origin = request.headers().get(ORIGIN).cloned();
-            let (access, pending) = (Arc::clone(&self), handler(request, peer));
+            let access = Arc::clone(&self);
+            let pending = handler(request, peer);
             boxed(async move { access.restrict(pending.await, origin) })
         })
     }

@@ -89,7 +89,8 @@ impl Budget {
         } else {
             memory_limit / LIMIT_DIVISOR
         };
-        let (resource, n_short) = ("the gateway's memory", n_bytes / SHORT_DIVISOR);
+        let resource = "the gateway's memory";
+        let n_short = n_bytes / SHORT_DIVISOR;
         let n_far_ahead =
             ((n_bytes - n_short) / FAR_AHEAD_DIVISOR / LONG_BYTES).clamp(1, u32::MAX.into());
         Self {
@@ -163,8 +164,10 @@ impl Reservation {
         } else {
             SHORT_BYTES
         };
-        let (reservation, mut n_sent, mut largest, mut charged) =
-            (Arc::new(self), 0, MIN_BLOCK_BYTES, 0);
+        let reservation = Arc::new(self);
+        let mut n_sent = 0;
+        let mut largest = MIN_BLOCK_BYTES;
+        let mut charged = 0;
         let frames = stream::poll_fn(move |cx| {
             let frame = std::task::ready!(Pin::new(&mut body).poll_frame(cx));
             let keep = |data: Bytes| {
@@ -270,7 +273,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn few_files_are_read_far_ahead_so_that_many_fit() {
-        let (budget, mut downloads) = (Budget::new(0), Vec::new());
+        let budget = Budget::new(0);
+        let mut downloads = Vec::new();
         while let Ok(download) = budget.reserve_file(u64::MAX).await {
             downloads.push(download);
         }

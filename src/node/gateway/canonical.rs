@@ -44,10 +44,8 @@ pub(super) fn canonical_redirect(
     head: &Parts,
 ) -> Result<Option<Response>, GatewayError> {
     let mut segments = text.split('/').skip(1);
-    let (namespace, root) = (
-        segments.next().unwrap_or_default(),
-        segments.next().unwrap_or_default(),
-    );
+    let namespace = segments.next().unwrap_or_default();
+    let root = segments.next().unwrap_or_default();
     let rest: String = segments.map(|segment| format!("/{segment}")).collect();
     if rest.is_empty()
         && head

@@ -86,10 +86,8 @@ impl Disposition {
             .chars()
             .map(|char| if char.is_ascii() { char } else { '_' })
             .collect();
-        let (plain, encoded) = (
-            path_escape(&plain),
-            path_escape_raw(&byte_text::to_bytes(name)),
-        );
+        let plain = path_escape(&plain);
+        let encoded = path_escape_raw(&byte_text::to_bytes(name));
         HeaderValue::try_from(format!(
             "{disposition}; filename=\"{plain}\"; filename*=UTF-8''{encoded}"
         ))

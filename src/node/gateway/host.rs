@@ -85,7 +85,8 @@ impl Hosts {
         head: &Parts,
         path: &str,
     ) -> Result<Route, GatewayError> {
-        let (host, path) = (host_of(head), &*without_parents(path));
+        let host = host_of(head);
+        let path = &*without_parents(path);
         let website = |host: &str, allows_deserialized| Route::Content {
             path: format!("/ipns/{}{path}", without_port(host)),
             origin: Origin::Website(host.to_owned()),
@@ -162,7 +163,8 @@ impl Hosts {
         let dots: Vec<usize> = host.match_indices('.').map(|(at, _)| at).collect();
         // The shortest gateway suffix is tried first, because `ROOT` in `ROOT.NAMESPACE.GATEWAY` may contain dots too.
         dots.windows(2).rev().find_map(|pair| {
-            let (namespace, gateway_host) = (&host[pair[0] + 1..pair[1]], &host[pair[1] + 1..]);
+            let namespace = &host[pair[0] + 1..pair[1]];
+            let gateway_host = &host[pair[1] + 1..];
             let gateway = self
                 .find(gateway_host)
                 .filter(|_| NAMESPACES.contains(&namespace))?;

@@ -114,7 +114,9 @@ async fn page(
         format!("{directory_url}/")
     };
     let directory_url = pages::escape(&directory_url);
-    let (mut rows, mut n_bytes, mut has_more) = (Vec::new(), 0, false);
+    let mut rows = Vec::new();
+    let mut n_bytes = 0;
+    let mut has_more = false;
     if let Some(mut entries) = Entries::open(source, entry.cid).await? {
         while let Some(mut link) = entries.next().await? {
             has_more = rows.len() == MAX_LISTED || n_bytes > MAX_ROWS_BYTES;

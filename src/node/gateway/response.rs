@@ -70,10 +70,8 @@ impl GatewayError {
 
     /// Renders the error as an HTML page for browsers, or as a line of plain text for other clients.
     pub(super) fn into_response(self, accepts_html: bool) -> Response {
-        let (status, message) = (
-            self.status,
-            cluster_compat::byte_text::printable(&self.message),
-        );
+        let status = self.status;
+        let message = cluster_compat::byte_text::printable(&self.message);
         let mut response = match accepts_html {
             true => pages::response(pages::error(status, &message)),
             false => text_response(status, &message),

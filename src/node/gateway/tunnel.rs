@@ -24,7 +24,8 @@ pub(super) fn open(gateway: &Arc<Gateway>, mut request: Request, peer: PeerAddr)
         return text_response(StatusCode::SERVICE_UNAVAILABLE, &message);
     };
     let upgrade = hyper::upgrade::on(&mut request);
-    let (tasks, handler) = (&gateway.core.tasks, make_handler(Arc::clone(gateway)));
+    let tasks = &gateway.core.tasks;
+    let handler = make_handler(Arc::clone(gateway));
     let stop = tasks.token();
     tasks.spawn("gateway tunnel", async move {
         let _permit = permit;

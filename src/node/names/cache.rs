@@ -53,7 +53,8 @@ impl RecordCache {
     /// Caches a record and returns it. A valid record with a higher sequence number is renewed and returned instead, so
     /// that neither a slow lookup nor an outdated server undoes a publication.
     pub(super) fn insert(&self, name: PeerId, signed: SignedRecord) -> SignedRecord {
-        let (now, mut records) = (Instant::now(), self.records.lock());
+        let now = Instant::now();
+        let mut records = self.records.lock();
         let signed = match records.remove(&name) {
             Some(old) if old.signed.record.sequence > signed.record.sequence && old.is_valid() => {
                 old.signed
@@ -141,7 +142,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn record_is_cached_for_its_ttl_and_validity() {
-        let (cache, name) = (RecordCache::default(), PeerId::random());
+        let cache = RecordCache::default();
+        let name = PeerId::random();
         cache.insert(name, record(9, 2020));
         assert_eq!(cache.get(&name), None);
         cache.insert(name, record(2, 2200));
@@ -154,7 +156,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn least_recently_used_record_is_evicted() {
-        let (cache, popular) = (RecordCache::default(), PeerId::random());
+        let cache = RecordCache::default();
+        let popular = PeerId::random();
         cache.insert(popular, record(1, 2200));
         for _ in 0..MAX_CACHED + 10 {
             cache.insert(PeerId::random(), record(1, 2200));
@@ -166,11 +169,9 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_requests_share_one_lookup() {
-        let (cache, name, started) = (
-            RecordCache::default(),
-            PeerId::random(),
-            Mutex::new(Vec::new()),
-        );
+        let cache = RecordCache::default();
+        let name = PeerId::random();
+        let started = Mutex::new(Vec::new());
         let request = || cache.share_lookup(name, |sender| started.lock().push(sender));
         let respond = async { started.lock()[0].send_replace(Some(Ok(record(1, 2200)))) };
         let (one, other, _) = futures::join!(request(), request(), respond);

@@ -146,7 +146,8 @@ impl DnsLinks {
     }
 
     fn cache_result(&self, domain: String, link: Result<Resolution, Error>) {
-        let (now, mut cache) = (Instant::now(), self.cache.lock());
+        let now = Instant::now();
+        let mut cache = self.cache.lock();
         if cache.len() >= MAX_CACHED {
             cache.retain(|_, cache| cache.expires_at > now);
         }

@@ -201,12 +201,11 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
         Some(Value::Int(number)) => i64::try_from(*number).ok(),
         _ => None,
     };
-    let (value, validity) = (bytes_of("Value"), bytes_of("Validity"));
-    let (sequence, ttl, validity_type) = (
-        number_of("Sequence"),
-        number_of("TTL"),
-        number_of("ValidityType"),
-    );
+    let value = bytes_of("Value");
+    let validity = bytes_of("Validity");
+    let sequence = number_of("Sequence");
+    let ttl = number_of("TTL");
+    let validity_type = number_of("ValidityType");
     // The V1 fields are not covered by the V2 signature. If the record has a V1 part, it must match the signed data.
     let has_v1 = !entry.signature_v1().is_empty() || !entry.value().is_empty();
     let is_consistent = value == Some(entry.value())
@@ -269,10 +268,8 @@ fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
 /// Stores a record that another node has published, even an expired one, unless the repository has a later one. Performs
 /// blocking I/O.
 pub fn adopt_record(repo: &blockstore::Repo, name: &PeerId, bytes: &[u8]) -> Result<(), String> {
-    let (record, row) = (
-        verify(name, bytes, SystemTime::UNIX_EPOCH)?,
-        name.to_bytes(),
-    );
+    let record = verify(name, bytes, SystemTime::UNIX_EPOCH)?;
+    let row = name.to_bytes();
     let stored = repo.name_record(&row).map_err(|cause| cause.to_string())?;
     let stored = stored.and_then(|stored| verify(name, &stored, SystemTime::UNIX_EPOCH).ok());
     if stored.is_some_and(|stored| stored.sequence >= record.sequence) {
@@ -314,7 +311,8 @@ mod tests {
 
     #[test]
     fn record_verifies_only_for_its_own_name() {
-        let (key, other) = (Keypair::generate_ed25519(), Keypair::generate_ed25519());
+        let key = Keypair::generate_ed25519();
+        let other = Keypair::generate_ed25519();
         let name = key.public().to_peer_id();
         let bytes = sign(&record(), &key).unwrap();
         assert_eq!(verify(&name, &bytes, now()).unwrap(), record());
@@ -471,7 +469,8 @@ mod tests {
 
     /// Returns unusual records, and whether Kubo 0.42 accepts each.
     fn unusual_records() -> Vec<(&'static str, Vec<u8>, bool)> {
-        let (own, other) = (fixed_key().public(), Keypair::generate_ed25519().public());
+        let own = fixed_key().public();
+        let other = Keypair::generate_ed25519().public();
         let padding = |n_bytes| Some(Value::Bytes(vec![0; n_bytes]));
         let n_free = MAX_BYTES + 1000 - with_data("_pad", padding(1000)).len();
         let v2_only = |entry: &mut Entry| {

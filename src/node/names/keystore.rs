@@ -108,7 +108,8 @@ impl PrivateKey {
         if format == KeyFormat::Protobuf {
             return Ok(self.protobuf.clone());
         }
-        let (mut fields, mut data) = (Fields::new(&self.protobuf), &[][..]);
+        let mut fields = Fields::new(&self.protobuf);
+        let mut data = &[][..];
         while let Ok(Some(field)) = fields.next() {
             if let (2, Field::Bytes(bytes)) = field {
                 data = bytes;
@@ -377,7 +378,8 @@ mod tests {
     #[test]
     fn concurrent_inserts_store_the_key_whose_insert_succeeded() {
         let dir = tempfile::tempdir().unwrap();
-        let (keystore, start) = (Keystore::new(dir.path()), std::sync::Barrier::new(8));
+        let keystore = Keystore::new(dir.path());
+        let start = std::sync::Barrier::new(8);
         let insert = || {
             let key = PrivateKey::of(Keypair::generate_ed25519()).unwrap();
             start.wait();

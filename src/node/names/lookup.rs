@@ -101,7 +101,8 @@ mod tests {
 
     /// Starts a lookup. Returns it with a function that delivers a record with the given sequence number.
     fn start() -> (Lookup, impl Fn(u64)) {
-        let (key, (servers, found)) = (Keypair::generate_ed25519(), mpsc::channel(16));
+        let key = Keypair::generate_ed25519();
+        let (servers, found) = mpsc::channel(16);
         let lookup = Lookup::new(
             key.public().to_peer_id(),
             found,
@@ -109,7 +110,8 @@ mod tests {
             Search::default(),
         );
         let deliver = move |sequence| {
-            let (value, expires_at) = ("/ipfs/bafkqaaa".into(), "2200-01-02T03:04:05Z".into());
+            let value = "/ipfs/bafkqaaa".into();
+            let expires_at = "2200-01-02T03:04:05Z".into();
             let record = Record {
                 value,
                 sequence,
@@ -123,7 +125,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn quorum_does_not_wait_for_a_slow_server() {
-        let ((mut lookup, deliver), started) = (start(), Instant::now());
+        let (mut lookup, deliver) = start();
+        let started = Instant::now();
         [1, 1, 0, 1].into_iter().for_each(&deliver);
         assert_eq!(lookup.provisional().await.unwrap().record.sequence, 1);
         assert!(started.elapsed() < 2 * QUORUM_WAIT);
@@ -133,7 +136,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn newer_record_needs_its_own_quorum() {
-        let ((mut lookup, deliver), started) = (start(), Instant::now());
+        let (mut lookup, deliver) = start();
+        let started = Instant::now();
         [1, 1, 1, 2, 1].into_iter().for_each(&deliver);
         assert_eq!(lookup.provisional().await.unwrap().record.sequence, 2);
         assert!((NEWER_WAIT..2 * NEWER_WAIT).contains(&started.elapsed()));

@@ -224,8 +224,9 @@ impl Names {
             ..
         } = self.clone();
         blocking(move || {
-            let (_writing, now, row) =
-                (replicas.writing.lock(), SystemTime::now(), name.to_bytes());
+            let _writing = replicas.writing.lock();
+            let now = SystemTime::now();
+            let row = name.to_bytes();
             let stored = repo.name_record(&row)?;
             let is_durable = !is_guest || stored.is_some();
             let stored = stored.and_then(|bytes| SignedRecord::read(&name, bytes, now).ok());
@@ -285,7 +286,8 @@ mod tests {
     #[test]
     fn guest_records_are_bounded_and_expire() {
         let record = |year: u32| {
-            let (value, expires_at) = ("/ipfs/bafkqaaa".into(), format!("{year}-01-02T03:04:05Z"));
+            let value = "/ipfs/bafkqaaa".into();
+            let expires_at = format!("{year}-01-02T03:04:05Z");
             SignedRecord {
                 record: Record {
                     value,
@@ -296,7 +298,9 @@ mod tests {
                 bytes: Vec::new(),
             }
         };
-        let (mut guests, used, expired) = (Guests::default(), PeerId::random(), PeerId::random());
+        let mut guests = Guests::default();
+        let used = PeerId::random();
+        let expired = PeerId::random();
         guests.insert(used, record(2200));
         guests.insert(expired, record(2001));
         assert_eq!(guests.get(&expired), None);

@@ -143,7 +143,8 @@ impl Supervisor {
         let own_suffix =
             Multiaddr::empty().with(libp2p::multiaddr::Protocol::P2p(swarm.local_peer()));
         bootstrap.retain(|addr| !addr.ends_with(&own_suffix));
-        let (online, connections) = (swarm.members(), swarm.connections());
+        let online = swarm.members();
+        let connections = swarm.connections();
         let mut members = self.members.lock();
         if members.len() > MAX_MEMBERS {
             members.clear();
@@ -158,7 +159,8 @@ impl Supervisor {
         drop(members);
         let now = Instant::now();
         if has_news || !seen.servers.is_empty() {
-            (self.backoff, self.next_attempt) = (MIN_BACKOFF, now);
+            self.backoff = MIN_BACKOFF;
+            self.next_attempt = now;
         }
         let is_alone = seen.private_reason.is_none() && seen.servers.is_empty();
         self.alone_since = is_alone.then(|| self.alone_since.unwrap_or(now));
@@ -188,7 +190,8 @@ impl Supervisor {
 
     /// Publishes the status, and logs each outage and its end once.
     fn publish(&self, status: ConnectivityStatus) {
-        let (state, explanation) = (status.state, &status.explanation);
+        let state = status.state;
+        let explanation = &status.explanation;
         match (self.monitor.state(), state) {
             (DhtState::CutOff, DhtState::CutOff) => {}
             (_, DhtState::CutOff) => {

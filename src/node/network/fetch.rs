@@ -122,7 +122,8 @@ impl Fetcher {
     /// Starts a fetcher that stores fetched blocks in `repo`.
     pub(crate) fn start(swarm: Swarm, searcher: Searcher, repo: &Repo, tasks: &Tasks) -> Arc<Self> {
         let queue = |put: Put| WriteQueue::start(swarm.clone(), repo.clone(), put, tasks);
-        let (writes, reserve_writes) = (queue(Repo::put), queue(Repo::put_from_reserve));
+        let writes = queue(Repo::put);
+        let reserve_writes = queue(Repo::put_from_reserve);
         let byte_budget = Semaphore::new(MAX_IN_FLIGHT_KIB);
         Arc::new(Self {
             swarm,
@@ -161,10 +162,8 @@ impl Fetcher {
 impl SessionState {
     fn record_block(&mut self, from: Sender, n_bytes: usize) {
         self.active_at = Instant::now();
-        let (kib, old) = (
-            u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB),
-            self.expected_kib,
-        );
+        let kib = u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB);
+        let old = self.expected_kib;
         // The block size estimate limits the number of concurrent requests. It rises immediately and decays slowly, so
         // that thousands of large blocks are never requested at once.
         let new = if kib > old {

@@ -86,12 +86,14 @@ impl Peering {
 }
 
 async fn stay_connected(swarm: Swarm, contact: Contact) {
-    let (mut backoff, mut next_dial) = (CHECK_EVERY, Instant::now());
+    let mut backoff = CHECK_EVERY;
+    let mut next_dial = Instant::now();
     loop {
         if swarm.is_connected(&contact.peer) {
             // The protection ends with the connection, so it is renewed at every check.
             swarm.protect(contact.peer);
-            (backoff, next_dial) = (CHECK_EVERY, Instant::now());
+            backoff = CHECK_EVERY;
+            next_dial = Instant::now();
         } else if Instant::now() >= next_dial {
             if let Err(cause) = swarm.dial(&contact).await {
                 debug!(target: "node", "cannot connect to the peering peer {}: {cause}", contact.peer);

@@ -21,7 +21,8 @@ type Pages = Box<dyn Iterator<Item = Vec<Cid>>>;
 
 /// Returns the content that the node with the ID `peer` provides under a strategy.
 pub(crate) fn content(repo: &Repo, strategy: ProvideStrategy, peer: PeerId) -> Content {
-    let (dir, repo) = (repo.dir().to_owned(), repo.clone());
+    let dir = repo.dir().to_owned();
+    let repo = repo.clone();
     let list = move |listing: Listing| -> Box<dyn Iterator<Item = Cid>> {
         let pages = match listing {
             Listing::Roots => roots(&repo, strategy),
@@ -146,7 +147,8 @@ fn stored_below(
 ) -> Pages {
     let page = Rc::new(RefCell::new(Vec::new()));
     // These are the 64-bit suffixes of multihashes. A collision skips an announcement.
-    let (found, mut seen) = (Rc::clone(&page), HashSet::new());
+    let found = Rc::clone(&page);
+    let mut seen = HashSet::new();
     let visit = move |cid: &Cid, (): &(), state| {
         // The blocks in the mutable file system may be missing.
         if state == Found::Present
@@ -192,7 +194,9 @@ mod tests {
     #[test]
     fn each_strategy_announces_the_same_blocks_as_kubo() {
         let (_dir, repo) = repo();
-        let (leaf, lone, direct) = (block(b"leaf"), block(b"lone"), block(b"direct"));
+        let leaf = block(b"leaf");
+        let lone = block(b"lone");
+        let direct = block(b"direct");
         let inner = node(&[leaf.cid]);
         let root = node(&[inner.cid]);
         let blocks = [&leaf, &lone, &direct, &inner, &root];
@@ -231,7 +235,8 @@ mod tests {
     #[test]
     fn missing_blocks_are_not_announced() {
         let (_dir, repo) = repo();
-        let (stored, missing) = (block(b"stored"), block(b"missing"));
+        let stored = block(b"stored");
+        let missing = block(b"missing");
         let root = node(&[stored.cid, missing.cid]);
         repo.put(&[root.clone(), stored.clone()]).unwrap();
         let listed: Vec<Cid> = descendants(&repo, "all".parse().unwrap(), vec![root.cid])

@@ -51,7 +51,8 @@ impl Announcer {
                 members: members.cloned().map(MemberServers::new),
             };
             let provider = Arc::new(Provider::new(name, dht, content.clone()));
-            let (running, stop) = (Arc::clone(&provider), tasks.token());
+            let running = Arc::clone(&provider);
+            let stop = tasks.token();
             tasks.spawn("provider records", async move { running.run(stop).await });
             provider
         };

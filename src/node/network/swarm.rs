@@ -96,11 +96,13 @@ impl Swarm {
             announced,
             tasks,
         } = args;
-        let (bootstrap, filter) = (peer_lists.get().bootstrap, options.filter.clone());
+        let bootstrap = peer_lists.get().bootstrap;
+        let filter = options.filter.clone();
         let members = Arc::<OnceLock<Members>>::default();
         let of_filter = Arc::clone(&members);
         filter.exempt(Box::new(move || {
-            let (lists, members) = (peer_lists.get(), list_members(&of_filter));
+            let lists = peer_lists.get();
+            let members = list_members(&of_filter);
             let of_members = members.into_iter().flat_map(|member| member.addrs);
             of_members
                 .chain(lists.bootstrap)

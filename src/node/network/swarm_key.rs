@@ -212,7 +212,8 @@ mod tests {
     /// Peers of different versions must derive the same key.
     #[test]
     fn derived_key_is_stable_and_can_be_saved() {
-        let (dir, key) = (tempfile::tempdir().unwrap(), derive(&[7; 32]));
+        let dir = tempfile::tempdir().unwrap();
+        let key = derive(&[7; 32]);
         assert_eq!(
             hex::encode(key),
             "6de44cb48fa3cb28a22fc262fbda5c5b6e7f10bb5cf0766fc0742f4b5dba5fcf"

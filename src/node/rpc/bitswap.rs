@@ -145,7 +145,8 @@ pub(super) async fn bandwidth(core: Arc<Core>, call: Call) -> Result<Reply, Fail
     let n_lines = if call.flag("poll") { usize::MAX } else { 1 };
     let swarm = core.swarm.clone();
     let lines = stream::unfold(true, move |is_first| {
-        let (swarm, protocol) = (swarm.clone(), protocol.clone());
+        let swarm = swarm.clone();
+        let protocol = protocol.clone();
         async move {
             if !is_first {
                 tokio::time::sleep(interval).await;

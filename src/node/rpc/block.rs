@@ -95,7 +95,8 @@ impl CidOptions {
             .ok_or_else(|| Failure::new(format!("unrecognized multihash function: {hash_name}")))?;
         let length = call.number("mhlen").filter(|length| *length >= 0);
         let length = length.map(|length| u8::try_from(length).unwrap_or(u8::MAX));
-        let (format, codec) = (call.text("format"), call.text("cid-codec"));
+        let format = call.text("format");
+        let codec = call.text("cid-codec");
         if !format.is_empty() && !codec.is_empty() && codec != "raw" {
             return Err(Failure::new(
                 "unable to use \"format\" (deprecated) and a custom \"cid-codec\" at the same time",
@@ -209,17 +210,16 @@ struct Put {
 
 impl Put {
     async fn write(&self, data: Bytes) -> Result<Stat, Failure> {
-        let (cid_options, hashed) = (self.cid_options, data.clone());
+        let cid_options = self.cid_options;
+        let hashed = data.clone();
         let cid = compute(data.len(), move || cid_options.cid_of(&hashed)).await?;
         let size = data.len() as u64;
-        let (repo, block) = (
-            self.source.repo().clone(),
-            Block {
-                cid,
-                data,
-                is_spare: false,
-            },
-        );
+        let repo = self.source.repo().clone();
+        let block = Block {
+            cid,
+            data,
+            is_spare: false,
+        };
         blocking(move || Ok(repo.put(&[block])?)).await?;
         if self.pins {
             let pin = Pin {
@@ -265,7 +265,9 @@ struct Removed {
 /// Handles the `block/rm` endpoint.
 pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (encoder, force, quiet) = (call.encoder()?, call.flag("force"), call.flag("quiet"));
+    let encoder = call.encoder()?;
+    let force = call.flag("force");
+    let quiet = call.flag("quiet");
     let args = call.args;
     let rows = stream::iter(args).then(move |arg| {
         let source = source.clone();

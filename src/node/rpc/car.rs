@@ -90,7 +90,8 @@ struct Stats {
 
 /// Handles the `dag/import` endpoint.
 pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (pins_roots, is_local) = (call.optional_flag("pin-roots"), call.flag("local-only"));
+    let pins_roots = call.optional_flag("pin-roots");
+    let is_local = call.flag("local-only");
     if is_local && pins_roots == Some(true) {
         return Err(Failure::new(
             "--local-only implies --pin-roots=false and cannot be combined with --pin-roots=true; please drop one of \
@@ -98,7 +99,8 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         ));
     }
     let pins_roots = pins_roots.unwrap_or(true) && !is_local;
-    let (shows_stats, allows_big) = (call.flag("stats"), call.flag("allow-big-block"));
+    let shows_stats = call.flag("stats");
+    let allows_big = call.flag("allow-big-block");
     let announcement = Announcement::of(&call)?;
     // A cluster peer takes Kubo's GC lock with an import whose body it sends later.
     let lease = match pins_roots && call.expects_continue() {
@@ -109,7 +111,8 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let mut files = call.files()?;
     let rows = async_rows(move |rows| async move {
         let _lease = lease;
-        let (mut roots, mut distinct) = (Vec::new(), HashSet::new());
+        let mut roots = Vec::new();
+        let mut distinct = HashSet::new();
         let mut stats = Stats::default();
         while let Some(entry) = files.next_entry().await.map_err(failed)? {
             if entry.kind != EntryKind::File {
@@ -207,7 +210,8 @@ async fn import_car(
             batch.push(block);
         }
         if is_end || n_bytes >= BATCH_BYTES {
-            let (repo, blocks) = (source.repo().clone(), std::mem::take(&mut batch));
+            let repo = source.repo().clone();
+            let blocks = std::mem::take(&mut batch);
             n_bytes = 0;
             blocking(move || Ok(repo.put(&blocks)?)).await?;
         }

@@ -71,16 +71,15 @@ struct Put {
 
 /// Handles the `dag/put` endpoint.
 pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (input, store) = (
-        codec(call.text("input-codec"))?,
-        codec(call.text("store-codec"))?,
-    );
+    let input = codec(call.text("input-codec"))?;
+    let store = codec(call.text("store-codec"))?;
     let hash_name = match call.text("hash") {
         "" => "sha2-256",
         name => name,
     };
     let hash = multicodec(hash_name, names::hash_code)?;
-    let (allows_big, pins) = (call.flag("allow-big-block"), call.flag("pin"));
+    let allows_big = call.flag("allow-big-block");
+    let pins = call.flag("pin");
     let lease = core.repo.leases().acquire(None);
     let source = core.source(true);
     let mut files = call.files()?;
@@ -101,7 +100,8 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
                 })
             });
             let block = block.await?;
-            let (repo, cid) = (source.repo().clone(), block.cid);
+            let repo = source.repo().clone();
+            let cid = block.cid;
             blocking(move || Ok(repo.put(&[block])?)).await?;
             if pins {
                 let pin = Pin {
@@ -218,7 +218,8 @@ const PROGRESS_BLOCKS: u64 = 256;
 /// Handles the `dag/stat` endpoint.
 pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (encoder, shows_progress) = (call.encoder()?, call.flag("progress"));
+    let encoder = call.encoder()?;
+    let shows_progress = call.flag("progress");
     let args = call.take_args().await?;
     let rows = async_rows(move |rows| async move {
         let mut summary = Summary::default();
@@ -236,7 +237,8 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
                 ..DagStat::default()
             });
             let mut walk = Distinct::new(source.reader(), MAX_LINK_BYTES);
-            let (mut next, mut n_blocks) = (Some(root), 0);
+            let mut next = Some(root);
+            let mut n_blocks = 0;
             while let Some(cid) = next {
                 let size = walk.descend(cid).await?;
                 n_blocks += 1;

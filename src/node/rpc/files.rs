@@ -102,7 +102,8 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
 /// Handles `get`, which returns a tar archive, a gzipped tar archive, or a single gzipped file.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.filtered_source(call.is_offline());
-    let (archives, compresses) = (call.flag("archive"), call.flag("compress"));
+    let archives = call.flag("archive");
+    let compresses = call.flag("compress");
     let level = call
         .number("compression-level")
         .unwrap_or(if compresses { 6 } else { 0 });
@@ -226,7 +227,8 @@ struct LsLink {
 pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.reading_source(call.is_offline());
     let resolves = call.flag("resolve-type") || call.flag("size");
-    let (encoder, streams) = (call.encoder()?, call.flag("stream"));
+    let encoder = call.encoder()?;
+    let streams = call.flag("stream");
     let args = call.take_args().await?;
     if streams {
         let listings = stream::iter(args).flat_map(move |arg| {
@@ -320,10 +322,8 @@ pub(super) fn with_entries(
     is_resolved: impl Fn(&Cid) -> bool + Send + 'static,
 ) -> BoxStream<'static, Result<(PbLink, Option<Entry>), Error>> {
     let resolve = move |link: Result<PbLink, Error>| {
-        let (source, resolves) = (
-            source.clone(),
-            link.as_ref().is_ok_and(|link| is_resolved(&link.cid)),
-        );
+        let source = source.clone();
+        let resolves = link.as_ref().is_ok_and(|link| is_resolved(&link.cid));
         async move {
             let link = link?;
             source.record_progress();
@@ -351,7 +351,8 @@ fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
     let Some(entry) = entry else {
         // A raw block is known to be a file without being read.
         if link.cid.codec() == RAW {
-            (row.kind, row.size) = (2, link.tsize);
+            row.kind = 2;
+            row.size = link.tsize;
         }
         return row;
     };
@@ -363,7 +364,8 @@ fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
         EntryKind::File => (row.kind, row.size) = (2, entry.size),
         EntryKind::Directory => row.kind = 1,
         EntryKind::Symlink(target) => {
-            (row.kind, row.size) = (4, entry.size);
+            row.kind = 4;
+            row.size = entry.size;
             row.target = lossy(&target);
         }
     }

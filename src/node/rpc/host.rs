@@ -27,10 +27,8 @@ pub(super) struct NodeHost {
 impl NodeHost {
     /// Creates an importer backend whose pins are called `name`.
     pub(super) fn new(core: Arc<Core>, name: String) -> Self {
-        let (peer, lease) = (
-            core.keypair.public().to_peer_id(),
-            core.repo.leases().acquire(None),
-        );
+        let peer = core.keypair.public().to_peer_id();
+        let lease = core.repo.leases().acquire(None);
         Self {
             peer,
             name,
@@ -75,7 +73,8 @@ impl Host for NodeHost {
     }
 
     async fn pin(&self, pin: ClusterPin) -> Result<ClusterPin, adder::Error> {
-        let (repo, cid) = (self.core.repo.clone(), pin.cid);
+        let repo = self.core.repo.clone();
+        let cid = pin.cid;
         let stored = Pin {
             kind: PinKind::Recursive,
             name: self.name.clone(),
@@ -88,7 +87,8 @@ impl Host for NodeHost {
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, adder::Error> {
-        let (repo, cid) = (self.core.repo.clone(), *cid);
+        let repo = self.core.repo.clone();
+        let cid = *cid;
         Ok(blocking(move || Ok(repo.pins().get(&cid)?))
             .await
             .map_err(failed)?

@@ -149,10 +149,8 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     if cid.codec() != RAW && cid.codec() != DAG_PB {
         return Err(Failure::new("not unixfs node (proto or raw)"));
     }
-    let (item, entry) = (
-        mfs::item(&source, cid).await?,
-        unixfs::stat(&source, cid).await?,
-    );
+    let item = mfs::item(&source, cid).await?;
+    let entry = unixfs::stat(&source, cid).await?;
     let n_blocks = match cid.codec() {
         RAW => 0,
         _ => source.decode(cid, |block| unixfs::measure(&block)).await?.0,
@@ -201,7 +199,8 @@ async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
     // children. On the second visit, the growth of the total is the size of the block's sub-DAG.
     let mut walk = Walk::<Option<u64>>::new(source.reader());
     walk.push(&root, None)?;
-    let (mut is_complete, mut total) = (true, 0u64);
+    let mut is_complete = true;
+    let mut total = 0u64;
     while let Some((PbLink { cid, .. }, before)) = walk.next().await? {
         let fingerprint = Fingerprint::of(&cid);
         if let Some(before) = before {
@@ -242,11 +241,9 @@ struct Row {
 pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let text = normalize_path(call.args.first().map_or("/", String::as_str))?;
-    let (cid, is_long, encoder) = (
-        mfs::lookup(&source, &text).await?,
-        call.flag("long"),
-        call.encoder()?,
-    );
+    let cid = mfs::lookup(&source, &text).await?;
+    let is_long = call.flag("long");
+    let encoder = call.encoder()?;
     let mut links = match Entries::open(&source, cid).await? {
         Some(entries) => stream::iter(entries.sorted().await?).boxed(),
         None => {
@@ -314,7 +311,8 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
 
 /// Handles the `files/mkdir` endpoint.
 pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (text, cid_format) = (normalize_path(&call.args[0])?, cid_format(&call)?);
+    let text = normalize_path(&call.args[0])?;
+    let cid_format = cid_format(&call)?;
     let edit = core
         .files
         .edit(core.source(call.is_offline()), None)
@@ -425,10 +423,8 @@ pub(super) async fn put_added(
 
 /// Handles the `files/mv` endpoint.
 pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (from, to) = (
-        normalize_path(&call.args[0])?,
-        normalize_path(&call.args[1])?,
-    );
+    let from = normalize_path(&call.args[0])?;
+    let to = normalize_path(&call.args[1])?;
     let edit = core
         .files
         .edit(core.source(call.is_offline()), None)
@@ -571,7 +567,8 @@ pub(super) async fn touch(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
 /// Handles the `files/write` endpoint.
 pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (path, cid_format) = (normalize_path(&call.args[0])?, cid_format(&call)?);
+    let path = normalize_path(&call.args[0])?;
+    let cid_format = cid_format(&call)?;
     let Ok(offset) = u64::try_from(call.number("offset").unwrap_or(0)) else {
         return Err(Failure::new("cannot have negative write offset"));
     };

@@ -90,7 +90,8 @@ pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
         if let Some(gateway) = gateway.as_ref().filter(|_| webui::is_requested(&request)) {
             return webui::serve(gateway, request, peer);
         }
-        let (core, access) = (Arc::clone(&core), Arc::clone(&access));
+        let core = Arc::clone(&core);
+        let access = Arc::clone(&access);
         async move { handle(core, &access, request).await }.boxed()
     });
     guard.layer(
@@ -195,7 +196,8 @@ fn check_access(access: &Access, method: &Method, headers: &HeaderMap) -> Option
             .iter()
             .any(|known| known == origin || known == "*")
     };
-    let (origin, referer) = (text(ORIGIN), text(REFERER));
+    let origin = text(ORIGIN);
+    let referer = text(REFERER);
     let is_allowed = match (&origin, &referer) {
         (None, None) => {
             let agent = text(USER_AGENT).unwrap_or_default();

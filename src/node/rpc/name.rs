@@ -112,7 +112,8 @@ pub(super) async fn list(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
 
 /// Handles the `key/rename` endpoint.
 pub(super) async fn rename(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (was, now) = (call.args[0].clone(), call.args[1].clone());
+    let was = call.args[0].clone();
+    let now = call.args[1].clone();
     let (key, overwrite) = core.names.rename(&was, &now, call.flag("force")).await?;
     let id = encode_name(call.text("ipns-base"), &key.public().to_peer_id())?;
     Ok(Reply::one(&Renamed {
@@ -139,10 +140,8 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let format = KeyFormat::parse(format)
         .ok_or_else(|| Failure::new(format!("unrecognized import format: {format}")))?;
     encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
-    let (bases, allows_any) = (
-        call.text("ipns-base").to_owned(),
-        call.flag("allow-any-key-type"),
-    );
+    let bases = call.text("ipns-base").to_owned();
+    let allows_any = call.flag("allow-any-key-type");
     let bytes = call.file("a key", MAX_KEY_BYTES).await?;
     let private = PrivateKey::decode(&bytes, format)?;
     let key = private.keypair.clone();
@@ -222,8 +221,10 @@ pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
             call.text("sequence")
         ))
     })?;
-    let (source, checks) = (core.source(call.is_offline()), call.flag("resolve"));
-    let (key, allow_offline) = (call.text("key").to_owned(), call.flag("allow-offline"));
+    let source = core.source(call.is_offline());
+    let checks = call.flag("resolve");
+    let key = call.text("key").to_owned();
+    let allow_offline = call.flag("allow-offline");
     let arg = call
         .take_args()
         .await?

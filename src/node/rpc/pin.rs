@@ -80,7 +80,8 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         kind,
         name: call.text("name").to_owned(),
     };
-    let (encoder, announcement) = (call.encoder()?, Announcement::of(&call)?);
+    let encoder = call.encoder()?;
+    let announcement = Announcement::of(&call)?;
     let progress = Arc::new(Progress::default());
     let shown = Arc::clone(&progress);
     let work = async move {
@@ -135,7 +136,8 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
 /// Handles the `pin/rm` endpoint.
 pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (encoder, recursive) = (call.encoder()?, call.flag("recursive"));
+    let encoder = call.encoder()?;
+    let recursive = call.flag("recursive");
     let mut pins = Vec::new();
     for arg in call.take_args().await? {
         let cid = root_of(&source, &arg).await?;
@@ -149,7 +151,8 @@ pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
 /// Handles the `pin/update` endpoint.
 pub(super) async fn update(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (encoder, announcement) = (call.encoder()?, Announcement::of(&call)?);
+    let encoder = call.encoder()?;
+    let announcement = Announcement::of(&call)?;
     let from = root_of(&source, &call.args[0]).await?;
     let to = root_of(&source, &call.args[1]).await?;
     pins::update(&source, from, to, call.flag("unpin")).await?;
@@ -342,7 +345,8 @@ fn list(
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let work = tokio::task::spawn_blocking(move || {
         let send = |cid: String, pin: &Pin| {
-            let (name, kind) = (pin.name.as_str(), kind_word(pin.kind));
+            let name = pin.name.as_str();
+            let kind = kind_word(pin.kind);
             if !filter.is_empty() && !name.contains(&filter) {
                 return true;
             }
@@ -432,7 +436,8 @@ struct BadNode {
 
 /// Handles `pin/verify`, which traverses the local blocks of every recursive pin.
 pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (is_verbose, is_quiet) = (call.flag("verbose"), call.flag("quiet"));
+    let is_verbose = call.flag("verbose");
+    let is_quiet = call.flag("quiet");
     if is_verbose && is_quiet {
         return Err(Failure::new(
             "the --verbose and --quiet options can not be used at the same time",

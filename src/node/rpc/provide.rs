@@ -37,7 +37,8 @@ pub(super) async fn clear(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
 fn report(progress: &Progress) -> Value {
     let round = progress.round.as_ref();
     let started_at = round.map(|round| round.started_at);
-    let (periodic, burst) = (progress.n_round_workers, progress.n_new_workers);
+    let periodic = progress.n_round_workers;
+    let burst = progress.n_new_workers;
     json!({
         "Sweep": {
             "closed": false,

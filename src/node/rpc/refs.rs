@@ -103,7 +103,8 @@ impl Writer {
             .format
             .contains("<src>")
             .then(|| self.text(node).into());
-        let (cid, parent) = (node.cid, Parent { text, depth });
+        let cid = node.cid;
+        let parent = Parent { text, depth };
         let links = walk.descend(cid, move |block| {
             let mut links = LinkList::new();
             let mut add = |link: PbLink| {
@@ -265,7 +266,8 @@ pub(super) async fn local(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     let rows = async_rows(move |rows| async move {
         let mut after: Option<Vec<u8>> = None;
         loop {
-            let (repo, from) = (repo.clone(), after.take());
+            let repo = repo.clone();
+            let from = after.take();
             let page = blocking(move || Ok(repo.blocks_after(from.as_deref())?)).await?;
             let Some((last, _)) = page.last() else {
                 return Ok(());

@@ -42,7 +42,8 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
 
 /// Handles `repo/gc`. The collection continues even if the client disconnects.
 pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (streams_errors, is_silent) = (call.flag("stream-errors"), call.flag("silent"));
+    let streams_errors = call.flag("stream-errors");
+    let is_silent = call.flag("silent");
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let repo = core.repo.clone();
     core.tasks.spawn("node collection", async move {
@@ -112,7 +113,8 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let runtime = tokio::runtime::Handle::current();
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let work = tokio::task::spawn_blocking(move || {
-        let (mut n, mut n_bad) = (0, 0u64);
+        let mut n = 0;
+        let mut n_bad = 0u64;
         let mut after: Option<Vec<u8>> = None;
         loop {
             let page = match repo.blocks_after(after.as_deref()) {

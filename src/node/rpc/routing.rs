@@ -171,7 +171,8 @@ pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
         .map(|text| parse(text))
         .collect::<Result<_, _>>()?;
     for cid in &cids {
-        let (repo, wanted) = (core.repo.clone(), *cid);
+        let repo = core.repo.clone();
+        let wanted = *cid;
         if blocking(move || Ok(repo.size(&wanted)?)).await?.is_none() {
             return Err(Failure::new(format!(
                 "block {cid} not found locally, cannot provide"
@@ -223,7 +224,8 @@ pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Reply, Fail
 
 /// Handles the `routing/put` endpoint.
 pub(super) async fn put_value(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let (name, allow_offline) = (name_of(&call.args[0])?, call.flag("allow-offline"));
+    let name = name_of(&call.args[0])?;
+    let allow_offline = call.flag("allow-offline");
     let is_offline = call.is_offline();
     let bytes = call.file("a record", ipns::MAX_BYTES).await?;
     core.names

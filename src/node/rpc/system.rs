@@ -120,7 +120,8 @@ pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
         .next()
         .unwrap_or_default();
     let arg = from_uri(&arg).into_owned();
-    let (mut parsed, mut encoder) = (path::parse(&arg)?, call.encoder()?);
+    let mut parsed = path::parse(&arg)?;
+    let mut encoder = call.encoder()?;
     if let Some(name) = arg.strip_prefix("/ipns/") {
         let is_recursive = call.flag("recursive");
         let path = resolve_name(

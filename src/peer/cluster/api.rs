@@ -101,7 +101,8 @@ impl Cluster {
         n_bytes: u64,
         make: impl FnOnce(&Self) -> Items<T> + Send + 'static,
     ) -> Items<T> {
-        let (cluster, transfers) = (self.clone(), Arc::clone(&self.inner.transfers));
+        let cluster = self.clone();
+        let transfers = Arc::clone(&self.inner.transfers);
         with_memory(&self.inner.list_memory, n_bytes, move || {
             transfers.list(move || make(&cluster))
         })

@@ -100,7 +100,8 @@ impl OwnView {
     /// Replaces the names of a file, which any party may have given, with that of the token's claim.
     fn view_file(&self, FilePin { pin, mut file }: FilePin) -> Option<FilePin> {
         let pin = self.view(pin)?;
-        (file.name, file.other_names) = (pin.options.name.clone(), Vec::new());
+        file.name = pin.options.name.clone();
+        file.other_names = Vec::new();
         Some(FilePin { pin, file })
     }
 

@@ -118,7 +118,8 @@ impl Components {
         let peer = args.network.local_peer();
         args.ipfs.identify_as(peer);
         let feed = Feed::start(args.db.clone(), &args.tasks);
-        let (rpc, events) = (rpc::Client::on(args.network.clone()), feed.clone());
+        let rpc = rpc::Client::on(args.network.clone());
+        let events = feed.clone();
         let scratch = args.db.scratch_directory().to_owned();
         let sync = PinsetSync::new(
             &args.config,

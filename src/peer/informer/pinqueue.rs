@@ -47,7 +47,8 @@ impl PinQueue {
         } else {
             -queued
         };
-        let (name, value) = ("pinqueue".into(), queued.to_string());
+        let name = "pinqueue".into();
+        let value = queued.to_string();
         let mut metric = Metric {
             name,
             value,

@@ -30,7 +30,8 @@ impl Tags {
     /// Returns one metric per tag, or a single invalid metric if there are no tags.
     pub(super) fn metrics(&self, now: Time) -> Vec<Metric> {
         let metric = |name: &str, value: &str, valid: bool| {
-            let (name, value) = (format!("tag:{name}"), value.to_owned());
+            let name = format!("tag:{name}");
+            let value = value.to_owned();
             let mut metric = Metric {
                 name,
                 value,

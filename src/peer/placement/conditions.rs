@@ -43,7 +43,8 @@ pub struct Conditions {
 
 impl Conditions {
     pub(super) fn of(context: &Context) -> Self {
-        let (view, config) = (context.fresh_view(), &context.config);
+        let view = context.fresh_view();
+        let config = &context.config;
         let repair = match &view.mass_failure {
             _ if config.follower_mode => RepairState::Active,
             _ if config.disable_repinning || config.repair.dry_run => RepairState::Disabled,

@@ -147,10 +147,8 @@ impl Context {
         // An unknown peer is assumed to be trusted, so that only a trusted peer can replace its replica.
         view.unknown_peer.is_trusted = true;
         for (peer, repair_at) in due {
-            let (is_leaving, successor) = (
-                leaving.contains_key(&peer),
-                leaving.get(&peer).copied().flatten(),
-            );
+            let is_leaving = leaving.contains_key(&peer);
+            let successor = leaving.get(&peer).copied().flatten();
             let latest = |name: &str| self.monitor.latest_of(name, &peer);
             let zone = self
                 .allocate_by

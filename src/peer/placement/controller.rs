@@ -268,7 +268,8 @@ impl Controller {
                         .map_err(|_| Obstacle::NoSource)?,
                 ),
             };
-            (slot.has_source, slot.blocked) = (Some(has_source), None);
+            slot.has_source = Some(has_source);
+            slot.blocked = None;
         }
         Ok(())
     }
@@ -381,13 +382,16 @@ impl Controller {
             let _probe = self.probes.acquire().await;
             self.context.replicas_of(&pin.cid, peers).await
         };
-        let (view, grace) = (self.context.view(), self.grace());
+        let view = self.context.view();
+        let grace = self.grace();
         // If a peer that this controller added to the pin is no longer allocated, another member has given up on that
         // peer. Record the peer as having failed to fetch the pin.
         without(&attempt.added, peers)
             .into_iter()
             .for_each(|peer| self.failed_targets.insert(pin.cid, peer));
-        let (mut healths, mut lost, mut is_lost_below) = (HashMap::new(), Vec::new(), false);
+        let mut healths = HashMap::new();
+        let mut lost = Vec::new();
+        let mut is_lost_below = false;
         for (peer, evidence) in peers.iter().zip(replicas) {
             let health = attempt.health(peer, &evidence, view.peer(peer), grace);
             healths.insert(*peer, health);
@@ -511,7 +515,8 @@ impl Controller {
         is_move: bool,
         attempt: &mut Attempt,
     ) {
-        let (added, removed) = (without(after, before), without(before, after));
+        let added = without(after, before);
+        let removed = without(before, after);
         if !removed.is_empty() {
             match &attempt.failure {
                 Some(failure) => {
@@ -529,7 +534,8 @@ impl Controller {
             metrics::PINS_REPAIRED.inc();
         }
         info!(target: "cluster", "repinned {cid} to {}", listed(&added));
-        let (n_adds, failure) = (attempt.n_adds + 1, attempt.failure.take());
+        let n_adds = attempt.n_adds + 1;
+        let failure = attempt.failure.take();
         let last_error = std::mem::take(&mut attempt.last_error);
         *attempt = Attempt {
             added,

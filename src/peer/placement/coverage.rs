@@ -160,7 +160,8 @@ pub(super) async fn stranded(
         };
         stranded.n_left += 1;
         if let Some(reason) = reason {
-            (stranded.n_stuck, stranded.reason) = (stranded.n_stuck + 1, reason);
+            stranded.n_stuck = stranded.n_stuck + 1;
+            stranded.reason = reason;
         }
     }
     Ok(stranded)

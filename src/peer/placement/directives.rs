@@ -241,7 +241,8 @@ mod tests {
     #[test]
     fn later_directive_wins_regardless_of_merge_order_and_wall_clock() {
         let peer = PeerId::random();
-        let (drained, undrained) = (drain(peer, 1, true, i64::MAX), drain(peer, 2, false, 0));
+        let drained = drain(peer, 1, true, i64::MAX);
+        let undrained = drain(peer, 2, false, 0);
         for directives in [
             vec![drained.clone(), undrained.clone()],
             vec![undrained.clone(), drained],

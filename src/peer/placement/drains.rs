@@ -123,7 +123,8 @@ impl Drains {
         }
         for Directive { peer, .. } in directives {
             let drain = active.entry(peer).or_insert_with(|| {
-                let (drains, drain) = (Arc::clone(self), Arc::<ActiveDrain>::default());
+                let drains = Arc::clone(self);
+                let drain = Arc::<ActiveDrain>::default();
                 let running = Arc::clone(&drain);
                 self.tasks
                     .spawn_until_stopped("draining a peer", async move {
@@ -220,7 +221,8 @@ impl Drains {
 
     /// Describes a drain, with the progress that this peer has measured or that the coordinator has reported.
     pub(super) fn describe(&self, directive: &Directive) -> Drain {
-        let (id, moved_by) = (directive.peer, self.mover(directive));
+        let id = directive.peer;
+        let moved_by = self.mover(directive);
         let own = self
             .active
             .lock()
@@ -248,10 +250,8 @@ impl Drains {
             everywhere,
             reason,
         } = own.or_else(reported).unwrap_or_default();
-        let (peername, since) = (
-            self.context.membership.name_of(&id),
-            Time::from_unix_nanos(directive.since),
-        );
+        let peername = self.context.membership.name_of(&id);
+        let since = Time::from_unix_nanos(directive.since);
         Drain {
             id,
             peername,
@@ -289,7 +289,9 @@ impl Drains {
     /// Submits this peer's share of the pins, those without a source last. Returns whether any pin is still allocated to
     /// the drained peer.
     async fn pass(&self, peer: PeerId, drain: &ActiveDrain) -> Result<bool, state::Error> {
-        let (context, mut has_pins, mut n_stuck) = (&self.context, false, 0);
+        let context = &self.context;
+        let mut has_pins = false;
+        let mut n_stuck = 0;
         let submit = |cid: Cid| async move {
             if context.view().is_in_maintenance(&peer) {
                 return Ok(Some("the peer is in maintenance".to_owned()));
@@ -305,7 +307,8 @@ impl Drains {
             }
             let select = |page: Vec<Pin>| {
                 has_pins |= !page.is_empty();
-                let (view, helpers) = (context.fresh_view(), self.helpers(&peer));
+                let view = context.fresh_view();
+                let helpers = self.helpers(&peer);
                 let has_source =
                     |pin: &Pin| Replication::of(pin).is_some_and(|r| r.n_sources(&view) > 0);
                 lacks_sources |= !page.iter().all(has_source);
@@ -342,12 +345,11 @@ impl Drains {
     /// interval, because the remaining peers can lose content.
     async fn coordinate(&self, peer: PeerId, drain: &ActiveDrain) {
         let context = &self.context;
-        let (max_pause, mut pause) = (
-            context.config.monitor_ping_interval.to_std(),
-            MIN_COUNT_PAUSE,
-        );
+        let max_pause = context.config.monitor_ping_interval.to_std();
+        let mut pause = MIN_COUNT_PAUSE;
         loop {
-            let (started, before) = (Instant::now(), drain.progress.lock().clone());
+            let started = Instant::now();
+            let before = drain.progress.lock().clone();
             let directive = context.directives.get(&peer, DirectiveKind::Drain);
             let mut progress = Progress::default();
             if directive.is_some_and(|directive| self.mover(&directive) == context.peer) {
@@ -375,7 +377,8 @@ impl Drains {
     /// Verifies a remaining replica of each pin for every peer, once this peer is the coordinator. Content that a remaining
     /// peer fetches later is verified as it arrives.
     async fn verify(&self, peer: PeerId, drain: &ActiveDrain) {
-        let (context, mut pause) = (&self.context, MIN_COUNT_PAUSE);
+        let context = &self.context;
+        let mut pause = MIN_COUNT_PAUSE;
         let mut left: Option<Vec<Pin>> = None;
         loop {
             let directive = context.directives.get(&peer, DirectiveKind::Drain);
@@ -495,13 +498,15 @@ impl Drains {
             .chain(own)
             .filter(|(n_pins, _)| *n_pins > 0 && n_allocated > 0)
         {
-            (n_blocked, reason) = (n_blocked.saturating_add(n_pins), cause);
+            n_blocked = n_blocked.saturating_add(n_pins);
+            reason = cause;
         }
         let mut stuck = n_blocked.min(n_allocated) + n_stuck;
         if n_allocated > 0
             && let Some(cause) = self.unobserved_target(peer).await?
         {
-            (stuck, reason) = (stuck.max(1), cause);
+            stuck = stuck.max(1);
+            reason = cause;
         }
         Ok(Progress {
             left: Some(n_allocated + n_left.max(n_unverified)),

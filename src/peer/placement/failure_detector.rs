@@ -146,7 +146,8 @@ impl FailureDetector {
         // Untrusted peers are tracked only while the monitor has their ping, and the monitor limits their number.
         self.peers
             .retain(|peer, liveness| liveness.is_member || pinged.contains(peer));
-        let (awake_since, limit) = (self.awake_since, self.ping_every * PINGS_UNTIL_OFFLINE);
+        let awake_since = self.awake_since;
+        let limit = self.ping_every * PINGS_UNTIL_OFFLINE;
         for (peer, liveness) in &mut self.peers {
             let since = liveness.last_seen_at.unwrap_or_default().max(awake_since);
             if !liveness.is_missing && now.saturating_sub(since) >= limit {
@@ -493,7 +494,8 @@ mod tests {
 
     #[test]
     fn flapping_untrusted_peer_does_not_postpone_repair() {
-        let (member, untrusted) = (PeerId::random(), PeerId::random());
+        let member = PeerId::random();
+        let untrusted = PeerId::random();
         let mut detector = FailureDetector::new(PING, Duration::ZERO, at(0));
         for now in (5..=1040).step_by(5) {
             let stamp = i64::try_from(now).unwrap();

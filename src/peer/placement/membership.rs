@@ -60,11 +60,9 @@ impl Membership {
             Ok(members) => members.iter().for_each(|peer| detector.add_member(*peer)),
             Err(cause) => error!(target: "cluster", "reading the known members: {cause}"),
         }
-        let (peername, started, detector) = (
-            config.peername.clone(),
-            Instant::now(),
-            Mutex::new(detector),
-        );
+        let peername = config.peername.clone();
+        let started = Instant::now();
+        let detector = Mutex::new(detector);
         Self {
             peer,
             peername,
@@ -270,7 +268,8 @@ impl Membership {
     pub fn missing_peers(&self) -> Vec<MissingPeer> {
         let missing = self.detector().missing();
         let stored = self.registry.all();
-        let (now, uptime) = (Time::now(), self.uptime());
+        let now = Time::now();
+        let uptime = self.uptime();
         let row = |(peer, since): (PeerId, Uptime)| {
             let member = stored.get(&peer);
             let silent = i64::try_from(uptime.saturating_sub(since).as_nanos()).unwrap_or(i64::MAX);

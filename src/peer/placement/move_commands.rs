@@ -31,7 +31,8 @@ impl MoveCommands {
     /// Moves one replica of a pin to another peer.
     pub async fn move_pin(&self, pin: Pin, to: &str, from: Option<&str>) -> Result<PinMove> {
         self.context.membership.refresh().await;
-        let (cid, to) = (pin.cid, self.context.membership.member_named(to).await?);
+        let cid = pin.cid;
+        let to = self.context.membership.member_named(to).await?;
         let refused =
             |reason: String| Err(Error::bad_request(format!("{cid} cannot move: {reason}")));
         let name = |peer: &PeerId| {

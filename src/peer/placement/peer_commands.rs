@@ -312,7 +312,8 @@ impl PeerCommands {
 
     /// Builds a drain or maintenance record, authored by this peer, that is newer than all known records.
     fn directive(&self, peer: PeerId, kind: DirectiveKind, is_active: bool) -> Directive {
-        let (own, version) = (self.context.peer, self.context.directives.next_version());
+        let own = self.context.peer;
+        let version = self.context.directives.next_version();
         Directive {
             peer,
             kind,

@@ -79,10 +79,8 @@ impl<'a> Replication<'a> {
             .allocations
             .as_deref()
             .filter(|peers| !peers.is_empty())?;
-        let (min, max) = (
-            pin.options.replication_factor_min,
-            pin.options.replication_factor_max,
-        );
+        let min = pin.options.replication_factor_min;
+        let max = pin.options.replication_factor_max;
         let has_replicas = pin.pin_type != PinType::Meta;
         has_replicas.then_some(Self {
             min: factor(min)?,
@@ -256,7 +254,8 @@ impl Situation<'_> {
 
     /// Returns the allocated peers whose replicas are to be replaced.
     fn outgoing(&self, replication: &Replication<'_>) -> Vec<PeerId> {
-        let (view, peers) = (self.view, replication.peers);
+        let view = self.view;
+        let peers = replication.peers;
         // A replica move or drain that has begun is completed even if automatic repair is off, so in that case offline
         // and failed peers are replaced too.
         let is_changing =
@@ -308,7 +307,8 @@ impl Situation<'_> {
         staying: &[PeerId],
         outgoing: &[PeerId],
     ) -> Result<Vec<PeerId>, Obstacle> {
-        let (view, peers) = (self.view, replication.peers);
+        let view = self.view;
+        let peers = replication.peers;
         let n_missing = replication.max.saturating_sub(staying.len());
         let n_trusted_missing = self
             .n_trusted_needed(replication, outgoing)
@@ -420,7 +420,8 @@ impl Situation<'_> {
             };
             (health, !self.view.is_trusted(peer))
         };
-        let (mut best, mut rest) = (Vec::new(), peers);
+        let mut best = Vec::new();
+        let mut rest = peers;
         while let Some(top) = rest.iter().map(rank).min().filter(|_| best.len() < n) {
             let equals = rest.extract_if(.., |peer| rank(peer) == top).collect();
             best.extend(self.view.spread(equals, &best, n - best.len()));

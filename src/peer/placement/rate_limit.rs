@@ -79,14 +79,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn concurrent_callers_share_one_rate() {
-        let (limit, started) = (limit(10, 0), Instant::now());
+        let limit = limit(10, 0);
+        let started = Instant::now();
         join_all((0..111).map(|_| limit.admit(0))).await;
         assert_eq!(started.elapsed().as_secs(), 10);
     }
 
     #[tokio::test(start_paused = true)]
     async fn one_huge_pin_pauses_the_others_for_a_bounded_time() {
-        let (limit, started) = (limit(100, 1000), Instant::now());
+        let limit = limit(100, 1000);
+        let started = Instant::now();
         limit.admit(u64::MAX).await;
         limit.admit(5000).await;
         assert_eq!(started.elapsed(), MAX_PAUSE - BURST);

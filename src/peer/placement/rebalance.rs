@@ -94,7 +94,8 @@ impl Rebalance {
             self.pages = self.context.consensus.pinset().pages();
             return Ok(Some(Vec::new()));
         };
-        let (mut moves, mut move_requests) = (Vec::new(), Vec::new());
+        let mut moves = Vec::new();
+        let mut move_requests = Vec::new();
         for (pin, size) in self.with_sizes(page).await {
             let peers = pin.allocations.as_deref().unwrap_or_default();
             let found = match &mut self.plan {
@@ -144,7 +145,8 @@ impl Rebalance {
             let may_move = |plan: &RebalancePlan| plan.could_move(peers) && peers.len() <= max;
             self.plan.as_ref().is_none_or(may_move) && !self.spread.contains(&pin.cid)
         });
-        let (context, sizes) = (&self.context, &self.sizes);
+        let context = &self.context;
+        let sizes = &self.sizes;
         let sized = stream::iter(page).map(|pin| async move {
             let size = match sizes.get(&pin.cid) {
                 Some(size) => Ok(*size),
@@ -214,7 +216,8 @@ impl Rebalance {
 
     /// Returns the load of each trusted member that is online and neither drained nor in maintenance.
     async fn loads(&mut self) -> Vec<Load> {
-        let (context, view) = (&self.context, &self.view);
+        let context = &self.context;
+        let view = &self.view;
         let mut peers = context.membership.members();
         peers.retain(|peer| {
             let peer = view.peer(peer);

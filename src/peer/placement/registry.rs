@@ -100,7 +100,8 @@ mod tests {
             name: name.into(),
             seen_at: 7,
         };
-        let (one, other) = (member("one"), member("zwei ü"));
+        let one = member("one");
+        let other = member("zwei ü");
         let registry = MemberRegistry::new(db.clone());
         registry.save(vec![one.clone(), other.clone()]).await;
         registry.forget(one.peer).await;

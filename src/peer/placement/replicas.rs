@@ -23,8 +23,8 @@ pub(super) async fn count(context: &Context, pins: &[Pin], purpose: Purpose) -> 
                     let needs_check =
                         purpose == Purpose::Release && report.is_trusted && report.replica.counts();
                     if needs_check && !context.verifies(peer, &pin.cid).await {
-                        (report.replica, report.peer.status) =
-                            (Replica::Unknown, TrackerStatus::PINNING);
+                        report.replica = Replica::Unknown;
+                        report.peer.status = TrackerStatus::PINNING;
                         "its daemon has not verified the replica yet"
                             .clone_into(&mut report.peer.error);
                     }

@@ -160,7 +160,8 @@ impl Reports {
 
     /// Returns the other members' shares of the drain of `peer`.
     pub(super) fn shares(&self, peer: &PeerId) -> Vec<(PeerId, Share)> {
-        let (received, id) = (self.received.lock(), peer.to_string());
+        let received = self.received.lock();
+        let id = peer.to_string();
         let share = |report: &Report| report.shares.iter().find(|share| share.id == id).cloned();
         received
             .iter()
@@ -223,7 +224,8 @@ mod tests {
 
     #[test]
     fn untrusted_peer_can_neither_drain_another_nor_name_a_successor() {
-        let (sender, trusted) = (PeerId::random(), PeerId::random());
+        let sender = PeerId::random();
+        let trusted = PeerId::random();
         let drain = |id, to| format!(r#"{{"id":"{id}","to":"{to}","moved_by":"{sender}"}}"#);
         let text = format!(
             r#"{{"drains":[{},{}],"moves":1}}"#,

@@ -134,9 +134,12 @@ impl Scanner {
 
     /// Scans the pinset whenever a repair deadline passes or a scan is requested. Never returns.
     pub(super) async fn run_scans(&self, tick: Duration) {
-        let (context, membership) = (&self.context, &self.context.membership);
+        let context = &self.context;
+        let membership = &self.context.membership;
         let grace = membership.detector().base_grace();
-        let (mut scanned_at, mut next_at, mut backoff) = (Uptime::ZERO, None, grace);
+        let mut scanned_at = Uptime::ZERO;
+        let mut next_at = None;
+        let mut backoff = grace;
         let mut was_guarded = false;
         loop {
             sleep(tick).await;
@@ -225,9 +228,12 @@ impl Scanner {
     /// Returns the urgencies of the pins that this peer should repair now, and the earliest time at which it should repair
     /// another.
     async fn survey(&self) -> Result<(BTreeSet<Urgency>, Option<Uptime>), state::Error> {
-        let (crew, mut pages) = (self.crew(), self.pages());
-        let (mut urgencies, mut next_at, mut n_below_min, mut n_below_max) =
-            (BTreeSet::new(), None, 0, 0);
+        let crew = self.crew();
+        let mut pages = self.pages();
+        let mut urgencies = BTreeSet::new();
+        let mut next_at = None;
+        let mut n_below_min = 0;
+        let mut n_below_max = 0;
         while let Some(page) = pages.try_next().await? {
             for pin in &page {
                 let Some(replication) = Replication::of(pin) else {
@@ -252,10 +258,8 @@ impl Scanner {
 
     /// Streams the pins that have not expired. If repair is off, nothing is urgent, and the stream is throttled.
     fn pages(&self) -> BoxStream<'static, Result<Vec<Pin>, state::Error>> {
-        let (is_throttled, now) = (
-            !self.context.is_repair_enabled(),
-            self.context.slowest_clock(),
-        );
+        let is_throttled = !self.context.is_repair_enabled();
+        let now = self.context.slowest_clock();
         let pages = self
             .context
             .consensus
@@ -274,7 +278,8 @@ impl Scanner {
     }
 
     fn crew(&self) -> Crew {
-        let (view, live) = (self.context.view(), self.context.membership.live_members());
+        let view = self.context.view();
+        let live = self.context.membership.live_members();
         let mut busy = self.context.reports.senders(|report| report.repairing);
         busy.retain(|peer| live.contains(peer));
         Crew { view, live, busy }
@@ -351,7 +356,8 @@ impl Scanner {
     }
 
     async fn check_watched(&self) {
-        let (context, crew) = (&self.context, self.crew());
+        let context = &self.context;
+        let crew = self.crew();
         let turn = context.membership.turn();
         let is_due =
             |cid: &Cid, at: &mut Uptime| *at + turn + self.delay(cid, &crew.live) <= crew.view.now;
@@ -408,7 +414,8 @@ impl Scanner {
 
     /// Passes the stored move requests to the controller, at startup and whenever some are added. Never returns.
     pub(super) async fn run_moves(&self) {
-        let (moves, mut after) = (&self.context.moves, None);
+        let moves = &self.context.moves;
+        let mut after = None;
         loop {
             match moves.page(after.as_ref(), PAGE) {
                 Ok(page) => {

@@ -171,10 +171,8 @@ impl Placement {
 
     /// Starts repair, drains and moves. Called once the peer is ready.
     pub fn start(&self) {
-        let (tick, ping_every) = (
-            self.tick(),
-            self.context.config.monitor_ping_interval.to_std(),
-        );
+        let tick = self.tick();
+        let ping_every = self.context.config.monitor_ping_interval.to_std();
         self.every("directives", ping_every / 2, |placement| async move {
             placement.peers.repair_directives().await
         });

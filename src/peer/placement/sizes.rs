@@ -54,7 +54,8 @@ pub(super) async fn size_of(
     };
     holders.retain(|peer| *peer == context.peer || context.membership.is_online(peer));
     holders.sort_by_key(|peer| *peer != context.peer);
-    let (mut needs_download, mut reason) = (false, "none of its peers is online".to_owned());
+    let mut needs_download = false;
+    let mut reason = "none of its peers is online".to_owned();
     for holder in holders {
         match timeout(HOLDER_TIMEOUT, ask(context, holder, pin)).await {
             Ok(Ok(size)) => return Ok(size),

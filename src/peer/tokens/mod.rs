@@ -191,10 +191,8 @@ impl Tokens {
     /// Revokes the token with this id or secret, or else every token with this name.
     pub(crate) async fn revoke(&self, given: &str) -> Result<Revocation> {
         let name_or_id = token_id_of(given).unwrap_or(given);
-        let (wanted, is_id) = (
-            name_or_id.to_owned(),
-            self.registry.snapshot().set.get(name_or_id).is_some(),
-        );
+        let wanted = name_or_id.to_owned();
+        let is_id = self.registry.snapshot().set.get(name_or_id).is_some();
         let is_wanted =
             move |token: &Token| wanted == if is_id { &token.id } else { &token.name }.as_str();
         let matching: Vec<Token> = self

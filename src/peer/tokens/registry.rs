@@ -70,7 +70,8 @@ impl Registry {
         let registry = self.clone();
         let updated = tokio::task::spawn_blocking(move || {
             let _turn = registry.writer.lock();
-            let (mut set, now) = (registry.snapshot().set.clone(), Time::now());
+            let mut set = registry.snapshot().set.clone();
+            let now = Time::now();
             let pruned = set.prune(now);
             let changed = set.merge(choose(&set)?, now);
             if !changed.is_empty() || !pruned.is_empty() {

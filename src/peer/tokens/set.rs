@@ -45,7 +45,8 @@ pub(super) fn issue(
     now: Time,
 ) -> (Record, String) {
     let (id, key) = random.split_at(ID_BYTES);
-    let (id, created_at) = (hex::encode(id), now.truncate_to_secs());
+    let id = hex::encode(id);
+    let created_at = now.truncate_to_secs();
     let mut secret = format!("{TOKEN_PREFIX}{id}_{}", hex::encode(key));
     if publish == [OWN] {
         secret = format!("{secret}_{OWN_SUFFIX}");
@@ -261,10 +262,8 @@ mod tests {
 
     #[test]
     fn limit_of_a_publish_token_cannot_be_changed_and_earlier_releases_reject_the_token() {
-        let (request, names) = (
-            TokenRequest::parse("ci", "read", "").unwrap(),
-            ["docs".into(), "a_b".into()],
-        );
+        let request = TokenRequest::parse("ci", "read", "").unwrap();
+        let names = ["docs".into(), "a_b".into()];
         let (record, secret) = issue(&request, &names, "", [7; ID_BYTES + SECRET_BYTES], NOW);
         assert_ne!(record.sha256, hex::encode(Sha256::digest(&secret)));
         let mut set = TokenSet::default();
@@ -339,7 +338,8 @@ mod tests {
             let mut sets = vec![TokenSet::default(); 4];
             let mut revoked_ids = Vec::new();
             for step in 0..60 {
-                let (at, other) = (rng.random_range(0..4), rng.random_range(0..4));
+                let at = rng.random_range(0..4);
+                let other = rng.random_range(0..4);
                 let records: Vec<Record> = match rng.random_range(0..3) {
                     0 => vec![issued(&mut rng, "").0],
                     1 => {

@@ -119,7 +119,8 @@ impl Syncer {
     async fn run(self: Arc<Self>, is_trusted: bool) {
         let mut events = self.network.peer_events();
         let mut exchanges = stream::FuturesUnordered::new();
-        let (mut changes, mut due_at) = (self.registry.subscribe(), Instant::now());
+        let mut changes = self.registry.subscribe();
+        let mut due_at = Instant::now();
         loop {
             // Without tokens there is nothing to send, so only the first token wakes this task.
             let has_tokens = changes.borrow_and_update().set.records().len() > 0;
@@ -196,7 +197,8 @@ impl Syncer {
     /// Returns whether a token exchange with a peer is due. If so, postpones the next exchange with that peer by the
     /// exchange timeout, so that two do not overlap.
     fn claim(&self, peer: &PeerId) -> bool {
-        let (digest, now) = (self.registry.snapshot().digest.clone(), Instant::now());
+        let digest = self.registry.snapshot().digest.clone();
+        let now = Instant::now();
         let mut schedule = self.schedule.lock();
         let next = schedule.get(peer).filter(|next| next.digest == digest);
         if next.is_some_and(|next| now < next.at) {
@@ -220,7 +222,8 @@ impl Syncer {
             .await
             .context("timed out")
             .flatten();
-        let (mut schedule, has_succeeded) = (self.schedule.lock(), exchanged.is_ok());
+        let mut schedule = self.schedule.lock();
+        let has_succeeded = exchanged.is_ok();
         match (exchanged, schedule.get_mut(&peer)) {
             (Ok(digest), _) => {
                 schedule.insert(
@@ -276,7 +279,8 @@ impl Syncer {
             hello.cluster == self.cluster,
             "it belongs to another cluster"
         );
-        let (snapshot, is_trusted) = (self.registry.snapshot(), self.trusts(&peer).await);
+        let snapshot = self.registry.snapshot();
+        let is_trusted = self.trusts(&peer).await;
         let differs = hello.digest != snapshot.digest;
         let records = differs.then(|| snapshot.set.records().cloned().collect());
         send(

@@ -24,7 +24,8 @@ pub fn encode_entry(entry: &Entry) -> Vec<u8> {
 
 /// Decodes a log entry. A batch payload shares the buffer of `message` instead of copying it.
 pub fn decode_entry(message: &Bytes) -> Result<Entry, Error> {
-    let (mut log_id, mut payload) = (None, Payload::Blank);
+    let mut log_id = None;
+    let mut payload = Payload::Blank;
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -90,7 +91,8 @@ pub fn encode_membership(membership: &Membership) -> Vec<u8> {
 
 /// Decodes a membership.
 pub fn decode_membership(message: &[u8]) -> Result<Membership, Error> {
-    let (mut configs, mut nodes) = (Vec::new(), BTreeMap::new());
+    let mut configs = Vec::new();
+    let mut nodes = BTreeMap::new();
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -136,7 +138,9 @@ pub(super) fn put_log_id(out: &mut Vec<u8>, field: u8, log_id: Option<&LogId>) {
 
 /// Decodes the layout that votes and log ids share: the term, the leader, and the committed flag or the index.
 fn decode_leader_and_number(message: &[u8]) -> Result<(u64, Member, u64), Error> {
-    let (mut term, mut member, mut third) = (0, Member::default(), 0);
+    let mut term = 0;
+    let mut member = Member::default();
+    let mut third = 0;
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {

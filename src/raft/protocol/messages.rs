@@ -287,7 +287,8 @@ pub fn encode_row(key: &[u8], value: &[u8]) -> Vec<u8> {
 
 /// Decodes a snapshot row into its key, with the leading slash, and the stored pin.
 pub fn decode_row(row: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
-    let (mut key, mut value) = (vec![b'/'], Vec::new());
+    let mut key = vec![b'/'];
+    let mut value = Vec::new();
     Reader::new(row).record(&["k", "v"], |reader, index| {
         match index {
             0 => key.extend_from_slice(&reader.bytes()?),
@@ -300,7 +301,8 @@ pub fn decode_row(row: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
 
 /// Splits a frame into its request number, the field number that identifies the message type, and the message body.
 fn decode_frame(frame: &Bytes) -> Result<(u64, u32, Bytes), Error> {
-    let (mut number, mut found) = (0, None);
+    let mut number = 0;
+    let mut found = None;
     let mut fields = Fields::new(frame);
     while let Some(field) = fields.next()? {
         match field {

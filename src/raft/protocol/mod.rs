@@ -224,7 +224,8 @@ impl EncodedChange {
 impl Batch {
     /// Returns the condition of each change, in the order of [`Batch::read`].
     pub fn conditions(&self) -> Result<Vec<Option<Condition>>, Error> {
-        let (mut conditions, mut next) = (Vec::new(), None);
+        let mut conditions = Vec::new();
+        let mut next = None;
         let mut fields = Fields::new(&self.0);
         while let Some(field) = fields.next()? {
             match field {
@@ -238,7 +239,9 @@ impl Batch {
 
     /// Decodes the batch into its id, the log index that was committed when it was created, and its changes.
     pub fn read(&self) -> Result<(BatchId, u64, Vec<Change>), Error> {
-        let (mut id, mut base, mut changes) = (BatchId::default(), 0, Vec::new());
+        let mut id = BatchId::default();
+        let mut base = 0;
+        let mut changes = Vec::new();
         let mut fields = Fields::new(&self.0);
         while let Some(field) = fields.next()? {
             match field {

@@ -112,7 +112,8 @@ impl Offer {
 
     /// Decodes all fields but the members.
     fn decode(message: &[u8]) -> Result<Self, Error> {
-        let (mut fields, mut offer) = (Fields::new(message), Self::default());
+        let mut fields = Fields::new(message);
+        let mut offer = Self::default();
         while let Some(field) = fields.next()? {
             match field {
                 (1, Value::Varint(number)) => offer.term = number,
@@ -211,8 +212,11 @@ impl Status {
 
     /// Decodes a status from the body of a frame.
     pub fn decode(frame: &[u8]) -> Result<Self, Error> {
-        let (mut view, mut cluster, mut would_found) = (ClusterView::default(), None, None);
-        let (mut fields, mut offer) = (Fields::new(frame), None);
+        let mut view = ClusterView::default();
+        let mut cluster = None;
+        let mut would_found = None;
+        let mut fields = Fields::new(frame);
+        let mut offer = None;
         while let Some(field) = fields.next()? {
             match field {
                 (1, Value::Bytes(bytes)) => cluster = Some(ClusterIdentity::decode(bytes)?),
@@ -272,11 +276,9 @@ mod tests {
             };
         }
         if rng.random() {
-            let (term, index, supports) = (
-                rng.random_range(0..2),
-                rng.random(),
-                members.first().copied(),
-            );
+            let term = rng.random_range(0..2);
+            let index = rng.random();
+            let supports = members.first().copied();
             return Status::Offer(Offer {
                 term,
                 index,

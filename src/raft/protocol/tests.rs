@@ -178,7 +178,8 @@ fn snapshot_rows_match_the_go_encoding() {
 
 #[test]
 fn truncated_and_corrupt_messages_never_panic() {
-    let (requests, replies) = (requests(), replies());
+    let requests = requests();
+    let replies = replies();
     let frames = requests.iter().map(|request| encode_request(3, request));
     for frame in frames.chain(replies.iter().map(|reply| encode_reply(3, reply))) {
         for end in 0..frame.len() {

@@ -183,7 +183,8 @@ async fn inject_fault(world: &mut World) {
         2..=4 if !world.nodes[n].is_blank => world.launch(n, !world.has_log(n)).await,
         5 | 6 => {
             // Isolate one node, in one direction or in both.
-            let (drops_incoming, drops_outgoing) = (with_probability(0.7), with_probability(0.7));
+            let drops_incoming = with_probability(0.7);
+            let drops_outgoing = with_probability(0.7);
             for other in (0..N_NODES).filter(|other| *other != n) {
                 world.cut(other, n, drops_incoming);
                 world.cut(n, other, drops_outgoing);

@@ -78,7 +78,8 @@ fn seed_replays_exactly_within_and_across_processes() {
         .output()
         .unwrap();
     assert!(other.status.success(), "{other:?}");
-    let (mut previous, mut has_crash) = (String::new(), false);
+    let mut previous = String::new();
+    let mut has_crash = false;
     for seed in seeds {
         let trace = trace_of(seed);
         assert!(

@@ -37,7 +37,9 @@ pub(super) async fn wait_until(mut holds: impl AsyncFnMut() -> bool) {
 async fn check_rejoin_beside_stale_member(mut world: World) {
     (1..4).for_each(|other| partition(&world, 0, other));
     world.launch(3, true).await;
-    let (stale, current, returning) = (member(&world, 0), member(&world, 2), world.nodes[1].peer);
+    let stale = member(&world, 0);
+    let current = member(&world, 2);
+    let returning = world.nodes[1].peer;
     wait_until(async || current.add_peer(world.nodes[3].peer).await.is_ok()).await;
     wait_until(async || current.rm_peer(returning).await.is_ok()).await;
     world.wipe(1).await;

@@ -76,7 +76,8 @@ impl Net {
             return None;
         }
         let locals = self.locals.lock().unwrap();
-        let (sender, target) = (locals.get(&from)?, locals.get(&to)?);
+        let sender = locals.get(&from)?;
+        let target = locals.get(&to)?;
         let admits = |one: &RaftNode, other: &RaftNode| {
             one.gate
                 .admit(&other.peer, &other.gate.handshake(true).unwrap())
@@ -96,10 +97,8 @@ impl Net {
         else {
             return to.handle_request(from, request).await;
         };
-        let (key, last) = (
-            (to.peer, vote.leader_id),
-            entries.last().map(|entry| entry.log_id),
-        );
+        let key = (to.peer, vote.leader_id);
+        let last = entries.last().map(|entry| entry.log_id);
         let before = self.confirmed.lock().unwrap().get(&key).copied().flatten();
         let reply = to.handle_request(from, request).await;
         let is_running = self
@@ -153,7 +152,9 @@ struct Link {
 impl Transport for Link {
     fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<RpcResult> {
         let (respond_to, response) = oneshot::channel();
-        let (from, net, is_alive) = (self.peer, Arc::clone(&self.net), Arc::clone(&self.is_alive));
+        let from = self.peer;
+        let net = Arc::clone(&self.net);
+        let is_alive = Arc::clone(&self.is_alive);
         record(format_args!("{from} sends to {to}: {request:?}"));
         self.tasks.spawn("message", async move {
             if !net.pass().await || !is_alive.load(Ordering::Relaxed) {
@@ -426,7 +427,8 @@ impl World {
         }
         debug!(target: "sim", "{} starts", node.peer);
         record(format_args!("{} starts", node.peer));
-        let (is_alive, tasks) = (Arc::new(AtomicBool::new(true)), Tasks::new());
+        let is_alive = Arc::new(AtomicBool::new(true));
+        let tasks = Tasks::new();
         let disk: Arc<dyn Disk> = Arc::new(SimDisk {
             kv: Arc::clone(&node.kv),
             directory: self.net.directories[&node.peer].clone(),

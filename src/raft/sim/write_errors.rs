@@ -145,7 +145,8 @@ async fn request_steps_share_one_deadline_that_a_quorum_renews() {
 #[tokio::test(start_paused = true)]
 async fn member_with_slow_disk_reads_its_write_or_reports_it_as_committed() {
     let (world, [_, slow, _]) = running_cluster(1).await;
-    let (raft, is_stuck) = (member(&world, slow), &world.nodes[slow].is_disk_stuck);
+    let raft = member(&world, slow);
+    let is_stuck = &world.nodes[slow].is_disk_stuck;
     for stall in [WAIT_FOR_LEADER * 3 / 4, WAIT_FOR_LEADER * 2] {
         for expected in [Some(2), Some(3), None] {
             is_stuck.store(true, Ordering::Relaxed);

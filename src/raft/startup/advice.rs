@@ -25,7 +25,8 @@ impl Advisor {
         );
         let bootstrap = |via: &PeerId| {
             // An outdated address of the other peer may now belong to this one.
-            let (own, known) = (self.network.listen_addrs(), self.network.addrs_of(&[*via]));
+            let own = self.network.listen_addrs();
+            let known = self.network.addrs_of(&[*via]);
             let addr = known.iter().find(|addr| {
                 !own.iter()
                     .any(|own| addr.iter().take(2).eq(own.iter().take(2)))
@@ -36,7 +37,8 @@ impl Advisor {
                 addr.unwrap_or_else(|| format!("/p2p/{via}"))
             )
         };
-        let (peerstore, member_file) = (quote(&self.peerstore_file), quote(&self.member_file));
+        let peerstore = quote(&self.peerstore_file);
+        let member_file = quote(&self.member_file);
         match obstacle {
             Obstacle::DuplicateIdentity { witness } => format!(
                 "a second peer runs with the same identity.json, and {witness} is in contact with it. Stop one of the \
@@ -96,7 +98,8 @@ impl Advisor {
                 absent,
             }) => {
                 let n_members = offering.len() + running_go.len() + absent.len();
-                let (n_offering, n_needed) = (offering.len(), n_members / 2 + 1);
+                let n_offering = offering.len();
+                let n_needed = n_members / 2 + 1;
                 if n_offering >= n_needed {
                     return "the members of the Go cluster are choosing the one with the latest log"
                         .to_owned();

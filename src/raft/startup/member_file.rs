@@ -134,7 +134,8 @@ impl Recorder {
 
     /// Rewrites the member file when the membership changes, and periodically while the log grows. Never returns.
     pub(crate) async fn run(mut self, local: Arc<RaftNode>) {
-        let (mut saved_at, mut saved_index) = (Instant::now(), None);
+        let mut saved_at = Instant::now();
+        let mut saved_index = None;
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
             let metrics = local.metrics();
@@ -158,7 +159,8 @@ impl Recorder {
             let has_changed = record != self.record && (is_due || !self.has_failed);
             if has_changed || (is_due && saved_index != metrics.last_log_index) {
                 self.save(record).await;
-                (saved_at, saved_index) = (Instant::now(), metrics.last_log_index);
+                saved_at = Instant::now();
+                saved_index = metrics.last_log_index;
             }
         }
     }
@@ -167,7 +169,9 @@ impl Recorder {
     /// the directory look restored. A failure is only logged, because a peer must be able to start on a full disk.
     async fn save(&mut self, mut record: MemberRecord) {
         record.generation = record.generation.saturating_add(1);
-        let (path, generation, written) = (self.path.clone(), record.generation, record.clone());
+        let path = self.path.clone();
+        let generation = record.generation;
+        let written = record.clone();
         let saved = async {
             self.writes
                 .commit(move |t| schema::put_generation(t, generation))

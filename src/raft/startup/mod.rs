@@ -227,7 +227,8 @@ impl Startup {
         scratch: &Path,
         wait_for_leader: Duration,
     ) -> Result<Decision, Error> {
-        let (mut state, mut logged) = (self.examine(directory, scratch).await?, None);
+        let mut state = self.examine(directory, scratch).await?;
+        let mut logged = None;
         let mut started_at = Instant::now();
         loop {
             let has_founding_delay_passed = started_at.elapsed() >= FOUNDING_DELAY;
@@ -251,7 +252,8 @@ impl Startup {
                     let taken = directory.clone();
                     let n_pins = blocking(move || offline::take_over(&taken)).await?;
                     info!(target: "raft", n_pins, "took over the pins of the Go peer");
-                    (state, started_at) = (self.examine(directory, scratch).await?, Instant::now());
+                    state = self.examine(directory, scratch).await?;
+                    started_at = Instant::now();
                     continue;
                 }
                 Decision::Succeed { cluster, via } => {
@@ -305,11 +307,9 @@ impl Startup {
     /// Examines the data directory, and reports the result in later responses to status requests.
     async fn examine(&self, directory: &RaftDirectory, scratch: &Path) -> Result<State, Error> {
         let scratch = scratch.to_owned();
-        let (directory, peer, record) = (
-            directory.clone(),
-            self.surveyor.intent.peer,
-            self.record.clone(),
-        );
+        let directory = directory.clone();
+        let peer = self.surveyor.intent.peer;
+        let record = self.record.clone();
         let (state, summary) = blocking(move || {
             Ok(stored::examine(
                 &directory,

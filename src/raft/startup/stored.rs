@@ -62,8 +62,8 @@ impl Summary {
             is_imported,
             ..ClusterView::default()
         };
-        let (own_incarnation, is_taken_over) =
-            (schema::incarnation(tables)?, schema::is_taken_over(tables)?);
+        let own_incarnation = schema::incarnation(tables)?;
+        let is_taken_over = schema::is_taken_over(tables)?;
         Ok(Some(Self {
             view,
             incarnations,
@@ -208,7 +208,9 @@ fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, St
 /// Verifies all log entries. Returns the last membership among them, and whether any write is not applied yet.
 fn scan_log(tables: &dyn KvRead) -> Result<(Option<StoredMembership>, bool), store::Error> {
     let applied = schema::applied(tables)?;
-    let (mut latest, mut has_unapplied_writes, mut damage) = (None, false, None);
+    let mut latest = None;
+    let mut has_unapplied_writes = false;
+    let mut damage = None;
     tables.scan(Table::RaftLog, b"", None, &mut |key, row| {
         match schema::entry(key, row).map(|entry| (Some(entry.log_id), entry.payload)) {
             Ok((at, Payload::Membership(members))) => {

@@ -31,7 +31,8 @@ pub(super) struct Standing {
 }
 
 pub(super) fn decide(facts: Facts<'_>, log: &GoLog) -> Decision {
-    let (peer, members) = (facts.intent.peer, &log.offer.members);
+    let peer = facts.intent.peer;
+    let members = &log.offer.members;
     if let Some(decision) = defer_to_successor(facts, members, log.n_pins) {
         return decision;
     }

@@ -52,12 +52,15 @@ pub(super) struct Survey<'a> {
 impl Surveyor {
     /// Requests the status of all configured, remembered and discovered peers.
     pub(super) async fn survey<'a>(&'a self, state: &'a State, request: &[u8]) -> Survey<'a> {
-        let (mut intent, mut members) = (self.intent.clone(), [].as_slice());
+        let mut intent = self.intent.clone();
+        let mut members = [].as_slice();
         let mut limit = EMPTY_SURVEY_TIMEOUT;
         if let State::Log(log) = state {
-            (members, limit) = (&log.members, SURVEY_TIMEOUT);
+            members = &log.members;
+            limit = SURVEY_TIMEOUT;
         } else if let State::GoLog(log) = state {
-            (members, limit) = (&log.offer.members, SURVEY_TIMEOUT);
+            members = &log.offer.members;
+            limit = SURVEY_TIMEOUT;
         }
         for addr in &self.bootstrap {
             // An unusable bootstrap address is ignored here, because the later attempt to join reports it.

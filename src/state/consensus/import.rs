@@ -45,7 +45,8 @@ pub fn sort_pins<E: std::fmt::Display>(
 ) -> Result<(Sorted, u64), Error> {
     let mut sorter = Sorter::new(scratch);
     let mut n_pins = 0;
-    let (mut n_incomplete, mut example) = (0_u64, None);
+    let mut n_incomplete = 0_u64;
+    let mut example = None;
     for pin in pins {
         let mut pin = pin.map_err(message)?;
         overrides.apply(&mut pin);

@@ -47,7 +47,9 @@ impl PinsetEvent {
             peers.sort_unstable();
             peers
         };
-        let (cid, before, now) = (now.cid, peers(before), peers(now));
+        let cid = now.cid;
+        let before = peers(before);
+        let now = peers(now);
         (before != now).then_some(Self::Reallocated { cid, before, now })
     }
 }
@@ -65,8 +67,10 @@ impl Replacement {
     /// Whether this edit must win over a concurrent removal of the pin. That is the case if it makes a claim, or if it
     /// changes an expiry time at which another member may unpin.
     pub fn survives_deletes(&self) -> bool {
-        let (before, now) = (&self.read.pin, &self.pin);
-        let (old, expire_at) = (before.claims(), before.options.expire_at);
+        let before = &self.read.pin;
+        let now = &self.pin;
+        let old = before.claims();
+        let expire_at = before.options.expire_at;
         !expire_at.is_zero() && expire_at != now.options.expire_at
             || before.timestamp != now.timestamp
             || now

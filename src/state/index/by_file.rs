@@ -45,7 +45,10 @@ pub(super) fn find(criteria: &Criteria<'_>) -> Result<Option<Page<Pin>>, Error> 
         items: Vec::new(),
         next: None,
     };
-    let (mut last, mut n_misses, mut n_excess_bytes, mut failure) = (Vec::new(), 0, 0, None);
+    let mut last = Vec::new();
+    let mut n_misses = 0;
+    let mut n_excess_bytes = 0;
+    let mut failure = None;
     let mut visit = |row: &[u8], _: &[u8]| {
         if lowest.as_deref().is_some_and(|end| row < end)
             || beyond.as_deref().is_some_and(|end| row >= end)

@@ -58,7 +58,8 @@ fn fill(store: &Mem, random: &mut StdRng) -> BTreeMap<Cid, (Pin, FileInfo)> {
                 })?;
             }
             if n % 5 != 0 {
-                let (key, value) = (key::of_cid(&pin.cid), pin_pb::encode(&pin));
+                let key = key::of_cid(&pin.cid);
+                let value = pin_pb::encode(&pin);
                 t.put(Table::Values, key.as_bytes(), &value)?;
                 crate::changed(t, key.as_bytes(), None, Some(&value))?;
                 let file = files::get(t.as_read(), &pin.cid)?.into_info();
@@ -119,11 +120,13 @@ fn sorted_value(query: &FileQuery, file: &FileInfo) -> Option<Vec<u8>> {
 #[test]
 fn file_queries_match_a_full_scan() {
     for seed in 0..3 {
-        let (mut random, store) = (StdRng::seed_from_u64(seed), Arc::new(Mem::new()));
+        let mut random = StdRng::seed_from_u64(seed);
+        let store = Arc::new(Mem::new());
         let pins = fill(&store, &mut random);
         let pinset = Pinset::new(store);
         for _ in 0..150 {
-            let (mut query, mut found) = (random_query(&mut random), Vec::new());
+            let mut query = random_query(&mut random);
+            let mut found = Vec::new();
             loop {
                 let page = pinset.find_files(query.clone()).unwrap().unwrap();
                 found.extend(page.items.iter().map(|pin| pin.cid));

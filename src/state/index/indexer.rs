@@ -31,7 +31,8 @@ impl Drop for Suspension {
 impl Indexer {
     /// Starts the task that builds the index in the background whenever it is missing.
     pub fn start(tasks: &Tasks, db: &Db, value_of: ValueOf) -> Self {
-        let (kv, scratch) = (Arc::new(db.clone()), db.folder().to_owned());
+        let kv = Arc::new(db.clone());
+        let scratch = db.folder().to_owned();
         let build = Arc::new(Build {
             kv,
             value_of,

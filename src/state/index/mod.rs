@@ -116,7 +116,8 @@ fn apply(
             .into_iter()
             .collect()
     };
-    let (old, new) = (rows(before), rows(now));
+    let old = rows(before);
+    let new = rows(now);
     for row in old.difference(&new) {
         match count(t.as_read(), row)? {
             0 | 1 => drop(t.delete(Table::Index, row)?),

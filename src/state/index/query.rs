@@ -294,7 +294,8 @@ impl<'q> PageScan<'q> {
     fn start(&self, prefix: &[u8]) -> Option<Vec<u8>> {
         if let Some(position) = self.position {
             let at = position.iter().rposition(|byte| *byte == 0)?;
-            let (value, cid) = (&position[..at], &position[at + 1..]);
+            let value = &position[..at];
+            let cid = &position[at + 1..];
             let reference = schema::of_digits(cid);
             let mut row = prefix.to_vec();
             if self.order != PinSort::Cid {

@@ -176,7 +176,8 @@ fn build(db: &Db, stop: &CancellationToken) -> Build {
 
 /// Returns the CIDs of all pages of a query, using the index.
 fn indexed(pinset: &Pinset, query: &PinQuery) -> Vec<String> {
-    let (mut query, mut found) = (query.clone(), Vec::new());
+    let mut query = query.clone();
+    let mut found = Vec::new();
     loop {
         let page = pinset.find(&query).unwrap().expect("an index");
         assert_ne!(
@@ -195,7 +196,8 @@ fn indexed(pinset: &Pinset, query: &PinQuery) -> Vec<String> {
 
 /// Returns the CIDs of all pages of a query by filtering and sorting all pins, as the expected result.
 fn scanned(pins: &[Pin], query: &PinQuery) -> Vec<String> {
-    let (mut query, mut found) = (query.clone(), Vec::new());
+    let mut query = query.clone();
+    let mut found = Vec::new();
     loop {
         let mut shortlist = Shortlist::new(&query).unwrap();
         pins.iter().for_each(|pin| shortlist.push(pin.clone()));
@@ -213,7 +215,8 @@ fn check(db: &Db, random: &mut StdRng, what: &str) {
     let (pins, _) = pinset.page(None, usize::MAX).unwrap();
     for _ in 0..60 {
         let query = random_query(random);
-        let (mut found, mut expected) = (indexed(&pinset, &query), scanned(&pins, &query));
+        let mut found = indexed(&pinset, &query);
+        let mut expected = scanned(&pins, &query);
         if !query.text.is_empty() && query.sort.is_none() {
             // The order of free-text search results is unspecified.
             found.sort();
@@ -310,7 +313,8 @@ fn index_with_older_schema_is_rebuilt() {
 
 #[test]
 fn interrupted_build_resumes_despite_concurrent_writes() {
-    let (n_seeds, n_resumed) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let n_seeds = AtomicUsize::new(0);
+    let n_resumed = AtomicUsize::new(0);
     histories("INDEX", 4, |seed| {
         n_seeds.fetch_add(1, Ordering::Relaxed);
         let random = &mut StdRng::seed_from_u64(seed);
@@ -494,11 +498,12 @@ fn rare_pins_are_found_in_any_order_without_reading_the_others() {
     kv::write(&db, |t| {
         (0..3000_u64).try_for_each(|n| {
             let mut pin = Pin::new(crdt_pb::node_cid(&n.to_be_bytes()));
-            (pin.options.name, pin.timestamp) =
-                (format!("common {n}"), Time::from_unix(1_700_000_000, 0));
+            pin.options.name = format!("common {n}");
+            pin.timestamp = Time::from_unix(1_700_000_000, 0);
             if n < 5 {
-                (pin.options.name, pin.timestamp, pin.pin_type) =
-                    (format!("rare {n}"), late, PinType::Meta);
+                pin.options.name = format!("rare {n}");
+                pin.timestamp = late;
+                pin.pin_type = PinType::Meta;
             }
             t.put(
                 Table::Values,

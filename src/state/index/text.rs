@@ -318,7 +318,8 @@ mod tests {
             let v1 = wire::crdt_pb::node_cid(&n.to_be_bytes());
             let v0 = cluster_compat::types::Cid::new_v0(*v1.hash()).unwrap();
             for cid in [v0, v1] {
-                let (text, key) = (cid.to_string(), key::of_cid(&cid));
+                let text = cid.to_string();
+                let key = key::of_cid(&cid);
                 for length in 1..=text.len() {
                     let prefixes = prefixes_of_cids(&text[..length]);
                     let is_found = prefixes

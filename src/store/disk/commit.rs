@@ -76,11 +76,13 @@ impl Writer {
     /// Counts a transaction, and returns whether a write burst is in progress.
     fn count(&mut self, n_bytes: usize, now: Instant) -> bool {
         if now > self.counted_since + BURST_SPAN {
-            (self.n_small, self.counted_since) = (0, now);
+            self.n_small = 0;
+            self.counted_since = now;
         }
         self.n_small += u32::from(n_bytes <= MAX_RECORD_BYTES);
         if self.n_small >= BURST_TRANSACTIONS {
-            (self.n_small, self.counted_since) = (0, now);
+            self.n_small = 0;
+            self.counted_since = now;
             self.burst_ends_at = self.burst_ends_at.max(now + BURST_SPAN);
         }
         now < self.burst_ends_at
@@ -153,7 +155,8 @@ impl Inner {
                 writer.warn(self, cause, "writes go to the database one by one");
                 return self.checkpoint(writer, transaction, false);
             }
-            (writer.n_records, writer.has_warned) = (writer.n_records + 1, false);
+            writer.n_records = writer.n_records + 1;
+            writer.has_warned = false;
             debug_assert!(
                 writer.n_records < 1 << RECORD_BITS,
                 "transaction numbers must stay unique"
@@ -268,7 +271,8 @@ impl Inner {
     }
 
     pub(super) fn end_burst(&self, writer: &mut Writer) {
-        (writer.n_small, writer.burst_ends_at) = (0, Instant::now());
+        writer.n_small = 0;
+        writer.burst_ends_at = Instant::now();
         if writer.wal.is_some()
             && let Err(cause) = self
                 .begin(writer)
@@ -351,7 +355,8 @@ impl Inner {
         changes
             .iter()
             .try_for_each(|change| t.apply_to_overlay(*change).map(drop))?;
-        (writer.wal, writer.n_records) = (Some(wal), changes.len() as u64);
+        writer.wal = Some(wal);
+        writer.n_records = changes.len() as u64;
         self.publish(t.lmdb.id() - 1, t.overlay);
         Ok(())
     }

@@ -89,7 +89,8 @@ pub(super) fn failed(dir: &Path, cause: &heed::Error) -> Error {
     if let Some(damage) = damage(dir, cause) {
         return damage;
     }
-    let (dir, message) = (dir.to_owned(), cause.to_string());
+    let dir = dir.to_owned();
+    let message = cause.to_string();
     let errno = match cause {
         heed::Error::Io(cause) => Errno::from_io_error(cause),
         _ => None,

@@ -88,7 +88,8 @@ impl Overlay {
                 above.next_back()
             }
         };
-        let (mut upper, mut lower) = (next_above(), below.next().transpose()?);
+        let mut upper = next_above();
+        let mut lower = below.next().transpose()?;
         loop {
             let turn = match (upper, lower) {
                 (None, None) => return Ok(()),

@@ -342,7 +342,8 @@ fn visit_free_list(
             mv_size: 0,
             mv_data: ptr::null_mut(),
         };
-        let (mut step, mut next) = (ffi::MDB_SET_RANGE, Ok(None));
+        let mut step = ffi::MDB_SET_RANGE;
+        let mut next = Ok(None);
         loop {
             match ffi::mdb_cursor_get(cursor, &mut key, &mut row, step) {
                 0 => {}

@@ -58,7 +58,8 @@ impl Transaction<'_> {
 
     /// Applies a change to LMDB. Returns false only for a delete of a missing row.
     fn apply_to_lmdb(&mut self, change: Change<'_>) -> Result<bool, Error> {
-        let (inner, Change { table, key, row }) = (self.inner, change);
+        let inner = self.inner;
+        let Change { table, key, row } = change;
         let rows = inner.rows(table);
         let Some(row) = row else {
             return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e));

@@ -55,7 +55,8 @@ impl Rows for View<'_> {
         order: Order,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
-        let (rows, overlay) = (self.inner.rows(table), self.overlay);
+        let rows = self.inner.rows(table);
+        let overlay = self.overlay;
         let visited = match order {
             Order::Ascending => rows
                 .range(self.lmdb, &range)

@@ -115,7 +115,8 @@ impl Reader {
         table: Table,
         mut visit: impl FnMut(Leaf) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (mut todo, mut n_read) = (Vec::from_iter(self.root(table)), 0);
+        let mut todo = Vec::from_iter(self.root(table));
+        let mut n_read = 0;
         while let Some((at, depth)) = todo.pop() {
             // Damaged branch pages can link to a page many times.
             n_read += 1;
@@ -167,7 +168,8 @@ impl Reader {
                     .collect(),
             ));
         }
-        let (end, file_bytes) = ((at + 1) * self.page_bytes, self.n_pages * self.page_bytes);
+        let end = (at + 1) * self.page_bytes;
+        let file_bytes = self.n_pages * self.page_bytes;
         let rows = nodes.map(|node| {
             let (start, own_pages) = if node.flags == BIG {
                 let first = number::<8>(node.rest, 0)?

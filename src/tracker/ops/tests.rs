@@ -256,7 +256,8 @@ fn paging_visits_each_operation_once() {
             NOW,
         );
     }
-    let (mut after, mut found) = (None, Vec::new());
+    let mut after = None;
+    let mut found = Vec::new();
     loop {
         let (page, next) = ops.page(after, 3, TrackerStatus::UNPIN_QUEUED, |operation| {
             operation.pin.cid

@@ -146,8 +146,9 @@ async fn running_pin_is_shown_as_submitted_unless_superseded() {
             timestamp: Time::now(),
             ..pin(n)
         };
-        (pin.options.name, pin.options.metadata, pin.options.origins) =
-            (name.into(), Some(BTreeMap::new()), None);
+        pin.options.name = name.into();
+        pin.options.metadata = Some(BTreeMap::new());
+        pin.options.origins = None;
         pin
     };
     let pin = submitted(1, "first");
@@ -160,7 +161,8 @@ async fn running_pin_is_shown_as_submitted_unless_superseded() {
         (pin.timestamp, Some(BTreeMap::new()), None)
     );
 
-    let (old, new) = (submitted(2, "old"), submitted(2, "new"));
+    let old = submitted(2, "old");
+    let new = submitted(2, "new");
     lab.pinset.change(&new);
     lab.tracker.sync_written(old);
     lab.reaches(2, TrackerStatus::PINNING).await;

@@ -80,10 +80,8 @@ async fn failures_can_be_paged_and_streamed() {
     let mut failures = lab.tracker.failures_after(FailureCursor::default());
     let everywhere = pin(1);
     let mut of_two = pin(2);
-    (
-        of_two.options.replication_factor_min,
-        of_two.options.replication_factor_max,
-    ) = (1, 2);
+    of_two.options.replication_factor_min = 1;
+    of_two.options.replication_factor_max = 2;
     of_two.allocations = Some(vec![peer(1), peer(2)]);
     let mut marks = Vec::new();
     for (pin, could_move) in [(everywhere, false), (of_two, true), (pin(3), false)] {
@@ -218,10 +216,8 @@ async fn spilled_remote_pins_are_resolved_by_one_listing() {
         [cid(0).to_string()]
     );
     assert_eq!(lab.status(n_pins).await, TrackerStatus::REMOTE);
-    let (n_lists, n_unpins) = (
-        lab.daemon.n_requests("pin/ls?"),
-        lab.daemon.n_requests("pin/rm"),
-    );
+    let n_lists = lab.daemon.n_requests("pin/ls?");
+    let n_unpins = lab.daemon.n_requests("pin/rm");
     assert!(
         n_unpins < usize::from(n_pins) * 3 / 4,
         "{n_unpins} unpins, {n_lists} lists"

@@ -55,10 +55,8 @@ async fn replica_is_released_when_minimum_is_confirmed() {
         allocations: Some(vec![peer(7), peer(8), peer(9)]),
         ..remote_pin(1)
     };
-    (
-        pin.options.replication_factor_min,
-        pin.options.replication_factor_max,
-    ) = (2, 3);
+    pin.options.replication_factor_min = 2;
+    pin.options.replication_factor_max = 3;
     *lab.settings.others.lacking.lock() = vec![peer(8), peer(9)];
     lab.daemon.hold([cid(1)], "direct");
     lab.add(pin).await;

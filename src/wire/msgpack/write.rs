@@ -80,7 +80,8 @@ impl Writer {
         if value.is_zero() {
             return self.nil();
         }
-        let (secs, nanos) = (value.unix(), value.subsec_nanos());
+        let secs = value.unix();
+        let nanos = value.subsec_nanos();
         match u64::try_from(secs) {
             Ok(secs) if nanos == 0 && u32::try_from(secs).is_ok() => {
                 self.raw(&(secs as u32).to_be_bytes())

@@ -118,10 +118,8 @@ async fn kubo_cli_with_add_token_can_add_but_not_unpin_through_tls_proxy() {
     let Some(program) = kubo::program_on_request() else {
         return;
     };
-    let (port, tls) = (
-        free_port(),
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls"),
-    );
+    let port = free_port();
+    let tls = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls");
     let (_kubo, peer) = behind_kubo(&program, |config| {
         let proxy = &mut config["api"]["ipfsproxy"];
         proxy["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{port}").into();

@@ -64,7 +64,8 @@ async fn paused_uploads_block_neither_other_tokens_nor_their_own() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_relayed_downloads_leave_the_calls_between_peers_free() {
     let members = proxy_cluster::start("kubo", false).await;
-    let (peer, holder) = (&members.peers[0], &members.peers[1]);
+    let peer = &members.peers[0];
+    let holder = &members.peers[1];
     let film: Vec<u8> = (0..3_u32 << 20).map(|n| (n % 251) as u8).collect();
     let cid = proxy_cluster::add(holder, &format!("user-allocations={}", holder.id()), &film).await;
     let cat = format!("cat?offline=true&arg={cid}");
@@ -81,7 +82,8 @@ async fn unread_relayed_downloads_leave_the_calls_between_peers_free() {
         created.documents()[0]["token"].as_str().unwrap()
     );
     // A download that ends early on a busy machine frees its slot, so more follow every second.
-    let (mut unread, start) = (Vec::new(), std::time::Instant::now());
+    let mut unread = Vec::new();
+    let start = std::time::Instant::now();
     let has_closed = async || {
         while (unread.len() as u64) < 70 + 3 * start.elapsed().as_secs() {
             unread.push(
@@ -133,7 +135,8 @@ async fn pages_of_large_pins_are_short_and_together_complete() {
         "allocations?limit=9&name=large&sort=-created",
         "pins?limit=9",
     ] {
-        let (mut lengths, mut cursor) = (Vec::new(), Some(String::new()));
+        let mut lengths = Vec::new();
+        let mut cursor = Some(String::new());
         while let Some(after) = cursor {
             let page = request(&peer, "rest", &format!("GET /{list}&cursor={after}"), ADMIN)
                 .send()
@@ -175,10 +178,8 @@ async fn token_above_its_limits_gets_429_on_every_api() {
         });
     });
     start(&mut peer).await;
-    let (busy, hasty) = (
-        bearer(&peer, "name=busy&scope=add").await,
-        bearer(&peer, "name=hasty&scope=read").await,
-    );
+    let busy = bearer(&peer, "name=busy&scope=add").await;
+    let hasty = bearer(&peer, "name=hasty&scope=read").await;
     let mut events = send(&peer, "rest", "GET /events", &busy, "\r\n").await;
     within("the events start", events.read_u8()).await.unwrap();
     for (socket, line) in [

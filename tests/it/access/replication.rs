@@ -23,10 +23,8 @@ async fn wait_for_status(peer: &Peer, authorization: &str, status: u16) {
 async fn tokens_reach_all_members(mut members: Members) {
     members.peers.iter().for_each(require_credentials);
     members.join(&[0, 1, 2]).await;
-    let (kept, revoked) = (
-        bearer(&members.peers[0], "name=kept&scope=read").await,
-        bearer(&members.peers[1], "name=gone&scope=read").await,
-    );
+    let kept = bearer(&members.peers[0], "name=kept&scope=read").await;
+    let revoked = bearer(&members.peers[1], "name=gone&scope=read").await;
     for peer in &members.peers {
         wait_for_status(peer, &kept, 200).await;
         wait_for_status(peer, &revoked, 200).await;

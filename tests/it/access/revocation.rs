@@ -75,7 +75,8 @@ async fn revocation_on_another_peer_ends_held_request_bodies_on_every_api() {
     .await;
     members.peers.iter().for_each(require_credentials);
     members.join(&[0, 1]).await;
-    let (peer, other) = (&members.peers[0], &members.peers[1]);
+    let peer = &members.peers[0];
+    let other = &members.peers[1];
     let token = bearer(peer, "name=leaked&scope=write").await;
     let is_known = async || call(other, "rest", "GET /version", &token).await.status == 200;
     eventually("the other peer knows the token", is_known)
@@ -166,7 +167,8 @@ async fn revocation_aborts_silent_and_unread_responses_and_closes_upgraded_conne
     let listener = Listener::bind(&parse_multiaddr("/ip4/127.0.0.1/tcp/0").unwrap())
         .await
         .unwrap();
-    let (addr, mut serving) = (listener.local_addr().to_string(), JoinSet::new());
+    let addr = listener.local_addr().to_string();
+    let mut serving = JoinSet::new();
     let endless = endless_daemon(dropped);
     // Keeps the daemon's end of the upgraded connection open.
     let upgrades = Arc::new(parking_lot::Mutex::new(Vec::new()));

@@ -80,7 +80,8 @@ impl<'a> Workload<'a> {
     }
 
     async fn add(&mut self, via: &Endpoint) -> Option<String> {
-        let (content, factors) = (self.content(), self.factors());
+        let content = self.content();
+        let factors = self.factors();
         match self.chance.below(3) {
             0 => Self::upload(via.proxy(&format!("add?{CHUNKER}")), &content, "/Hash").await,
             n => {
@@ -115,7 +116,8 @@ impl<'a> Workload<'a> {
     /// Adds a file directly to one IPFS daemon, then pins it through the cluster. Garbage collection on that daemon is
     /// blocked meanwhile, because the cluster only has to protect the file once it has acknowledged the pin.
     async fn pin_local_content(&mut self, via: &Endpoint) -> Option<String> {
-        let (content, factors) = (self.content(), self.factors());
+        let content = self.content();
+        let factors = self.factors();
         let _no_gc = via.gc_lock.lock().await;
         let n_faults = via.n_faults.get();
         let cid = Self::upload(
@@ -138,10 +140,8 @@ impl<'a> Workload<'a> {
     }
 
     async fn change(&mut self, via: &Endpoint) -> Option<String> {
-        let (cid, factors) = (
-            self.pins[self.chance.below(self.pins.len())].clone(),
-            self.factors(),
-        );
+        let cid = self.pins[self.chance.below(self.pins.len())].clone();
+        let factors = self.factors();
         let [from, to] = [(); 2].map(|()| &self.any_endpoint().id);
         let (method, target) = match self.chance.below(6) {
             0 => ("PATCH", format!("/pins/{cid}?name=renamed")),

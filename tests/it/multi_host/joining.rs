@@ -90,7 +90,8 @@ async fn four_commands_give_three_hosts_a_cluster_that_shares_files() {
         wait_until("every peer reaches all others", &peers, reaches_all).await;
     }
 
-    let (file, content) = (lab.dir().join("file"), "added on one host");
+    let file = lab.dir().join("file");
+    let content = "added on one host";
     std::fs::write(&file, content).unwrap();
     // The upload is repeated, because it is refused until the peer has enough metrics to allocate it.
     let mut cid = String::new();

@@ -106,10 +106,13 @@ async fn stream_window_grows_during_an_upload_to_a_distant_peer() {
         FakeKubo::start().await.unwrap(),
         FakeKubo::start().await.unwrap(),
     ];
-    let (mut proxies, mut peers, mut addresses) = (JoinSet::new(), Vec::new(), Vec::new());
+    let mut proxies = JoinSet::new();
+    let mut peers = Vec::new();
+    let mut addresses = Vec::new();
     for daemon in &daemons {
         // Each peer announces only its proxy, so that no connection bypasses the delay.
-        let (listener, port) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), free_port());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = free_port();
         let announced = format!(
             "/ip4/127.0.0.1/tcp/{}",
             listener.local_addr().unwrap().port()

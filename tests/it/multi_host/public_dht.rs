@@ -23,7 +23,8 @@ fn public_host(lab: &Lab, n: u8) -> Host {
 
 /// Starts Kubo as a DHT server, and returns its process and its address.
 async fn server(lab: &Lab, n: u8, bootstrap: &[&str]) -> (Child, String) {
-    let (host, dir) = (public_host(lab, n), lab.dir().join(format!("server{n}")));
+    let host = public_host(lab, n);
+    let dir = lab.dir().join(format!("server{n}"));
     let command = |name: &str| {
         let mut command = Command::from(host.command(kubo::program().unwrap()));
         command
@@ -96,10 +97,8 @@ async fn nodes_rejoin_through_members_and_saved_servers() {
     };
     let (_server, addr) = server(&lab, 1, &[]).await;
     let home = |n: u8, ports: &[u16]| lab.host_behind_nat("lan", &format!("11.{n}.0.1/8"), ports);
-    let (mut old, mut new) = (
-        peer_on(&home(2, &[9096, 4001]), &addr),
-        peer_on(&home(3, &[]), DEAD),
-    );
+    let mut old = peer_on(&home(2, &[9096, 4001]), &addr);
+    let mut new = peer_on(&home(3, &[]), DEAD);
     old.start().await;
     new.start_with(&["--bootstrap", &address_at("11.2.0.1", &old)])
         .await;

@@ -86,10 +86,8 @@ async fn every_command_that_pins_makes_a_cluster_pin_and_keeps_its_options() {
 #[tokio::test(flavor = "multi_thread")]
 async fn added_content_is_where_the_contacted_daemon_can_read_it() {
     let members = start("", false).await;
-    let (peer, elsewhere) = (
-        &members.peers[0],
-        format!("user-allocations={}", members.peers[1].id()),
-    );
+    let peer = &members.peers[0];
+    let elsewhere = format!("user-allocations={}", members.peers[1].id());
     let unpinned = add(peer, &format!("pin=false&{elsewhere}"), b"for MFS").await;
     assert!(has_block(peer, &unpinned).await && !has_block(&members.peers[1], &unpinned).await);
     let hashed = add(peer, "only-hash=true", b"not stored").await;

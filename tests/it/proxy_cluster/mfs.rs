@@ -78,8 +78,10 @@ async fn mfs_root_is_replicated_without_disturbing_the_users_pins() {
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_is_not_safe_to_stop_until_another_has_its_mfs_root() {
     let members = start("kubo", false).await;
-    let (peer, path) = (&members.peers[0], format!("/peers/{}", members.ids[0]));
-    let (drain, safe_to_stop) = (format!("{path}/drain"), format!("{path}/safe-to-stop"));
+    let peer = &members.peers[0];
+    let path = format!("/peers/{}", members.ids[0]);
+    let drain = format!("{path}/drain");
+    let safe_to_stop = format!("{path}/safe-to-stop");
     assert!(peer.rest("POST", &drain).await.status < 300);
 
     // A write that bypasses the proxy is pinned only by the next periodic check.

@@ -47,7 +47,8 @@ async fn accepted_pin_is_shown_at_once_with_its_latest_metadata() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replaced_pin_is_hidden_but_kept_until_the_new_one_is_complete() {
     let members = start("", false).await;
-    let (peer, holder) = (&members.peers[0], &members.peers[1]);
+    let peer = &members.peers[0];
+    let holder = &members.peers[1];
     let old = add_elsewhere(&members, "", b"old").await;
     let new = succeed(peer, "add?only-hash=true", Some(b"new")).await["Hash"]
         .as_str()

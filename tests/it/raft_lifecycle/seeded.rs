@@ -120,7 +120,8 @@ async fn run(style: Style, default_seed: u64) {
     }
     deployment.heal(&ALL).await;
 
-    let (acknowledged, is_over) = (RefCell::new(BTreeSet::<String>::new()), Cell::new(false));
+    let acknowledged = RefCell::new(BTreeSet::<String>::new());
+    let is_over = Cell::new(false);
     let clients = ALL.map(|n| (n, deployment.peer(n).client("rest")));
     let writers = clients.iter().map(async |(n, client)| {
         for cid in (1..)

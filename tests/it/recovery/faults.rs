@@ -16,7 +16,8 @@ const SERVICE: &str = env!("CARGO_BIN_EXE_ipfs-cluster-service");
 
 /// Compiles the fault injection library `faults.c` into `directory` and returns the library's path.
 fn fault_library(directory: &Path) -> PathBuf {
-    let (source, library) = (directory.join("faults.c"), directory.join("faults.so"));
+    let source = directory.join("faults.c");
+    let library = directory.join("faults.so");
     fs::write(&source, include_str!("faults.c")).unwrap();
     let mut cc = Command::new("cc");
     succeeded(
@@ -41,10 +42,8 @@ fn pins_in_backup(peer: &Peer, backup: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
-    let (daemon, directory) = (
-        FakeKubo::start().await.unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+    let daemon = FakeKubo::start().await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let library = fault_library(directory.path());
     for (mode, is_import) in MODES
         .into_iter()
@@ -63,7 +62,8 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
             ),
             false => (vec!["state", "cleanup", "-f"], vec![]),
         };
-        let (mut n_old, mut n_new) = (0, 0);
+        let mut n_old = 0;
+        let mut n_new = 0;
         for step in 1.. {
             let old = import(&peer, &format!("old{step}"), 1);
             let mut command = service(&peer.path(""), &args);
@@ -72,7 +72,8 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
                 .env("FAULT_KILL_AT", step.to_string())
                 .output()
                 .unwrap();
-            let (after, is_killed) = (exported(&peer), output.status.signal().is_some());
+            let after = exported(&peer);
+            let is_killed = output.status.signal().is_some();
             if is_killed && after == old {
                 n_old += 1;
                 continue;
@@ -100,15 +101,14 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
 
 #[tokio::test]
 async fn data_directory_may_be_a_symlink_with_a_trailing_slash() {
-    let (daemon, volume) = (
-        FakeKubo::start().await.unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+    let daemon = FakeKubo::start().await.unwrap();
+    let volume = tempfile::tempdir().unwrap();
     let peer = peer_of("raft", &daemon, |_| {});
     symlink(volume.path(), peer.path("linked")).unwrap();
     let data_folder = format!("{}/", peer.path("linked").display());
     peer.reconfigure(|config| config["consensus"]["raft"]["data_folder"] = data_folder.into());
-    let (first, second) = (import(&peer, "first", 1), import(&peer, "second", 2));
+    let first = import(&peer, "first", 1);
+    let second = import(&peer, "second", 2);
     assert!(volume.path().join("data.mdb").exists());
     assert_eq!(exported(&peer), second);
     run(&peer, &["state", "cleanup", "-f"]);
@@ -167,14 +167,10 @@ async fn data_directory_may_be_a_mount_point() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unrecoverable_write_failure_stops_the_process() {
-    let (daemon, directory) = (
-        FakeKubo::start().await.unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
-    let (library, trigger) = (
-        fault_library(directory.path()),
-        directory.path().join("trigger"),
-    );
+    let daemon = FakeKubo::start().await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let library = fault_library(directory.path());
+    let trigger = directory.path().join("trigger");
     for database in ["lmdb", "raft"] {
         let program = directory.path().join(database);
         let variables = format!(

@@ -78,7 +78,8 @@ impl Replica {
             members,
             events,
         });
-        let (this, every) = (Arc::clone(&replica), config.rebroadcast_interval.to_std());
+        let this = Arc::clone(&replica);
+        let every = config.rebroadcast_interval.to_std();
         tasks.spawn_until_stopped("crdt", async move {
             tokio::join!(
                 this.announce(every),
@@ -179,8 +180,8 @@ impl Replica {
             latency().await;
             let mut unserved = Vec::new();
             for _ in 0..NODES_PER_ROUND {
-                let (next, has_more) =
-                    (self.wanted.lock().pop_front(), self.state.lock().has_more());
+                let next = self.wanted.lock().pop_front();
+                let has_more = self.state.lock().has_more();
                 let event = match next.map(|(cid, since)| (cid, since, self.port.fetch_block(&cid)))
                 {
                     Some((cid, _, Some(data))) => Event::Block { cid, data },
@@ -343,7 +344,9 @@ impl Consensus for Replica {
 #[test]
 fn simulated_replica_passes_the_consensus_suite() {
     let subject = || {
-        let (tasks, disk, (sender, events)) = (Tasks::new(), Disk::default(), mpsc::channel(1024));
+        let tasks = Tasks::new();
+        let disk = Disk::default();
+        let (sender, events) = mpsc::channel(1024);
         let (port, _) = Switch::new(tasks.clone()).plug(peer_id(0, 0), [].into(), disk.clone());
         let consensus = Replica::start(
             &config::Crdt::default(),

@@ -367,7 +367,8 @@ impl InProcessDaemon for Api {
         let n_blocks = world.daemons[self.at].n_blocks(dag);
         let can_fetch =
             |n: u8| n_blocks >= n || !has("offline=true") && world.has_source(self.at, dag, n);
-        let (has_root, has_dag) = (can_fetch(1), can_fetch(BLOCKS_PER_DAG));
+        let has_root = can_fetch(1);
+        let has_dag = can_fetch(BLOCKS_PER_DAG);
         let root_block = world.root_blocks.get(dag).cloned().filter(|_| has_root);
         let response = match (name, &mut world.daemons[self.at]) {
             (_, daemon) if daemon.run.is_cancelled() => Err("connect: connection refused".to_owned()),

@@ -48,20 +48,18 @@ impl Process {
         switch: &Arc<Switch>,
         daemon: Arc<dyn InProcessDaemon>,
     ) -> Self {
-        let (
-            Machine {
-                config,
-                disk,
-                peerstore,
-                ..
-            },
-            tasks,
-        ) = (machine, Tasks::new());
+        let Machine {
+            config,
+            disk,
+            peerstore,
+            ..
+        } = machine;
+        let tasks = Tasks::new();
         let (port, calls) = switch.plug(peer, peerstore.clone(), disk.clone());
         let network: SharedNetwork = Arc::new(port.clone());
         let ipfs = kubo::Client::in_process((&*config.ipfshttp).into(), daemon).unwrap();
-        let ((alerts_tx, alerts), (events_tx, events)) =
-            (mpsc::channel(ALERTS_CAPACITY), mpsc::channel(PINSET_EVENTS));
+        let (alerts_tx, alerts) = mpsc::channel(ALERTS_CAPACITY);
+        let (events_tx, events) = mpsc::channel(PINSET_EVENTS);
         let monitor_args = MonitorArgs {
             config: config.pubsubmon.value.clone(),
             peer,

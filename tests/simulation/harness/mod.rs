@@ -105,10 +105,8 @@ impl Sim {
                 lower: None,
             }
         };
-        let (machines, switch) = (
-            (0..n_machines).map(machine).collect(),
-            Switch::new(Tasks::new()),
-        );
+        let machines = (0..n_machines).map(machine).collect();
+        let switch = Switch::new(Tasks::new());
         Self {
             ipfs: Ipfs::new(n_machines),
             machines,
@@ -238,7 +236,8 @@ impl Sim {
     /// Kills a machine's peer, and replaces its database as `state cleanup` does.
     pub(crate) async fn clean_state(&mut self, at: usize) {
         self.kill_peer(at).await;
-        let (old, new) = (self.disk(at), Disk::default());
+        let old = self.disk(at);
+        let new = Disk::default();
         store::orphan_candidates::carry_over(old, &crdt::SetReads(old.clone()), &new).unwrap();
         self.machines[at].disk = new;
     }

@@ -103,7 +103,9 @@ impl Wiring {
 
     /// Returns the other hosts that a path of connections leads to.
     fn reach(&self, from: &PeerId) -> Vec<&Host> {
-        let (mut seen, mut next, mut hosts) = (BTreeSet::from([from]), vec![from], Vec::new());
+        let mut seen = BTreeSet::from([from]);
+        let mut next = vec![from];
+        let mut hosts = Vec::new();
         while let Some(host) = next
             .pop()
             .filter(|_| seen.len() < self.hosts.len())
@@ -140,10 +142,12 @@ impl Switch {
         mut known: BTreeSet<PeerId>,
         disk: Disk,
     ) -> (Port, mpsc::Receiver<Call>) {
-        let ((calls, incoming), unplugged) =
-            (mpsc::channel(rpc::MAX_WAITING), CancellationToken::new());
+        let (calls, incoming) = mpsc::channel(rpc::MAX_WAITING);
+        let unplugged = CancellationToken::new();
         known.remove(&peer);
-        let (topics, links, n_links) = (BTreeMap::new(), BTreeMap::new(), watch::Sender::new(0));
+        let topics = BTreeMap::new();
+        let links = BTreeMap::new();
+        let n_links = watch::Sender::new(0);
         let host = Host {
             calls,
             topics,
@@ -286,11 +290,10 @@ impl ClusterNetwork for Port {
 
     async fn bootstrap(&self, wanted: usize) -> Result<Vec<PeerId>, Error> {
         latency().await;
-        let (known, mut connected) = (
-            self.with_host(|host| host.known.clone()),
-            self.connected_peers(),
-        );
-        let (n_before, mut wiring) = (connected.len(), self.switch.wiring.lock());
+        let known = self.with_host(|host| host.known.clone());
+        let mut connected = self.connected_peers();
+        let n_before = connected.len();
+        let mut wiring = self.switch.wiring.lock();
         for peer in known {
             if connected.len() < wanted
                 && !connected.contains(&peer)
@@ -337,14 +340,12 @@ impl ClusterNetwork for Port {
     }
 
     fn publish(&self, topic: &str, data: Vec<u8>) {
-        let (
-            Self {
-                peer,
-                switch,
-                unplugged,
-            },
-            topic,
-        ) = (self.clone(), topic.to_owned());
+        let Self {
+            peer,
+            switch,
+            unplugged,
+        } = self.clone();
+        let topic = topic.to_owned();
         self.switch.tasks.spawn("gossip", async move {
             // The delay is constant, so that the messages of one peer arrive in order.
             sleep(Duration::from_millis(10)).await;

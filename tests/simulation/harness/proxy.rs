@@ -108,7 +108,8 @@ impl Proxy {
                 continue;
             }
             for count in peer.replica_counts(cids, purpose).await? {
-                let (cid, status) = (count.cid.to_string(), count.verdict().to_string());
+                let cid = count.cid.to_string();
+                let status = count.verdict().to_string();
                 lines += &format!(
                     "{}\n",
                     json!({ "Cid": cid, "Type": "recursive", "Status": status })

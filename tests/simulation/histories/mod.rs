@@ -47,7 +47,8 @@ impl History {
         } else {
             3 + chance.below(4)
         };
-        let (sim, oracle) = (Sim::started(n_machines).await, Oracle::default());
+        let sim = Sim::started(n_machines).await;
+        let oracle = Oracle::default();
         Self {
             sim,
             oracle,
@@ -93,7 +94,8 @@ impl History {
         let via = self.running_machine().await;
         self.note(format!("{n_pins} pins through n{via}"));
         for _ in 0..n_pins {
-            let (content, options) = (Content::new(self.n_contents), self.any_options());
+            let content = Content::new(self.n_contents);
+            let options = self.any_options();
             self.n_contents += 1;
             let is_given = self.sim.ipfs.is_up(via) && (n_pins > 10 || !self.chance.one_in(10));
             if is_given {
@@ -249,7 +251,8 @@ impl History {
         sleep(secs([0, 2, 10, 50, 100][self.chance.below(5)])).await;
         (0..self.n_machines).for_each(|at| self.sim.ipfs.collect_garbage(at));
         self.oracle.check_safety(&self.sim);
-        let (via, of) = (self.running_machine().await, self.any_machine());
+        let via = self.running_machine().await;
+        let of = self.any_machine();
         self.oracle.check_health(&self.sim, via).await;
         self.oracle.check_drains(&self.sim, via).await;
         self.oracle.check_safe_to_stop(&self.sim, via, of).await;

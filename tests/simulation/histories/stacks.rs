@@ -124,9 +124,11 @@ fn stack_keeps_its_content_and_the_pins_of_lower_users() {
                 Lower::Rust
             })
             .await;
-            let (mut upper, mut lower) = (Vec::new(), Vec::new());
+            let mut upper = Vec::new();
+            let mut lower = Vec::new();
             for n in 0..14 {
-                let (content, at) = (Content::new(n), chance.below(3));
+                let content = Content::new(n);
+                let at = chance.below(3);
                 match chance.below(7) {
                     0..=2 => {
                         if chance.one_in(3) {

@@ -61,7 +61,8 @@ impl History {
         let trusted: Vec<_> = MEMBERS.iter().map(|at| sim.ids[*at]).collect();
         for at in 0..=LIAR {
             let config = sim.config(at);
-            (config.crdt.trust_all, config.crdt.trusted_peers) = (false, trusted.clone());
+            config.crdt.trust_all = false;
+            config.crdt.trusted_peers = trusted.clone();
             config.cluster.follower_mode = at == LIAR;
         }
         sim.ipfs.set_lying(LIAR);
@@ -110,7 +111,8 @@ impl History {
     }
 
     async fn store(&mut self, via: usize, is_given: bool, is_sharded: bool) -> Option<File> {
-        let (file, options) = (self.new_file(via, is_given, is_sharded), self.any_options());
+        let file = self.new_file(via, is_given, is_sharded);
+        let options = self.any_options();
         self.note(format!(
             "n{via} pins {} (given: {is_given}, sharded: {is_sharded})",
             file.root.cid
@@ -127,7 +129,8 @@ impl History {
     }
 
     async fn replace(&mut self, via: usize) {
-        let (is_given, is_sharded) = (self.chance.one_in(2), self.chance.one_in(2));
+        let is_given = self.chance.one_in(2);
+        let is_sharded = self.chance.one_in(2);
         let Some(old) = self.store(via, true, false).await else {
             return;
         };
@@ -145,7 +148,8 @@ impl History {
 
     async fn publish(&mut self, via: usize) {
         let is_given = self.chance.one_in(2);
-        let (file, options) = (self.new_file(via, is_given, false), self.any_options());
+        let file = self.new_file(via, is_given, false);
+        let options = self.any_options();
         self.note(format!(
             "n{via} publishes {} (given: {is_given})",
             file.root.cid
@@ -165,7 +169,8 @@ impl History {
             "{} is pinned in incomplete shards, and then for real",
             file.root.cid
         ));
-        let (sharded, options) = (self.sim.shard(&file.root, false), replicas(-1, -1));
+        let sharded = self.sim.shard(&file.root, false);
+        let options = replicas(-1, -1);
         sharded
             .shards
             .iter()
@@ -181,7 +186,8 @@ impl History {
 
     /// A sharded file is unpinned on one side of a partition and pinned again on the other, which holds it.
     async fn unpin_and_pin_apart(&mut self, via: usize) {
-        let (file, other) = (self.new_file(via, true, true), (via + 1) % MEMBERS.len());
+        let file = self.new_file(via, true, true);
+        let other = (via + 1) % MEMBERS.len();
         self.note(format!(
             "{} is unpinned through n{other} and pinned again through n{via}",
             file.root.cid
@@ -298,7 +304,8 @@ impl History {
 
     async fn observe(&mut self) {
         sleep(secs([2, 20, 60][self.chance.below(3)])).await;
-        let (via, sim) = (self.any_member(), &self.sim);
+        let via = self.any_member();
+        let sim = &self.sim;
         MEMBERS.iter().for_each(|at| sim.ipfs.collect_garbage(*at));
         sim.check_tasks();
         for file in &self.kept {

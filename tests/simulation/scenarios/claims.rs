@@ -83,7 +83,8 @@ impl History {
     }
 
     async fn claim(&mut self, n: usize) {
-        let ((party, via, api, requester), content) = (self.client(), Content::new(n));
+        let (party, via, api, requester) = self.client();
+        let content = Content::new(n);
         let mut options = [
             replicas(1, 1),
             replicas(1, 2),
@@ -94,10 +95,8 @@ impl History {
         if party.is_client() && self.chance.one_in(3) {
             options.expire_at = Time::now().add(Duration::from_secs(20)).truncate_to_secs();
         }
-        let (mut expire_at, pin) = (
-            options.expire_at,
-            Pin::with_options(content.cid, options.clone()),
-        );
+        let mut expire_at = options.expire_at;
+        let pin = Pin::with_options(content.cid, options.clone());
         self.sim.ipfs.put(via, &content);
         let mut request = PinRequest::new(pin.clone(), requester);
         let written = match self.chance.below(if party.is_client() { 6 } else { 3 }) {
@@ -129,7 +128,8 @@ impl History {
     }
 
     async fn end_claims(&mut self, n: usize) {
-        let ((party, _, api, requester), cid) = (self.client(), Content::new(n).cid);
+        let (party, _, api, requester) = self.client();
+        let cid = Content::new(n).cid;
         if party.is_restricted() {
             return assert_eq!(
                 api.release_pin(cid, requester).await.unwrap_err().status(),
@@ -250,7 +250,8 @@ impl History {
 fn content_stays_while_any_claim_is_live_in_random_histories() {
     histories("claims", 24, |seed| {
         simulate(seed, async {
-            let (sim, has_partitions) = (kubo_mode(N_PEERS).await, seed % 2 == 1);
+            let sim = kubo_mode(N_PEERS).await;
+            let has_partitions = seed % 2 == 1;
             let mut history = History {
                 sim,
                 chance: Chance::new(seed),
@@ -295,7 +296,8 @@ fn content_stays_while_any_claim_is_live_in_random_histories() {
 fn claims_on_both_sides_of_a_partition_survive_with_the_highest_replication() {
     for wide in [0, 1] {
         simulate(0, async {
-            let (sim, content) = (Sim::started_without_repair(3).await, Content::new(0));
+            let sim = Sim::started_without_repair(3).await;
+            let content = Content::new(0);
             sim.partition(&[0]);
             for (via, party) in [Party::users(), Party::secret("ci")]
                 .into_iter()
@@ -318,14 +320,12 @@ fn claims_on_both_sides_of_a_partition_survive_with_the_highest_replication() {
             sim.pin(1 - wide, &Content::new(1), on(&[1 - wide]))
                 .await
                 .unwrap();
-            let (narrow, party) = (
-                sim.peer(1 - wide),
-                if wide == 0 {
-                    Party::secret("ci")
-                } else {
-                    Party::users()
-                },
-            );
+            let narrow = sim.peer(1 - wide);
+            let party = if wide == 0 {
+                Party::secret("ci")
+            } else {
+                Party::users()
+            };
             let renamed = PinOptions {
                 name: "again".into(),
                 ..on(&[1 - wide])
@@ -351,10 +351,8 @@ fn claims_on_both_sides_of_a_partition_survive_with_the_highest_replication() {
 fn replaced_pin_stays_until_its_successor_is_replicated_even_if_its_peer_is_lost() {
     simulate(0, async {
         let mut sim = Sim::started_without_repair(3).await;
-        let (old, new) = (
-            sim.store(1, 0..1, on(&[1])).await.remove(0),
-            Content::new(1),
-        );
+        let old = sim.store(1, 0..1, on(&[1])).await.remove(0);
+        let new = Content::new(1);
         sim.pin(0, &new, on(&[1])).await.unwrap();
         sim.peer(0)
             .release_pin_for(old.cid, new.cid, Requester::User)
@@ -378,10 +376,8 @@ fn replaced_pin_stays_until_its_successor_is_replicated_even_if_its_peer_is_lost
 fn updated_pin_stays_if_its_successor_is_given_up() {
     simulate(0, async {
         let sim = Sim::started_without_repair(2).await;
-        let (old, new) = (
-            sim.store(0, 0..1, on(&[1])).await.remove(0),
-            Content::new(1),
-        );
+        let old = sim.store(0, 0..1, on(&[1])).await.remove(0);
+        let new = Content::new(1);
         sim.pin(0, &new, on(&[1])).await.unwrap();
         sim.peer(0)
             .release_pin_after(old.cid, new.cid, Requester::User)
@@ -421,7 +417,8 @@ fn newer_mfs_root_stays_after_the_peer_or_its_daemon_is_restored_from_an_image()
             let roots = [0, 1, 2].map(Content::new);
             write_mfs(&sim, 0, &roots[0]).await;
             sleep(secs(30)).await;
-            let (disk, repo) = (sim.disk(0).image(), sim.ipfs.image(0));
+            let disk = sim.disk(0).image();
+            let repo = sim.ipfs.image(0);
             write_mfs(&sim, 0, &roots[1]).await;
             sleep(secs(30)).await;
             assert_eq!(

@@ -15,7 +15,8 @@ fn lowering_replication_keeps_the_peers_that_have_the_content() {
             .for_each(|at| sim.ipfs.set_refusal(at, NO_SPACE));
         // With many CIDs, the one holder is not always the peer that the allocator prefers.
         for n in 0..12 {
-            let (content, via) = (Content::new(n), n % 2 * 2);
+            let content = Content::new(n);
+            let via = n % 2 * 2;
             sim.ipfs.put(1, &content);
             sim.pin(0, &content, replicas(3, 3)).await.unwrap();
             sleep(secs(1)).await;

@@ -81,7 +81,8 @@ fn replica_moves_to_a_named_peer_and_stays_if_the_target_fails() {
                 },
             )
             .await;
-        let (moving, staying) = (contents[0].cid, contents[1].cid);
+        let moving = contents[0].cid;
+        let staying = contents[1].cid;
         let moved = sim.peer(2).move_pin(moving, "n1", None).await.unwrap();
         assert_eq!((moved.from, moved.to), (sim.ids[0], sim.ids[1]));
         sim.until_on(&contents[..1], &[1], secs(5)).await;

@@ -58,8 +58,11 @@ async fn interfere(sim: &Sim, chance: &mut Chance, content: &Content) {
 fn restricted_parties_change_nothing_that_the_users_can_do_or_restore() {
     histories("PARTY", 4, |seed| {
         simulate(seed, async {
-            let (sim, mut chance) = (Sim::started(1).await, Chance::new(seed));
-            let (content, peer, note) = (Content::new(0), sim.peer(0), "n".repeat(500_000));
+            let sim = Sim::started(1).await;
+            let mut chance = Chance::new(seed);
+            let content = Content::new(0);
+            let peer = sim.peer(0);
+            let note = "n".repeat(500_000);
             sim.ipfs.put(0, &content);
             interfere(&sim, &mut chance, &content).await;
             sim.pin(0, &content, with_metadata("tax", String::new()))

@@ -78,7 +78,8 @@ fn replicas_move_off_a_peer_whose_daemon_is_down() {
 fn failed_replica_moves_only_if_another_peer_has_the_content() {
     simulate(0, async {
         let sim = Sim::started(3).await;
-        let (held, nowhere) = (Content::new(0), Content::new(1));
+        let held = Content::new(0);
+        let nowhere = Content::new(1);
         sim.ipfs.set_refusal(1, NO_SPACE);
         sim.ipfs.put(0, &held);
         sim.pin(0, &held, on(&[0, 1])).await.unwrap();

@@ -125,8 +125,8 @@ fn expired_claim_on_a_pin_that_stays_is_not_offered_for_a_restore() {
 fn removed_pins_are_forgotten_on_request_and_beyond_the_limits() {
     simulate(0, async {
         let mut sim = Sim::started_with(3, |_, config| {
-            (config.undo.value.max_pins, config.undo.value.retention) =
-                (2, Duration::from_hours(1));
+            config.undo.value.max_pins = 2;
+            config.undo.value.retention = Duration::from_hours(1);
         })
         .await;
         let contents = sim.store(0, 0..3, on(&[0])).await;

@@ -63,7 +63,8 @@ impl Daemon {
 /// Writes the body of the `pin/ls` response to a file, in chunked transfer encoding.
 fn write_list(path: &Path, pins: impl Iterator<Item = Cid>) {
     let mut file = BufWriter::new(File::create(path).unwrap());
-    let (mut chunk, mut n_lines) = (String::new(), 0);
+    let mut chunk = String::new();
+    let mut n_lines = 0;
     for cid in pins {
         chunk += &line(&cid.to_string());
         n_lines += 1;

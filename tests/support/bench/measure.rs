@@ -76,7 +76,9 @@ impl Client {
             "POST /pins/{cid}{options} HTTP/1.1\r\nHost: peer\r\nContent-Length: 0\r\n\r\n"
         );
         self.0.write_all(request.as_bytes()).await.unwrap();
-        let (mut line, mut n_bytes, mut is_first) = (String::new(), 0, true);
+        let mut line = String::new();
+        let mut n_bytes = 0;
+        let mut is_first = true;
         loop {
             line.clear();
             self.0.read_line(&mut line).await.unwrap();

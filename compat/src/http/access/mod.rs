@@ -315,11 +315,9 @@ impl Guard {
             let Permission::Needs(scope) = permission_of(&request) else {
                 return handler(request, peer);
             };
-            let (guard, handler, reject) = (
-                Arc::clone(&guard),
-                Arc::clone(&handler),
-                Arc::clone(&reject),
-            );
+            let guard = Arc::clone(&guard);
+            let handler = Arc::clone(&handler);
+            let reject = Arc::clone(&reject);
             Box::pin(async move {
                 let caller = match guard.authenticate(request.headers()).await {
                     Ok(caller) => caller,

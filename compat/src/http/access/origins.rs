@@ -19,7 +19,8 @@ use crate::http::refusal::Refusal;
 
 /// Refuses a write from a web page of another origin, unless the CORS configuration allows that origin and method.
 pub(crate) fn refuse_cross_origin_writes(request: &Request, cors: &Cors) -> Result<(), Refusal> {
-    let (method, origin) = (request.method(), request.headers().get(ORIGIN));
+    let method = request.method();
+    let origin = request.headers().get(ORIGIN);
     if method.is_safe()
         || !is_cross_origin(request.headers())
         || origin.is_some_and(|origin| cors.allows_write(origin, method))

@@ -101,7 +101,8 @@ impl Gate {
                 self.poll_frame(body, cx)
             }
             Poll::Pending if self.is_subscription && client.blocked_since().is_none() => {
-                (self.n_sent, self.share) = (0, None);
+                self.n_sent = 0;
+                self.share = None;
                 Poll::Pending
             }
             polled => polled,

@@ -56,7 +56,8 @@ impl TokenLimiter {
                 "too many requests: the token {name:?} may {limit} (api.limits); try again in a second"
             ))
         };
-        let (rate, mut table) = (max_rate as f64, self.usage.lock());
+        let rate = max_rate as f64;
+        let mut table = self.usage.lock();
         if table.len() >= MAX_ENTRIES {
             table
                 .retain(|_, usage| usage.n_running() > 0 || (now - usage.filled_at).as_secs() == 0);

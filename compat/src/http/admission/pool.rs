@@ -324,7 +324,8 @@ impl State {
 
     /// Closes as many stalled connections as the waiting requests need, and returns their number.
     fn evict(&self) -> usize {
-        let (mut stalled, mut freed) = (Vec::new(), 0);
+        let mut stalled = Vec::new();
+        let mut freed = 0;
         for (claim, client) in self
             .holders
             .values()
@@ -372,7 +373,8 @@ impl State {
             }
         }
         for (principal, n_closed) in &closed {
-            let (name, resource) = (principal.name(), self.resource);
+            let name = principal.name();
+            let resource = self.resource;
             warn!(target: "cluster", "closing {n_closed} stalled connections of {name}, because other requests wait for {resource}");
         }
         closed.values().sum()

@@ -89,11 +89,9 @@ pub(super) fn paged_pins(api: Arc<dyn ClusterApi>) -> Items<Pin> {
 
 /// Lists each block that is below a recursive pin and has no pin of its own.
 pub(super) fn indirect_pins(api: Arc<dyn ClusterApi>) -> Items<Cid> {
-    let (walker, hashers, mut seen) = (
-        Arc::clone(&api),
-        [RandomState::new(), RandomState::new()],
-        HashSet::new(),
-    );
+    let walker = Arc::clone(&api);
+    let hashers = [RandomState::new(), RandomState::new()];
+    let mut seen = HashSet::new();
     let walks = recursive_pins(&api).and_then(move |pin| {
         let api = Arc::clone(&walker);
         async move { blocks_below(&*api, &pin).await }
@@ -107,7 +105,8 @@ pub(super) fn indirect_pins(api: Arc<dyn ClusterApi>) -> Items<Cid> {
         })
     });
     let unpinned = distinct.try_filter(move |cid| {
-        let (api, cid) = (Arc::clone(&api), *cid);
+        let api = Arc::clone(&api);
+        let cid = *cid;
         async move { !api.allocation(cid).await.is_ok_and(|pin| is_visible(&pin)) }
     });
     unpinned.boxed()
@@ -119,7 +118,8 @@ pub(super) async fn pinned_through(api: &Arc<dyn ClusterApi>, cid: Cid) -> Resul
     if let Some(roots) = ask_daemons(&**api, cid).await {
         return Ok(roots.into_iter().min_by_key(kubo_order));
     }
-    let (mut pins, mut best) = (recursive_pins(api), None);
+    let mut pins = recursive_pins(api);
+    let mut best = None;
     while let Some(pin) = pins.try_next().await? {
         if best.is_none_or(|best| kubo_order(&pin.cid) < kubo_order(&best))
             && blocks_below(&**api, &pin)
@@ -144,10 +144,8 @@ async fn ask_daemons(api: &dyn ClusterApi, cid: Cid) -> Option<Vec<Cid>> {
     {
         return None;
     }
-    let (daemons, command) = (
-        Daemons::all(api),
-        format!("pin/ls?arg={cid}&type=indirect&stream=true"),
-    );
+    let daemons = Daemons::all(api);
+    let command = format!("pin/ls?arg={cid}&type=indirect&stream=true");
     let mut roots = Vec::new();
     for answer in future::join_all(
         daemons

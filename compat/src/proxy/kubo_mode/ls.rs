@@ -134,7 +134,8 @@ impl Listing {
 
 /// Handles `pin/ls`.
 pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<Reply, Failure> {
-    let (name, kind) = (pin_name(call)?, call.text("type").to_owned());
+    let name = pin_name(call)?;
+    let kind = call.text("type").to_owned();
     if !matches!(&*kind, "all" | "recursive" | "direct" | "indirect") {
         return Err(Failure::new(format!(
             "invalid type '{kind}', must be one of {{direct, indirect, recursive, all}}"
@@ -185,7 +186,8 @@ pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<
 
 /// Sorts the first [`MAX_SORTED_PINS`] rows by CID and removes their duplicates. Also returns their number.
 async fn sorted(rows: Rows) -> Result<(usize, Rows), Failure> {
-    let (mut rows, mut by_cid) = (rows.fuse(), BTreeMap::new());
+    let mut rows = rows.fuse();
+    let mut by_cid = BTreeMap::new();
     while by_cid.len() < MAX_SORTED_PINS
         && let Some(row) = rows.try_next().await?
     {

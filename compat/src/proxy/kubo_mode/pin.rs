@@ -129,7 +129,8 @@ pub(super) async fn add(
         name: pin_name(&call)?,
         ..PinOptions::default()
     };
-    let (args, provide) = (call.take_args().await?, Provide::of(&context.query));
+    let args = call.take_args().await?;
+    let provide = Provide::of(&context.query);
     let fetch = Arc::new(Fetch::new(&call));
     let state = Arc::clone(&fetch);
     let pin_all = async move {
@@ -251,11 +252,10 @@ pub(super) async fn update(
             call.args.len()
         )));
     };
-    let (api, fetch) = (&*context.api, Fetch::new(call));
-    let (from, to) = (
-        fetch.resolve(context, from).await?,
-        fetch.resolve(context, to).await?,
-    );
+    let api = &*context.api;
+    let fetch = Fetch::new(call);
+    let from = fetch.resolve(context, from).await?;
+    let to = fetch.resolve(context, to).await?;
     let Some(old) = visible_pin(api, from).await?.filter(is_recursive) else {
         return Err(Failure::new(
             "'from' cid was not recursively pinned already",

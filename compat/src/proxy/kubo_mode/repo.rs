@@ -49,9 +49,12 @@ pub(super) async fn stat(context: &Context, call: &Call, format: Format) -> Resu
 
 /// Handles `repo/gc`. A block that several daemons removed is listed once. A daemon that fails is an error.
 pub(super) async fn gc(context: &Context, call: &Call, format: Format) -> Result<Reply, Failure> {
-    let (shows_errors, is_silent) = (call.flag("stream-errors"), call.flag("silent"));
+    let shows_errors = call.flag("stream-errors");
+    let is_silent = call.flag("silent");
     let prefix = if call.flag("quiet") { "" } else { "removed " };
-    let (mut seen, mut removed, mut errors) = (HashSet::new(), Vec::new(), Vec::new());
+    let mut seen = HashSet::new();
+    let mut removed = Vec::new();
+    let mut errors = Vec::new();
     for peer in context.api.repo_gc(false).await?.peer_map.into_values() {
         if !peer.error.is_empty() {
             errors.push(format!("peer {}: {}", peer.peername, peer.error));

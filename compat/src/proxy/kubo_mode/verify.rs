@@ -35,7 +35,8 @@ struct BadNode {
 
 /// Handles `pin/verify`.
 pub(super) fn verify(context: Context, call: &Call, format: Format) -> Result<Reply, Failure> {
-    let (is_verbose, is_quiet) = (call.flag("verbose"), call.flag("quiet"));
+    let is_verbose = call.flag("verbose");
+    let is_quiet = call.flag("quiet");
     if is_verbose && is_quiet {
         return Err(Failure::new(
             "the --verbose and --quiet options can not be used at the same time",
@@ -48,7 +49,8 @@ pub(super) fn verify(context: Context, call: &Call, format: Format) -> Result<Re
         let api = Arc::clone(&context.api);
         async move {
             let bad_nodes = check(&*api, &pin, format).await;
-            let (cid, ok) = (format.encoder.text(&pin.cid), bad_nodes.is_empty());
+            let cid = format.encoder.text(&pin.cid);
+            let ok = bad_nodes.is_empty();
             Ok(Verdict {
                 cid,
                 ok,

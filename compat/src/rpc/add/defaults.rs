@@ -95,7 +95,8 @@ impl ImportDefaults {
     /// Lists the keys whose values differ from Kubo's defaults, such as `Import.CidVersion`.
     pub fn changed_keys(&self) -> Vec<&'static str> {
         let standard = Self::default();
-        let (own, usual) = (self.directories, standard.directories);
+        let own = self.directories;
+        let usual = standard.directories;
         let file_links = ImportOptions::default().max_file_links as i64;
         let keys = [
             ("Import.CidVersion", self.cid_version == Some(1)),

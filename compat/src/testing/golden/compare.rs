@@ -65,13 +65,15 @@ pub fn difference(step: &Step, expected: &Answer, actual: &Answer) -> Option<Dif
     shape(expected, &mut actual, step.any_chunks);
     let mut expected = expected.clone();
     let lines = |response: &Answer| lines(response, step);
-    let (mut left, mut right) = (lines(&expected), lines(&actual));
+    let mut left = lines(&expected);
+    let mut right = lines(&actual);
     if left != right && step.any_list_order {
         for response in [&mut expected, &mut actual] {
             response.body = sorted_lists(&response.body);
             response.chunks = response.chunks.iter().map(sorted_lists).collect();
         }
-        (left, right) = (lines(&expected), lines(&actual));
+        left = lines(&expected);
+        right = lines(&actual);
     }
     let title = step.title();
     (left != right).then_some(Difference {
@@ -250,7 +252,9 @@ fn mask_names(text: &str, names: &[String]) -> String {
 
 /// Returns the length in bytes of the JSON value at the start of `text`.
 fn value_len(text: &str) -> usize {
-    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut escaped = false;
     for (at, c) in text.char_indices() {
         if in_string {
             match c {
@@ -381,7 +385,8 @@ mod tests {
             body: Data::Text(body.into()),
             ..Answer::default()
         };
-        let (one, other) = (response("{\"a\":[2,1]}\n"), response("{\"a\":[1,2]}\n"));
+        let one = response("{\"a\":[2,1]}\n");
+        let other = response("{\"a\":[1,2]}\n");
         let mut step = Step::default();
         assert!(difference(&step, &one, &other).is_some());
         step.any_list_order = true;

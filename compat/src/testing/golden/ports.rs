@@ -62,7 +62,8 @@ fn replace_port(text: &str, port: u16, name: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find(&number) {
-        let (before, after) = (&rest[..at], &rest[at + number.len()..]);
+        let before = &rest[..at];
+        let after = &rest[at + number.len()..];
         let is_part = before.ends_with(|c: char| c.is_ascii_digit())
             || after.starts_with(|c: char| c.is_ascii_digit());
         out.push_str(before);

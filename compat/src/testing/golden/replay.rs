@@ -68,7 +68,8 @@ pub async fn exchange(server: SocketAddr, step: &Step) -> io::Result<Answer> {
 impl Replay {
     /// Loads a recording for replay against the given APIs.
     pub fn load(path: &Path, apis: Apis) -> io::Result<Self> {
-        let (recording, ports) = (Recording::load(path)?, Ports::new());
+        let recording = Recording::load(path)?;
+        let ports = Ports::new();
         Ok(Self {
             path: path.to_owned(),
             recording,
@@ -146,7 +147,8 @@ impl Replay {
             .iter()
             .map(ToString::to_string)
             .collect();
-        let (n, n_compared) = (texts.len(), outcome.n_compared);
+        let n = texts.len();
+        let n_compared = outcome.n_compared;
         assert!(n_compared > 0, "{name}: no step was compared");
         assert!(
             n == 0,

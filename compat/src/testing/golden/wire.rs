@@ -111,7 +111,8 @@ pub fn parse(reply: &[u8], method: &str) -> Option<Answer> {
             .find(|(key, _)| key.eq_ignore_ascii_case(name))
             .map(|(_, value)| value)
     };
-    let (mut chunks, mut trailers) = (Vec::new(), Vec::new());
+    let mut chunks = Vec::new();
+    let mut trailers = Vec::new();
     let (framing, body) = if method == "HEAD" || matches!(status, 204 | 304) {
         ("none", Vec::new())
     } else if find("transfer-encoding").is_some() {
@@ -136,7 +137,8 @@ pub fn parse(reply: &[u8], method: &str) -> Option<Answer> {
     } else {
         ("until-close", reader.rest.to_vec())
     };
-    let (framing, body) = (framing.to_string(), Data::from_bytes(body));
+    let framing = framing.to_string();
+    let body = Data::from_bytes(body);
     Some(Answer {
         version,
         status,

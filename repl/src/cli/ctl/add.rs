@@ -174,7 +174,8 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     {
         warn_shared_expiry(request, &root.output, output).await;
     }
-    let (expire_at, factors) = (params.options.expire_at, params.options.factors());
+    let expire_at = params.options.expire_at;
+    let factors = params.options.factors();
     if let Some(cid) = buffered.last().and_then(|root| root.output.cid)
         && (!expire_at.is_zero() || factors.0 > 0 || factors.1 > 0)
         && let Ok(found) = request.client.file(cid).await
@@ -187,7 +188,8 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     }
     if flags.bool("wait") {
         let timeout = flags.duration("wait-timeout").to_std();
-        let (client, requested) = (&request.client, params.options.replication_factor_min);
+        let client = &request.client;
+        let requested = params.options.replication_factor_min;
         let wait_for = |cid| async move {
             let stored = client.allocation(cid).await;
             let limit = stored.map_or(requested, |pin| pin.options.replication_factor_min);

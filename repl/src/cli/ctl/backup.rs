@@ -60,7 +60,8 @@ pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         )
     };
     let mut file = AtomicFile::create_private(path).map_err(unwritable)?;
-    let (mut lines, mut verifier) = (request.client.backup(), Verifier::default());
+    let mut lines = request.client.backup();
+    let mut verifier = Verifier::default();
     while let Some(line) = lines.next().await {
         let line = line.map_err(|error| match error.code {
             404 => Failure::new(ERROR_CONTEXT, UNSUPPORTED),

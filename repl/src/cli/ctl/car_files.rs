@@ -95,7 +95,9 @@ pub(super) async fn join(
     bar: Option<ProgressBar>,
 ) -> Result<(Box<dyn Upload>, HashMap<Cid, String>), String> {
     let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
-    let (mut roots, mut file_names, mut name) = (Vec::new(), HashMap::new(), None);
+    let mut roots = Vec::new();
+    let mut file_names = HashMap::new();
+    let mut name = None;
     for path in &paths {
         let (own, _) = open(path)
             .await

@@ -68,7 +68,8 @@ pub(super) async fn list(
     query: &FileQuery,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
-    let (client, is_long) = (&request.client, request.flags.bool("long"));
+    let client = &request.client;
+    let is_long = request.flags.bool("long");
     if query.pins.limit.is_none() {
         return match is_long {
             true => output.stream(client.every_file(query)).await,
@@ -191,10 +192,8 @@ impl Text for Capacity {
         }
         let space = |free, total| format!("{} free of {}", format_size(free), format_size(total));
         let count = |n, what| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
-        let (raw, usable) = (
-            space(self.raw_free_bytes, self.raw_total_bytes),
-            space(self.usable_free_bytes, self.usable_total_bytes),
-        );
+        let raw = space(self.raw_free_bytes, self.raw_total_bytes);
+        let usable = space(self.usable_free_bytes, self.usable_total_bytes);
         put_line!(out, "Raw:    {raw} on {}", count(self.peers, "peer"));
         put_line!(
             out,

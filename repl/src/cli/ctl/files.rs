@@ -232,7 +232,8 @@ impl Files {
     /// Returns the total size of the local files. Returns `None` if the upload includes a URL or standard input, or has
     /// too many files to scan in advance.
     pub(super) fn local_bytes(&self) -> Option<u64> {
-        let (mut total, mut n_seen) = (0, 0);
+        let mut total = 0;
+        let mut n_seen = 0;
         let mut paths: Vec<PathBuf> = Vec::new();
         for source in &self.pending {
             let Source::Local { path, .. } = source else {

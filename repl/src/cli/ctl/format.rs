@@ -150,8 +150,9 @@ impl Text for GlobalPinInfo {
             if !info.error.is_empty() {
                 put!(out, ": {}", info.error);
             }
-            let (time, attempts, priority) =
-                (info.timestamp, info.attempt_count, info.priority_pin);
+            let time = info.timestamp;
+            let attempts = info.attempt_count;
+            let priority = info.priority_pin;
             put!(
                 out,
                 " | {time} | Attempts: {attempts} | Priority: {priority}"
@@ -198,10 +199,8 @@ impl Text for Pin {
         if self.is_pin_everywhere() {
             out.push("Repl. Factor: -1 | Allocations: [everywhere]");
         } else {
-            let (min, max) = (
-                self.options.replication_factor_min,
-                self.options.replication_factor_max,
-            );
+            let min = self.options.replication_factor_min;
+            let max = self.options.replication_factor_max;
             let mut peers: Vec<String> = self
                 .allocations
                 .iter()
@@ -340,7 +339,8 @@ impl Text for RaftHealth {
         let leader = self
             .leader
             .map_or_else(|| "none".into(), |leader| leader.to_string());
-        let (applied, last) = (self.applied_index, self.last_index);
+        let applied = self.applied_index;
+        let last = self.last_index;
         put!(
             out,
             "{} | {} | Term: {} | Leader: {leader}",

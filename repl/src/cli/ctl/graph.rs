@@ -149,7 +149,8 @@ fn write_node(out: &mut String, node: &str, name: &str, short: &str, id: &str, s
         shape,
         is_self,
     } = style;
-    let (name, short) = (escape(name), escape(short));
+    let name = escape(name);
+    let short = escape(short);
     // In a quoted attribute, a backslash could escape the closing quote.
     let id = escape(id).replace('\\', "&#92;");
     let border = if *is_self { " peripheries=\"2\"" } else { "" };

@@ -69,7 +69,8 @@ pub(crate) fn of_removed(record: RemovedPin) -> FilePin {
 
 /// Streams the pins that match a query. A peer that knows no file names lists them without.
 pub(crate) fn pins(client: &RestClient, query: &PinQuery) -> Items<FilePin> {
-    let (client, query) = (client.clone(), query.clone());
+    let client = client.clone();
+    let query = query.clone();
     let listing = async move {
         let mut files = client.every_file(&FileQuery::from(query.clone()));
         match files.next().await {

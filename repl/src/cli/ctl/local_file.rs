@@ -74,7 +74,8 @@ impl LocalFile {
             return Ok(false);
         }
         self.file.rewind().await?;
-        let (mut start, mut buffer) = ((&mut self.file).take(self.n_read), vec![0; READ_BYTES]);
+        let mut start = (&mut self.file).take(self.n_read);
+        let mut buffer = vec![0; READ_BYTES];
         let mut checksum = Hasher::new();
         loop {
             match start.read(&mut buffer).await? {

@@ -94,8 +94,10 @@ pub(super) async fn safe_to_stop(
             "peers safe-to-stop takes one peer at a time",
         ));
     }
-    let (peer, allows_shortfall) = (peer(request, 0)?, request.flags.bool("allow-shortfall"));
-    let (mut n_pins, mut are_all_tolerable) = (0_u64, true);
+    let peer = peer(request, 0)?;
+    let allows_shortfall = request.flags.bool("allow-shortfall");
+    let mut n_pins = 0_u64;
+    let mut are_all_tolerable = true;
     // The pins are filtered here, because older peers ignore the REST parameter.
     let at_risk = request.client.safe_to_stop(&peer).try_filter(|pin| {
         let is_listed = !(allows_shortfall && pin.is_tolerable_shortfall());

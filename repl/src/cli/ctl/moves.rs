@@ -163,7 +163,8 @@ pub(super) async fn undrain(request: &Request<'_>) -> Result<(), Failure> {
 
 /// Runs the `peers replace` command.
 pub(super) async fn replace(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let (old, new) = (peer(request, 0)?, peer(request, 1)?);
+    let old = peer(request, 0)?;
+    let new = peer(request, 1)?;
     output.show(&request.client.drain(&old, Some(&new)).await?)
 }
 
@@ -193,7 +194,8 @@ pub(super) async fn rebalance(
 ) -> Result<(), Failure> {
     let max_bytes = Some(request.flags.size("max-bytes")).filter(|limit| *limit > 0);
     let is_dry_run = request.flags.bool("dry-run");
-    let (mut n_moves, mut n_bytes) = (0_u64, 0_u64);
+    let mut n_moves = 0_u64;
+    let mut n_bytes = 0_u64;
     let moves = request.client.rebalance(is_dry_run, max_bytes);
     let moves = if output.is_json() {
         moves

@@ -316,7 +316,8 @@ pub(super) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output
             .size
             .map_or_else(|| "unknown size".to_owned(), format_size);
         let owners: Vec<String> = found.pin.claims().iter().map(Claim::describe).collect();
-        let (cid, at) = (found.pin.cid, found.pin.timestamp.truncate_to_secs());
+        let cid = found.pin.cid;
+        let at = found.pin.timestamp.truncate_to_secs();
         output.note(&format!(
             "{cid} | {at} | {size} | {} | for {}",
             found.label(),

@@ -64,7 +64,8 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 
 /// Runs the `orphans rm` command.
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let (cids, local) = (request.cids()?, request.local());
+    let cids = request.cids()?;
+    let local = request.local();
     let client = request.client.clone();
     let selected: Vec<Option<Cid>> = if cids.is_empty() {
         vec![None]

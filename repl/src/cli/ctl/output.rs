@@ -160,10 +160,8 @@ impl<'a> Output<'a> {
 
     /// Prints one line, which is either the JSON of `value` or `text`.
     pub(super) fn record(&mut self, value: &impl Serialize, text: &str) -> Result<(), Failure> {
-        let (json, text) = (
-            json::to_string(value),
-            format!("{}\n", one_line(text).trim_end()),
-        );
+        let json = json::to_string(value);
+        let text = format!("{}\n", one_line(text).trim_end());
         match &mut self.to {
             Destination::Sink(sink) => {
                 if sink.take(Answer {

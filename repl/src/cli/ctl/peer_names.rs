@@ -73,7 +73,8 @@ impl<'a> PeerResolver<'a> {
     /// accept names themselves, so only their abbreviations are expanded. With `is_eager`, the names in removals, drains
     /// and moves are resolved too, so that a confirmation or a dry run can show the peer.
     pub(crate) async fn resolve(&mut self, run: &Run, is_eager: bool) -> Result<Run, Unresolved> {
-        let (path, globals) = (run.path.clone(), run.globals.clone());
+        let path = run.path.clone();
+        let globals = run.globals.clone();
         let mut run = Run {
             path,
             globals,

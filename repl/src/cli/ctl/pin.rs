@@ -20,9 +20,11 @@ pub(super) const POLL_INTERVAL: StdDuration = StdDuration::from_secs(1);
 /// Runs the `pin add` command.
 pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flags = request.flags;
-    let (mut min, mut max) = (flags.int("replication-min"), flags.int("replication-max"));
+    let mut min = flags.int("replication-min");
+    let mut max = flags.int("replication-max");
     if flags.int("replication") != 0 {
-        (min, max) = (flags.int("replication"), flags.int("replication"));
+        min = flags.int("replication");
+        max = flags.int("replication");
     }
     let user_allocations = peer_names::ids(flags.string("allocations"))?;
     let options = PinOptions {
@@ -51,7 +53,9 @@ pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         output.note("pin rm removes only its first argument. The others are still pinned.");
     }
     if let Some(version) = pin.version_claims().next() {
-        let (cid, number, name) = (pin.cid, version.number, version.name);
+        let cid = pin.cid;
+        let number = version.number;
+        let name = version.name;
         match request.client.allocation(cid).await {
             Ok(left) => {
                 output.note(&format!(
@@ -187,7 +191,8 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
             "no change was requested; \"pin edit --help\" lists the options",
         ));
     }
-    let (pin, (expire_at, factors)) = (request.client.edit(cid, &edit).await?, edit.requested());
+    let pin = request.client.edit(cid, &edit).await?;
+    let (expire_at, factors) = edit.requested();
     warn_overruled(&pin, expire_at, factors, output);
     request.show(pin, output).await
 }

@@ -141,7 +141,8 @@ that was current before, and each further rollback goes one version further back
 
 /// Runs the `publish` command.
 pub(super) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let (flags, paths) = (request.flags, request.args.get(1..).unwrap_or_default());
+    let flags = request.flags;
+    let paths = request.args.get(1..).unwrap_or_default();
     if request.args.is_empty() || paths.is_empty() != flags.is_set("cid") {
         return Err(Failure::new(
             "",
@@ -261,7 +262,8 @@ async fn publish_files(
         output,
         check::upload(&files, params.wrap_with_directory).as_deref(),
     )?;
-    let (tally, mut bar) = (Arc::clone(&files.tally), None);
+    let tally = Arc::clone(&files.tally);
+    let mut bar = None;
     if output.wants_progress() && !request.flags.bool("quieter") {
         let bar = bar.insert(progress_bar(files.local_bytes()));
         output.show_progress(bar);
@@ -274,7 +276,8 @@ async fn publish_files(
     if let Some(bar) = bar {
         bar.finish_and_clear();
     }
-    let (version, tally) = (version?, std::mem::take(&mut *tally.lock()));
+    let version = version?;
+    let tally = std::mem::take(&mut *tally.lock());
     if let Some(note) = tally.hidden_note() {
         output.note(&note);
     }
@@ -284,7 +287,8 @@ async fn publish_files(
             tally.n_links
         ));
     }
-    let (n_files, size) = (tally.n_files, size::bytes(tally.n_bytes));
+    let n_files = tally.n_files;
+    let size = size::bytes(tally.n_bytes);
     let summary = match n_files {
         _ if request.flags.string("format") == "car" => {
             format!("Published a CAR file of {size}, unchecked.")
@@ -381,12 +385,11 @@ async fn wait_for_switch(
     if request.flags.bool("no-wait") {
         return Ok(wanted);
     }
-    let (name, number, limit) = (
-        &wanted.name,
-        wanted.version,
-        request.flags.duration("wait-timeout"),
-    );
-    let (start, mut seen_at) = (Instant::now(), Instant::now());
+    let name = &wanted.name;
+    let number = wanted.version;
+    let limit = request.flags.duration("wait-timeout");
+    let start = Instant::now();
+    let mut seen_at = Instant::now();
     loop {
         let versions = match request.client.published_name(name).await {
             Ok(found) => found.versions,

@@ -99,7 +99,8 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             "pin removed takes no argument; use --since 1h to list recent removals",
         ));
     }
-    let (client, since) = (&request.client, since(request)?);
+    let client = &request.client;
+    let since = since(request)?;
     match (request.flags.bool("long"), output.is_json()) {
         (true, _) => output.stream(client.removed_files(since)).await,
         (false, true) => output.stream(client.removed_pins(since)).await,

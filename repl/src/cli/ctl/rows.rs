@@ -101,7 +101,8 @@ pub(super) fn pin(pin: &Pin, is_alone: bool) -> Rows {
     } else {
         Cell::Peers(allocations)
     };
-    let (added, expires) = (Cell::time(pin.timestamp), Cell::time(options.expire_at));
+    let added = Cell::time(pin.timestamp);
+    let expires = Cell::time(options.expire_at);
     if !is_alone {
         return Rows::one(
             &["cid", "name", "copies", "peers", "added", "expires"],

@@ -21,8 +21,9 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
             if filter == TrackerStatus::UNDEFINED && !text.is_empty() {
                 return Err(Failure::new("parsing filter flag", "invalid filter name"));
             }
-            let (client, filter, is_local) =
-                (&request.client, status_filter(filter), request.local());
+            let client = &request.client;
+            let filter = status_filter(filter);
+            let is_local = request.local();
             match query::from_flags(request.flags, PinTypes::ALL)? {
                 Some(query) if query.limit.is_some() => {
                     request

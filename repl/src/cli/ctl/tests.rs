@@ -320,10 +320,8 @@ async fn audit_lists_unhealthy_pins_and_exits_with_4_if_replicas_are_missing() {
     );
 
     let mut pin = cluster.pins().remove(0);
-    (
-        pin.options.replication_factor_min,
-        pin.options.replication_factor_max,
-    ) = (2, 3);
+    pin.options.replication_factor_min = 2;
+    pin.options.replication_factor_max = 3;
     pin.allocations = Some(vec![PEER.parse().unwrap(), OTHER.parse().unwrap()]);
     cluster.insert_pin(pin);
     let (code, text) = ctl(&host, &["audit"]).await;
@@ -467,7 +465,8 @@ async fn peers_are_drained_and_pins_moved_by_name_or_id() {
     ] {
         assert_eq!(ctl(&host, line).await, (1, String::new()), "{line:?}");
     }
-    let (from, to) = (PEER.parse().unwrap(), OTHER.parse().unwrap());
+    let from = PEER.parse().unwrap();
+    let to = OTHER.parse().unwrap();
     let found = PinMove {
         cid: parse_cid(CID).unwrap(),
         name: "n".into(),
@@ -523,7 +522,8 @@ async fn text_from_users_and_peers_cannot_control_the_terminal_or_forge_a_line()
     const TEXT: &str = "x\x1b[2J\u{9b}\u{202e}\r\nforged";
     const SHOWN: &str = r"x\u{1b}[2J\u{9b}\u{202e}\r\nforged";
     let cluster = FakeCluster::new();
-    let (cid, peer) = (parse_cid(CID).unwrap(), OTHER.parse().unwrap());
+    let cid = parse_cid(CID).unwrap();
+    let peer = OTHER.parse().unwrap();
     let mut pin = Pin::new(cid);
     pin.options.name = TEXT.into();
     cluster.insert_pin(pin);
@@ -543,7 +543,9 @@ async fn text_from_users_and_peers_cannot_control_the_terminal_or_forge_a_line()
         name: TEXT.into(),
         ..metric
     });
-    let (name, peername, error) = (TEXT.into(), TEXT.into(), TEXT.into());
+    let name = TEXT.into();
+    let peername = TEXT.into();
+    let error = TEXT.into();
     cluster.insert_orphan(Orphan {
         cid: Some(cid),
         name,

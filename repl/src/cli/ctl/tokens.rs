@@ -182,7 +182,8 @@ fn choose(
 
 /// Reads a token from a file. The errors quote neither the content nor a token that was given as the path.
 pub(super) fn read_file(path: &str) -> Result<String, String> {
-    let (mut bytes, limit) = (Vec::new(), MAX_FILE_BYTES as u64 + 1);
+    let mut bytes = Vec::new();
+    let limit = MAX_FILE_BYTES as u64 + 1;
     if let Err(cause) =
         std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
     {

@@ -268,10 +268,8 @@ fn replicas_line(why: &Why, pin: &Pin) -> String {
     let n_held = why.peers.iter().filter(|peer| is_held(peer)).count();
     let n_allocated = why.peers.iter().filter(|peer| peer.allocated).count();
     let (min, max) = pin.options.factors();
-    let (min, max) = (
-        usize::try_from(min).unwrap_or(1),
-        usize::try_from(max).unwrap_or(n_allocated),
-    );
+    let min = usize::try_from(min).unwrap_or(1);
+    let max = usize::try_from(max).unwrap_or(n_allocated);
     let missing = Replica::n_needed(n_allocated, min, max).saturating_sub(n_held);
     let missing = if missing > 0 {
         format!("; {missing} missing")

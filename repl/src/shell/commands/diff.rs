@@ -32,10 +32,8 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
         (_, true) => client.differing(first.unwrap_or(second)),
         _ => client.status_all("", false),
     };
-    let (first, second) = (
-        first.map(|id| id.to_string()).unwrap_or_default(),
-        second.to_string(),
-    );
+    let first = first.map(|id| id.to_string()).unwrap_or_default();
+    let second = second.to_string();
     let mut n_differing = 0;
     while let Some(item) = items.next().await {
         let info = host.track(item)?;

@@ -147,7 +147,8 @@ fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
                 Cell::error(&group.cause),
             ],
         );
-        let (peer, cause) = (one_line(&group.peer), one_line(&group.cause));
+        let peer = one_line(&group.peer);
+        let cause = one_line(&group.cause);
         let text = format!("{} | {peer} | {} | {cause}\n", group.n_pins, group.status);
         let json = serde_json::json!({
             "group": at + 1,
@@ -220,10 +221,8 @@ async fn report_without_summary(host: &Host, cause: &str, pipe: &mut Pipe) {
         if pings.iter().any(|ping| ping.peer == Some(peer)) || !reported.insert(peer) {
             continue;
         }
-        let (name, since) = (
-            pipe.view().peer(&peer),
-            relative(pipe.view().now, alert.triggered_at),
-        );
+        let name = pipe.view().peer(&peer);
+        let since = relative(pipe.view().now, alert.triggered_at);
         let condition = quote(&format!("peer={name}"));
         pipe.warn(&format!(
             "{name} is offline (noticed {since}). To list its pins: pins where {condition}"
@@ -287,7 +286,8 @@ async fn retry(
             async move { client.recover(cid, false).await }
         })
         .buffer_unordered(MAX_CONCURRENT_RETRIES);
-    let (mut n_tried, mut failure) = (0, None);
+    let mut n_tried = 0;
+    let mut failure = None;
     while let Some(result) = tried.next().await {
         match result {
             Ok(_) => n_tried += 1,

@@ -32,7 +32,8 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
         .map(|id| host.track(id))
         .collect::<Result<Vec<Id>, _>>()?;
     let known = summary.map(|summary| summary.peers).unwrap_or_default();
-    let (drains, maintenance) = (drains.unwrap_or_default(), maintenance.unwrap_or_default());
+    let drains = drains.unwrap_or_default();
+    let maintenance = maintenance.unwrap_or_default();
     let missing = missing.unwrap_or_default().into_iter().map(|peer| {
         (
             peer.id,

@@ -319,7 +319,8 @@ async fn print_matches(
     pipe: &mut Pipe,
     matches: &(dyn Fn(&FilePin) -> bool + Sync),
 ) -> Result<(u64, u64), CommandError> {
-    let (mut n_found, mut n_seen) = (0, 0);
+    let mut n_found = 0;
+    let mut n_seen = 0;
     while let Some(item) = next(&mut items, pipe).await? {
         let pin = host.track(item)?;
         n_seen += 1;

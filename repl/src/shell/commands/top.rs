@@ -159,7 +159,8 @@ async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::E
         } else {
             member.name.clone()
         };
-        (row.is_online, row.is_drained) = (member.online, member.drained);
+        row.is_online = member.online;
+        row.is_drained = member.drained;
         row.is_daemon_down = member.daemon_up == Some(false);
         row.details
             .extend(member.build.iter().map(|build| format!("Version: {build}")));
@@ -462,10 +463,8 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
     let selected = controls
         .selected
         .min((n_peers + sample.problems.len()).saturating_sub(1));
-    let (bold, reversed) = (
-        Style::default().add_modifier(Modifier::BOLD),
-        Style::default().add_modifier(Modifier::REVERSED),
-    );
+    let bold = Style::default().add_modifier(Modifier::BOLD);
+    let reversed = Style::default().add_modifier(Modifier::REVERSED);
     let widest = shown
         .iter()
         .map(|peer| width(&clean(&peer.name)))

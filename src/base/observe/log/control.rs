@@ -134,10 +134,8 @@ fn known_level(text: &str) -> Result<LevelFilter, String> {
 }
 
 fn gap_warning(n_lines: u64) -> Bytes {
-    let (now, message) = (
-        iso8601(Time::now()),
-        format!("the reader is too slow and missed up to {n_lines} lines"),
-    );
+    let now = iso8601(Time::now());
+    let message = format!("the reader is too slow and missed up to {n_lines} lines");
     format!("{{\"level\":\"warn\",\"ts\":\"{now}\",\"logger\":\"log\",\"msg\":\"{message}\"}}\n")
         .into()
 }

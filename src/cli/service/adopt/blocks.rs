@@ -56,7 +56,9 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// Measures the blocks, and fails unless those that the store lacks fit into it.
     pub(super) fn new(kubo: &'a Repository, repo: &'a Repo, deletes: bool) -> Result<Self, String> {
-        let (mut total_bytes, mut in_files, mut elsewhere) = (0_u64, 0_u64, 0_u64);
+        let mut total_bytes = 0_u64;
+        let mut in_files = 0_u64;
+        let mut elsewhere = 0_u64;
         let device = as_caller(|| {
             for source in sources(kubo)? {
                 let Ok(source) = source? else { continue };
@@ -81,7 +83,8 @@ impl<'a> Plan<'a> {
         } else {
             in_files
         };
-        let (needed, free) = (at_once + elsewhere, repo.blocks().space());
+        let needed = at_once + elsewhere;
+        let free = repo.blocks().space();
         if needed > free {
             let advice = if shares_disk && !deletes {
                 "free some, or pass --delete-blocks"
@@ -120,10 +123,8 @@ impl<'a> Plan<'a> {
             deletes,
             left: Mutex::new(left),
         };
-        let (sources, has_failed) = (
-            Mutex::new(as_caller(|| sources(kubo))?),
-            AtomicBool::new(false),
-        );
+        let sources = Mutex::new(as_caller(|| sources(kubo))?);
+        let has_failed = AtomicBool::new(false);
         let progress = Mutex::new((0, Instant::now()));
         let work = || {
             while !has_failed.load(Ordering::Relaxed) {
@@ -163,7 +164,8 @@ impl Copier<'_> {
         &self,
         sources: &mut impl Iterator<Item = Listed>,
     ) -> Result<Vec<Source>, String> {
-        let (mut batch, mut n_bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut n_bytes = 0;
         while n_bytes < BATCH_BYTES && batch.len() < BATCH_BLOCKS {
             match sources.next().transpose()? {
                 Some(Ok(source)) => {
@@ -178,7 +180,8 @@ impl Copier<'_> {
     }
 
     fn store(&self, batch: &[Source]) -> Result<(), String> {
-        let (mut blocks, mut block_files) = (Vec::new(), Vec::<&PathBuf>::new());
+        let mut blocks = Vec::new();
+        let mut block_files = Vec::<&PathBuf>::new();
         as_caller(|| {
             for source in batch {
                 let deletes = self.deletes && source.offset.is_none();
@@ -253,7 +256,9 @@ fn sources(kubo: &Repository) -> Result<impl Iterator<Item = Listed> + Send, Str
         });
     let root = kubo.dir.parent().unwrap_or(&kubo.dir);
     let references = kubo.data.references.iter().map(move |reference| -> Listed {
-        let (cid, path, n_bytes) = (reference.cid, &reference.path, reference.n_bytes);
+        let cid = reference.cid;
+        let path = &reference.path;
+        let n_bytes = reference.n_bytes;
         Ok(
             match path.starts_with("http://") || path.starts_with("https://") {
                 true => Err(format!("block {cid}, which Kubo reads from {path}")),
@@ -274,7 +279,8 @@ fn block_files(shard: &Path) -> io::Result<Vec<Result<Source, String>>> {
     let mut files = Vec::new();
     for file in fs::read_dir(shard)? {
         let file = file?;
-        let (name, path) = (file.file_name(), file.path());
+        let name = file.file_name();
+        let path = file.path();
         let Some(key) = name.as_encoded_bytes().strip_suffix(b".data") else {
             continue;
         };

@@ -77,7 +77,8 @@ pub(super) fn install(
     }
     kubo.identity.save(&path).map_err(in_file(&path))?;
 
-    let (keystore, mut n_keys) = (Keystore::new(repo.dir()), 0);
+    let keystore = Keystore::new(repo.dir());
+    let mut n_keys = 0;
     for (name, key) in &kubo.keys {
         let stored = keystore.get(name).and_then(|own| match own {
             Some(own) if own.peer() == key.peer() => Ok(()),

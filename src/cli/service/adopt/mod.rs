@@ -146,7 +146,8 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
 async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failure> {
     let fail = |cause: String| Failure::new(OPERATION, cause);
     allow_open_files();
-    let (config, mut left) = (settings::load(context).await?, Leftovers::default());
+    let config = settings::load(context).await?;
+    let mut left = Leftovers::default();
     let kubo = as_caller(|| Repository::open(dir, &context.folder, &mut left)).map_err(fail)?;
     let node_dir = config.embedded.path(&context.folder);
     identity::check(&kubo, &config).map_err(fail)?;

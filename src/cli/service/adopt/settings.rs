@@ -105,10 +105,8 @@ fn read_denylists(
     };
     for file in files {
         let file = file.map_err(in_file(dir))?;
-        let (name, path) = (
-            format!("{prefix}{}", file.file_name().to_string_lossy()),
-            file.path(),
-        );
+        let name = format!("{prefix}{}", file.file_name().to_string_lossy());
+        let path = file.path();
         if file.file_type().map_err(in_file(&path))?.is_dir() {
             read_denylists(&path, &format!("{name}%2F"), lists)?;
         } else if name.ends_with(".deny") {
@@ -129,7 +127,8 @@ pub(super) async fn switch(
 ) -> Result<(), Failure> {
     let fail = |cause: String| Failure::new(OPERATION, cause);
     let path = context.service_json();
-    let (mut text, config) = (read_text(&path).map_err(fail)?, load(context).await?);
+    let mut text = read_text(&path).map_err(fail)?;
+    let config = load(context).await?;
     let is_private = swarm_key::find(&config.embedded, &config.folder)
         .map_err(failed(OPERATION))?
         .is_some();

@@ -41,7 +41,8 @@ impl Exposure {
 
 /// Checks the APIs that need no credentials, and the gateway of a private IPFS node.
 pub(super) fn check(config: &Config) -> Vec<Finding> {
-    let (mut origins, mut hosts) = (Exposure::default(), Exposure::default());
+    let mut origins = Exposure::default();
+    let mut hosts = Exposure::default();
     let mut headers = Vec::new();
     for (server, api) in [
         ("the REST API", &config.restapi),
@@ -81,7 +82,8 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
         Ok(None)
     );
     if is_private && has_tcp(&config.embedded.gateway_listen_multiaddress) {
-        let (network, server) = (&config.network, "the private gateway");
+        let network = &config.network;
+        let server = "the private gateway";
         let key = |name: &str| format!("ipfs_connector.network.{name}");
         origins.add(
             allows_strangers(&network.gateway_allowed_origins),

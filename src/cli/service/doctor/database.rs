@@ -19,10 +19,8 @@ const MAX_FILES: usize = 10_000;
 /// Performs blocking I/O. The database of a running peer is open already, so only the permissions are checked.
 pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
     if let Some(path) = first_inaccessible(config) {
-        let (uid, gid) = (
-            rustix::process::getuid().as_raw(),
-            rustix::process::getgid().as_raw(),
-        );
+        let uid = rustix::process::getuid().as_raw();
+        let gid = rustix::process::getgid().as_raw();
         let parent = if path.starts_with(&config.folder) {
             &config.folder
         } else {

@@ -9,7 +9,8 @@ use super::{Finding, local};
 const SUBJECT: &str = "denylist";
 
 pub(super) async fn check(config: &Config, env: &Env) -> Vec<Finding> {
-    let (folder, paths) = (&config.folder, &config.network.denylists);
+    let folder = &config.folder;
+    let paths = &config.network.denylists;
     if !config.embedded.present && local::node_socket(config).is_none() {
         let text = "ipfs_connector.network.denylists cannot apply, because the peer has no embedded IPFS node";
         let fix = "Put the lists into the directory denylists of Kubo's repository, restart Kubo, and remove the key. \

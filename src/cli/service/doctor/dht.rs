@@ -43,7 +43,8 @@ pub(super) async fn status(config: &Config) -> Result<(kubo::Client, Connectivit
 pub(super) fn state(status: &ConnectivityStatus) -> Finding {
     match status.state {
         DhtState::Connected => {
-            let (n_servers, n_saved) = (status.n_servers, status.n_saved_servers());
+            let n_servers = status.n_servers;
+            let n_saved = status.n_saved_servers();
             let counts = format!("servers: {n_servers} connected, {n_saved} saved");
             Finding::ok(
                 "network",

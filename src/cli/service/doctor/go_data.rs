@@ -34,7 +34,8 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
 }
 
 fn datastore(config: &Config, found: &GoDatastore<'_>) -> Result<Finding, Error> {
-    let (path, has_database) = (found.path(), offline::has_database(config));
+    let path = found.path();
+    let has_database = offline::has_database(config);
     let text = match found.recorded_outcome() {
         Some(true) if has_database => {
             format!("{path} has been taken over, and is needed only for a rollback")

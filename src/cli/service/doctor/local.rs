@@ -35,7 +35,9 @@ const MAX_FILE_SKEW: Duration = Duration::from_mins(5);
 
 /// Looks for risky settings in the configuration, which was loaded from `path`.
 pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
-    let (cluster, rest, file) = (&config.cluster, &config.restapi, path.display());
+    let cluster = &config.cluster;
+    let rest = &config.restapi;
+    let file = path.display();
     let mut findings = vec![Finding::ok("configuration", format!("{file} is valid"))];
     let mut warn =
         |text: &str, fix: &str| findings.push(Finding::warning("configuration", text, fix));
@@ -282,7 +284,8 @@ fn embedded_fix(config: &Config, setting: &str, stat: &IpfsRepoStat) -> String {
 
 /// Reports that a daemon responds, and how full it is. `fix` is the advice if it lacks space.
 fn storage(daemon: &str, fix: &str, stat: &IpfsRepoStat) -> Vec<Finding> {
-    let (used, limit) = (stat.repo_size, stat.storage_max);
+    let used = stat.repo_size;
+    let limit = stat.storage_max;
     let text = format!(
         "{daemon} stores {} of at most {}",
         size::bytes(used),
@@ -300,10 +303,8 @@ fn storage(daemon: &str, fix: &str, stat: &IpfsRepoStat) -> Vec<Finding> {
 
 /// Checks that the clock is set, and is not behind the time at which the configuration at `path` was written.
 pub(super) fn clock(path: &Path) -> Finding {
-    let (now, fix) = (
-        SystemTime::now(),
-        "Set the clock, for example with `timedatectl set-ntp true`.",
-    );
+    let now = SystemTime::now();
+    let fix = "Set the clock, for example with `timedatectl set-ntp true`.";
     let modified = std::fs::metadata(path).and_then(|file| file.modified());
     if now < SystemTime::UNIX_EPOCH + EARLIEST_TIME {
         Finding::failure("clock", "the clock shows a year before 2025", fix)

@@ -62,7 +62,8 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
             )]);
         }
     }
-    let (mut client, mut view) = (None, None);
+    let mut client = None;
+    let mut view = None;
     if is_running {
         match ask_peer(config, report).await {
             Ok(answer) => (client, view) = (Some(answer.0), Some(answer.1)),
@@ -103,7 +104,8 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
     }
     members.remove(&own_id);
 
-    let (n_peers, min) = (members.len() + 1, config.cluster.replication_factor_min);
+    let n_peers = members.len() + 1;
+    let min = config.cluster.replication_factor_min;
     if usize::try_from(min).is_ok_and(|min| min > n_peers) {
         let text = format!("a pin needs {min} peers, but the number of known peers is {n_peers}");
         report.add([Finding::warning(
@@ -114,7 +116,8 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
     } else if members.is_empty() {
         report.add([Finding::ok("members", "the peer knows no other members")]);
     }
-    let (named, has_run) = (offline::named_peers(config), offline::has_database(config));
+    let named = offline::named_peers(config);
+    let has_run = offline::has_database(config);
     let checks = members.iter().map(|(peer, addrs)| {
         let is_heard = view
             .as_ref()
@@ -236,7 +239,8 @@ async fn member(
     let mut probes: FuturesUnordered<_> = probes
         .map(|addr| async move { (addr, probe_other(config, own_id, peer, addr).await) })
         .collect();
-    let (mut lines, mut fixes) = (BTreeSet::new(), BTreeSet::new());
+    let mut lines = BTreeSet::new();
+    let mut fixes = BTreeSet::new();
     let mut has_other_secret = false;
     while let Some((addr, outcome)) = probes.next().await {
         let Some(outcome) = outcome else { continue };
@@ -263,10 +267,8 @@ async fn member(
         lines.insert("no address of it is known".to_owned());
         fixes.insert("Start that peer, or add its address to cluster.peer_addresses.");
     }
-    let (details, fix) = (
-        Vec::from_iter(lines).join("\n"),
-        Vec::from_iter(fixes).join(" "),
-    );
+    let details = Vec::from_iter(lines).join("\n");
+    let fix = Vec::from_iter(fixes).join(" ");
     if is_only_saved && has_other_secret {
         let text = format!(
             "{peer} is known only from saved addresses, and may belong to another cluster\n{details}"
@@ -307,7 +309,8 @@ fn clocks(pings: &[Metric], interval: i64) -> Finding {
         .filter_map(|ping| {
             let sent_at = ping.expire.saturating_sub(interval.saturating_mul(2));
             let skew = sent_at.saturating_sub(ping.received_at) / 1_000_000_000;
-            let (peer, seconds) = (ping.peer?, skew.unsigned_abs());
+            let peer = ping.peer?;
+            let seconds = skew.unsigned_abs();
             let direction = if skew > 0 { "ahead" } else { "behind" };
             (seconds > MAX_SKEW_SECONDS)
                 .then(|| format!("the clock of {peer} seems to be {seconds} s {direction}"))

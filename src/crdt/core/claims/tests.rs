@@ -42,7 +42,8 @@ fn names(replica: &Replica) -> BTreeSet<(Party, String)> {
 
 /// Sets or releases a party's claim as the write path does.
 fn write(replica: &mut Replica, n: usize, name: Option<&str>) {
-    let (read, mut all) = (value_of(replica), claims(replica));
+    let read = value_of(replica);
+    let mut all = claims(replica);
     all.retain(|claim| claim.party != party(n));
     let mut options = PinOptions {
         name: name.unwrap_or_default().to_owned(),
@@ -133,7 +134,8 @@ fn claim_that_a_go_peer_overwrites_is_restored() {
 #[test]
 fn each_party_ends_with_its_own_last_write_after_random_partitions() {
     for seed in 0..300 {
-        let (mut chance, mut replicas) = (Chance::new(seed), [Replica::new(), Replica::new()]);
+        let mut chance = Chance::new(seed);
+        let mut replicas = [Replica::new(), Replica::new()];
         replicas
             .iter_mut()
             .for_each(|replica| replica.feed(Event::Lean(seed % 2 == 0)));
@@ -142,7 +144,8 @@ fn each_party_ends_with_its_own_last_write_after_random_partitions() {
         for round in 0..4 {
             let sides = [(); 3].map(|()| chance.below(2));
             for step in 0..chance.below(6) {
-                let (n, name) = (chance.below(3), format!("{round}.{step}"));
+                let n = chance.below(3);
+                let name = format!("{round}.{step}");
                 let replica = &mut replicas[sides[n]];
                 if round == 0 || !chance.one_in(3) {
                     write(replica, n, Some(&name));

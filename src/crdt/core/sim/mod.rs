@@ -66,7 +66,8 @@ impl World {
                 replica.feed(Event::Lean(true));
             }
         }
-        let (partitioned, transfers) = (BTreeSet::new(), BTreeMap::new());
+        let partitioned = BTreeSet::new();
+        let transfers = BTreeMap::new();
         Self {
             chance,
             replicas,
@@ -360,7 +361,8 @@ fn assert_converged(world: &World, seed: u64) {
 
 /// Checks that the heads are the DAG nodes without children, as far as the remaining blocks show.
 fn assert_heads_have_no_children(world: &World, seed: u64) {
-    let (mut nodes, mut parents) = (BTreeSet::new(), BTreeSet::new());
+    let mut nodes = BTreeSet::new();
+    let mut parents = BTreeSet::new();
     for (key, row) in world
         .replicas
         .iter()

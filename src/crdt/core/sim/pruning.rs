@@ -117,7 +117,8 @@ fn pruning_never_removes_add_that_could_win_again() {
         // Turn compaction off on all replicas but the first. They then keep the versions that they overwrite, so that
         // there is something to prune.
         (1..world.replicas.len()).for_each(|at| world.feed(at, Event::Lean(false)));
-        let (mut oracle, mut round) = (Oracle::default(), None);
+        let mut oracle = Oracle::default();
+        let mut round = None;
         for _ in 0..150 {
             world.observed_step(&mut oracle);
             if world.chance.one_in(5) {

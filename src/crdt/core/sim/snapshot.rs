@@ -30,7 +30,8 @@ impl World {
         if self.replicas[at].is_go_peer || self.replicas[from].is_go_peer {
             return;
         }
-        let (mut nodes, mut deletes) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut deletes = Vec::new();
         let header = kv::read(&self.replicas[from].kv, |view| {
             snapshot_export::nodes(view, &mut |node| {
                 nodes.push(node.to_vec());

@@ -176,7 +176,8 @@ fn difference(
     if importer_events == kubo || kubo == ["! unrecognized chunker option: buzhash-anything"] {
         return None;
     }
-    let (mut importer_events, mut kubo) = (importer_events.to_vec(), kubo.to_vec());
+    let mut importer_events = importer_events.to_vec();
+    let mut kubo = kubo.to_vec();
     if case.has_wide {
         importer_events.sort();
         kubo.sort();
@@ -190,10 +191,8 @@ fn difference(
         .take_while(|(a, b)| a == b)
         .count();
     let missing = "nothing".to_owned();
-    let (a, b) = (
-        importer_events.get(at).unwrap_or(&missing),
-        kubo.get(at).unwrap_or(&missing),
-    );
+    let a = importer_events.get(at).unwrap_or(&missing);
+    let b = kubo.get(at).unwrap_or(&missing);
     Some(format!(
         "ADD_SEED={seed} {:?}\n  event {at} of {} is {a}\n  Kubo has {b}\n  {}",
         case.query,
@@ -237,7 +236,9 @@ async fn compare_random_uploads(import: &Value, has_options: bool, n_cases: u64)
     } else {
         setting("ADD_CASES").unwrap_or(n_cases)
     };
-    let (mut n_events, mut n_bytes, started) = (0, 0, Instant::now());
+    let mut n_events = 0;
+    let mut n_bytes = 0;
+    let started = Instant::now();
     let mut differences = Vec::new();
     let kubo = &kubo;
     let mut compared = stream::iter(from..from + n_cases)

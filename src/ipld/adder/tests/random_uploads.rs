@@ -58,7 +58,8 @@ pub(super) fn fixed() -> Vec<Case> {
             .map(|(name, value)| (*name, (*value).into()))
             .collect()
     };
-    let (wrap, raw) = (("wrap-with-directory", "true"), ("raw-leaves", "true"));
+    let wrap = ("wrap-with-directory", "true");
+    let raw = ("raw-leaves", "true");
     let mut random = StdRng::seed_from_u64(0);
     let mut bytes = |n: usize| {
         let mut bytes = vec![0; n];
@@ -123,7 +124,8 @@ pub(super) fn case(seed: u64, has_options: bool) -> Case {
     if has_options {
         options(&mut random, &mut query);
     }
-    let (has_wide, knows_sizes) = (has_options, !has_options);
+    let has_wide = has_options;
+    let knows_sizes = !has_options;
     let mut generator = Generator {
         random,
         lengths,

@@ -31,7 +31,8 @@ async fn sent(blocks: &[Block], root: Cid, from: &[u32]) -> Result<Vec<Cid>, Err
 #[tokio::test]
 async fn transfer_can_continue_at_every_block() {
     let mut dag = Dag::default();
-    let (small, large) = (dag.leaf(b"ab"), dag.leaf(&[b'c'; 40_000]));
+    let small = dag.leaf(b"ab");
+    let large = dag.leaf(&[b'c'; 40_000]);
     let inner = dag.file(&[(small, 2), (large, 40_000)]);
     let file = dag.file(&[(inner, 40_002), (small, 2)]);
     let links = (0..30)
@@ -49,7 +50,8 @@ async fn transfer_can_continue_at_every_block() {
     let directory = dag.directory(&[file, inlined, sharded]);
     let root = dag.directory(&[directory, file]);
 
-    let (mut tree, mut steps) = (Tree::new(source(&dag.0), root).unwrap(), Vec::new());
+    let mut tree = Tree::new(source(&dag.0), root).unwrap();
+    let mut steps = Vec::new();
     let mut files = std::collections::BTreeMap::<String, Vec<u8>>::new();
     while let Some(step) = tree.next().await.unwrap() {
         steps.extend(

@@ -301,10 +301,8 @@ fn missing_block_is_reported_once_per_round() {
 #[test]
 fn limited_want_reaches_other_peers_only_while_an_unlimited_fetch_shares_it() {
     let [member, stranger, late] = peers();
-    let (mut harness, only) = (
-        Harness::with(&[member, stranger]),
-        Some(BTreeSet::from([member])),
-    );
+    let mut harness = Harness::with(&[member, stranger]);
+    let only = Some(BTreeSet::from([member]));
     let asked = |harness: &mut Harness| -> BTreeSet<PeerId> {
         harness.now += 2 * REBROADCAST_EVERY;
         harness.wants.on_timer(harness.now, &mut harness.out);

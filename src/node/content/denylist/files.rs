@@ -86,7 +86,9 @@ pub(super) fn lists_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
 /// Reads the rules of all files. Returns them with a description of the invalid lines, which is empty if there are none.
 /// Performs blocking I/O.
 pub(super) fn load(snapshot: &Snapshot) -> Result<(Rules, String), Error> {
-    let (mut builder, mut first_invalid, mut n_invalid) = (Builder::default(), None, 0_u64);
+    let mut builder = Builder::default();
+    let mut first_invalid = None;
+    let mut n_invalid = 0_u64;
     for (path, _) in snapshot {
         let report = |(line, why): format::LineError| {
             n_invalid += 1;
@@ -110,8 +112,10 @@ pub(super) fn load(snapshot: &Snapshot) -> Result<(Rules, String), Error> {
 
 /// Replaces the rules whenever the files change. `loaded` describes the files from which the current rules came.
 pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded: Snapshot) {
-    let (mut tried, mut previous) = (Ok(loaded.clone()), Ok(loaded));
-    let (mut n_unstable, mut polls_until_retry) = (0, None::<u32>);
+    let mut tried = Ok(loaded.clone());
+    let mut previous = Ok(loaded);
+    let mut n_unstable = 0;
+    let mut polls_until_retry = None::<u32>;
     loop {
         tokio::time::sleep(POLL_EVERY).await;
         let paths = Arc::clone(&paths);
@@ -128,7 +132,9 @@ pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded
             n_unstable += 1;
             continue;
         }
-        (tried, n_unstable, polls_until_retry) = (current.clone(), 0, None);
+        tried = current.clone();
+        n_unstable = 0;
+        polls_until_retry = None;
         match blocking(move || load(&current.map_err(Error::Message)?)).await {
             Ok((rules, fault)) => {
                 *denylist.rules.write() = Arc::new(rules);

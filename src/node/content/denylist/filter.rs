@@ -64,7 +64,8 @@ impl ipld::read::Filter for Filter {
         if self.check(&root, &path)? == Verdict::Excepted {
             self.excepted.lock().push(root.clone());
         }
-        let (alias, mut aliases) = ((root, path), self.aliases.lock());
+        let alias = (root, path);
+        let mut aliases = self.aliases.lock();
         if !aliases.contains(&alias) {
             aliases.push(alias);
         }

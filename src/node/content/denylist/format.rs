@@ -76,7 +76,8 @@ pub(crate) fn parse(
     mut add: impl FnMut(Rule) -> Result<(), String>,
     mut report: impl FnMut(LineError),
 ) -> io::Result<()> {
-    let (mut list, mut start) = (BufReader::new(Utf8Reader::new(list)), Vec::new());
+    let mut list = BufReader::new(Utf8Reader::new(list));
+    let mut start = Vec::new();
     list.by_ref()
         .take(MAX_HEADER_BYTES)
         .read_to_end(&mut start)?;
@@ -85,7 +86,8 @@ pub(crate) fn parse(
         report(error);
         (0, start)
     });
-    let (mut list, mut line) = (rest.chain(list), Vec::new());
+    let mut list = rest.chain(list);
+    let mut line = Vec::new();
     loop {
         number += 1;
         line.clear();

@@ -169,7 +169,8 @@ impl Rules {
 
     fn last_match(&self, root: &Root, path: &[u8]) -> Option<Rank> {
         let mut last = self.find(rooted(EXACT, root).chain_update(path));
-        let (mut prefix, mut n_hashed) = (rooted(PREFIX, root), 0);
+        let mut prefix = rooted(PREFIX, root);
+        let mut n_hashed = 0;
         for &len in self.prefix_lengths.range(..=path.len()) {
             prefix.update(&path[n_hashed..len]);
             n_hashed = len;

@@ -13,7 +13,8 @@ use crate::testing::block;
 const KEY: &str = "k51qzi5uqu5dhmzyv3zac033i7rl9hkgczxyl81lwoukda2htteop7d3x0y1mf";
 
 fn load_leniently(list: impl AsRef<[u8]>) -> (Rules, Vec<LineError>) {
-    let (mut builder, mut errors) = (Builder::default(), Vec::new());
+    let mut builder = Builder::default();
+    let mut errors = Vec::new();
     format::parse(
         list.as_ref(),
         |rule| builder.add(rule),
@@ -46,10 +47,8 @@ fn double_hashes_of_both_forms_match() {
          //d9d295bde21f422d471a90f2a37ec53049fdf3e5fa3ee2e8f20e10003da429e7\n\
          //c555c4de78827ba42527dd3dc5398db38d6c0a8c345a88e0158b2d100f317e50\n",
     );
-    let (rules, blake) = (
-        rules.unwrap(),
-        "/ipfs/bafyb4ieqht3b2rssdmc7sjv2cy2gfdilxkfh7623nvndziyqnawkmo266a",
-    );
+    let rules = rules.unwrap();
+    let blake = "/ipfs/bafyb4ieqht3b2rssdmc7sjv2cy2gfdilxkfh7623nvndziyqnawkmo266a";
     let legacy: Cid = "bafybeiefwqslmf6zyyrxodaxx4vwqircuxpza5ri45ws3y5a62ypxti42e"
         .parse()
         .unwrap();
@@ -293,7 +292,8 @@ fn random_lists_agree_with_a_linear_search_and_survive_damage() {
         let list = list.replace('\n', ["\n", "\r\n"][chance.below(2)]);
         let rules = load(&list).unwrap();
         for _ in 0..30 {
-            let (root, path) = (chance.below(3), random_path(chance));
+            let root = chance.below(3);
+            let path = random_path(chance);
             let last = |path: &str| {
                 let matches = |rule: &Modelled| {
                     path == rule.path || rule.is_prefix && path.starts_with(&rule.path)

@@ -121,7 +121,8 @@ impl Sharded<'_> {
     /// fault is then reported when all entries are read.
     async fn scan(&self, enough: u64) -> Result<u64, Error> {
         let width = hamt::prefix_len(self.root.fanout);
-        let (mut pending, mut seen) = (VecDeque::from([self.cid]), HashSet::new());
+        let mut pending = VecDeque::from([self.cid]);
+        let mut seen = HashSet::new();
         let mut size = MIN_SHARD_BYTES;
         while size < enough
             && let Some(cid) = pending.pop_front()
@@ -131,7 +132,8 @@ impl Sharded<'_> {
             }
             self.source.record_progress();
             let read = self.source.decode(cid, move |block| {
-                let (mut n_bytes, mut shards) = (0, Vec::new());
+                let mut n_bytes = 0;
+                let mut shards = Vec::new();
                 let visited = pb::read(&block, |link| {
                     match link.name.unwrap_or_default().len().saturating_sub(width) {
                         0 => shards.push(PbLink::decode(&link)?.cid),

@@ -147,7 +147,8 @@ impl<'a> Splice<'a> {
         }
         // The positions are limited by the range that is written.
         self.source.record_progress();
-        let (encoder, old_size) = (self.encoder, self.old_size);
+        let encoder = self.encoder;
+        let old_size = self.old_size;
         let children = self.source.decode(cid, move |block| {
             let message = unixfs::decode(&block)?;
             let mut expected = position.children(old_size);
@@ -207,7 +208,8 @@ impl<'a> Splice<'a> {
         writer: &mut BlockWriter<'_>,
     ) -> Result<Subtree, Error> {
         let range = intersect(&position.range(), &(0..self.new_size));
-        let (size, is_full) = (range.end - range.start, range == position.range());
+        let size = range.end - range.start;
+        let is_full = range == position.range();
         let is_written = !intersect(&range, &self.upload.range).is_empty();
         let is_gap = is_full && !is_written && range.start >= self.old_size;
         let reusable = if is_gap {
@@ -254,7 +256,8 @@ impl<'a> Splice<'a> {
 
     /// Encodes the leaf for a range: zeros, overwritten by the old file, overwritten by the upload.
     async fn build_leaf(&mut self, range: Range<u64>, old: Option<Subtree>) -> Result<Node, Error> {
-        let (upload, len) = (self.upload, (range.end - range.start) as usize);
+        let upload = self.upload;
+        let len = (range.end - range.start) as usize;
         let mut buffer = Encoder::leaf_buffer(len);
         buffer.resize(LEAF_HEAD + len, 0);
         let content = &mut buffer[LEAF_HEAD..];

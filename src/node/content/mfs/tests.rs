@@ -46,7 +46,8 @@ impl Tree {
 
     /// Returns the number of blocks that the write has read, and the number of file blocks that it has stored.
     async fn write(&self, args: WriteArgs, data: &[u8]) -> (usize, usize) {
-        let (source, n_stored) = (self.source.recording(), AtomicUsize::new(0));
+        let source = self.source.recording();
+        let n_stored = AtomicUsize::new(0);
         let count = |cids: &[Cid]| {
             n_stored.fetch_add(cids.len(), Ordering::Relaxed);
         };
@@ -66,7 +67,8 @@ impl Tree {
 
     /// Returns the number of blocks that the change has read, and the number that it has added to the repository.
     async fn set(&self, path: &str, item: Option<Item>) -> (usize, u64) {
-        let (source, before) = (self.source.recording(), self.source.repo().stat().n_objects);
+        let source = self.source.recording();
+        let before = self.source.repo().stat().n_objects;
         self.mfs
             .edit(source.clone(), None)
             .await
@@ -94,14 +96,12 @@ fn rebuild(entries: &BTreeMap<String, Item>) -> (Item, Vec<Block>) {
         tsize: item.tsize,
     };
     let entries = entries.iter().map(entry).collect();
-    let (directory, mut blocks) = (
-        Directory {
-            entries,
-            mode: None,
-            mtime: None,
-        },
-        Vec::new(),
-    );
+    let directory = Directory {
+        entries,
+        mode: None,
+        mtime: None,
+    };
+    let mut blocks = Vec::new();
     (
         directory
             .write(&CidFormat::of(&empty_directory()), &mut blocks)
@@ -310,12 +310,14 @@ async fn cost_of_a_link_does_not_grow_with_the_directory() {
 
 #[tokio::test]
 async fn directory_switches_between_basic_and_sharded_like_a_rebuilt_one() {
-    let (tree, mut rng) = (Tree::new(), StdRng::seed_from_u64(53));
+    let tree = Tree::new();
+    let mut rng = StdRng::seed_from_u64(53);
     // An entry has 1,024 bytes, so 256 entries are exactly at the threshold.
     let name = |n: u64| format!("{n:0>988}");
     let mut entries: BTreeMap<_, _> = (0..350).map(|n| (name(n), file(n))).collect();
     tree.set_directory("/dir", &entries).await;
-    let (mut n_switches, mut was_sharded) = (0, true);
+    let mut n_switches = 0;
+    let mut was_sharded = true;
     for step in 0..300 {
         let existing = entries
             .keys()

@@ -100,7 +100,8 @@ pub(super) struct Encoder {
 
 impl Encoder {
     pub(super) fn new(format: &FileFormat) -> Result<Self, Error> {
-        let (version, hash_code) = (format.cids.version, hash_code(&format.cids.hash));
+        let version = format.cids.version;
+        let hash_code = hash_code(&format.cids.hash);
         Ok(Self {
             cids: format.cids.builder()?,
             version,

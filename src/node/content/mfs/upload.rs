@@ -77,7 +77,8 @@ impl<'a> BlockWriter<'a> {
 
     async fn start_batch(&mut self) -> Result<(), Error> {
         self.finish_batch().await?;
-        let (repo, batch) = (self.repo.clone(), std::mem::take(&mut self.batch));
+        let repo = self.repo.clone();
+        let batch = std::mem::take(&mut self.batch);
         self.n_bytes = 0;
         self.writing = Some(spawn_blocking(move || {
             repo.put(&batch)?;
@@ -121,7 +122,8 @@ impl Upload {
             fragments: Vec::new(),
         };
         let mut hashing = VecDeque::with_capacity(MAX_HASHING);
-        let (mut buffer, mut start) = (Encoder::leaf_buffer(0), offset);
+        let mut buffer = Encoder::leaf_buffer(0);
+        let mut start = offset;
         let mut data = pin!(data);
         while let Some(mut piece) = data.try_next().await? {
             while !piece.is_empty() {
@@ -166,10 +168,8 @@ impl Upload {
         encoder: Encoder,
         writer: &mut BlockWriter<'_>,
     ) -> Result<(), Error> {
-        let (position, leaf) = (
-            Position { start, depth: 0 },
-            leaf.await.map_err(|_| Error::Stopped)?,
-        );
+        let position = Position { start, depth: 0 };
+        let leaf = leaf.await.map_err(|_| Error::Stopped)?;
         self.subtrees
             .push((position, writer.put(leaf, CHUNK_BYTES).await?));
         let end = position.range().end;

@@ -82,7 +82,8 @@ impl Mfs {
 impl Edit {
     /// Creates the parent directories if that was requested, and looks up the file.
     async fn prepare_write(&self, args: &WriteArgs) -> Result<Target, Error> {
-        let (source, path) = (self.source(), &args.path);
+        let source = self.source();
+        let path = &args.path;
         if args.parents && parent_dir(path) != "/" {
             self.mkdir(parent_dir(path), true, args.cid_format.clone())
                 .await?;

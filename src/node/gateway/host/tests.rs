@@ -68,10 +68,8 @@ async fn location(host: &str, target: &str, headers: &[(&str, &str)]) -> String 
 
 #[tokio::test]
 async fn path_requests_redirect_to_subdomains() {
-    let (cid, file) = (
-        format!("/ipfs/{CID}/"),
-        format!("/ipfs/{CID_V0}/a%20b+c?x=1"),
-    );
+    let cid = format!("/ipfs/{CID}/");
+    let file = format!("/ipfs/{CID_V0}/a%20b+c?x=1");
     for (host, target, expected) in [
         ("127.0.0.1:9098", &cid, cid.clone()),
         ("[::1]:9098", &cid, cid.clone()),
@@ -217,7 +215,8 @@ fn inlined_domains_round_trip() {
 
 #[tokio::test]
 async fn parent_segments_stay_within_a_website_a_subdomain_and_the_configured_paths() {
-    let (site, subdomain) = ("docs.my-site.example", format!("{CID}.ipfs.localhost"));
+    let site = "docs.my-site.example";
+    let subdomain = format!("{CID}.ipfs.localhost");
     for (host, target, expected) in [
         (site, "/..%2f..%2fipfs/x", format!("/ipns/{site}/ipfs/x")),
         (site, "/a/%2e%2e/../b/", format!("/ipns/{site}/b/")),

@@ -69,7 +69,8 @@ impl Router {
             Some(_) => respond::empty(StatusCode::NOT_MODIFIED),
             None => Response::new(Body::whole(signed.bytes)),
         };
-        let (max_age, stale) = (ttl.as_secs(), lifetime.saturating_sub(ttl).as_secs());
+        let max_age = ttl.as_secs();
+        let stale = lifetime.saturating_sub(ttl).as_secs();
         for (header, value) in [
             (CONTENT_TYPE, MEDIA_TYPE.to_owned()),
             (
@@ -150,7 +151,8 @@ impl Router {
         } else {
             Some(self.start_search().await?)
         };
-        let (names, bytes) = (self.core.names.clone(), signed.bytes.clone());
+        let names = self.core.names.clone();
+        let bytes = signed.bytes.clone();
         if !names.accept_record(name, signed).await? {
             let message =
                 "a newer record of this name is known; publish with a higher sequence number";

@@ -127,7 +127,8 @@ impl Filter {
                 .map(str::to_ascii_lowercase)
                 .collect()
         };
-        let (mut required_addrs, mut excluded_addrs) = (Vec::new(), Vec::new());
+        let mut required_addrs = Vec::new();
+        let mut excluded_addrs = Vec::new();
         for name in list("filter-addrs") {
             match name.strip_prefix('!') {
                 Some(name) => excluded_addrs.push(name.to_owned()),

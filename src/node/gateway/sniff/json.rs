@@ -50,11 +50,9 @@ enum Expected {
 fn scan(bytes: &[u8]) -> Option<Document> {
     // For each open object its current key, and `None` for each open array.
     let mut path: Vec<Option<&[u8]>> = Vec::new();
-    let (mut rest, mut expected, mut kind) = (
-        bytes.trim_ascii_start(),
-        Expected::Value,
-        "application/json",
-    );
+    let mut rest = bytes.trim_ascii_start();
+    let mut expected = Expected::Value;
+    let mut kind = "application/json";
     while let [first, after @ ..] = rest {
         (expected, rest) = match (expected, first, path.last()) {
             (Expected::Value, b'{', _) => {

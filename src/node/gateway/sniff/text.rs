@@ -379,7 +379,9 @@ fn is_table(sample: &[u8], separator: u8) -> bool {
     let mut lines = lines(head(sample, end.unwrap_or(sample.len())));
     let records = std::iter::from_fn(|| {
         let mut line = lines.find(|line| !matches!(line, [] | [b'#', ..]))?;
-        let (mut n_fields, mut is_quoted, mut starts_field) = (1, false, true);
+        let mut n_fields = 1;
+        let mut is_quoted = false;
+        let mut starts_field = true;
         loop {
             let was_at_start = std::mem::take(&mut starts_field);
             line = match (is_quoted, line) {
@@ -396,7 +398,9 @@ fn is_table(sample: &[u8], separator: u8) -> bool {
                 (false, [next, rest @ ..]) | (true, [b'"', next, rest @ ..])
                     if *next == separator =>
                 {
-                    (n_fields, is_quoted, starts_field) = (n_fields + 1, false, true);
+                    n_fields = n_fields + 1;
+                    is_quoted = false;
+                    starts_field = true;
                     rest
                 }
                 (_, [_, rest @ ..]) => rest,

@@ -105,7 +105,8 @@ impl SavedServers {
             if !bootstrap.iter().any(|addr| self.bootstrap.contains(addr)) {
                 earlier = &[];
             }
-            (self.bootstrap, self.is_dirty) = (bootstrap.to_vec(), true);
+            self.bootstrap = bootstrap.to_vec();
+            self.is_dirty = true;
         }
         let mut listed = HashSet::new();
         let servers: Vec<Contact> = (connected(true).chain(earlier).chain(connected(false)))
@@ -146,7 +147,8 @@ impl SavedServers {
         {
             warn!(target: "node", "cannot save the DHT servers, so the next start needs a bootstrap node: {cause}");
         }
-        (self.is_dirty, self.has_failed) = (written.is_err(), written.is_err());
+        self.is_dirty = written.is_err();
+        self.has_failed = written.is_err();
     }
 
     fn addrs(&self) -> Vec<Multiaddr> {
@@ -210,7 +212,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_list_is_bounded_and_survives_outages_and_inbound_floods() {
-        let (dir, bootstrap) = (tempfile::tempdir().unwrap(), list("11.1.0.1"));
+        let dir = tempfile::tempdir().unwrap();
+        let bootstrap = list("11.1.0.1");
         std::fs::write(dir.path().join(FILE), b"{\"servers\": [\xff").unwrap();
         let mut saved = SavedServers::load(dir.path());
         assert!(saved.addrs().is_empty());

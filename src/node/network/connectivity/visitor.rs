@@ -126,10 +126,12 @@ impl Visitor {
         examined: PeerId,
         filtered: Vec<Multiaddr>,
     ) -> Result<Self, String> {
-        let (filter, exempt) = (AddressFilter::new(filtered), entries.to_vec());
+        let filter = AddressFilter::new(filtered);
+        let exempt = entries.to_vec();
         filter.exempt(Box::new(move || exempt.clone()));
         let visitor = Self::start(entries.to_vec(), filter).await?;
-        let (network, servers) = (&visitor.network, contacts(entries));
+        let network = &visitor.network;
+        let servers = contacts(entries);
         let dials = async {
             join_all(
                 servers

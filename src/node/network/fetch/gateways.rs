@@ -109,10 +109,8 @@ impl Gateways {
             known.remove(&oldest);
         }
         let gateway = known.entry(url).or_insert_with_key(|url| {
-            let (requests, backoff) = (
-                Semaphore::new(MAX_REQUESTS),
-                Mutex::new(Backoff::new(Instant::now())),
-            );
+            let requests = Semaphore::new(MAX_REQUESTS);
+            let backoff = Mutex::new(Backoff::new(Instant::now()));
             Arc::new(Gateway {
                 url: url.clone(),
                 requests,
@@ -130,7 +128,8 @@ impl Gateways {
         cid: Cid,
         own: Option<&Arc<Gateway>>,
     ) -> (Bytes, Arc<Gateway>) {
-        let (mut recent, mut lacking) = (self.recent.subscribe(), Vec::<String>::new());
+        let mut recent = self.recent.subscribe();
+        let mut lacking = Vec::<String>::new();
         loop {
             let next = {
                 let recent = recent.borrow_and_update();
@@ -279,7 +278,8 @@ impl Gateway {
 
     /// Delays the block or the whole gateway after a failed request.
     fn back_off(&self, cid: Cid, failure: &Failure) -> Miss {
-        let (now, mut backoff) = (Instant::now(), self.backoff.lock());
+        let now = Instant::now();
+        let mut backoff = self.backoff.lock();
         let (cause, asked) = match failure {
             Failure::Absent => return Miss::Absent,
             Failure::Transport(cause) => (cause.clone(), Duration::ZERO),
@@ -347,7 +347,9 @@ pub(crate) async fn download_once(
 /// Strangers choose these addresses. The certificate check keeps HTTPS requests away from internal services. Plain HTTP
 /// has no such check, so it needs `allows_plain`. As in Kubo, it also needs a private IP address.
 fn url_of(addr: &Multiaddr, allows_plain: bool) -> Option<String> {
-    let (mut host, mut port, mut scheme) = (None, String::new(), "http");
+    let mut host = None;
+    let mut port = String::new();
+    let mut scheme = "http";
     for part in addr {
         match part {
             Protocol::Ip4(ip) => host = Some(ip.to_string()),

@@ -220,7 +220,8 @@ mod tests {
     use super::*;
 
     fn read(response: &[u8], chunk_bytes: usize) -> Result<Vec<Contact>, String> {
-        let (mut records, mut contacts) = (Records::default(), Vec::new());
+        let mut records = Records::default();
+        let mut contacts = Vec::new();
         for chunk in response.chunks(chunk_bytes) {
             contacts.extend(records.push(chunk)?);
         }
@@ -230,7 +231,8 @@ mod tests {
     /// Returns two usable providers, and their records in all three layouts, mixed with unusable records.
     fn responses() -> (Vec<Contact>, [String; 3]) {
         let addr = "/dns4/example.org/tcp/443/https";
-        let (first, second) = (PeerId::random(), PeerId::random());
+        let first = PeerId::random();
+        let second = PeerId::random();
         let records = [
             json!({"Schema": "peer", "ID": first.to_string(), "Addrs": ["/carrier-pigeon", addr]}),
             json!({"Schema": "future", "ID": 7}),

@@ -204,8 +204,9 @@ impl Searcher {
         );
         let mut found = std::pin::pin!(found.take_until(tokio::time::sleep(SEARCH_TIMEOUT)));
         // Each source yields at most 100 providers, which bounds the queue.
-        let (mut queue, mut attempts, mut seen) =
-            (VecDeque::new(), FuturesUnordered::new(), HashSet::new());
+        let mut queue = VecDeque::new();
+        let mut attempts = FuturesUnordered::new();
+        let mut seen = HashSet::new();
         loop {
             while attempts.len() < MAX_ATTEMPTS
                 && let Some(attempt) = queue.pop_front()

@@ -216,7 +216,9 @@ impl<D: Dht> Provider<D> {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        let (state, rounds, new) = (self.state.lock(), &self.of_rounds, &self.of_new);
+        let state = self.state.lock();
+        let rounds = &self.of_rounds;
+        let new = &self.of_new;
         Progress {
             is_online: self.sweeper.is_online(),
             round: state.round.clone(),
@@ -293,7 +295,8 @@ impl<D: Dht> Provider<D> {
     /// Requests a round if the node has an address that the last round lacked. Losing an address needs none: the others
     /// still work, and every restart loses the confirmed addresses for a moment.
     async fn watch_addrs(&self) {
-        let (mut previous, mut next_large_at) = (BTreeSet::new(), Instant::now());
+        let mut previous = BTreeSet::new();
+        let mut next_large_at = Instant::now();
         loop {
             sleep(CHECK_ADDRS_EVERY).await;
             let addrs = self.public_addrs();
@@ -352,7 +355,8 @@ impl<D: Dht> Provider<D> {
 
     /// Announces what is left of a round, and warns if that lasts beyond `deadline`.
     async fn finish_round(&self, round: Round, deadline: Instant) {
-        let (dht, failed_before) = (self.name, self.of_rounds.n_failed.load(Relaxed));
+        let dht = self.name;
+        let failed_before = self.of_rounds.n_failed.load(Relaxed);
         let mut work = std::pin::pin!(async {
             self.sweep(Listing::Roots, round.roots, &self.of_rounds)
                 .await;
@@ -399,14 +403,16 @@ impl<D: Dht> Provider<D> {
         // A listing can take minutes, and must not keep the repository open after the node has stopped.
         let dropped = CancellationToken::new();
         let _guard = dropped.clone().drop_guard();
-        let (content, wanted, first_bucket) =
-            (self.content.clone(), listing.clone(), phase.next_bucket);
+        let content = self.content.clone();
+        let wanted = listing.clone();
+        let first_bucket = phase.next_bucket;
         let mut sorted = spawn_blocking(move || {
             let cids = (content.list)(wanted).take_while(|_| !dropped.is_cancelled());
             Sorted::new(cids.filter_map(multihash), first_bucket, &content.dir)
         })
         .await??;
-        (phase.n_keys, phase.n_done) = (sorted.n_keys, sorted.n_skipped);
+        phase.n_keys = sorted.n_keys;
+        phase.n_done = sorted.n_skipped;
         self.record(listing, *phase).await;
         while phase.next_bucket < N_BUCKETS {
             let keys;
@@ -458,14 +464,12 @@ impl<D: Dht> Provider<D> {
         let Some(round) = self.state.lock().round.clone() else {
             return;
         };
-        let (saved, path) = (
-            Saved {
-                settings: self.content.settings.clone(),
-                round,
-                is_clean,
-            },
-            self.path(),
-        );
+        let saved = Saved {
+            settings: self.content.settings.clone(),
+            round,
+            is_clean,
+        };
+        let path = self.path();
         let written = async { tokio::fs::write(&path, serde_json::to_vec(&saved)?).await };
         if let Err(cause) = written.await {
             warn!(target: "node", "cannot save the progress of announcements in {}: {cause}", path.display());

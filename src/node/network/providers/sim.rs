@@ -193,7 +193,8 @@ impl Node {
         };
         let provider = Arc::new(Provider::new("test", Arc::clone(network), content));
         let stop = CancellationToken::new();
-        let (running, token) = (Arc::clone(&provider), stop.clone());
+        let running = Arc::clone(&provider);
+        let token = stop.clone();
         Self {
             provider,
             stop,
@@ -233,10 +234,12 @@ async fn every_key_reaches_its_closest_servers_within_one_interval() {
         22..24 => Kind::Stalling,
         _ => Kind::Good,
     });
-    let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
+    let dir = tempfile::tempdir().unwrap();
+    let began = Instant::now();
     let node = Node::start(&network, n_blocks, dir.path());
     node.until_round_ends().await;
-    let (n_complete, n_lookups) = (network.n_complete(1), network.n_lookups.load(Relaxed));
+    let n_complete = network.n_complete(1);
+    let n_lookups = network.n_lookups.load(Relaxed);
     let fewest = network
         .received
         .iter()
@@ -257,10 +260,8 @@ async fn every_key_reaches_its_closest_servers_within_one_interval() {
 #[tokio::test(start_paused = true)]
 async fn small_dhts_get_every_key() {
     for n_servers in [1, 2, 19, 20, 21, 50] {
-        let (network, dir) = (
-            Network::new(n_servers, 500, |_| Kind::Good),
-            tempfile::tempdir().unwrap(),
-        );
+        let network = Network::new(n_servers, 500, |_| Kind::Good);
+        let dir = tempfile::tempdir().unwrap();
         Node::start(&network, 500, dir.path())
             .until_round_ends()
             .await;
@@ -270,11 +271,10 @@ async fn small_dhts_get_every_key() {
 
 #[tokio::test(start_paused = true)]
 async fn roots_come_first_and_the_interval_counts_from_the_start() {
-    let (network, dir) = (
-        Network::new(300, 2000, |_| Kind::Good),
-        tempfile::tempdir().unwrap(),
-    );
-    let (node, began) = (Node::start(&network, 2000, dir.path()), Instant::now());
+    let network = Network::new(300, 2000, |_| Kind::Good);
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&network, 2000, dir.path());
+    let began = Instant::now();
     node.until(|progress| progress.n_announced > 0).await;
     assert!(
         network.received[N_ROOTS..]
@@ -293,10 +293,8 @@ async fn roots_come_first_and_the_interval_counts_from_the_start() {
 
 #[tokio::test(start_paused = true)]
 async fn a_round_resumes_after_a_restart() {
-    let (network, dir) = (
-        Network::new(100, 5000, |_| Kind::Good),
-        tempfile::tempdir().unwrap(),
-    );
+    let network = Network::new(100, 5000, |_| Kind::Good);
+    let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&network, 5000, dir.path());
     node.until(|progress| {
         progress
@@ -324,10 +322,8 @@ async fn a_round_resumes_after_a_restart() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_dag_is_swept_when_the_node_comes_online() {
-    let (network, dir) = (
-        Network::new(300, 3000, |_| Kind::Good),
-        tempfile::tempdir().unwrap(),
-    );
+    let network = Network::new(300, 3000, |_| Kind::Good);
+    let dir = tempfile::tempdir().unwrap();
     network.is_online.store(false, Relaxed);
     let node = Node::start(&network, 0, dir.path());
     node.provider.add(&[cid(0)]);
@@ -340,10 +336,8 @@ async fn a_new_dag_is_swept_when_the_node_comes_online() {
 
 #[tokio::test(start_paused = true)]
 async fn a_late_round_is_reported() {
-    let (network, dir) = (
-        Network::new(5, 100, |_| Kind::Good),
-        tempfile::tempdir().unwrap(),
-    );
+    let network = Network::new(5, 100, |_| Kind::Good);
+    let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&network, 100, dir.path());
     node.until(|progress| progress.round.is_some()).await;
     network.is_online.store(false, Relaxed);
@@ -358,10 +352,8 @@ async fn a_late_round_is_reported() {
 
 #[tokio::test(start_paused = true)]
 async fn a_round_ends_even_if_every_server_stalls() {
-    let (network, dir) = (
-        Network::new(30, 100, |_| Kind::Stalling),
-        tempfile::tempdir().unwrap(),
-    );
+    let network = Network::new(30, 100, |_| Kind::Stalling);
+    let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&network, 100, dir.path());
     node.until_round_ends().await;
     let progress = node.provider.progress();
@@ -370,10 +362,8 @@ async fn a_round_ends_even_if_every_server_stalls() {
 
 #[tokio::test(start_paused = true)]
 async fn an_overflow_of_the_queue_starts_a_round() {
-    let (network, dir) = (
-        Network::new(1, 100, |_| Kind::Good),
-        tempfile::tempdir().unwrap(),
-    );
+    let network = Network::new(1, 100, |_| Kind::Good);
+    let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&network, 100, dir.path());
     node.until_round_ends().await;
     node.provider.add(&vec![cid(0); MAX_QUEUED + 1]);

@@ -49,7 +49,10 @@ impl Sorted {
         dir: &Path,
     ) -> io::Result<Self> {
         let mut buckets = vec![Bucket::default(); N_BUCKETS];
-        let (mut file, mut offset, mut n_keys, mut n_skipped) = (None, 0, 0, 0);
+        let mut file = None;
+        let mut offset = 0;
+        let mut n_keys = 0;
+        let mut n_skipped = 0;
         for multihash in multihashes {
             let length = u8::try_from(multihash.len()).map_err(io::Error::other)?;
             let index = usize::from(position(&multihash).to_be_bytes()[0]);

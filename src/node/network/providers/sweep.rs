@@ -265,7 +265,8 @@ impl<D: Dht> Sweeper<D> {
     /// Adds the closest servers of a key to `servers`, and returns the prefix of the key in which no other server
     /// exists. Repeats the lookup until a server responds.
     async fn look_up(&self, key: &[u8], servers: &mut BTreeMap<u64, D::Server>) -> Prefix {
-        let (mut delay, mut was_short) = (RETRY_DELAY / 32, false);
+        let mut delay = RETRY_DELAY / 32;
+        let mut was_short = false;
         loop {
             let found = self.dht.closest(key).await;
             self.is_online.store(!found.is_empty(), Relaxed);
@@ -316,7 +317,8 @@ impl<D: Dht> Sweeper<D> {
                 sends.push(async move { self.dht.send(server, records).await.then_some(*at) });
             }
         }
-        let (began, n_servers) = (Instant::now(), sends.len());
+        let began = Instant::now();
+        let n_servers = sends.len();
         let n_keys = u32::try_from(keys.len()).unwrap_or(u32::MAX);
         let mut deadline = began + SEND_TIMEOUT + SEND_TIMEOUT_PER_KEY * n_keys;
         let mut confirmed = Vec::new();

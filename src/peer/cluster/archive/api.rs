@@ -12,7 +12,8 @@ use crate::cluster::Cluster;
 #[async_trait]
 impl ArchiveApi for Cluster {
     async fn state(&self) -> Result<ArchiveState> {
-        let (archives, mut state) = (&self.inner.archives, ArchiveState::default());
+        let archives = &self.inner.archives;
+        let mut state = ArchiveState::default();
         let settings = &mut state.settings;
         // The names of users and tokens are for administrators only.
         if self
@@ -33,8 +34,8 @@ impl ArchiveApi for Cluster {
             settings.tokens = active.map(|token| token.name).collect();
             archives.exchange(Some(settings)).await?;
         } else {
-            (settings.private, settings.partial) =
-                (archives.configured.get().and_then(|own| own.private), true);
+            settings.private = archives.configured.get().and_then(|own| own.private);
+            settings.partial = true;
             archives.exchange(None).await?;
         }
         Record {

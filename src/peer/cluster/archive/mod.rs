@@ -148,7 +148,8 @@ impl Archives {
         let argument = self
             .message(settings.is_some().then(Default::default))
             .await?;
-        let (membership, argument) = (self.placement.membership(), &argument);
+        let membership = self.placement.membership();
+        let argument = &argument;
         let mut others = membership.members();
         others.retain(|peer| *peer != self.peer && !self.is_follower);
         let replies = stream::iter(others).map(|peer| async move {

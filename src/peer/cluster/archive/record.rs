@@ -22,7 +22,8 @@ pub(super) struct Record {
 impl Record {
     /// Merges this record into the stored one, and returns the result. Performs blocking I/O.
     pub(super) fn merge_into(self, db: &(impl Kv + ?Sized)) -> Result<Self, store::Error> {
-        let (stored, now) = (kv::read(db, Self::read)?, Time::now());
+        let stored = kv::read(db, Self::read)?;
+        let now = Time::now();
         if stored.merged(&self, now) == stored {
             return Ok(stored);
         }
@@ -68,7 +69,8 @@ mod tests {
 
     #[test]
     fn record_keeps_the_newest_runs_and_ends_with_the_pinset() {
-        let (db, now) = (store::Mem::new(), Time::now().truncate_to_secs());
+        let db = store::Mem::new();
+        let now = Time::now().truncate_to_secs();
         let record = |ids: std::ops::Range<usize>, at: i64| Record {
             runs: ids.map(|n| format!("{n:05}")).collect(),
             archived_at: Some(Time::from_unix(now.unix() + at, 0)),

@@ -147,7 +147,8 @@ impl Feed {
             None => false,
         };
         let after = after.filter(|_| !is_gone).unwrap_or(newest);
-        let (inner, closed) = (Arc::clone(&self.inner), self.inner.closed.clone());
+        let inner = Arc::clone(&self.inner);
+        let closed = self.inner.closed.clone();
         let batches = stream::unfold(
             (inner, updates, after),
             |(inner, mut updates, after)| async move {
@@ -295,16 +296,16 @@ impl Inner {
     /// Writes the published events in one transaction. Performs blocking I/O.
     fn append(&self) -> Result<(), Error> {
         let mut n_disk_bytes = self.n_disk_bytes.lock();
-        let (mut n_bytes, mut last, until) = (*n_disk_bytes, 0, self.ring().sealed());
+        let mut n_bytes = *n_disk_bytes;
+        let mut last = 0;
+        let until = self.ring().sealed();
         kv::write(&*self.kv, |t| {
             while last < until {
                 let Some(chunk) = self.ring().unsaved(last) else {
                     break;
                 };
-                (n_bytes, last) = (
-                    events::append(t, &chunk, n_bytes, self.limits.disk)?,
-                    chunk.last,
-                );
+                n_bytes = events::append(t, &chunk, n_bytes, self.limits.disk)?;
+                last = chunk.last;
             }
             Ok::<_, Error>(())
         })?;

@@ -66,7 +66,8 @@ impl Ring {
         // Event ids are timestamps. An empty log starts at the current time, so a reader that resumes from an older id
         // learns that it missed events.
         let last = if stored == 0 { now } else { stored };
-        let (open, parts) = (Vec::new(), VecDeque::new());
+        let open = Vec::new();
+        let parts = VecDeque::new();
         Self {
             max_bytes,
             last,

@@ -66,7 +66,8 @@ impl Exchange {
             paused: Mutex::default(),
             turn: AtomicUsize::new(0),
         });
-        let (exchange, changes) = (Arc::clone(&this), records.changes.lock().take());
+        let exchange = Arc::clone(&this);
+        let changes = records.changes.lock().take();
         handles
             .tasks
             .spawn_until_stopped("sending file names", async move {
@@ -88,7 +89,8 @@ impl Exchange {
                 && self.network.speaks(peer, rpc::PROTOCOL)
                 && !self.network.speaks(peer, SNAPSHOT_PROTOCOL)
         };
-        let (mut peers, now) = (self.daemons.peers(), Instant::now());
+        let mut peers = self.daemons.peers();
+        let now = Instant::now();
         peers.retain(|peer| *peer != self.peer && !is_go(peer));
         let mut paused = self.paused.lock();
         paused.retain(|_, until| *until > now);
@@ -156,7 +158,8 @@ impl Exchange {
             .records
             .get_committed(received.iter().map(|(cid, _)| *cid).collect())
             .await?;
-        let (mut updates, mut reply) = (Vec::new(), Vec::new());
+        let mut updates = Vec::new();
+        let mut reply = Vec::new();
         for ((cid, learned), (_, before)) in received.into_iter().zip(known) {
             let mut merged = before.clone();
             merged.merge(&learned);

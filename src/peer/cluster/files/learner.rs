@@ -193,7 +193,9 @@ impl Learner {
 
     /// Asks the daemon about the pins that lack a size and that it should have. Returns those that still lack it.
     async fn ask_daemon(&self, pins: Vec<Pin>, pause: Duration) -> Result<Vec<Pin>> {
-        let (mut lacking, mut updates, mut stored_at) = (Vec::new(), Vec::new(), Instant::now());
+        let mut lacking = Vec::new();
+        let mut updates = Vec::new();
+        let mut stored_at = Instant::now();
         for pin in self.lacking(pins).await? {
             let holders = pin.allocations.as_deref().unwrap_or_default();
             let has_failed = || {
@@ -226,7 +228,8 @@ impl Learner {
     }
 
     async fn run_rounds(self: Arc<Self>) {
-        let (mut ended_at, mut was_alone) = (Instant::now(), false);
+        let mut ended_at = Instant::now();
+        let mut was_alone = false;
         loop {
             sleep(ROUND_CHECK_EVERY).await;
             let n_pins = self
@@ -249,7 +252,9 @@ impl Learner {
     /// Compares all records with one member's, and asks the daemon about the rest. Returns whether some records were
     /// compared with no member.
     async fn round(&self) -> Result<bool> {
-        let (mut pages, mut partners, mut was_alone) = (self.pinset.pages(), Vec::new(), false);
+        let mut pages = self.pinset.pages();
+        let mut partners = Vec::new();
+        let mut was_alone = false;
         while let Some(page) = pages.try_next().await.map_err(internal_error)? {
             for pins in page.chunks(MAX_RECORDS) {
                 if partners.is_empty() {

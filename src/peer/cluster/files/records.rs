@@ -112,7 +112,8 @@ impl Records {
             unsent,
             changes: Mutex::new(Some(changes)),
         });
-        let (records, stop) = (Arc::clone(&this), handles.tasks.token());
+        let records = Arc::clone(&this);
+        let stop = handles.tasks.token();
         handles.tasks.spawn("storing file names", async move {
             let work = async {
                 loop {

@@ -268,7 +268,8 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
                 "{} {what}.",
                 counted(affected.n_pins, "pin has", "pins have")
             );
-            let (pins, examples) = (Some(affected.n_pins), affected.examples.clone());
+            let pins = Some(affected.n_pins);
+            let examples = affected.examples.clone();
             problems.push(HealthProblem {
                 pins,
                 examples,
@@ -410,7 +411,9 @@ fn member_problems(
     pins: Option<u64>,
     remedy: Option<SpaceRemedy>,
 ) -> Vec<HealthProblem> {
-    let (mut problems, name, id) = (Vec::new(), member.label(), member.id);
+    let mut problems = Vec::new();
+    let name = member.label();
+    let id = member.id;
     let is_stop_expected = member.is_in_maintenance || (member.drain.is_some() && pins == Some(0));
     let outage = if is_stop_expected {
         Severity::Info
@@ -618,7 +621,9 @@ fn space_problem(name: &str, used: u64, total: u64, remedy: SpaceRemedy) -> Heal
     } else {
         "full, so it gets no new pins"
     };
-    let (used, total, advice) = (size::bytes(used), size::bytes(total), remedy.advice());
+    let used = size::bytes(used);
+    let total = size::bytes(total);
+    let advice = remedy.advice();
     let message =
         format!("The IPFS repository of {name} is {state}: {used} of {total} are used. {advice}");
     problem(
@@ -727,7 +732,8 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
             counted(replicas.n_untrusted, "pin has", "pins have")
         ));
     }
-    let (mut silent, mut partial) = (Vec::new(), Vec::new());
+    let mut silent = Vec::new();
+    let mut partial = Vec::new();
     for member in members.iter().filter(|member| member.works()) {
         let explained = |cause: &str| format!("{} ({})", member.label(), cause.replace('\n', " "));
         match &member.report {

@@ -92,7 +92,8 @@ impl Census {
     /// Records the current allocation of a CID. `None` means that it needs no replicas.
     pub(super) fn set(&mut self, cid: Cid, allocation: Option<Allocation>) {
         let hash = self.hasher.hash_one(cid);
-        let (bucket, name) = (hash % N_BUCKETS, hash & !GROUP_MASK);
+        let bucket = hash % N_BUCKETS;
+        let name = hash & !GROUP_MASK;
         let joined = allocation.map(|allocation| self.join(allocation));
         let entries = self.buckets.entry(bucket).or_default();
         let found = entries.binary_search_by_key(&name, |entry| entry & !GROUP_MASK);

@@ -62,7 +62,8 @@ pub(super) struct PinCounter {
 
 impl PinCounter {
     pub(super) fn new(pinset: Pinset, tasks: Tasks) -> Arc<Self> {
-        let (active, requested) = (Mutex::new(None), Notify::new());
+        let active = Mutex::new(None);
+        let requested = Notify::new();
         Arc::new(Self {
             pinset,
             tasks,
@@ -96,13 +97,16 @@ impl PinCounter {
             .pinset
             .len()
             .is_ok_and(|n_pins| n_pins <= MAX_AWAITED_PINS);
-        let (now, mut pass_ended) = (Instant::now(), self.pass_ended.subscribe());
+        let now = Instant::now();
+        let mut pass_ended = self.pass_ended.subscribe();
         let deadline = {
             let mut active = self.active.lock();
             let active = active.get_or_insert_with(|| {
                 self.tasks
                     .spawn_until_stopped("health census", Arc::clone(self).run());
-                let (census, written, stale_since) = (Census::default(), HashSet::new(), Some(now));
+                let census = Census::default();
+                let written = HashSet::new();
+                let stale_since = Some(now);
                 Active {
                     census,
                     written,
@@ -180,7 +184,8 @@ impl PinCounter {
     }
 
     async fn scan(self: &Arc<Self>) -> Result<(), state::Error> {
-        let (mut after, mut n_pages) = (None, 0);
+        let mut after = None;
+        let mut n_pages = 0;
         loop {
             let began = Instant::now();
             after = self

@@ -132,7 +132,8 @@ impl Health {
 
     /// Returns the pins whose content has not arrived on any peer yet. It waits longer for reports than the summary.
     pub(super) async fn never_stored(self: &Arc<Self>) -> Result<Vec<Cid>> {
-        let (asked, this) = (self.peers_to_ask(), Arc::clone(self));
+        let asked = self.peers_to_ask();
+        let this = Arc::clone(self);
         self.reports.wait_for(&asked).await;
         let list =
             |facts: &Facts, spread: CouldSpread<'_>| Replicas::of(facts, spread).first_downloads;
@@ -170,9 +171,10 @@ impl Health {
         lacks_leader: bool,
         assess: impl FnOnce(&Facts, CouldSpread<'_>) -> T,
     ) -> Result<T> {
-        let (membership, conditions) = (self.placement.membership(), self.placement.conditions());
-        let (drains, (counts, counts_age)) =
-            (self.placement.peers().drains(), self.counter.counts());
+        let membership = self.placement.membership();
+        let conditions = self.placement.conditions();
+        let drains = self.placement.peers().drains();
+        let (counts, counts_age) = self.counter.counts();
         let member = |id: PeerId| {
             let report = match asked.contains(&id) {
                 true => self.reports.latest(&id),

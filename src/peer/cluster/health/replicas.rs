@@ -118,10 +118,8 @@ fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
     };
     let n_held = count(|holder| holder.replica.counts());
     let n_unknown = count(|holder| holder.replica == Replica::Unknown);
-    let (has_failed, has_enough_peers) = (
-        count(|holder| holder.has_failed) > 0,
-        holders.len() >= n_needed,
-    );
+    let has_failed = count(|holder| holder.has_failed) > 0;
+    let has_enough_peers = holders.len() >= n_needed;
     if n_held + n_unknown == 0 {
         // A peer that has never had the content may be the replacement of one that has lost all its disks. But a pin for
         // every peer is not reallocated, and each member that joins later cannot tell whether anybody had it.
@@ -165,10 +163,8 @@ struct Exception<'a> {
 impl Replicas {
     pub(super) fn of(facts: &Facts, could_spread: CouldSpread<'_>) -> Self {
         let members = facts.members.iter().map(|member| {
-            let (is_drained, is_trusted) = (
-                member.drain.is_some(),
-                member.is_trusted || facts.counts_untrusted,
-            );
+            let is_drained = member.drain.is_some();
+            let is_trusted = member.is_trusted || facts.counts_untrusted;
             (
                 member.id,
                 Holder {
@@ -219,7 +215,8 @@ impl Replicas {
                 if let Some((_, replica, has_failed)) =
                     listed.iter().find(|(lister, ..)| lister == peer)
                 {
-                    (holder.replica, holder.has_failed) = (*replica, *has_failed);
+                    holder.replica = *replica;
+                    holder.has_failed = *has_failed;
                 }
             }
             if matches!(

@@ -244,7 +244,8 @@ impl Reports {
 
     fn start_requests(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
         let replicated_at = self.written_at.lock().map(|at| at + REPLICATION_DELAY);
-        let (mut slots, now) = (self.slots.lock(), Instant::now());
+        let mut slots = self.slots.lock();
+        let now = Instant::now();
         slots.retain(|peer, slot| peers.contains(peer) || slot.awaited_until.is_some());
         for peer in peers.iter().copied() {
             let slot = slots.entry(peer).or_default();
@@ -300,10 +301,8 @@ impl Reports {
                 .await
                 .map_err(|cause| cause.to_string())?
         };
-        let (pinset, listed) = (
-            self.pinset.clone(),
-            report.unconfirmed.take().unwrap_or_default(),
-        );
+        let pinset = self.pinset.clone();
+        let listed = report.unconfirmed.take().unwrap_or_default();
         let resolved =
             base::task::spawn_blocking(move || with_allocations(&pinset, &peer, listed)).await;
         let unconfirmed = resolved
@@ -363,7 +362,9 @@ impl Reports {
 
     /// Fills in the failing and unconfirmed pins of a report from the member's statuses.
     async fn add_statuses(&self, peer: PeerId, report: &mut Report) -> Result<(), rpc::Error> {
-        let (mut unconfirmed, mut failing, now) = (Vec::new(), Vec::new(), Time::now());
+        let mut unconfirmed = Vec::new();
+        let mut failing = Vec::new();
+        let now = Time::now();
         let filter = wire::status::encode_filter(FAILED.union(UNCONFIRMED));
         let mut rows = self
             .members
@@ -398,7 +399,8 @@ impl Reports {
             }
         }
         if report.build.is_empty() {
-            (report.n_failing, report.failing) = (failing.len() as u64, failing);
+            report.n_failing = failing.len() as u64;
+            report.failing = failing;
         }
         report.unconfirmed = Some(unconfirmed);
         Ok(())
@@ -415,7 +417,9 @@ fn with_allocations(
     peer: &PeerId,
     listed: Vec<Unconfirmed>,
 ) -> Result<Vec<(Unconfirmed, Allocation)>, state::Error> {
-    let (mut unconfirmed, mut seen, now) = (Vec::new(), HashSet::new(), Time::now());
+    let mut unconfirmed = Vec::new();
+    let mut seen = HashSet::new();
+    let now = Time::now();
     for listed in listed
         .into_iter()
         .filter(|listed| listed.replica.is_lacking() && seen.insert(listed.cid))

@@ -19,10 +19,8 @@ fn pin(n: u32, replicas: i64, peers: &[PeerId]) -> Pin {
         0x55,
         multihash::Multihash::wrap(0, &n.to_le_bytes()).unwrap(),
     ));
-    (
-        pin.options.replication_factor_min,
-        pin.options.replication_factor_max,
-    ) = (replicas, replicas);
+    pin.options.replication_factor_min = replicas;
+    pin.options.replication_factor_max = replicas;
     pin.allocations = Some(peers.to_vec());
     pin
 }
@@ -103,7 +101,8 @@ fn kinds(facts: &Facts) -> Vec<ProblemKind> {
 
 #[test]
 fn census_moves_each_written_pin_between_groups() {
-    let (a, b) = (PeerId::random(), PeerId::random());
+    let a = PeerId::random();
+    let b = PeerId::random();
     let pins = |numbers: std::ops::Range<u32>, peer| {
         numbers.map(|n| pin(n, 1, &[peer])).collect::<Vec<_>>()
     };
@@ -137,7 +136,8 @@ fn census_moves_each_written_pin_between_groups() {
 
 #[test]
 fn lost_peer_makes_pins_unavailable_or_under_replicated() {
-    let (a, b) = (PeerId::random(), PeerId::random());
+    let a = PeerId::random();
+    let b = PeerId::random();
     let pins = [
         pin(0, 1, &[b]),
         pin(1, 2, &[a, b]),
@@ -217,10 +217,8 @@ fn pin_for_every_peer_is_never_stored_only_if_no_peer_may_have_had_it() {
         .into_iter()
         .flat_map(|other| [(other, false), (other, true)])
     {
-        let (mut facts, is_new) = (
-            facts(&[PeerId::random(), PeerId::random()], &pins),
-            other == Replica::Pending,
-        );
+        let mut facts = facts(&[PeerId::random(), PeerId::random()], &pins);
+        let is_new = other == Replica::Pending;
         lack(
             &mut facts.members[0],
             &pins[0],

@@ -76,7 +76,8 @@ impl DaemonConnector {
     /// Connects the local IPFS daemon to the members' daemons after `connect_swarms_delay`. Missing connections are
     /// restored periodically, when a member connects, and when content must move. A zero delay disables all this.
     pub(crate) fn spawn_connect_swarms(self: &Arc<Self>) {
-        let (this, delay) = (Arc::clone(self), self.connect_swarms_delay);
+        let this = Arc::clone(self);
+        let delay = self.connect_swarms_delay;
         if delay.is_zero() {
             return;
         }
@@ -204,7 +205,8 @@ impl DaemonConnector {
                 debug!(target: "ipfshttp", "connecting the daemon to {addr}: {cause}");
             }
         };
-        let (mut members, mut untrusted) = (self.directory.peers(), Vec::new());
+        let mut members = self.directory.peers();
+        let mut untrusted = Vec::new();
         while let Some(member) = members.next().await {
             let Some(member) = member.ok().filter(|id| id.error.is_empty()) else {
                 continue;

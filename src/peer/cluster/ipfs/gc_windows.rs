@@ -168,16 +168,15 @@ impl GcWindows {
                     .clone()
                     .filter(|window| window.is_open())
                     .unwrap_or_else(|| {
-                        let (lock, roots) = (
-                            watch::Sender::new(LockState::Requested),
-                            Mutex::new(Some(Vec::new())),
-                        );
+                        let lock = watch::Sender::new(LockState::Requested);
+                        let roots = Mutex::new(Some(Vec::new()));
                         let window = Arc::clone(current.insert(Arc::new(Window {
                             opened_at: Instant::now(),
                             lock,
                             roots,
                         })));
-                        let (this, running) = (Arc::clone(self), Arc::clone(&window));
+                        let this = Arc::clone(self);
+                        let running = Arc::clone(&window);
                         self.tasks.spawn("window of the GC lock", async move {
                             this.run(&running).await;
                             drop(slot);
@@ -211,7 +210,8 @@ impl GcWindows {
                 (_, true) => LockState::Unsupported,
                 _ => LockState::Failed,
             });
-        let (until, mut n_before) = (Instant::now() + WINDOW, 0);
+        let until = Instant::now() + WINDOW;
+        let mut n_before = 0;
         while stop.run_until_cancelled(sleep(CHECK_EVERY)).await.is_some()
             && Instant::now() < until
             && window.is_open()
@@ -252,7 +252,8 @@ impl GcWindows {
         if local.is_empty() {
             return Ok(());
         }
-        let (mut links, mut n_bytes) = (TempPinBuilder::default(), 0_u64);
+        let mut links = TempPinBuilder::default();
+        let mut n_bytes = 0_u64;
         for (cid, size) in &local {
             match size {
                 Some(_) => links.push_keeper(cid),
@@ -269,7 +270,8 @@ impl GcWindows {
 
     /// Finds out what the daemon has of a root, unless the tracker pins it first.
     async fn look_up(&self, root: Root) -> Result<Option<Local>, kubo::Error> {
-        let (ipfs, cid) = (&self.ipfs, root.cid);
+        let ipfs = &self.ipfs;
+        let cid = root.cid;
         let lookup = async {
             if root.is_complete {
                 return Ok(Some((cid, Some(0))));

@@ -103,7 +103,8 @@ impl Holders {
     }
 
     fn start(&self, cid: Cid) -> Read {
-        let (search, (mut respond_to, response)) = (Arc::clone(&self.search), oneshot::channel());
+        let search = Arc::clone(&self.search);
+        let (mut respond_to, response) = oneshot::channel();
         self.tasks.spawn_until_stopped("block read", async move {
             tokio::select! {
                 biased;

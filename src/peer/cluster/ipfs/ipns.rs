@@ -62,7 +62,8 @@ struct Record {
 impl Record {
     /// Reads the protobuf fields `value` and `sequence`. The daemon has verified them against the signed data.
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (mut fields, mut record) = (Fields::new(bytes), Self::default());
+        let mut fields = Fields::new(bytes);
+        let mut record = Self::default();
         while let Some(field) = fields.next().ok()? {
             match field {
                 (1, Value::Bytes(value)) => {
@@ -263,7 +264,8 @@ impl IpnsPublisher {
 
     /// Returns the newer of the records that the daemon finds in the network and in its repository.
     async fn record(&self, id: &str) -> Result<Record, String> {
-        let (mut records, mut fault) = (Vec::new(), "it is malformed".to_owned());
+        let mut records = Vec::new();
+        let mut fault = "it is malformed".to_owned();
         for is_offline in [false, true] {
             let command = format!("routing/get?arg=/ipns/{}&offline={is_offline}", escape(id));
             match self.ipfs.call::<Routed>(&command).await {
@@ -300,13 +302,11 @@ mod tests {
 
     #[test]
     fn record_of_a_later_version_is_never_outbid() {
-        let (target, now) = (
-            Target {
-                cid: "bafkqaaa".parse().unwrap(),
-                sequence: 100,
-            },
-            1000,
-        );
+        let target = Target {
+            cid: "bafkqaaa".parse().unwrap(),
+            sequence: 100,
+        };
+        let now = 1000;
         for (value, sequence, is_replaceable) in [
             ("/ipfs/bafkqaaa", 100, true),
             ("/ipfs/bafkqaaa", 200, true),

@@ -117,7 +117,8 @@ impl Orphans {
         let error_row = {
             let peername = peername.clone();
             move |error: String| {
-                let (name, peername) = (String::new(), peername.clone());
+                let name = String::new();
+                let peername = peername.clone();
                 Orphan {
                     cid: None,
                     name,

@@ -43,7 +43,8 @@ impl TempPinReleaser {
     /// Starts the task that releases temporary pins: those of abandoned uploads, those whose content the IPFS daemon
     /// has pinned, and at startup those left behind by a crash.
     pub(crate) fn spawn_releases(self: &Arc<Self>) {
-        let (this, stop) = (Arc::clone(self), self.tasks.token());
+        let this = Arc::clone(self);
+        let stop = self.tasks.token();
         self.tasks.spawn("keepers", async move {
             stop.run_until_cancelled(async {
                 loop {
@@ -76,15 +77,13 @@ impl TempPinReleaser {
     }
 
     async fn needs_protection(&self, pin: &Pin) -> bool {
-        let (
-            Self {
-                ipfs,
-                peer,
-                tracker,
-                ..
-            },
-            cid,
-        ) = (self, &pin.cid);
+        let Self {
+            ipfs,
+            peer,
+            tracker,
+            ..
+        } = self;
+        let cid = &pin.cid;
         if pin.pin_type == PinType::Meta {
             return false;
         }

@@ -128,7 +128,8 @@ impl Connector {
     }
 
     async fn reconcile(&self) {
-        let (mut due_at, mut changed_at) = (Instant::now(), Instant::now());
+        let mut due_at = Instant::now();
+        let mut changed_at = Instant::now();
         let mut attempts = FuturesUnordered::new();
         let mut dialling: BTreeMap<PeerId, (AbortHandle, Instant)> = BTreeMap::new();
         let mut reached: HashSet<PeerId> = HashSet::new();
@@ -203,8 +204,10 @@ impl Connector {
 
     /// Dials a member again and again, until the future is dropped.
     async fn keep_dialling(&self, peer: PeerId) {
-        let (began, last_known) = (Instant::now(), self.network.addrs_of(&[peer]));
-        let (mut backoff, mut has_warned) = (MIN_BACKOFF, false);
+        let began = Instant::now();
+        let last_known = self.network.addrs_of(&[peer]);
+        let mut backoff = MIN_BACKOFF;
+        let mut has_warned = false;
         loop {
             // The addresses must outlast a long partition. Each has a peer ID, so storing it cannot fail.
             if !self.was_removed(peer).await {

@@ -88,11 +88,10 @@ impl GoRecovery {
 
     async fn recover(&self, peer: PeerId) -> Result<usize, rpc::Error> {
         let filter = wire::status::encode_filter(TrackerStatus::UNEXPECTEDLY_UNPINNED);
-        let (mut rows, mut lost) = (
-            self.members
-                .request_list(peer, Call::StatusAll, vec![filter]),
-            Vec::new(),
-        );
+        let mut rows = self
+            .members
+            .request_list(peer, Call::StatusAll, vec![filter]);
+        let mut lost = Vec::new();
         while let Some(row) = rows
             .try_next()
             .await?

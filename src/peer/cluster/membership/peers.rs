@@ -233,7 +233,8 @@ impl PeerDirectory {
             let mut lists_itself = false;
             for id in ids {
                 if id.id == Some(peer) {
-                    (lists_itself, peername) = (true, id.peername);
+                    lists_itself = true;
+                    peername = id.peername;
                 } else {
                     reached.extend(id.id);
                 }
@@ -261,7 +262,8 @@ impl PeerDirectory {
             let replies = self.rpc.stream(peer, Call::Peers, stream::empty().boxed());
             let requests = async {
                 let mut replies = replies.take(MAX_LINKS);
-                let (mut ids, mut n_bytes) = (Vec::new(), 0);
+                let mut ids = Vec::new();
+                let mut n_bytes = 0;
                 while let Some(reply) = replies.next().await {
                     let reply = reply?;
                     n_bytes += reply.len();

@@ -128,7 +128,8 @@ impl MetricPublisher {
         let Some(mut subscribers) = self.monitor.subscribers() else {
             return;
         };
-        let (this, mut n_before) = (Arc::clone(self), *subscribers.borrow_and_update());
+        let this = Arc::clone(self);
+        let mut n_before = *subscribers.borrow_and_update();
         self.tasks
             .spawn_until_stopped("metrics for new subscribers", async move {
                 while subscribers.changed().await.is_ok() {

@@ -141,7 +141,8 @@ impl NameDirectory {
     /// Returns at least the pins that are versions of `name`, or of any name.
     async fn pins(&self, name: Option<&str>) -> Result<Vec<Pin>> {
         self.sync.require()?;
-        let (pinset, prefix) = (self.consensus.pinset(), VersionClaim::key_prefix(name));
+        let pinset = self.consensus.pinset();
+        let prefix = VersionClaim::key_prefix(name);
         let indexed = spawn_blocking(move || pinset.with_key_prefix(&prefix)).await;
         if let Some(pins) = indexed.map_err(internal_error)?.map_err(internal_error)? {
             return Ok(pins);

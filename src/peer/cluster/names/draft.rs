@@ -87,10 +87,8 @@ impl Draft {
             .max()
             .unwrap_or_default();
         let mut claim = self.claim.clone();
-        (claim.number, claim.id) = (
-            last.saturating_add(1),
-            now_micros().max(last_id.saturating_add(1)),
-        );
+        claim.number = last.saturating_add(1);
+        claim.id = now_micros().max(last_id.saturating_add(1));
         if let Change::Claim(pin, _) = &mut request.change {
             pin.options.name = format!("{}@{}", claim.name, claim.number);
         }

@@ -93,7 +93,8 @@ impl Publisher {
         claim: VersionClaim,
         request: Request,
     ) -> Result<(Pin, NameVersion)> {
-        let (cid, party) = (request.cid, claim.party(&request.cid));
+        let cid = request.cid;
+        let party = claim.party(&request.cid);
         let pin = self
             .writer
             .apply(Request {
@@ -152,8 +153,9 @@ impl Publisher {
                     version.version
                 ))
             })?;
-        (claim.stamp, claim.keep, claim.is_active) =
-            (self.stamp_after(Some(&found)), found.keep, false);
+        claim.stamp = self.stamp_after(Some(&found));
+        claim.keep = found.keep;
+        claim.is_active = false;
         let pin = Pin::with_options(
             version.cid,
             PinOptions {

@@ -62,7 +62,8 @@ impl Switcher {
     pub(super) async fn run(self) {
         let mut changes = self.publisher.directory.all.subscribe();
         changes.mark_changed();
-        let (mut steps, mut running) = (BTreeMap::<Key, Step>::new(), FuturesUnordered::new());
+        let mut steps = BTreeMap::<Key, Step>::new();
+        let mut running = FuturesUnordered::new();
         loop {
             let next = steps
                 .iter()
@@ -99,7 +100,8 @@ impl Switcher {
         names: &BTreeMap<String, PublishedName>,
         mut before: BTreeMap<Key, Step>,
     ) -> BTreeMap<Key, Step> {
-        let (members, now) = (self.placement.membership().live_members(), Instant::now());
+        let members = self.placement.membership().live_members();
+        let now = Instant::now();
         let mut steps = BTreeMap::new();
         let mut own = self.publisher.own.lock();
         for version in names.values().flat_map(|name| &name.versions) {

@@ -60,10 +60,8 @@ impl PinAllocator {
         else {
             return self.allocate(cid, &[], options, &[]);
         };
-        let (was_everywhere, current) = (
-            existing.is_pin_everywhere(),
-            self.possible_holders(existing),
-        );
+        let was_everywhere = existing.is_pin_everywhere();
+        let current = self.possible_holders(existing);
         if !was_everywhere {
             let n_usable = current.iter().filter(|peer| self.is_usable(peer)).count();
             let is_same_factor =

@@ -79,10 +79,8 @@ impl Backups {
                 .sync
                 .confirm_with_majority(self.placement.membership().members());
             let (caught_up, confirmed) = tokio::join!(self.sync.catch_up(), majority);
-            let (caught_up, prepared) = (
-                caught_up.and(confirmed),
-                self.consensus.prepare_backup().await,
-            );
+            let caught_up = caught_up.and(confirmed);
+            let prepared = self.consensus.prepare_backup().await;
             prepared
                 .map_err(|cause| cause.to_string())
                 .and(caught_up.map_err(|cause| cause.message))
@@ -115,7 +113,8 @@ impl Backups {
         unconfirmed: Option<String>,
         batches: &mpsc::Sender<Vec<Result<Line>>>,
     ) -> Result<()> {
-        let (pinset, created_at) = (self.consensus.pinset(), Time::now());
+        let pinset = self.consensus.pinset();
+        let created_at = Time::now();
         let mut snapshot = pinset
             .snapshot(&self.scratch, || batches.is_closed())
             .map_err(internal_error)?;
@@ -133,7 +132,8 @@ impl Backups {
         }
         let (mut encoder, header) =
             Encoder::begin(self.peer, created_at, warnings.join("; ")).map_err(internal_error)?;
-        let (mut batch, mut n_bytes) = (vec![Ok(header)], 0);
+        let mut batch = vec![Ok(header)];
+        let mut n_bytes = 0;
         while let Some(pin) = snapshot.next_pin().map_err(internal_error)? {
             let line = encoder.pin(&pin).map_err(internal_error)?;
             n_bytes += line.as_bytes().len();

@@ -41,11 +41,9 @@ pub(crate) struct Conflicts {
 
 impl Conflicts {
     pub(crate) fn new(handles: &Handles, writer: &Arc<PinWriter>) -> Self {
-        let (peer, consensus, placement) = (
-            handles.peer,
-            Arc::clone(&handles.consensus),
-            handles.placement.clone(),
-        );
+        let peer = handles.peer;
+        let consensus = Arc::clone(&handles.consensus);
+        let placement = handles.placement.clone();
         Self {
             peer,
             consensus,
@@ -56,10 +54,8 @@ impl Conflicts {
     }
 
     pub(crate) fn start(&self, tasks: &Tasks) {
-        let (conflicts, every) = (
-            self.clone(),
-            (self.placement.membership().turn() / CHECKS_PER_TURN).min(MAX_PAUSE),
-        );
+        let conflicts = self.clone();
+        let every = (self.placement.membership().turn() / CHECKS_PER_TURN).min(MAX_PAUSE);
         tasks.every("conflicts", every, true, move || {
             conflicts.clone().resolve_due()
         });
@@ -92,7 +88,8 @@ impl Conflicts {
 
     async fn resolve_due(self) {
         let membership = self.placement.membership();
-        let (now, live) = (membership.uptime(), membership.live_members());
+        let now = membership.uptime();
+        let live = membership.live_members();
         let mut due = self.reported_at.lock().clone();
         due.retain(|cid, at| *at + membership.turn() * n_closer(cid, &self.peer, &live) <= now);
         for cid in due.into_keys() {

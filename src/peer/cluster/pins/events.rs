@@ -78,7 +78,8 @@ impl EventDispatcher {
     }
 
     pub(crate) fn spawn_events(self: &Arc<Self>, mut events: mpsc::Receiver<PinsetEvent>) {
-        let (this, tracker) = (Arc::clone(self), self.tracker.clone());
+        let this = Arc::clone(self);
+        let tracker = self.tracker.clone();
         let stop = self.tasks.token();
         self.tasks.spawn("pinset events", async move {
             loop {

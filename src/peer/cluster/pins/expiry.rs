@@ -73,7 +73,8 @@ impl Expiry {
 
     async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
         let shared = self.reader.with_metadata(REVIEW_KEY, REVIEW_EXPIRY);
-        let (mut pins, mut cached_quorum) = (self.reader.expired(now).chain(shared), None);
+        let mut pins = self.reader.expired(now).chain(shared);
+        let mut cached_quorum = None;
         while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
             // The parts of a sharded pin are skipped here, because they are unpinned together with its root (the meta
             // pin).
@@ -106,7 +107,8 @@ impl Expiry {
 
 impl Quorum {
     async fn gather(expiry: &Expiry) -> Result<Self, String> {
-        let (membership, now) = (expiry.placement.membership(), Time::now());
+        let membership = expiry.placement.membership();
+        let now = Time::now();
         membership.refresh().await;
         // A ping's expiry time comes from the sender's clock, so a peer whose clock is ahead sees all pings as expired.
         let agrees = |peer: &PeerId| {

@@ -51,19 +51,15 @@ pub(crate) async fn prepare(
             .as_ref()
             .zip(suffix)
             .map(|(name, suffix)| format!("{name}{suffix}"));
-        let (mut factors, mut of_part) = (
-            now.options.factors(),
-            PinEdit {
-                name,
-                ..edit.clone()
-            },
-        );
+        let mut factors = now.options.factors();
+        let mut of_part = PinEdit {
+            name,
+            ..edit.clone()
+        };
         if shared.contains(&part.cid) {
             // Another sharded pin uses this shard too, so the edit may only raise its replication factors.
-            (factors, of_part) = (
-                larger_factors(factors, part.options.factors()),
-                PinEdit::default(),
-            );
+            factors = larger_factors(factors, part.options.factors());
+            of_part = PinEdit::default();
         }
         // The cluster DAG keeps its replication factors, because it is pinned on every peer.
         let factors = (changes_factors && part.pin_type == PinType::Shard).then_some(factors);

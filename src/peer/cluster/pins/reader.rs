@@ -125,10 +125,8 @@ impl PinReader {
             return Ok(page);
         }
         let pinset = self.consensus.pinset();
-        let (mut pages, mut shortlist) = (
-            pinset.pages(),
-            Shortlist::new(&query.pins).map_err(Error::bad_request)?,
-        );
+        let mut pages = pinset.pages();
+        let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;
         while let Some(mut pins) = pages.try_next().await.map_err(internal_error)? {
             pinset
                 .retain_matching(&query, &mut pins)

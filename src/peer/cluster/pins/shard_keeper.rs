@@ -108,7 +108,8 @@ impl ShardKeeper {
     }
 
     async fn run(self: Arc<Self>) {
-        let (mut before, mut pause) = (Findings::default(), MIN_PAUSE);
+        let mut before = Findings::default();
+        let mut pause = MIN_PAUSE;
         sleep(MIN_PAUSE).await;
         loop {
             let began = Instant::now();
@@ -146,7 +147,8 @@ impl ShardKeeper {
             .pinset()
             .of_types(types)
             .map_err(internal_error);
-        let (mut roots, mut unused) = (Vec::new(), BTreeSet::new());
+        let mut roots = Vec::new();
+        let mut unused = BTreeSet::new();
         while let Some(pin) = pins.try_next().await? {
             self.has_sharded_pins.store(true, Ordering::Relaxed);
             match pin.pin_type {
@@ -155,7 +157,8 @@ impl ShardKeeper {
             }
         }
         self.broken.lock().retain(|cid| roots.contains(cid));
-        let (mut found, mut are_all_read) = (Findings::default(), true);
+        let mut found = Findings::default();
+        let mut are_all_read = true;
         for root in roots {
             let Some(root) = self.writer.reader.get_local(&root)? else {
                 continue;
@@ -225,7 +228,8 @@ impl ShardKeeper {
         before: &Findings,
         found: &mut Findings,
     ) -> Result<()> {
-        let (reader, now) = (&self.writer.reader, Time::now());
+        let reader = &self.writer.reader;
+        let now = Time::now();
         let mut ended_at = BTreeMap::<Cid, Time>::new();
         for cid in unused {
             let Some(index) = reader

@@ -147,10 +147,8 @@ impl ShardedPins {
 
     /// Returns whether a shard of a sharded pin lists the block `root`.
     async fn contain(&self, meta: &Pin, root: Cid) -> Result<bool> {
-        let (shards, key) = (
-            self.shards_of(meta).await?,
-            (meta.reference.unwrap_or_default(), root),
-        );
+        let shards = self.shards_of(meta).await?;
+        let key = (meta.reference.unwrap_or_default(), root);
         if let Some(has_root) = self.has_root.lock().get(&key) {
             return Ok(*has_root);
         }

@@ -106,19 +106,19 @@ impl Successors {
 
     /// Checks the replaced pins that are due.
     async fn search(&self, schedule: &mut Schedule) -> Result<()> {
-        let (membership, now) = (self.placement.membership(), Instant::now());
+        let membership = self.placement.membership();
+        let now = Instant::now();
         schedule.extend(
             self.own
                 .lock()
                 .drain(..)
                 .map(|cid| (cid, (now, FIRST_BACKOFF))),
         );
-        let (mut pins, mut next) = (
-            self.writer
-                .reader
-                .with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR),
-            Schedule::new(),
-        );
+        let mut pins = self
+            .writer
+            .reader
+            .with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR);
+        let mut next = Schedule::new();
         while let Some(pin) = pins.try_next().await? {
             let (mut at, mut backoff) = schedule.get(&pin.cid).copied().unwrap_or_else(|| {
                 let n_closer = n_closer(&pin.cid, &self.peer, &membership.live_members());
@@ -131,7 +131,8 @@ impl Successors {
                 for claim in pin.claims() {
                     self.check(pin.cid, claim.party).await?;
                 }
-                (at, backoff) = (Instant::now() + backoff, MAX_BACKOFF.min(backoff * 2));
+                at = Instant::now() + backoff;
+                backoff = MAX_BACKOFF.min(backoff * 2);
             }
             next.insert(pin.cid, (at, backoff));
         }

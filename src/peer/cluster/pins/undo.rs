@@ -121,7 +121,8 @@ impl Undo {
     /// Deletes the records that are too old or too many. Tokens and secrets have a limit of their own, so that they cannot
     /// push out the records of the users.
     async fn trim(&self) -> Result<()> {
-        let (horizon, max_pins) = (self.horizon(None), self.limits.max_pins);
+        let horizon = self.horizon(None);
+        let max_pins = self.limits.max_pins;
         let n_records = self.read(|view| {
             let mut n_records: u64 = 0;
             removed::scan(view, None, |_| {
@@ -131,7 +132,8 @@ impl Undo {
             Ok(n_records)
         });
         let is_full = n_records.await? > max_pins;
-        let (mut n_kept, mut after) = ([0_u64; 2], None);
+        let mut n_kept = [0_u64; 2];
+        let mut after = None;
         loop {
             let page = self.page(after).await?;
             let Some(last) = page.last().cloned() else {
@@ -234,7 +236,9 @@ impl Undo {
 
     /// Lists the pins that can be restored, the most recently removed first.
     pub(crate) fn list(self: &Arc<Self>, since: Option<time::Duration>) -> Items<RemovedPin> {
-        let (pager, this, horizon) = (Arc::clone(self), Arc::clone(self), self.horizon(since));
+        let pager = Arc::clone(self);
+        let this = Arc::clone(self);
+        let horizon = self.horizon(since);
         let pages = stream::try_unfold(None, move |after| {
             let this = Arc::clone(&pager);
             async move {
@@ -289,7 +293,8 @@ impl Undo {
             .list(Some(since))
             .try_filter(has_client)
             .map_ok(move |record| {
-                let (this, author) = (Arc::clone(&this), author.clone());
+                let this = Arc::clone(&this);
+                let author = author.clone();
                 async move {
                     let restored = this.restore(record.pin.cid, &author).await;
                     Ok(restored
@@ -377,12 +382,15 @@ impl Undo {
 
     /// Writes the claims of a removed pin again. Returns the pin, and whether an expiry time had to be removed.
     async fn write_back(&self, mut pin: Pin, author: &str) -> Result<(Pin, bool)> {
-        let (mut claims, now, mut was_expired) = (pin.claims(), Time::now(), false);
+        let mut claims = pin.claims();
+        let now = Time::now();
+        let mut was_expired = false;
         for claim in claims
             .iter_mut()
             .filter(|claim: &&mut Claim| claim.is_expired_at(now))
         {
-            (claim.options.expire_at, was_expired) = (Time::ZERO, true);
+            claim.options.expire_at = Time::ZERO;
+            was_expired = true;
         }
         pin.set_claims(claims);
         self.names.prepare_restore(&mut pin).await?;

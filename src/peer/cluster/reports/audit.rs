@@ -110,8 +110,8 @@ impl Audit {
                 .into_iter()
                 .filter(|peer| peer.status == TrackerStatus::PINNED)
             {
-                (row.held, row.missing) =
-                    (row.held.saturating_sub(1), row.max.min(row.missing + 1));
+                row.held = row.held.saturating_sub(1);
+                row.missing = row.max.min(row.missing + 1);
                 row.peers.push(peer);
             }
         }
@@ -202,7 +202,8 @@ impl Auditor {
         }
         let rows = stream::once(Audit::begin(Arc::clone(self))).flat_map(|audit| {
             let audit = Arc::new(audit);
-            let (pins, last) = (audit.auditor.pins_with_statuses(), Arc::clone(&audit));
+            let pins = audit.auditor.pins_with_statuses();
+            let last = Arc::clone(&audit);
             let sharded = stream::once(async move {
                 let metas = std::mem::take(&mut *last.sharded.lock());
                 stream::iter(metas).then(move |meta| {
@@ -237,7 +238,8 @@ impl Auditor {
         let auditor = Arc::clone(self);
         let budget = Arc::new(Mutex::new(WaitBudget::new(TIME_PER_DIRECT_PIN)));
         let with_pin = move |mut info: GlobalPinInfo| {
-            let (auditor, budget) = (Arc::clone(&auditor), Arc::clone(&budget));
+            let auditor = Arc::clone(&auditor);
+            let budget = Arc::clone(&budget);
             async move {
                 let Some(pin) = info
                     .cid

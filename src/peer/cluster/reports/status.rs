@@ -411,7 +411,8 @@ impl StatusQueries {
                 )));
             }
             let Some(cids) = this.candidate_cids(other).await? else {
-                let (me, other) = (this.peer.to_string(), other.to_string());
+                let me = this.peer.to_string();
+                let other = other.to_string();
                 let all = this.status_all(TrackerStatus::UNDEFINED, false);
                 return Ok(all
                     .try_filter(move |info| future::ready(!info.agree(&me, &other)))

@@ -297,7 +297,8 @@ struct UploadHost {
 
 impl UploadHost {
     fn request(&self, cid: Cid, change: Change) -> Request {
-        let (author, protection) = (self.client.author.clone(), self.guards.lock().remove(&cid));
+        let author = self.client.author.clone();
+        let protection = self.guards.lock().remove(&cid);
         Request {
             source: Source::Upload,
             author,
@@ -490,7 +491,9 @@ impl Host for UploadHost {
     }
 
     async fn pin(&self, mut pin: Pin) -> Result<Pin, Error> {
-        let (cid, pinset, party) = (pin.cid, self.uploads.consensus.pinset(), &self.client.party);
+        let cid = pin.cid;
+        let pinset = self.uploads.consensus.pinset();
+        let party = &self.client.party;
         let mut file = self.files.lock().remove(&cid);
         // Everybody sees the file names of a pin. So a restricted party that shares the pin, or that sees only its own
         // claims, has its file name in its claim instead.
@@ -527,7 +530,8 @@ impl Host for UploadHost {
 
     fn take_back(&self, cids: Vec<Cid>) -> oneshot::Receiver<()> {
         let (done, end) = oneshot::channel();
-        let (uploads, party) = (Arc::clone(&self.uploads), self.party.clone());
+        let uploads = Arc::clone(&self.uploads);
+        let party = self.party.clone();
         self.parts.lock().retain(|cid| !cids.contains(cid));
         self.uploads
             .tasks

@@ -159,10 +159,8 @@ impl BlockSender {
                 let has_trusted = queues.iter().any(|(peer, ..)| is_trusted(peer));
                 let mut pushes = Vec::new();
                 for (peer, queue, _, budget) in &mut queues {
-                    let (pushed, is_optional) = (
-                        queue.push(&batch, &encoded, is_alone),
-                        has_trusted && !is_trusted(peer),
-                    );
+                    let pushed = queue.push(&batch, &encoded, is_alone);
+                    let is_optional = has_trusted && !is_trusted(peer);
                     pushes.push(async move {
                         if is_optional {
                             budget.wait(pushed).await.unwrap_or(PushOutcome::TimedOut)
@@ -200,7 +198,8 @@ impl BlockSender {
                 Some(end) = ends.next() => ended.push(end),
             }
         };
-        let (mut n_succeeded, mut is_stored_elsewhere) = (0, false);
+        let mut n_succeeded = 0;
+        let mut is_stored_elsewhere = false;
         let mut failures = Vec::new();
         let mut count = |(peer, ended): (PeerId, Result<(), String>)| match ended {
             Ok(()) if fully_fed.contains(&peer) => {

@@ -65,7 +65,8 @@ impl Coordinators {
         let membership = self.placement.membership();
         // Until their next periodic refresh, the peers would disagree about a member that has just joined.
         Box::pin(membership.refresh()).await;
-        let (mut members, connected) = (membership.live_members(), self.network.connected_peers());
+        let mut members = membership.live_members();
+        let connected = self.network.connected_peers();
         members.retain(|peer| *peer == self.peer || connected.contains(peer));
         let all = members.clone();
         members.sort_by_cached_key(|peer| n_closer(cid, peer, &all));
@@ -78,7 +79,8 @@ impl Coordinators {
     /// Sends a request to the first of `peers` that accepts it, and waits until its result is visible on this peer.
     /// Returns `None` if none does.
     pub(super) async fn forward(&self, request: &Request, peers: &[PeerId]) -> Result<Option<Pin>> {
-        let (cid, version) = (request.cid, self.version_of(&request.cid)?);
+        let cid = request.cid;
+        let version = self.version_of(&request.cid)?;
         let sent_height = version.height;
         let (call, argument) = match (&request.change, request.party.upper_peer()) {
             (Change::Edit(edit), _) => (
@@ -90,10 +92,8 @@ impl Coordinators {
                 }),
             ),
             (_, Some(through)) => {
-                let (pin, is_release) = (
-                    request.wanted().cloned().unwrap_or_else(|| Pin::new(cid)),
-                    request.wanted().is_none(),
-                );
+                let pin = request.wanted().cloned().unwrap_or_else(|| Pin::new(cid));
+                let is_release = request.wanted().is_none();
                 (
                     Call::PinForUpper,
                     wire::edit::encode_upper(&UpperRequest {

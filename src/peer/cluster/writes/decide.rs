@@ -151,7 +151,8 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         Change::Restore(pin) => {
             let mut restored = existing.clone();
             if pin.max_depth != 0 && existing.pin_type == PinType::Data {
-                (restored.max_depth, restored.options.mode) = (pin.max_depth, PinMode::Recursive);
+                restored.max_depth = pin.max_depth;
+                restored.options.mode = PinMode::Recursive;
             }
             // A claim that has expired only awaits its removal, so it gives way to a restored one.
             let mut missing = pin.claims();
@@ -325,7 +326,8 @@ fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, 
         return (existing.clone(), Action::None);
     }
     // A claim gets its peers back when the pin is no longer needed everywhere.
-    let (is_everywhere, mut peers) = (claims.iter().any(|claim| claim.factors().1 < 0), Vec::new());
+    let is_everywhere = claims.iter().any(|claim| claim.factors().1 < 0);
+    let mut peers = Vec::new();
     for claim in claims.iter_mut().filter(|claim| claim.factors().1 > 0) {
         match is_everywhere {
             true => claim.peers.extend(existing.allocations.iter().flatten()),
@@ -363,7 +365,8 @@ fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> 
     let mut claims = facts.existing.map(Pin::claims).unwrap_or_default();
     if let Some((existing, shared)) = facts.existing.zip(claims.first().map(|lead| &lead.options)) {
         check_repin(existing, &pin)?;
-        let (wanted, expire_at) = (pin.options.factors(), pin.options.expire_at);
+        let wanted = pin.options.factors();
+        let expire_at = pin.options.expire_at;
         let factors = larger_factors(wanted, shared.factors());
         if factors.1 != wanted.1 || party.is_restricted() && factors == shared.factors() {
             pin.allocations.clone_from(&existing.allocations);
@@ -405,7 +408,8 @@ fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> 
 
 /// Applies an edit. One that only repeats the replication factors reallocates the pin, which replaces offline peers.
 fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
-    let (mut pin, mut claims) = (existing.clone(), existing.claims());
+    let mut pin = existing.clone();
+    let mut claims = existing.claims();
     let sets_factors =
         edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
     if edit.expire_at.is_some()

@@ -106,7 +106,9 @@ impl PinFetcher {
         origin: Origin,
         mut progress: mpsc::Sender<FetchProgress>,
     ) -> Result<()> {
-        let (pin, limits, started_at) = (&request.pin, request.limits, Instant::now());
+        let pin = &request.pin;
+        let limits = request.limits;
+        let started_at = Instant::now();
         let mut write = Request::claim(request.party.clone(), pin.clone(), Options::Merge);
         let may_forward = matches!(origin, Origin::Client(_));
         if let Origin::Client(author) = origin {
@@ -135,13 +137,11 @@ impl PinFetcher {
         }
         // The write runs in its own task, because a client that leaves now must not interrupt it.
         let (respond_to, response) = oneshot::channel();
-        let (writer, write) = (
-            Arc::clone(&self.writer),
-            Request {
-                protection: Some(guard),
-                ..write
-            },
-        );
+        let writer = Arc::clone(&self.writer);
+        let write = Request {
+            protection: Some(guard),
+            ..write
+        };
         self.tasks
             .spawn_until_stopped("pinning fetched content", async move {
                 let _ = respond_to.send(operation(writer.apply(write)).await);
@@ -174,7 +174,8 @@ impl PinFetcher {
         guard: &mut Protection,
         progress: &mut mpsc::Sender<FetchProgress>,
     ) -> Result<(), kubo::Error> {
-        let (cid, depth) = (pin.cid, pin.max_depth);
+        let cid = pin.cid;
+        let depth = pin.max_depth;
         let is_pinned = async |cid: Cid, depth: i64| {
             Ok::<_, kubo::Error>(self.ipfs.pin_ls_cid(&cid, depth).await?.is_pinned(depth))
         };

@@ -56,7 +56,8 @@ impl PendingWrites {
         author: &str,
         seen: Option<Vec<Party>>,
     ) {
-        let (value, author) = (pin.map(pin_pb::encode), author.to_owned());
+        let value = pin.map(pin_pb::encode);
+        let author = author.to_owned();
         let mut writes = self.writes.lock();
         if writes.len() >= MAX_WRITES {
             writes.clear();
@@ -161,7 +162,8 @@ mod tests {
 
     #[test]
     fn concurrent_write_of_the_same_party_is_not_reported_as_lost() {
-        let (pending, own) = (PendingWrites::default(), Pin::new(Cid::default()));
+        let pending = PendingWrites::default();
+        let own = Pin::new(Cid::default());
         pending.insert(own.cid, Some(&own), "", Some(Vec::new()));
         pending.on_event(
             &own.cid,
@@ -175,11 +177,9 @@ mod tests {
 
     #[test]
     fn claim_that_an_unconditional_write_has_not_seen_is_reported_as_lost() {
-        let (pending, own, party) = (
-            PendingWrites::default(),
-            Pin::new(Cid::default()),
-            Party::secret("ci"),
-        );
+        let pending = PendingWrites::default();
+        let own = Pin::new(Cid::default());
+        let party = Party::secret("ci");
         let mut other = own.clone();
         other.set_claims(vec![Claim::new(party.clone(), PinOptions::default())]);
         for written in [Some(&own), None] {

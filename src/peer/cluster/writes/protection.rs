@@ -140,7 +140,9 @@ impl Protection {
 
 impl Drop for Protection {
     fn drop(&mut self) {
-        let (this, cid, was_direct) = (Arc::clone(&self.protector), self.cid, self.was_direct);
+        let this = Arc::clone(&self.protector);
+        let cid = self.cid;
+        let was_direct = self.was_direct;
         if self.is_committed {
             return this.pending.remove_guard(&cid);
         }

@@ -85,7 +85,8 @@ pub(crate) enum Source {
 
 impl Request {
     pub(crate) fn new(cid: Cid, party: Party, change: Change) -> Self {
-        let (source, author) = (Source::Network, String::new());
+        let source = Source::Network;
+        let author = String::new();
         Self {
             cid,
             party,

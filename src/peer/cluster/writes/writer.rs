@@ -81,7 +81,8 @@ impl PinWriter {
     async fn run(&self, mut request: Request) -> Result<Pin> {
         refuse_follower(&self.config)?;
         self.authorise(&mut request)?;
-        let (cid, is_claim) = (request.cid, request.wanted().is_some());
+        let cid = request.cid;
+        let is_claim = request.wanted().is_some();
         let mut guard = request
             .protection
             .take()
@@ -203,7 +204,8 @@ impl PinWriter {
 
     /// Reads the pin, and decides what the request does to it.
     async fn plan(&self, request: &Request) -> Result<(Option<Stored>, Pin, Action)> {
-        let (cid, pinset) = (&request.cid, self.consensus.pinset());
+        let cid = &request.cid;
+        let pinset = self.consensus.pinset();
         let mut read = pinset.stored(cid).map_err(internal_error)?;
         // The users' new pin does not depend on what it replaces, so it need not wait for a quorum or a batch.
         let is_independent = matches!(request.change, Change::Claim(_, Options::Replace))
@@ -307,7 +309,8 @@ impl PinWriter {
         pin: &Pin,
         action: Action,
     ) -> Result<bool> {
-        let (cid, is_claim) = (pin.cid, request.wanted().is_some());
+        let cid = pin.cid;
+        let is_claim = request.wanted().is_some();
         let is_unchanged = |read: &Stored| {
             !is_claim
                 && action != Action::Delete

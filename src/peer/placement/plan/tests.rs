@@ -236,7 +236,8 @@ fn surplus_replicas_are_released_unless_other_members_are_moving_pins() {
 #[test]
 fn move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
     let world = World::new("ab");
-    let (from, to) = (world.peers[0], world.peers[1]);
+    let from = world.peers[0];
+    let to = world.peers[1];
     let pin = pin(2, 2, &[from, to]);
     let situation = Situation {
         pin: &pin,
@@ -265,9 +266,12 @@ fn move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
 #[test]
 fn no_history_loses_content_and_every_history_converges() {
     histories("PLACEMENT", 100, |seed| {
-        let (mut chance, mut w) = (Chance::new(seed), World::new("aabbc"));
+        let mut chance = Chance::new(seed);
+        let mut w = World::new("aabbc");
         let factors = [(1, 1), (1, 2), (2, 2), (2, 3)][chance.below(4)];
-        let (mut allocations, mut holders, mut broken) = (vec![0], BTreeSet::from([0]), [false; 5]);
+        let mut allocations = vec![0];
+        let mut holders = BTreeSet::from([0]);
+        let mut broken = [false; 5];
         for round in 0..120 {
             let n = chance.below(5);
             match if round < 80 {
@@ -290,23 +294,21 @@ fn no_history_loses_content_and_every_history_converges() {
                 _ => {}
             }
             if round == 80 {
-                (w.view.peers, broken) = (
-                    std::mem::take(&mut w.view.peers)
-                        .into_iter()
-                        .map(|(id, peer)| {
-                            (
-                                id,
-                                PeerView {
-                                    repair_at: None,
-                                    is_leaving: false,
-                                    in_maintenance: false,
-                                    ..peer
-                                },
-                            )
-                        })
-                        .collect(),
-                    [false; 5],
-                );
+                w.view.peers = std::mem::take(&mut w.view.peers)
+                    .into_iter()
+                    .map(|(id, peer)| {
+                        (
+                            id,
+                            PeerView {
+                                repair_at: None,
+                                is_leaving: false,
+                                in_maintenance: false,
+                                ..peer
+                            },
+                        )
+                    })
+                    .collect();
+                broken = [false; 5];
             }
             let health = |n: usize| match n {
                 _ if !w.view.peer(&w.peers[n]).is_online() => Unknown,

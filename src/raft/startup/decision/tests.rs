@@ -46,7 +46,9 @@ fn entry(index: u64) -> LogId {
 
 /// Returns the view of a cluster that has pins and whose membership was set at log index `at`.
 fn view(cluster: ClusterIdentity, members: &[u8], at: u64) -> ClusterView {
-    let (members, members_at, last) = (peers(members), entry(at), entry(at + 10));
+    let members = peers(members);
+    let members_at = entry(at);
+    let last = entry(at + 10);
     ClusterView {
         cluster,
         members,
@@ -138,7 +140,8 @@ fn alone() -> Start {
 
 impl Start {
     fn bootstrap(mut self, n: u8) -> Self {
-        (self.intent.has_bootstrap, self.intent.bootstrap) = (true, peers(&[n]));
+        self.intent.has_bootstrap = true;
+        self.intent.bootstrap = peers(&[n]);
         self
     }
 
@@ -253,7 +256,8 @@ fn empty_peer_founds_a_cluster_only_if_none_can_exist() {
 #[test]
 #[rustfmt::skip]
 fn empty_peer_joins_its_cluster_or_refuses_to_start() {
-    let (home, without_b) = (view(HOME, ALL, 5), view(HOME, &[A, C], 8));
+    let home = view(HOME, ALL, 5);
+let without_b = view(HOME, &[A, C], 8);
     let new_founder = without_pins(view(NEW_HOME, ALL, 0));
     let duplicate = ClusterView { is_requester_running: true, ..home.clone() };
     check(vec![
@@ -278,7 +282,8 @@ fn empty_peer_joins_its_cluster_or_refuses_to_start() {
 #[test]
 #[rustfmt::skip]
 fn replicated_log_is_set_aside_only_on_evidence_from_its_own_cluster() {
-    let (home, without_b) = (view(HOME, ALL, 5), view(HOME, &[A, C], 8));
+    let home = view(HOME, ALL, 5);
+let without_b = view(HOME, &[A, C], 8);
     let other_cluster = Decision::Refuse(Obstacle::OtherCluster { via: peer(A) });
     let last_member = || with_log(view(HOME, &[B], 9));
     let leaving = || with_log(view(HOME, &[A, C], 8));

@@ -40,7 +40,8 @@ fn begin_burst(db: &Db) {
 
 /// Copies the database files as they would be after a crash at this moment.
 fn crash_copy(db: &Db) -> TempDir {
-    let (copy, _writer) = (tempfile::tempdir().unwrap(), db.inner.writer.lock());
+    let copy = tempfile::tempdir().unwrap();
+    let _writer = db.inner.writer.lock();
     for name in [DATA_FILE, wal::FILE] {
         std::fs::copy(db.folder().join(name), copy.path().join(name)).unwrap();
     }
@@ -72,7 +73,8 @@ fn query_results(view: &dyn KvRead, mut rng: Chance) -> Result<Vec<(Vec<u8>, u64
     let mut found = Vec::new();
     let short = |row: &[u8]| row.len() as u64 * 256 + u64::from(row.first().copied().unwrap_or(0));
     for table in TABLES {
-        let (key, from) = (random_key(&mut rng), random_key(&mut rng));
+        let key = random_key(&mut rng);
+        let from = random_key(&mut rng);
         found.push((Vec::new(), view.len(table)?));
         found.extend(view.get(table, &key)?.map(|row| (key.clone(), short(row))));
         let mut visit = |key: &[u8], row: &[u8]| {
@@ -91,7 +93,8 @@ fn query_results(view: &dyn KvRead, mut rng: Chance) -> Result<Vec<(Vec<u8>, u64
 fn change(t: &mut dyn KvWrite, mut rng: Chance) -> Result<Vec<bool>, Error> {
     let mut removed = Vec::new();
     for _ in 0..rng.below(6) {
-        let (table, key) = (TABLES[rng.below(2)], random_key(&mut rng));
+        let table = TABLES[rng.below(2)];
+        let key = random_key(&mut rng);
         let n_bytes = if rng.one_in(6) {
             rng.below(200_000)
         } else {
@@ -113,8 +116,10 @@ fn change(t: &mut dyn KvWrite, mut rng: Chance) -> Result<Vec<bool>, Error> {
 #[test]
 fn log_and_lmdb_match_the_model_across_crashes() {
     histories("STORE", 4, |seed| {
-        let ((mut db, mut _dir), model) = (in_burst(), Mem::new());
-        let (mut rng, mut last_number) = (Chance::new(seed), 0);
+        let (mut db, mut _dir) = in_burst();
+        let model = Mem::new();
+        let mut rng = Chance::new(seed);
+        let mut last_number = 0;
         for step in 0..300 {
             let same = Chance::new(rng.below(usize::MAX) as u64);
             let mut number = 0;
@@ -158,7 +163,8 @@ fn log_and_lmdb_match_the_model_across_crashes() {
 #[test]
 fn reads_are_atomic_and_current_during_checkpoints() {
     const LAST: u64 = 1500;
-    let ((db, _dir), acknowledged) = (in_burst(), AtomicU64::new(0));
+    let (db, _dir) = in_burst();
+    let acknowledged = AtomicU64::new(0);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for n in 1..=LAST {

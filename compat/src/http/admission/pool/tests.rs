@@ -44,10 +44,12 @@ impl Requests {
     ) -> Vec<Request> {
         let mut requests = Vec::new();
         for _ in 0..n_requests {
-            let (client, state) = (Client(Arc::default()), Arc::new(AtomicUsize::new(WAITING)));
+            let client = Client(Arc::default());
+            let state = Arc::new(AtomicUsize::new(WAITING));
             client.begin_request(Principal(Some(principal.into())), None, None);
             client.0.admission.set_paused(is_stalled);
-            let (pool, seen) = (self.pool.clone(), Arc::clone(&state));
+            let pool = self.pool.clone();
+            let seen = Arc::clone(&state);
             self.tasks.spawn(client.clone().serve(Box::pin(async move {
                 let _share = pool.take(1).await;
                 seen.store(ADMITTED, Ordering::SeqCst);
@@ -136,7 +138,8 @@ async fn new_request_passes_the_stalled_requests_of_its_own_principal() {
 
 #[tokio::test(start_paused = true)]
 async fn request_has_one_reservation_until_it_ends() {
-    let (pool, client) = (Pool::new("memory", 8), Client(Arc::default()));
+    let pool = Pool::new("memory", 8);
+    let client = Client(Arc::default());
     let reserve = async {
         for amount in [2, u64::MAX, 1] {
             drop(pool.reserve(amount).await);

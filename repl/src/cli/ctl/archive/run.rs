@@ -223,7 +223,8 @@ impl<'a> Command<'a, '_> {
     }
 
     async fn ls(&mut self) -> Result<(), Failure> {
-        let (archive, run) = (self.open(false)?, self.run.flags.string("run"));
+        let archive = self.open(false)?;
+        let run = self.run.flags.string("run");
         if archive::has_known_damage(&archive).await.map_err(failure)? {
             self.reporter.warn(
                 "the archive has damaged files; \"archive verify\" names the pins that they affect",
@@ -284,7 +285,8 @@ impl<'a> Command<'a, '_> {
                 count(found.damaged_pins, "pin")
             ),
         };
-        let (runs, files) = (count(found.runs, "run"), count(found.car_files, "CAR file"));
+        let runs = count(found.runs, "run");
+        let files = count(found.car_files, "CAR file");
         self.print(
             &found,
             &format!(
@@ -389,10 +391,8 @@ impl<'a> Command<'a, '_> {
         for id in pruned.removed_runs.iter().filter(|_| !is_json) {
             self.print(&(), &format!("{remove} run {id}"))?;
         }
-        let (removed, freed) = (
-            count(pruned.removed_runs.len() as u64, "run"),
-            format_size(pruned.freed_bytes),
-        );
+        let removed = count(pruned.removed_runs.len() as u64, "run");
+        let freed = format_size(pruned.freed_bytes);
         self.print(
             &pruned,
             &format!(

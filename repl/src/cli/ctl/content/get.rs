@@ -77,10 +77,8 @@ pub(in crate::cli::ctl) async fn get(
         ProgressBar::hidden()
     };
     output.show_progress(&bar);
-    let (blocks, saver) = (
-        BlockStream::new(&request.client, path),
-        Saver::new(staging.content(), staging.is_resumed),
-    );
+    let blocks = BlockStream::new(&request.client, path);
+    let saver = Saver::new(staging.content(), staging.is_resumed);
     let mut download = Download {
         tree,
         blocks,
@@ -106,7 +104,8 @@ pub(in crate::cli::ctl) async fn get(
             return Err(local_failure(&download.doing(), &error, &advice));
         }
         Err(Stop::Unwritable(cause)) if has_progress && is_full(&cause) => {
-            let (path, cause) = (download.shown_path(), error_text(&cause));
+            let path = download.shown_path();
+            let cause = error_text(&cause);
             return Err(Failure::new(
                 ERROR_CONTEXT,
                 format!("writing {}: {cause}{advice}", path.display()),
@@ -186,7 +185,8 @@ fn keep_private(content: &Path, target: &Path) -> io::Result<()> {
     let Ok(old) = fs::symlink_metadata(target) else {
         return Ok(());
     };
-    let (mode, denied) = (new.permissions().mode(), !old.permissions().mode() & 0o077);
+    let mode = new.permissions().mode();
+    let denied = !old.permissions().mode() & 0o077;
     if !new.is_file() || !old.is_file() || mode & denied == 0 {
         return Ok(());
     }

@@ -72,7 +72,8 @@ impl Journal {
         } else {
             content.as_ptr().addr() - block.as_ptr().addr()
         };
-        let (before, after) = (&block[..start], &block[start + content.len()..]);
+        let before = &block[..start];
+        let after = &block[start + content.len()..];
         let header =
             [before.len(), content.len(), after.len()].map(|length| (length as u32).to_be_bytes());
         self.file

@@ -125,7 +125,8 @@ impl Saver {
     /// Creates the current entry. The umask applies, bits such as setuid are dropped, and the owner keeps full access.
     pub(super) fn create(&mut self, entry: &Entry) -> io::Result<()> {
         let is_kept = self.is_replaying && self.keep_leftover(&entry.kind)?;
-        let (path, mtime) = (self.path.clone(), entry.mtime.and_then(time_of));
+        let path = self.path.clone();
+        let mtime = entry.mtime.and_then(time_of);
         let mode = |default: u32, of_owner: u32| {
             entry.mode.map_or(default, |mode| mode & 0o777 | of_owner)
         };
@@ -217,10 +218,8 @@ impl Saver {
             open.file.write_all_at(content, start)?;
             #[cfg(target_os = "linux")]
             if start / WRITE_BACK_BYTES < open.n_bytes / WRITE_BACK_BYTES {
-                let (from, n_bytes) = (
-                    start - start % WRITE_BACK_BYTES,
-                    std::num::NonZeroU64::new(WRITE_BACK_BYTES),
-                );
+                let from = start - start % WRITE_BACK_BYTES;
+                let n_bytes = std::num::NonZeroU64::new(WRITE_BACK_BYTES);
                 // This advice starts to write dirty pages, and leaves them in the cache. The sync reports any failure.
                 let _ =
                     rustix::fs::fadvise(&open.file, from, n_bytes, rustix::fs::Advice::DontNeed);

@@ -70,7 +70,8 @@ impl Staging {
 
     /// Makes the content durable. Otherwise a power cut could leave wrong bytes under the final name.
     pub(super) async fn sync(&self) -> io::Result<()> {
-        let (directory, content) = (self.directory.clone(), self.content());
+        let directory = self.directory.clone();
+        let content = self.content();
         let sync = move || match fs::symlink_metadata(&content)?.is_file() {
             true => File::open(content)?.sync_data(),
             false => sync_tree(&File::open(directory)?),

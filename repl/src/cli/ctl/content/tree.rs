@@ -77,7 +77,8 @@ impl Walk {
             let Some(names) = self.waiting.pop() else {
                 return Ok(None);
             };
-            let (path, mut retries) = (path_of(&self.root, &names), Retries::default());
+            let path = path_of(&self.root, &names);
+            let mut retries = Retries::default();
             let entries = loop {
                 match self.client.content_list(&path).await {
                     Ok(entries) => break entries,

@@ -117,7 +117,9 @@ pub(super) async fn wait(
     progress: &mut Progress<'_, '_>,
 ) {
     progress.start("Arrived:", pending.len());
-    let (started_at, mut n_arrived, mut failure) = (Instant::now(), 0, None);
+    let started_at = Instant::now();
+    let mut n_arrived = 0;
+    let mut failure = None;
     while !pending.is_empty() {
         let round_at = Instant::now();
         let mut rest = std::mem::take(&mut pending).into_iter();

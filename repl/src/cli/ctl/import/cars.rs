@@ -93,7 +93,9 @@ pub(super) async fn read(
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
 ) -> Result<(Index, Vec<Entry>), String> {
-    let (mut index, mut roots, mut linked) = (Index::default(), Vec::new(), HashSet::new());
+    let mut index = Index::default();
+    let mut roots = Vec::new();
+    let mut linked = HashSet::new();
     sources
         .iter()
         .try_for_each(|source| list(source.as_ref(), 0, false, &mut index.paths))?;
@@ -160,7 +162,8 @@ impl Index {
             let indexed = car::check(section)
                 .map_err(|cause| cause.to_string())
                 .and_then(|block| {
-                    let (n_bytes, end) = (block.data.len(), sections.position());
+                    let n_bytes = block.data.len();
+                    let end = sections.position();
                     self.places.insert(
                         block.cid.hash().to_bytes(),
                         Place {
@@ -216,7 +219,8 @@ impl Index {
         let place = place.ok_or_else(|| {
             format!("no CAR file has its block {cid}; give all files of the upload")
         })?;
-        let (path, mut block) = (&self.paths[place.file], vec![0; place.n_bytes]);
+        let path = &self.paths[place.file];
+        let mut block = vec![0; place.n_bytes];
         let read = File::open(path).and_then(|file| file.read_exact_at(&mut block, place.offset));
         read.map(|()| block.into())
             .map_err(|cause| format!("{}: {cause}", path.display()))

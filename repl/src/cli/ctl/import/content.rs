@@ -103,7 +103,8 @@ fn contains_its_dag(cid: &Cid) -> bool {
 
 /// Requests the blocks of an entry from a trustless gateway. See <https://specs.ipfs.tech/http-gateways/trustless-gateway/>.
 async fn download(gateway: &Remote, entry: &Entry) -> Result<SectionStream, String> {
-    let (root, is_whole) = (entry.cid, entry.mode == PinMode::Recursive);
+    let root = entry.cid;
+    let is_whole = entry.mode == PinMode::Recursive;
     let mut url = gateway.url("/ipfs", &format!("/{root}"));
     // Kubo redirects from this name to `CID.ipfs.localhost`, which many systems cannot resolve.
     if url.scheme() == "http" && url.host_str() == Some("localhost") {

@@ -69,7 +69,8 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
         let first = first.map(|(at, line)| format!("; line {} is {:?}", at + 1, excerpt(line, 80)));
         return Err(format!("no line has a CID{}", first.unwrap_or_default()));
     }
-    let (mut labels, is_json) = (Labels::default(), json::is_json(&text));
+    let mut labels = Labels::default();
+    let is_json = json::is_json(&text);
     match is_json {
         true => json::read(&text, &mut labels, listing),
         false => lines::read(&text, &mut labels, note),
@@ -133,7 +134,8 @@ fn account(
     labels: &Labels,
     listing: &mut Listing,
 ) -> Result<(), String> {
-    let (subject, companion) = (labels.subjects.get(&cid), labels.companions.get(&cid));
+    let subject = labels.subjects.get(&cid);
+    let companion = labels.companions.get(&cid);
     let (name, mode) = subject
         .cloned()
         .unwrap_or((companion.cloned().unwrap_or_default(), PinMode::Recursive));

@@ -43,7 +43,8 @@ pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
             }
         }
     }
-    let (n_counted, n_paged) = (labels.n_counted, labels.n_paged);
+    let n_counted = labels.n_counted;
+    let n_paged = labels.n_paged;
     if n_paged < n_counted {
         let reason = format!(
             "the list counts {n_counted} records, but has {n_paged}; put all of its pages into one file"
@@ -88,7 +89,8 @@ fn field<'a>(object: &'a Map<String, Value>, headings: &[&str]) -> Option<&'a st
             .filter(|text| !text.is_empty())
     };
     let ranked = object.iter().filter_map(|(key, value)| {
-        let (text, key) = (text(value)?, heading(key));
+        let text = text(value)?;
+        let key = heading(key);
         Some((headings.iter().position(|wanted| *wanted == key)?, text))
     });
     ranked.min().map(|(_, text)| text)

@@ -100,7 +100,8 @@ pub(super) async fn read(
             ));
         }
         for (text, key) in keys.unwrap_or_default() {
-            let (name, mode) = (key.name.unwrap_or_default(), PinMode::parse(&key.r#type));
+            let name = key.name.unwrap_or_default();
+            let mode = PinMode::parse(&key.r#type);
             match parse_cid(&text) {
                 Ok(cid) => listing.add(Entry {
                     cid,
@@ -164,7 +165,8 @@ pub(super) fn origins_at(host: &str, mut addresses: Vec<String>) -> Vec<Multiadd
             .map_or("dns", |ip| if ip.is_ipv4() { "ip4" } else { "ip6" });
         addresses.push(format!("/{family}/{host}/tcp/{rest}"));
     }
-    let (mut n_of_host, mut ranked) = (HashMap::new(), Vec::new());
+    let mut n_of_host = HashMap::new();
+    let mut ranked = Vec::new();
     for address in &addresses {
         let rank = n_of_host.entry(host_of(address)).or_insert(0_usize);
         *rank += 1;

@@ -379,10 +379,8 @@ impl Columns {
 
     /// Labels the CIDs of a row, or returns what is wrong with it.
     fn label(&self, fields: &[String], delimiter: char, labels: &mut Labels) -> Result<(), String> {
-        let (row, text) = (
-            fields.join(" "),
-            fields.get(self.cid).map_or("", String::as_str),
-        );
+        let row = fields.join(" ");
+        let text = fields.get(self.cid).map_or("", String::as_str);
         // A hand-written list may mix its separators.
         if let [line] = fields
             && !line.contains('\n')

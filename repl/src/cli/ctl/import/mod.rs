@@ -158,7 +158,8 @@ impl Text for Report {
 /// Runs the `pin import` command.
 pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flags = request.flags;
-    let (defaults, timeout) = (new_pin_options(request)?, flags.duration("wait-timeout"));
+    let defaults = new_pin_options(request)?;
+    let timeout = flags.duration("wait-timeout");
     if timeout < Duration::ZERO || timeout > Duration::ZERO && flags.bool("no-wait") {
         return Err(Failure::new(
             "reading the arguments",
@@ -283,7 +284,8 @@ async fn read(
     content: &mut Option<Content>,
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
-    let (source, flags) = (request.arg(0), request.flags);
+    let source = request.arg(0);
+    let flags = request.flags;
     let token_file = flags.string("source-token-file");
     let (url, is_kubo) = match parse_multiaddr(&source) {
         Ok(_) if !source.starts_with("/ipfs/") => (kubo::url(&source)?, true),

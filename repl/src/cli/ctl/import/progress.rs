@@ -31,7 +31,8 @@ impl<'a, 'b> Progress<'a, 'b> {
 
     /// Begins a phase of `total` steps.
     pub(super) fn start(&mut self, phase: &'static str, total: usize) {
-        (self.phase, self.total) = (phase, total);
+        self.phase = phase;
+        self.total = total;
         if self.bar.is_none() && self.output.wants_progress() {
             let style =
                 ProgressStyle::with_template("{bar:30} {msg} {pos} of {len} pins, {elapsed}");

@@ -227,7 +227,8 @@ impl Remote {
             .send()
             .await
             .map_err(|cause| (self.error(url, 0, &describe(cause)), None))?;
-        let (status, pause) = (response.status(), retry_after(&response));
+        let status = response.status();
+        let pause = retry_after(&response);
         if status.is_success() {
             return Ok(response);
         }

@@ -78,7 +78,8 @@ pub(super) fn cids(text: &str) -> impl Iterator<Item = Cid> {
 pub(super) fn ipns_names(text: &str) -> impl Iterator<Item = &str> {
     let is_label = |c: char| c.is_ascii_alphanumeric() || c == '-';
     text.match_indices("ipns").filter_map(move |(at, word)| {
-        let (before, after) = (&text[..at], &text[at + word.len()..]);
+        let before = &text[..at];
+        let after = &text[at + word.len()..];
         if after.starts_with('.') {
             let (scheme, name) = before
                 .strip_suffix('.')?

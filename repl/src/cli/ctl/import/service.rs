@@ -77,7 +77,8 @@ pub(super) async fn read(
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
-    let (seen, hasher) = (HashSet::new(), RandomState::new());
+    let seen = HashSet::new();
+    let hasher = RandomState::new();
     let mut pager = Pager {
         remote,
         listing,
@@ -96,7 +97,8 @@ pub(super) async fn read(
         let (count, is_complete) = pager.list_at_once(&[]).await?;
         // Pins that were added or removed meanwhile must not make up for those that paging could not reach.
         if is_complete || !has_gap {
-            (n_listed, total) = (pager.seen.len(), total.min(count));
+            n_listed = pager.seen.len();
+            total = total.min(count);
         }
     }
     match n_listed {
@@ -203,7 +205,8 @@ impl Pager<'_, '_, '_> {
             .into_iter()
             .find(divides_all)
             .unwrap_or(1000);
-        let (n_results, oldest) = (results.len(), created.iter().min().copied());
+        let n_results = results.len();
+        let oldest = created.iter().min().copied();
         for result in results {
             self.add(result)
                 .map_err(|message| RequestError { status: 0, message })?;

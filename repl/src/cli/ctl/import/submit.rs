@@ -205,7 +205,8 @@ async fn add_long_metadata(client: &RestClient, wanted: &PinOptions, pin: &Pin) 
 }
 
 fn new_pin(entry: &Entry, defaults: &PinOptions) -> PinOptions {
-    let (name, metadata) = (entry.name.clone(), Some(entry.metadata.clone()));
+    let name = entry.name.clone();
+    let metadata = Some(entry.metadata.clone());
     let origins = Some(entry.origins.clone());
     let mut options = PinOptions {
         name,

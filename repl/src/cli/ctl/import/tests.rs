@@ -87,7 +87,8 @@ async fn list(
             Paging::Go => (limit, true),
         };
         let precedes = |a: Time, b: Time| a < b || is_inclusive && a == b;
-        let (before, after) = (time("before"), time("after"));
+        let before = time("before");
+        let after = time("after");
         let mut found: Vec<usize> = (0..n_pins)
             .filter(|n| query.get("status").contains(status(*n)))
             .collect();
@@ -106,7 +107,8 @@ async fn list(
         )
     });
     let remote = Remote::new(&url.await, String::new()).unwrap();
-    let (mut listing, mut printed) = (Listing::default(), Vec::new());
+    let mut listing = Listing::default();
+    let mut printed = Vec::new();
     let mut output = Output::new(false, &mut printed);
     let result = super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await;
     (listing.entries().len(), result)
@@ -153,7 +155,8 @@ async fn changes_at_the_source_do_not_hide_unreachable_pins() {
         let url = source(move |query, _| {
             let created = |n: usize| Time::from_unix(1_700_000_000 + n.max(10) as i64, 0);
             let time = |name| Time::parse_rfc3339(query.get(name)).ok();
-            let (before, after) = (time("before"), time("after"));
+            let before = time("before");
+            let after = time("after");
             let matches = |n: &usize| {
                 query.get("status").contains("pinned")
                     && before.is_none_or(|at| created(*n) < at)
@@ -171,7 +174,8 @@ async fn changes_at_the_source_do_not_hide_unreachable_pins() {
             )
         });
         let remote = Remote::new(&url.await, String::new()).unwrap();
-        let (mut listing, mut printed) = (Listing::default(), Vec::new());
+        let mut listing = Listing::default();
+        let mut printed = Vec::new();
         let mut output = Output::new(false, &mut printed);
         let result =
             super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await;
@@ -207,11 +211,10 @@ async fn service_is_copied_after_its_rate_limit_and_the_token_stays_secret() {
         ),
     })
     .await;
-    let (mut listing, mut printed) = (Listing::default(), Vec::new());
-    let (mut output, remote) = (
-        Output::new(false, &mut printed),
-        Remote::new(&url, "s3cret".into()).unwrap(),
-    );
+    let mut listing = Listing::default();
+    let mut printed = Vec::new();
+    let mut output = Output::new(false, &mut printed);
+    let remote = Remote::new(&url, "s3cret".into()).unwrap();
     let refusal = super::service::read(&remote, &mut listing, &mut Progress::new(&mut output))
         .await
         .unwrap_err();
@@ -220,7 +223,8 @@ async fn service_is_copied_after_its_rate_limit_and_the_token_stays_secret() {
         "{refusal}"
     );
 
-    let (cluster, token) = (FakeCluster::new(), tempfile::NamedTempFile::new().unwrap());
+    let cluster = FakeCluster::new();
+    let token = tempfile::NamedTempFile::new().unwrap();
     let (host, _guard) = serve(&cluster).await;
     std::fs::write(&token, "right\r\n").unwrap();
     let done = ctl(
@@ -284,7 +288,8 @@ async fn unreadable_mfs_fails_the_import_unless_it_is_left_out() {
         ),
         false => ("403 Forbidden", String::new()),
     });
-    let (url, cluster) = (url.await, FakeCluster::new());
+    let url = url.await;
+    let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
     let (code, printed) = ctl(&host, &["pin", "import", "--kubo", &url]).await;
     assert!(
@@ -382,11 +387,10 @@ async fn gateway_on_localhost_is_asked_by_address_and_not_for_inlined_content() 
 #[tokio::test]
 async fn url_that_is_no_pinning_service_suggests_the_kubo_flag() {
     let url = source(|_, _| ("404 Not Found", "404 page not found".to_owned())).await;
-    let (mut listing, mut printed) = (Listing::default(), Vec::new());
-    let (mut output, remote) = (
-        Output::new(false, &mut printed),
-        Remote::new(&url, String::new()).unwrap(),
-    );
+    let mut listing = Listing::default();
+    let mut printed = Vec::new();
+    let mut output = Output::new(false, &mut printed);
+    let remote = Remote::new(&url, String::new()).unwrap();
     let mut progress = Progress::new(&mut output);
     let as_service = super::service::read(&remote, &mut listing, &mut progress)
         .await

@@ -25,7 +25,8 @@ const PEERS: [(&str, &str); 3] = [
 fn cluster() -> FakeCluster {
     let cluster = FakeCluster::new();
     for (id, name) in PEERS {
-        let (peer, value) = (id.parse().ok(), format!(r#"{{"peer_name":"{name}"}}"#));
+        let peer = id.parse().ok();
+        let value = format!(r#"{{"peer_name":"{name}"}}"#);
         cluster.insert_metric(Metric {
             name: "ping".into(),
             peer,

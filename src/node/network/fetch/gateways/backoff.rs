@@ -57,7 +57,8 @@ impl Delay {
 
 impl Backoff {
     pub(super) fn new(now: Instant) -> Self {
-        let (blocks, hasher) = (HashMap::new(), RandomState::new());
+        let blocks = HashMap::new();
+        let hasher = RandomState::new();
         Self {
             provider: Delay::new(now),
             blocks,
@@ -82,7 +83,8 @@ impl Backoff {
     /// Records that the provider has sent a block. A pause that has started continues.
     pub(super) fn succeed(&mut self, cid: &Cid) {
         self.blocks.remove(&self.hasher.hash_one(cid));
-        (self.n_new_failures, self.provider.next) = (0, MIN_DELAY);
+        self.n_new_failures = 0;
+        self.provider.next = MIN_DELAY;
     }
 
     /// Pauses the whole provider.
@@ -141,7 +143,8 @@ mod tests {
     #[test]
     fn block_that_always_fails_delays_only_itself() {
         let start = Instant::now();
-        let (mut backoff, mut now) = (Backoff::new(start), start);
+        let mut backoff = Backoff::new(start);
+        let mut now = start;
         for secs in [1, 2, 4, 8, 16, 30, 30] {
             backoff.fail(&cid(0), now, Duration::ZERO);
             backoff.fail(&cid(0), now, Duration::ZERO);

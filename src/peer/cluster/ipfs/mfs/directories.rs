@@ -140,7 +140,8 @@ impl Pruner<'_> {
                 .flatten()
                 .map(|entry| (entry.name, entry.hash))
                 .collect();
-            let (n_gaps, mut kept) = (self.gaps.len(), Vec::new());
+            let n_gaps = self.gaps.len();
+            let mut kept = Vec::new();
             for Entry { name, hash, size } in entries {
                 let before = earlier.get(&name).and_then(|hash| parse_cid(hash).ok());
                 let child = self

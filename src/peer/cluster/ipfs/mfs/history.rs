@@ -76,7 +76,8 @@ impl History {
 
     /// Gives up the pinned roots, so that they are never released.
     pub(super) fn abandon(&mut self) {
-        (self.pinned, self.complete) = (Vec::new(), None);
+        self.pinned = Vec::new();
+        self.complete = None;
     }
 
     pub(super) fn complete(&self) -> Option<Cid> {

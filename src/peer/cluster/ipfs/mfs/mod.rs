@@ -403,7 +403,8 @@ impl MfsReplicator {
                 pending = Some(pin);
             }
         }
-        let (mut kept, mut is_complete) = (Vec::new(), true);
+        let mut kept = Vec::new();
+        let mut is_complete = true;
         if let Some(pin) = &pending {
             // The newest root with a replica may be only on this peer, so the newest replicated one is kept too.
             kept.extend(fallback.or(older.last()).map(|pin| pin.cid));
@@ -428,10 +429,8 @@ impl MfsReplicator {
                     metadata: Some([(GAPS_KEY.to_owned(), gaps)].into()),
                     ..PinOptions::default()
                 };
-                (pending, is_complete) = (
-                    Some(self.pin(party, pruned, options, Source::LocalBlock).await?),
-                    false,
-                );
+                pending = Some(self.pin(party, pruned, options, Source::LocalBlock).await?);
+                is_complete = false;
                 kept.push(pruned);
             }
         } else {
@@ -464,7 +463,8 @@ impl MfsReplicator {
     async fn prune(&self, root: &Pin, replicated: Option<&Pin>) -> Result<Option<(Cid, String)>> {
         if self.has_replicas(root, Threshold::One).await {
             let progress = &mut *self.progress.lock();
-            (progress.stalled_since, progress.gaps) = (None, String::new());
+            progress.stalled_since = None;
+            progress.gaps = String::new();
             return Ok(None);
         }
         if self
@@ -498,7 +498,8 @@ impl MfsReplicator {
             gaps = format!("{gaps} and {} more", pruner.gaps.len() - MAX_NAMED_GAPS);
         }
         let progress = &mut *self.progress.lock();
-        (progress.complete, progress.gaps) = (pruner.complete, gaps.clone());
+        progress.complete = pruner.complete;
+        progress.gaps = gaps.clone();
         Ok(pruned
             .filter(|pruned| *pruned != root.cid)
             .map(|pruned| (pruned, gaps)))

@@ -72,11 +72,9 @@ async fn read(request: Reader, format: ContentFormat) -> api::Result<Vec<u8>> {
 
 #[tokio::test]
 async fn listing_describes_missing_and_foreign_entries() {
-    let (file, missing, map) = (
-        block(b"text"),
-        block(b"lost"),
-        block_with_codec(ipld::DAG_CBOR, &[0xa0]),
-    );
+    let file = block(b"text");
+    let missing = block(b"lost");
+    let map = block_with_codec(ipld::DAG_CBOR, &[0xa0]);
     let root = directory(&[(b"a\xff", file.cid), (b"b", missing.cid), (b"c", map.cid)]);
     let blocks = [&root, &file, &map];
     let entries: Vec<_> = request(&blocks, b"")
@@ -172,7 +170,8 @@ async fn file_longer_than_declared_fails_before_its_last_byte() {
 
 #[tokio::test]
 async fn car_has_each_block_once_or_the_listed_blocks() {
-    let (one, two) = (block(b"one"), block(b"two"));
+    let one = block(b"one");
+    let two = block(b"two");
     let root = directory(&[(b"a", one.cid), (b"b", two.cid), (b"c", one.cid)]);
     let car = |blocks: &[&Block]| {
         let sections = blocks

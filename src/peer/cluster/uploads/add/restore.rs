@@ -22,7 +22,8 @@ impl Uploads {
         check(&pin, car.is_some())?;
         revive(&mut pin, Time::now());
         let existing = self.writer.reader.get_fresh(&pin.cid).await?;
-        let (cid, options) = (pin.cid, placement_of(existing.as_ref().unwrap_or(&pin)));
+        let cid = pin.cid;
+        let options = placement_of(existing.as_ref().unwrap_or(&pin));
         let mut host = self.host(client);
         host.restored = Some(pin.clone());
         let Some(car) = car else {
@@ -115,11 +116,9 @@ mod tests {
 
     #[test]
     fn restored_pin_has_no_claim_that_would_end_at_once() {
-        let (users, secret, successor) = (
-            Party::users(),
-            Party::secret("ci"),
-            Party::successor(Cid::default()),
-        );
+        let users = Party::users();
+        let secret = Party::secret("ci");
+        let successor = Party::successor(Cid::default());
         let revived = |claims: &[(&Party, i64)]| {
             let claim = |(party, expires): &(&Party, i64)| {
                 let expire_at = if *expires == 0 {

@@ -58,7 +58,8 @@ pub(super) fn claim(
     options: Options,
     facts: Facts<'_>,
 ) -> Decision {
-    let (party, existing) = (&request.party, facts.existing);
+    let party = &request.party;
+    let existing = facts.existing;
     let before = existing.map(Pin::claims).unwrap_or_default();
     let claiming = Claiming {
         party,
@@ -135,15 +136,13 @@ pub(super) fn claim(
 
 /// Gives the requested pin the options of the party's new claim.
 pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
-    let (
-        Claiming {
-            party,
-            options,
-            facts,
-            ..
-        },
-        own,
-    ) = (claiming, claiming.own());
+    let Claiming {
+        party,
+        options,
+        facts,
+        ..
+    } = claiming;
+    let own = claiming.own();
     if let Some(from) = facts.updated {
         let copy = copy_of(from, &pin, party, facts.now)?;
         pin.options.pin_update = None;
@@ -227,17 +226,16 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
             )));
         }
         if pin.pin_type == PinType::Data {
-            (pin.max_depth, pin.options.mode) = (-1, PinMode::Recursive);
+            pin.max_depth = -1;
+            pin.options.mode = PinMode::Recursive;
         }
         return Ok(pin);
     }
     if is_served {
-        (pin.pin_type, pin.reference, pin.max_depth, pin.options.mode) = (
-            existing.pin_type,
-            existing.reference,
-            existing.max_depth,
-            existing.options.mode,
-        );
+        pin.pin_type = existing.pin_type;
+        pin.reference = existing.reference;
+        pin.max_depth = existing.max_depth;
+        pin.options.mode = existing.options.mode;
         pin.allocations
             .take_if(|_| existing.pin_type == PinType::Meta);
     }

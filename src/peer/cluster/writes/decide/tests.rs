@@ -170,7 +170,8 @@ fn release_by_the_users_spares_an_upper_cluster_and_a_removal_spares_only_new_li
 
 #[test]
 fn metadata_neither_forges_nor_removes_a_claim() {
-    let (mut record, forged) = (Record::default(), "meta-pinned-for:token/x=true");
+    let mut record = Record::default();
+    let forged = "meta-pinned-for:token/x=true";
     record.claim(upper(), "", Options::Merge);
     record.claim(Party::users(), forged, Options::Replace);
     assert_eq!(record.parties(), [Party::users(), upper()]);
@@ -195,7 +196,8 @@ fn metadata_neither_forges_nor_removes_a_claim() {
 
 #[test]
 fn successor_ends_only_the_claims_that_were_not_renewed() {
-    let (mut record, successor) = (Record::default(), wire::crdt_pb::node_cid(b"new"));
+    let mut record = Record::default();
+    let successor = wire::crdt_pb::node_cid(b"new");
     record.claim(Party::users(), "", Options::Replace);
     record.claim(ci(), "", Options::Replace);
     record
@@ -216,7 +218,8 @@ fn successor_ends_only_the_claims_that_were_not_renewed() {
 
 #[test]
 fn second_replacement_by_the_same_successor_does_not_shorten_the_first() {
-    let (mut record, successor) = (Record::default(), wire::crdt_pb::node_cid(b"new"));
+    let mut record = Record::default();
+    let successor = wire::crdt_pb::node_cid(b"new");
     record.claim(Party::users(), "replication=3", Options::Replace);
     record
         .apply(
@@ -258,14 +261,12 @@ fn edit_renames_only_the_lead_claim() {
 
 #[test]
 fn shard_stays_while_an_upload_needs_it() {
-    let (mut record, shard) = (
-        Record::default(),
-        Pin {
-            pin_type: PinType::Shard,
-            max_depth: 1,
-            ..pin("")
-        },
-    );
+    let mut record = Record::default();
+    let shard = Pin {
+        pin_type: PinType::Shard,
+        max_depth: 1,
+        ..pin("")
+    };
     for n in 0..2 {
         record
             .apply(
@@ -287,7 +288,8 @@ fn shard_stays_while_an_upload_needs_it() {
 #[test]
 fn edit_of_the_expiry_shortens_no_claim_of_an_upper_cluster_or_of_mfs() {
     for party in [upper(), Party::mfs(peer(1), 7)] {
-        let (mut record, soon) = (Record::default(), Time::now().add(Duration::from_hours(1)));
+        let mut record = Record::default();
+        let soon = Time::now().add(Duration::from_hours(1));
         record.claim(party.clone(), "", Options::Merge);
         let edit = PinEdit {
             expire_at: Some(soon),
@@ -353,7 +355,9 @@ fn claiming<'a>(
     claims: &'a [Claim],
     existing: Option<&'a Pin>,
 ) -> claim::Claiming<'a> {
-    let (shards, default_factors, now) = (ShardState::Stored, (2, 2), Time::now());
+    let shards = ShardState::Stored;
+    let default_factors = (2, 2);
+    let now = Time::now();
     let facts = Facts {
         existing,
         updated: None,
@@ -460,7 +464,8 @@ fn sharded_pin_serves_a_claim_only_while_its_shards_can_be_relied_on() {
 
 #[test]
 fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
-    let (users, existing) = (Party::users(), pin("replication=2"));
+    let users = Party::users();
+    let existing = pin("replication=2");
     let allocate = |is_required| Action::Allocate { is_required };
     for (is_new, options, query, peers, is_placed, expected) in [
         (
@@ -551,10 +556,12 @@ fn marks_that_are_posted_back_are_ignored_and_similar_keys_are_kept() {
 fn restore_activates_a_pending_version_that_the_archive_has_as_active() {
     let party = |is_active| {
         let mut version = VersionClaim::default();
-        (version.name, version.is_active) = ("site".into(), is_active);
+        version.name = "site".into();
+        version.is_active = is_active;
         version.party(&Cid::default())
     };
-    let (mut record, mut archived) = (Record::default(), pin(""));
+    let mut record = Record::default();
+    let mut archived = pin("");
     record.claim(party(false), "", Options::Replace);
     archived.set_claims(vec![Claim::new(party(true), PinOptions::default())]);
     record

@@ -274,7 +274,8 @@ fn each_cid_in_any_shape_is_pinned_or_reported() {
         r#"{"root": {"/": "@"}, "note": "\u002f@"#,
     ];
     for seed in 0..1000 {
-        let (mut chance, mut cids) = (Chance::new(seed), Vec::new());
+        let mut chance = Chance::new(seed);
+        let mut cids = Vec::new();
         let shapes = if chance.one_in(3) {
             &documents[..]
         } else {
